@@ -26,7 +26,10 @@ pub struct Arguments {
     pub rounds: Option<usize>,
     /// Which servers take part.
     #[arg(long, value_delimiter = ',', default_value = "kafka,kastle,floor")]
-    pub servers: Vec<Kind>,
+    servers: Vec<Kind>,
+    /// Another Kastle takes part too: a commit of this repository, which is built, or the path of a binary.
+    #[arg(long, value_name = "COMMIT|BINARY")]
+    pub baseline: Option<String>,
     /// Bytes of each record's value.
     #[arg(long, default_value_t = 100)]
     pub value_bytes: usize,
@@ -60,6 +63,11 @@ pub enum Part {
 }
 
 impl Arguments {
+    /// Who takes part.
+    pub fn kinds(&self) -> Vec<Kind> {
+        self.servers.iter().copied().chain(self.baseline.is_some().then_some(Kind::Baseline)).collect()
+    }
+
     /// How much is done.
     pub fn scale(&self) -> Scale {
         Scale { short: self.short, value_bytes: self.value_bytes }

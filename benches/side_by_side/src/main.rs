@@ -38,10 +38,11 @@ fn main() -> Result<()> {
     }
     ensure!(!scenarios.is_empty(), "no scenario is named like {:?}; --list names all", arguments.scenarios);
     raise_file_limit()?;
-    let software = Software::find(&arguments.servers)?;
+    let kinds = arguments.kinds();
+    let software = Software::find(&kinds, arguments.baseline.as_deref())?;
     let dir = arguments.data_dir()?;
     let mut report = Report::default();
-    let plan = rounds::Plan { software: &software, kinds: &arguments.servers, scale, dir: dir.path() };
+    let plan = rounds::Plan { software: &software, kinds: &kinds, scale, dir: dir.path() };
     rounds::run(&plan, &scenarios, arguments.rounds(), &mut report);
     if arguments.json {
         println!("{}", serde_json::to_string_pretty(&report.json())?);

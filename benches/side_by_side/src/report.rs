@@ -2,13 +2,28 @@
 
 use std::collections::BTreeMap;
 
-use comfy_table::{Cell, CellAlignment, Table, presets};
+use comfy_table::{CellAlignment, Table, presets};
 use serde_json::{Value, json};
 
 use crate::server::Kind;
 
 /// As much of a failure is told below the table.
 const FAILURE_CHARS: usize = 300;
+
+/// A column's head, and what it shows of a row.
+type Column = (&'static str, fn(&Row) -> Option<String>);
+
+/// Of these a table has those that show something.
+const COLUMNS: [Column; 8] = [
+    ("Kastle", |row| row.median(Kind::Kastle).map(number)),
+    ("Kafka 4.4.0", |row| row.median(Kind::Kafka).map(number)),
+    ("floor", |row| row.median(Kind::Floor).map(number)),
+    ("baseline", |row| row.median(Kind::Baseline).map(number)),
+    ("its runs", |row| row.range(Kind::Baseline)),
+    ("Kastle / Kafka", |row| row.ratio(Kind::Kafka).map(times)),
+    ("Kastle / floor", |row| row.ratio(Kind::Floor).map(times)),
+    ("Kastle / baseline", |row| row.ratio(Kind::Baseline).map(times)),
+];
 
 /// A figure of one run.
 #[derive(Clone, Copy, Debug)]
@@ -78,32 +93,13 @@ impl Report {
     pub fn table(&self) -> String {
         let mut table = Table::new();
         table.load_style(presets::ASCII_MARKDOWN);
-        table.set_header([
-            "scenario",
-            "figure",
-            "Kastle",
-            "Kafka 4.4.0",
-            "floor",
-            "Kastle / Kafka",
-            "Kastle / floor",
-        ]);
-        for column in 2..7 {
-            if let Some(column) = table.column_mut(column) {
-                column.set_cell_alignment(CellAlignment::Right);
-            }
-        }
+        let is_filled = |(_, cell): &&Column| self.rows.iter().any(|row| cell(row).is_some());
+        let columns: Vec<&Column> = COLUMNS.iter().filter(is_filled).collect();
+        table.set_header(["scenario", "figure"].into_iter().chain(columns.iter().map(|(head, _)| *head)));
+        table.column_iter_mut().skip(2).for_each(|column| column.set_cell_alignment(CellAlignment::Right));
         for row in self.ordered() {
-            let shown = |kind| row.median(kind).map_or(String::new(), number);
-            let ratio = |to| row.ratio(to).map_or(String::new(), |ratio| format!("{}×", number(ratio)));
-            table.add_row([
-                Cell::new(row.scenario),
-                Cell::new(row.metric.figure),
-                Cell::new(shown(Kind::Kastle)),
-                Cell::new(shown(Kind::Kafka)),
-                Cell::new(shown(Kind::Floor)),
-                Cell::new(ratio(Kind::Kafka)),
-                Cell::new(ratio(Kind::Floor)),
-            ]);
+            let cells = columns.iter().map(|(_, cell)| cell(row).unwrap_or_default());
+            table.add_row([row.scenario, row.metric.figure].map(str::to_owned).into_iter().chain(cells));
         }
         let failures: String = self.failures.iter().map(|failure| format!("\nfailed: {failure}")).collect();
         table.to_string() + &failures
@@ -122,6 +118,8 @@ impl Report {
                     "kastle": of(Kind::Kastle),
                     "kafka": of(Kind::Kafka),
                     "floor": of(Kind::Floor),
+                    "baseline": of(Kind::Baseline),
+                    "kastle_to_baseline": row.ratio(Kind::Baseline),
                     "kastle_to_kafka": row.ratio(Kind::Kafka),
                     "kastle_to_floor": row.ratio(Kind::Floor),
                 })
@@ -146,11 +144,21 @@ impl Row {
         Some(f64::midpoint(*values.get(middle.checked_sub(1)?)?, *values.get(middle)?))
     }
 
+    /// By how much a server differs from itself: a smaller difference to another one says nothing.
+    fn range(&self, kind: Kind) -> Option<String> {
+        let values = self.values.get(&kind)?.iter().copied();
+        Some(format!("{} to {}", number(values.clone().reduce(f64::min)?), number(values.reduce(f64::max)?)))
+    }
+
     /// Kastle's figure as a part of another's.
     fn ratio(&self, to: Kind) -> Option<f64> {
         let other = self.median(to).filter(|&other| other != 0.0)?;
         Some(self.median(Kind::Kastle)? / other).filter(|_| self.metric.compares)
     }
+}
+
+fn times(ratio: f64) -> String {
+    format!("{}×", number(ratio))
 }
 
 /// Three digits that count, and commas between thousands.
@@ -195,5 +203,19 @@ mod tests {
         assert_eq!((row.median(Kind::Kafka), row.ratio(Kind::Kafka)), (Some(110.0), Some(3.0)));
         let shown = report.table();
         assert!(shown.contains("3.00×"), "{shown}");
+    }
+
+    #[test]
+    fn a_baseline_is_shown_with_its_range_and_who_took_no_part_is_not() {
+        let mut report = Report::default();
+        report.expect("work", "some work");
+        for (kind, values) in [(Kind::Baseline, [200.0, 190.0, 230.0]), (Kind::Kastle, [210.0; 3])] {
+            values.iter().for_each(|&value| report.add("work", kind, &[Metric::new("MB/s", value)]));
+        }
+        let expected = "\
+| scenario | figure | Kastle | baseline |   its runs | Kastle / baseline |
+|----------|--------|--------|----------|------------|-------------------|
+| work     | MB/s   |    210 |      200 | 190 to 230 |             1.05× |";
+        assert_eq!(report.table(), expected);
     }
 }

@@ -34,7 +34,8 @@ pub fn run(plan: &Plan<'_>, scenarios: &[Scenario], rounds: usize, report: &mut 
     }
     for round in 1..=rounds {
         for group in groups(scenarios) {
-            for &kind in plan.kinds {
+            // Another one begins in each round: a machine is not the same after somebody's turn as before it.
+            for &kind in plan.kinds.iter().cycle().skip(round - 1).take(plan.kinds.len()) {
                 eprintln!("round {round} of {rounds}, {}", kind.name());
                 turn(plan, kind, &group, report);
             }

@@ -1,5 +1,6 @@
 //! The servers that are compared: where they come from, how their nodes are started, stopped and measured.
 
+mod build;
 mod cluster;
 mod guard;
 mod process;
@@ -16,6 +17,9 @@ pub enum Kind {
     Kafka,
     /// This broker.
     Kastle,
+    /// Another build of it, which `--baseline` names.
+    #[value(skip)]
+    Baseline,
     /// The least that could do.
     Floor,
 }
@@ -26,6 +30,7 @@ impl Kind {
         match self {
             Self::Kafka => "Kafka 4.4.0",
             Self::Kastle => "Kastle",
+            Self::Baseline => "baseline",
             Self::Floor => "floor",
         }
     }

@@ -1,14 +1,11 @@
-//! The programs themselves: Kafka's jars and a JVM, the `kastle` binary of this workspace, this program as the floor.
-//!
-//! Kastle is built by itself (`cargo build --profile dist -p kastle`, as packages have it), so that
-//! no other package's features come along; `KASTLE_BINARY` names another one.
+//! The programs themselves: Kafka's jars and a JVM, binaries of Kastle, this program as the floor.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::server::Kind;
+use crate::server::{Kind, build};
 
 /// The flags of Kafka's own start script, `kafka-server-start.sh`.
 const JVM: &[&str] = &[
@@ -26,15 +23,17 @@ const JVM: &[&str] = &[
 const CLUSTER_ID: &str = "AAAAAAAAQACAAAAAAAAAAA";
 
 /// What can be started.
+#[derive(Default)]
 pub struct Software {
     libs: PathBuf,
     kastle: PathBuf,
+    baseline: PathBuf,
     floor: PathBuf,
 }
 
 impl Software {
-    /// Finds, fetches or builds what `kinds` need.
-    pub fn find(kinds: &[Kind]) -> Result<Self> {
+    /// Finds, fetches or builds what `kinds` need, and the `baseline`.
+    pub fn find(kinds: &[Kind], baseline: Option<&str>) -> Result<Self> {
         ensure!(
             !cfg!(debug_assertions),
             "a build without optimisation measures nothing: cargo run --release"
@@ -44,15 +43,22 @@ impl Software {
             check_java()?;
             found.libs = needs::jars::KAFKA.fetch()?;
         }
+        if let Some(name) = baseline {
+            found.baseline = build::baseline(name)?;
+        }
         if kinds.contains(&Kind::Kastle) {
-            found.kastle = kastle()?;
+            found.kastle = build::current()?;
         }
         Ok(found)
     }
 
     /// Only what needs nothing.
     pub fn floor_alone() -> Result<Self> {
-        Ok(Self { libs: PathBuf::new(), kastle: PathBuf::new(), floor: std::env::current_exe()? })
+        Ok(Self { floor: std::env::current_exe()?, ..Self::default() })
+    }
+
+    fn kastle(&self, kind: Kind) -> Command {
+        Command::new(if kind == Kind::Baseline { &self.baseline } else { &self.kastle })
     }
 
     fn java(&self) -> Command {
@@ -70,8 +76,8 @@ impl Software {
                 java.args(["kafka.tools.StorageTool", "format"]);
                 java
             }
-            Kind::Kastle => {
-                let mut kastle = Command::new(&self.kastle);
+            Kind::Kastle | Kind::Baseline => {
+                let mut kastle = self.kastle(kind);
                 kastle.args(["storage", "format"]);
                 kastle
             }
@@ -91,8 +97,8 @@ impl Software {
                 java.arg("kafka.Kafka").arg(config);
                 java
             }
-            Kind::Kastle => {
-                let mut kastle = Command::new(&self.kastle);
+            Kind::Kastle | Kind::Baseline => {
+                let mut kastle = self.kastle(kind);
                 kastle.arg("start").arg(config);
                 kastle
             }
@@ -113,22 +119,4 @@ fn check_java() -> Result<()> {
         "cannot run Kafka: there is no `java`; install a Java runtime of version 17 or later \
          (Debian: apt install openjdk-17-jre-headless), or measure without it: --servers kastle,floor"
     )
-}
-
-fn kastle() -> Result<PathBuf> {
-    if let Some(path) = std::env::var_os("KASTLE_BINARY") {
-        return Ok(path.into());
-    }
-    let own = std::env::current_exe()?;
-    let target = own.ancestors().find(|path| path.ends_with("release")).context(
-        "this program lies in no target/release: run it through cargo, or name a binary in KASTLE_BINARY",
-    )?;
-    eprintln!("building kastle");
-    let mut build = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    build.args(["build", "--profile", "dist", "--locked", "-p", "kastle", "--target-dir"]);
-    let target = target.parent().context("release lies in a target directory")?;
-    build.arg(target);
-    let status = build.current_dir(env!("CARGO_MANIFEST_DIR")).status().context("cannot run cargo")?;
-    ensure!(status.success(), "cargo could not build kastle");
-    Ok(target.join("dist/kastle"))
 }

@@ -1,0 +1,104 @@
+//! Binaries of Kastle to measure: that of this checkout, and that of another commit to hold it against.
+//!
+//! Each is built by itself and as packages have it, so that no other package's features come along.
+
+use std::ffi::OsString;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+/// The binary that `KASTLE_BINARY` names, else that of this checkout.
+pub fn current() -> Result<PathBuf> {
+    match std::env::var_os("KASTLE_BINARY") {
+        Some(path) => Ok(path.into()),
+        None => build(&workspace(), &target()?),
+    }
+}
+
+/// The binary at that path, or that of the commit of that name, which is kept for the next run.
+pub fn baseline(name: &str) -> Result<PathBuf> {
+    if Path::new(name).is_file() {
+        return Ok(std::path::absolute(name)?);
+    }
+    let checkout = check_out(&workspace(), name, &target()?.join("baseline"))?;
+    build(&checkout, &checkout.join("target"))
+}
+
+fn workspace() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+fn target() -> Result<PathBuf> {
+    let own = std::env::current_exe()?;
+    let target = own.ancestors().find(|path| path.ends_with("release")).and_then(Path::parent);
+    target.map(Path::to_owned).context("this program lies in no target/release: run it through cargo")
+}
+
+/// The files of a commit of `repository`, in a directory under `parent`.
+fn check_out(repository: &Path, name: &str, parent: &Path) -> Result<PathBuf> {
+    let commit =
+        git(repository, &["rev-parse", "--verify", "--end-of-options", &format!("{name}^{{commit}}")])
+            .with_context(|| {
+                format!("the baseline '{name}' is neither a binary nor a commit of this repository")
+            })?;
+    let checkout = parent.join(&commit);
+    if !checkout.join(".git").exists() {
+        git(repository, &["clone", "--shared", "--no-checkout", ".", &checkout.to_string_lossy()])?;
+    }
+    git(&checkout, &["checkout", "--force", "--detach", &commit])?;
+    Ok(checkout)
+}
+
+fn git(dir: &Path, arguments: &[&str]) -> Result<String> {
+    let output = Command::new("git").args(arguments).current_dir(dir).output().context("cannot run git")?;
+    ensure!(output.status.success(), "git: {}", String::from_utf8_lossy(&output.stderr).trim());
+    Ok(String::from_utf8(output.stdout)?.trim().to_owned())
+}
+
+fn build(checkout: &Path, target: &Path) -> Result<PathBuf> {
+    // In a commit without `dist`, `release` is what is optimised in full.
+    let has_dist = fs::read_to_string(checkout.join("Cargo.toml"))?.contains("[profile.dist]");
+    let profile = if has_dist { "dist" } else { "release" };
+    let binary = target.join(profile).join("kastle");
+    eprintln!("building {}", binary.display());
+    let status = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo")))
+        .args(["build", "--profile", profile, "--locked", "--package", "kastle", "--target-dir"])
+        .arg(target)
+        // Line tables change no code, and take long to link.
+        .env("CARGO_PROFILE_RELEASE_DEBUG", "false")
+        .current_dir(checkout)
+        .status()
+        .context("cannot run cargo")?;
+    ensure!(status.success(), "cargo could not build kastle in {}", checkout.display());
+    Ok(binary)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use anyhow::Result;
+
+    use super::{check_out, git};
+
+    #[test]
+    fn a_baseline_has_the_files_of_its_commit() -> Result<()> {
+        let (repository, parent) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        let (repository, parent) = (repository.path(), parent.path());
+        git(repository, &["init"])?;
+        for text in ["older", "newer"] {
+            fs::write(repository.join("file"), text)?;
+            git(repository, &["add", "file"])?;
+            let author = ["-c", "user.name=test", "-c", "user.email=test@example.org"];
+            git(repository, &[&author[..], &["commit", "--no-gpg-sign", "--message", text]].concat())?;
+        }
+        for (name, text) in [("HEAD~", "older"), ("HEAD", "newer"), ("HEAD~", "older")] {
+            assert_eq!(fs::read_to_string(check_out(repository, name, parent)?.join("file"))?, text);
+        }
+        let refused = check_out(repository, "nothing", parent).expect_err("no such commit").to_string();
+        assert_eq!(refused, "the baseline 'nothing' is neither a binary nor a commit of this repository");
+        Ok(())
+    }
+}
