@@ -260,8 +260,8 @@ impl Connection {
 
     /// Answers where to go on, once another place is better.
     async fn run(&mut self) -> Result<Place, Ended> {
-        let draining = self.terms.draining.clone();
-        // Registered once: a registration a request would meet all connections at one lock.
+        // Its own, and registered once: else each request would meet all connections at one lock.
+        let draining = self.terms.draining.child_token();
         let drained = draining.cancelled();
         tokio::pin!(drained);
         let exceeded = self.admission.clone().exceeded();
@@ -275,7 +275,10 @@ impl Connection {
             let has_room = !changes && self.pending.len() < self.terms.limits.pipelined_max;
             let room = has_room && !self.mute.is_on() && !draining.is_cancelled();
             let better = self.place.better(self.last_active);
-            if better.is_some() || !(room && self.frames.has_next()) {
+            // What ends a connection is looked for once for all requests that came together.
+            let is_between = !(room && self.frames.has_next());
+            let is_idle = is_between && self.pending.is_empty();
+            if better.is_some() || is_between {
                 flush(&mut self.outgoing, self.write.as_mut()).await?;
             }
             if let Some(place) = better {
@@ -289,10 +292,10 @@ impl Connection {
                     Err(error) => Err(error.into()),
                 },
                 () = self.mute.over(&self.terms.context.quotas), if self.mute.is_on() => Ok(()),
-                () = &mut drained, if self.pending.is_empty() => Err(Ended::Draining),
-                () = &mut exceeded, if self.pending.is_empty() => Err(Ended::Exceeded),
+                () = &mut drained, if is_idle => Err(Ended::Draining),
+                () = &mut exceeded, if is_idle => Err(Ended::Exceeded),
                 () = &mut dismissed, if matches!(self.standing, Standing::LogsIn(_)) => Err(Ended::Dismissed),
-                () = &mut reaper => {
+                () = &mut reaper, if is_between => {
                     // The clock is not touched per request: look back when the alarm rings.
                     let looked = self.look_after();
                     reaper.as_mut().reset(Instant::now() + self.looked_at_after());
