@@ -214,6 +214,11 @@ impl Remote {
         self.cleared = Some((epoch, again));
     }
 
+    /// Whether the leader of `epoch` saw all of it go.
+    pub fn is_cleared(&self, epoch: LeaderEpoch) -> bool {
+        self.cleared.is_some_and(|(cleared, _)| cleared == epoch)
+    }
+
     /// When the leader of `epoch` looks for what is to go, if it does; and whether that is the first time.
     pub fn clears_at(&self, epoch: LeaderEpoch) -> Option<(Millis, bool)> {
         match self.cleared {

@@ -7,7 +7,8 @@
 //! Where a log starts within a file stands in a checkpoint alone, so that is written before anybody tells. Kafka writes it
 //! once a minute, and a kill brings back what was deleted since.
 //!
-//! Of a tiered topic the store is told first, and the logs on the disks follow (`upkeep::remote`).
+//! Of a tiered topic the store is told first, and the logs on the disks follow (`upkeep::remote`). Of one that was
+//! switched off the answer waits until the store names no records: they would be back once it is tiered again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -148,6 +149,9 @@ fn move_start(plane: &Plane, partition: Arc<Partition>, offset: i64) -> Result<D
         state.fail_if_poisoned();
         return Err(Refused::from(error).into());
     }
+    if state.awaits_clearing() {
+        state.remote.poke();
+    }
     plane.schedule_deletes(&mut state);
     drop(state);
     // Followers that wait for records shall hear of it now.
@@ -178,6 +182,7 @@ fn low_watermark(plane: &Plane, partition: &Partition) -> Result<Option<Offset>,
     let stored = match waits_for_store(plane, &state) {
         // Whoever leads next goes by what is written down in the store.
         true => state.office().map(|office| office.manifest.start()),
+        false if plane.remotes.is_some() && state.awaits_clearing() => None,
         false => Some(Offset::new(i64::MAX)),
     };
     let (log, leader) = state.lead().map_err(|refused| refused.code())?;

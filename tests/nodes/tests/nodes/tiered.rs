@@ -363,6 +363,22 @@ fn a_topic_that_is_tiered_again_begins_where_it_did_without() {
     });
 }
 
+#[test]
+fn records_of_a_topic_that_was_switched_off_count_as_deleted_once_the_store_names_them_no_more() {
+    run(async {
+        let (cluster, client, second, _) = started(3, TIERED, &CONFIGS).await;
+        write(&second, 0..30).await;
+        check_local(&second, 20).await;
+        cluster.shared.rename(Path::new(MOUNT), Path::new("/gone")).expect("no fault");
+        switch_off(&client, &second).await;
+        assert_eq!(delete_records(&second, "t", 29, 1_000).await, "REQUEST_TIMED_OUT");
+        cluster.shared.rename(Path::new("/gone"), Path::new(MOUNT)).expect("no fault");
+        assert_eq!(delete_records(&second, "t", 29, 9_000).await, "low 29");
+        assert_eq!(segments(&cluster), 0, "{:?}", stored(&cluster));
+        cluster.stop_all().await;
+    });
+}
+
 /// Kills node 2, has it start without the others for a second, and read all from `start` on.
 async fn check_restart(cluster: &mut Cluster, id: WireUuid, start: i64, end: i64) -> Client {
     cluster.kill_to_return(2);

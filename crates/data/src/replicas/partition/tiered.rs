@@ -17,6 +17,12 @@ impl State {
         topic.is_enabled || topic.deletes_on_disable || self.remote.is_switched_off()
     }
 
+    /// Whether the topic is not tiered any more, and this leader has yet to see that the store names none of its records.
+    pub fn awaits_clearing(&self) -> bool {
+        let is_cleared = self.replica.leader_epoch().is_some_and(|epoch| self.remote.is_cleared(epoch));
+        !self.settings.topic.remote.is_enabled && self.concerns_store() && !is_cleared
+    }
+
     /// What this leader knows of the store, once it does.
     pub fn office(&self) -> Option<&Office> {
         match self.replica.role() {

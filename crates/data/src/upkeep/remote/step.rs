@@ -194,5 +194,6 @@ async fn clear(
     office::end(partition, objects, epoch).await?;
     let again = is_first.then(|| now.after(delay));
     partition.write().remote.clear(epoch, again);
+    partition.waiters.wake();
     Ok(Step::Done)
 }
