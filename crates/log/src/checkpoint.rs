@@ -9,6 +9,10 @@
 //!
 //! Version, count, and a line a partition: Kafka's own files. Each is replaced
 //! whole, so a crash leaves the old or the new one.
+//!
+//! A flipped digit in [`LOG_START`] would have records deleted, on every replica once this one leads. So it has one more
+//! line, `__kastle_crc32c 2147483647 CHECKSUM`, which to Kafka is a partition that it does not have. A file without
+//! that line, as Kafka writes it, is believed.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -33,6 +37,9 @@ pub const OF_EACH_LOG: [&str; 3] = [RECOVERY_POINT, HIGH_WATERMARK, LOG_START];
 /// What a checkpoint says.
 pub type Lines = BTreeMap<TopicPartition, Offset>;
 
+/// What the checksum's line begins with. No topic has so many partitions.
+const CHECKSUM: &str = "__kastle_crc32c 2147483647 ";
+
 /// A line has at most some 300 bytes; a directory holds far fewer than a million partitions.
 const FILE_BYTES_MAX: u64 = 512 << 20;
 
@@ -52,6 +59,11 @@ pub enum CheckpointError {
         /// What stands there.
         text: String,
     },
+    /// It was changed.
+    #[error(
+        "the checksum in its last line does not match; to edit the file, take that line out and lower the count"
+    )]
+    Checksum,
 }
 
 /// Reads the checkpoint `name` in `dir`; a missing one is empty.
@@ -62,6 +74,7 @@ pub fn read(disk: &dyn Disk, dir: &Path, name: &str) -> Result<Lines, Checkpoint
     }
     let bytes = read_file(disk, &path, FILE_BYTES_MAX)?;
     let text = String::from_utf8_lossy(&bytes);
+    let (text, checksums) = checked(&text)?;
     let mut lines = (1..).zip(text.lines());
     let malformed = |line: usize, text: &str| CheckpointError::Malformed { line, text: text.to_owned() };
     match lines.next() {
@@ -75,19 +88,36 @@ pub fn read(disk: &dyn Disk, dir: &Path, name: &str) -> Result<Lines, Checkpoint
         let (partition, offset) = parse(text).ok_or_else(|| malformed(line, text))?;
         offsets.insert(partition, offset);
     }
-    if let Some((line, last)) = unfinished(&text) {
+    if let Some((line, last)) = unfinished(text) {
         return Err(malformed(line, last));
     }
-    if offsets.len() == count { Ok(offsets) } else { Err(malformed(2, &count.to_string())) }
+    if offsets.len() + checksums == count { Ok(offsets) } else { Err(malformed(2, &count.to_string())) }
 }
 
 /// Replaces the checkpoint `name` in `dir`.
 pub fn write(disk: &dyn Disk, dir: &Path, name: &str, offsets: &Lines) -> io::Result<()> {
-    let mut text = format!("0\n{}\n", offsets.len());
+    let has_checksum = name == LOG_START && !offsets.is_empty();
+    let mut text = format!("0\n{}\n", offsets.len() + usize::from(has_checksum));
     for (partition, offset) in offsets {
         text.push_str(&format!("{} {} {offset}\n", partition.topic, partition.partition));
     }
+    if has_checksum {
+        text.push_str(&checksum_line(&text));
+    }
     write_atomically(disk, &dir.join(name), text.as_bytes())
+}
+
+fn checksum_line(before: &str) -> String {
+    format!("{CHECKSUM}{}\n", crc32c::crc32c(before.as_bytes()))
+}
+
+/// The text without its checksum, and how many lines that had.
+fn checked(text: &str) -> Result<(&str, usize), CheckpointError> {
+    match text.rfind(CHECKSUM).map(|at| text.split_at(at)) {
+        None => Ok((text, 0)),
+        Some((before, line)) if line == checksum_line(before) => Ok((before, 1)),
+        Some(_) => Err(CheckpointError::Checksum),
+    }
 }
 
 fn parse(line: &str) -> Option<(TopicPartition, Offset)> {
@@ -107,7 +137,7 @@ pub(crate) fn unfinished(text: &str) -> Option<(usize, &str)> {
 mod tests {
     use std::path::Path;
 
-    use super::{HIGH_WATERMARK, read, write};
+    use super::{HIGH_WATERMARK, LOG_START, read, write};
     use crate::disk::{Disk, Harm, MemDisk, OpenMode, read_file};
 
     fn disk_with(text: &str) -> MemDisk {
@@ -145,6 +175,22 @@ mod tests {
                 (Harm::Cut(at), Ok(offsets)) => panic!("cut at {at}, it says {offsets:?}"),
                 (Harm::Flip(..), Ok(offsets)) => assert_eq!(offsets.len(), 3, "{harm:?}"),
                 (_, Err(error)) => assert!(error.to_string().starts_with("line "), "{harm:?}: {error}"),
+            }
+        }
+    }
+
+    #[test]
+    fn no_harm_has_a_log_start_elsewhere() {
+        let (whole, dir) = (disk_with("0\n2\na.b 0 12\nc-d 11 40\n"), Path::new("/d"));
+        let starts = read(&whole, dir, HIGH_WATERMARK).expect("readable");
+        write(&whole, dir, LOG_START, &starts).expect("no fault");
+        assert_eq!(read(&whole, dir, LOG_START).expect("readable"), starts);
+        let path = dir.join(LOG_START);
+        for harm in Harm::each(whole.file_len(&path).expect("written")) {
+            let disk = whole.copied();
+            harm.inflict(&disk, &path);
+            if let Ok(said) = read(&disk, dir, LOG_START) {
+                assert!(starts.iter().all(|(log, start)| said.get(log) == Some(start)), "{harm:?}: {said:?}");
             }
         }
     }

@@ -163,7 +163,7 @@ impl Topic {
                 assert_eq!(said, written, "{what}: {} at {offset}", self.name);
             }
         }
-        if !path.starts_with(self.dir()) && !path.to_string_lossy().ends_with("log-start-offset-checkpoint") {
+        if !path.starts_with(self.dir()) {
             assert_eq!((seen.damaged, seen.stopped), (0, None), "{what}: {}", self.name);
             let from_start: BTreeMap<_, _> =
                 seen.records.clone().into_iter().filter(|(at, _)| *at >= self.start).collect();
