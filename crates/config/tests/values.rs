@@ -208,7 +208,7 @@ fn every_default_is_a_value_of_its_key() {
 }
 
 /// Those that Kafka does not have.
-const OWN_KEYS: [&str; 22] = [
+const OWN_KEYS: [&str; 23] = [
     "audit.log.file",
     "http.listener",
     "http.listener.ssl.key.password",
@@ -231,6 +231,7 @@ const OWN_KEYS: [&str; 22] = [
     "remote.log.storage.s3.region",
     "remote.log.storage.s3.secret.access.key",
     "ssl.crl.location",
+    "replica.move.max.bytes.per.second",
 ];
 
 #[test]

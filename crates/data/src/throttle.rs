@@ -9,6 +9,9 @@
 //! replicas from catching up months later. Here a replica that is named by its number, as
 //! the reassignment tool writes it, is throttled while it is being added and no longer; `*`,
 //! which only people write, always holds.
+//!
+//! `replica.move.max.bytes.per.second` needs no lists: it bounds what this node fetches for all replicas that are being
+//! added to it.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -41,6 +44,8 @@ pub struct Throttles {
     pub leader: Throttle,
     /// What followers here fetch.
     pub follower: Throttle,
+    /// What those of them fetch that are being added, and are not in sync yet.
+    pub added: Throttle,
     /// What is copied from one log directory to another.
     pub moves: Throttle,
     /// What is copied to the store of tiered topics.
@@ -53,7 +58,14 @@ impl Throttles {
     /// No limits.
     pub fn new() -> Self {
         let new = Throttle::new;
-        Self { leader: new(), follower: new(), moves: new(), copies: new(), remote_reads: new() }
+        Self {
+            leader: new(),
+            follower: new(),
+            added: new(),
+            moves: new(),
+            copies: new(),
+            remote_reads: new(),
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use log::checkpoint::{self, HIGH_WATERMARK, Lines, RECOVERY_POINT};
+use log::checkpoint::{HIGH_WATERMARK, Lines, OF_EACH_LOG, RECOVERY_POINT};
 use log::disk::is_temporary;
 use model::Offset;
 
@@ -28,25 +28,59 @@ fn gather(plane: &Plane, name: &str) -> Vec<Lines> {
     offsets
 }
 
-/// Writes one checkpoint in every log directory.
+/// Why a checkpoint is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Reason {
+    Lags,
+    IsWrong,
+}
+
+/// Brings one checkpoint up to date in every log directory.
 pub async fn write(plane: &Arc<Plane>, name: &'static str) {
+    write_for(plane, name, Reason::Lags).await;
+}
+
+/// The same for one that a start must not believe any more. A directory that has no room for it owes it.
+pub async fn correct(plane: &Arc<Plane>, name: &'static str) {
+    write_for(plane, name, Reason::IsWrong).await;
+}
+
+/// Tries again what is owed.
+pub async fn write_owed(plane: &Arc<Plane>) {
+    for name in OF_EACH_LOG {
+        let owes = |at: usize| !plane.dirs.failed.contains(at) && is_owed(plane, at, name);
+        if (0..plane.dirs.all.len()).any(owes) {
+            write(plane, name).await;
+        }
+    }
+}
+
+/// Whether that one of the log directories owes the checkpoint `name`.
+pub fn is_owed(plane: &Plane, dir: usize, name: &'static str) -> bool {
+    plane.dirs.checkpoints.is_owed(&plane.dirs.all[dir].0, name)
+}
+
+async fn write_for(plane: &Arc<Plane>, name: &'static str, reason: Reason) {
     let plane = plane.clone();
     let blocking = plane.options.blocking.clone();
     let work = move || {
+        let dirs = &plane.dirs;
         // Gathered and written as one: an older copy must not replace a newer one.
-        let _alone = plane.dirs.checkpoints.write_alone();
+        let _alone = dirs.checkpoints.write_alone();
         if !plane.knows_its_partitions() {
             return;
         }
         let offsets = gather(&plane, name);
-        for (at, (dir, offsets)) in plane.dirs.all.iter().zip(&offsets).enumerate() {
-            if plane.dirs.failed.contains(at) || !plane.dirs.checkpoints.is_new(name, &dir.0, offsets) {
-                continue;
-            }
-            if let Err(error) = checkpoint::write(plane.dirs.disk.as_ref(), &dir.0, name, offsets) {
-                tracing::warn!(dir = %dir.0.display(), name, %error, "a checkpoint cannot be written");
+        for (at, ((dir, _), offsets)) in dirs.all.iter().zip(&offsets).enumerate() {
+            if !dirs.failed.contains(at)
+                && let Err(error) = dirs.checkpoints.write(dirs.disk.as_ref(), dir, name, offsets)
+            {
+                tracing::warn!(dir = %dir.display(), name, %error, "a checkpoint cannot be written");
+                if reason == Reason::IsWrong {
+                    dirs.checkpoints.owe(dir, name);
+                }
                 if !is_temporary(&error) {
-                    plane.dirs.failed.report(at);
+                    dirs.failed.report(at);
                 }
             }
         }

@@ -68,28 +68,41 @@ pub async fn handle(
     let blocking = plane.options.blocking.clone();
     let mover = plane.clone();
     let moved = blocking.run(move || move_all(&mover, &asker, request)).await;
-    let mut topics = Vec::with_capacity(moved.len());
-    for (name, partitions) in moved {
-        let mut results = Vec::with_capacity(partitions.len());
-        for (index, moved) in partitions {
-            let reached = match moved {
-                Ok(deleting) => wait(&plane, &deleting, deadline).await,
-                Err(undeleted) => Err(undeleted.code()),
-            };
-            let result = DeleteRecordsPartitionResult::default().with_partition_index(index);
-            results.push(match reached {
-                Ok(low) => result.with_low_watermark(low.get()),
-                Err(code) => result.with_low_watermark(-1).with_error_code(code.code()),
-            });
-        }
-        topics.push(DeleteRecordsTopicResult::default().with_name(name).with_partitions(results));
+    let mut reached = Vec::new();
+    for (_, moved) in moved.iter().flat_map(|(_, partitions)| partitions) {
+        reached.push(match moved {
+            Ok(deleting) => wait(&plane, deleting, deadline).await.map(|low| (&deleting.partition, low)),
+            Err(undeleted) => Err(undeleted.code()),
+        });
     }
-    let mut results = topics.iter().flat_map(|topic| &topic.partitions);
-    if results.any(|result| result.error_code == 0) {
+    if reached.iter().any(Result::is_ok) {
         // A kill must not bring them back: followers have written it down before they told.
-        checkpoint::write(&plane, LOG_START).await;
+        checkpoint::correct(&plane, LOG_START).await;
     }
-    DeleteRecordsResponse::default().with_topics(topics)
+    let mut kept = reached.into_iter().map(|reached| {
+        let (partition, low) = reached?;
+        is_start_kept(&plane, partition).then_some(low).ok_or(ErrorCode::KafkaStorageError)
+    });
+    let topics = moved.iter().map(|(name, partitions)| {
+        let results = partitions.iter().zip(&mut kept).map(|((index, _), kept)| result(*index, kept));
+        DeleteRecordsTopicResult::default().with_name(name.clone()).with_partitions(results.collect())
+    });
+    DeleteRecordsResponse::default().with_topics(topics.collect())
+}
+
+fn result(index: i32, low: Result<Offset, ErrorCode>) -> DeleteRecordsPartitionResult {
+    let result = DeleteRecordsPartitionResult::default().with_partition_index(index);
+    match low {
+        Ok(low) => result.with_low_watermark(low.get()),
+        Err(code) => result.with_low_watermark(-1).with_error_code(code.code()),
+    }
+}
+
+/// Whether the next start finds where the log begins: in the checkpoint, or by the name of its first file.
+fn is_start_kept(plane: &Plane, partition: &Partition) -> bool {
+    let state = partition.peek();
+    !checkpoint::is_owed(plane, state.dir, LOG_START)
+        || state.log.as_ref().is_some_and(|log| !log.starts_within_file())
 }
 
 type Moved = Vec<(i32, Result<Deleting, Undeleted>)>;

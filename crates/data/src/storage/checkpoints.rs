@@ -1,19 +1,39 @@
-//! The checkpoints of the log directories: which were written last, so that an idle node writes none,
+//! The checkpoints of the log directories: which were written last, so that an idle node writes none, which are owed,
 //! and taking the lines of logs out that go.
+//!
+//! A checkpoint that lags is harmless: a start reads more. One is *owed* where what it says has become wrong, for a log
+//! was cut, begins later or is gone, and the disk had no room to say so. It is tried again until it is written.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use log::Disk;
 use log::checkpoint::{self, CLEANED, Lines, OF_EACH_LOG};
 use model::TopicPartition;
 
-/// The last content of each checkpoint, as a digest.
+/// What is owed is tried again as often.
+pub const OWED_RETRY: Duration = Duration::from_secs(1);
+
+/// What is known of each checkpoint.
 #[derive(Default)]
 pub struct Checkpoints {
-    written: Mutex<BTreeMap<(&'static str, PathBuf), u64>>,
+    known: Mutex<Known>,
+    /// Whether anything is owed: fetchers ask for each partition.
+    owes: AtomicBool,
     writing: Mutex<()>,
+}
+
+type Known = BTreeMap<(&'static str, PathBuf), Standing>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Standing {
+    /// With content of that digest.
+    Written(u64),
+    Owed,
 }
 
 impl Checkpoints {
@@ -22,11 +42,29 @@ impl Checkpoints {
         self.writing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether `lines` differ from what was written last; notes them as written.
-    pub fn is_new(&self, name: &'static str, dir: &Path, lines: &Lines) -> bool {
-        let digest = digest(lines);
-        let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
-        written.insert((name, dir.to_owned()), digest) != Some(digest)
+    /// Has the checkpoint `name` of `dir` say `lines`, unless it does.
+    pub fn write(&self, disk: &dyn Disk, dir: &Path, name: &'static str, lines: &Lines) -> io::Result<()> {
+        let written = Standing::Written(digest(lines));
+        if self.known().get(&(name, dir.to_owned())) != Some(&written) {
+            self.replace(disk, dir, name, lines)?;
+            self.note(dir, name, written);
+        }
+        Ok(())
+    }
+
+    /// What the checkpoint `name` of `dir` says is wrong until it is written.
+    pub fn owe(&self, dir: &Path, name: &'static str) {
+        self.note(dir, name, Standing::Owed);
+    }
+
+    /// Whether any directory owes a checkpoint.
+    pub fn is_any_owed(&self) -> bool {
+        self.owes.load(Ordering::Relaxed)
+    }
+
+    /// Whether `dir` owes the checkpoint `name`.
+    pub fn is_owed(&self, dir: &Path, name: &'static str) -> bool {
+        self.known().get(&(name, dir.to_owned())) == Some(&Standing::Owed)
     }
 
     /// Takes out what the checkpoints of `dir` say of logs that go. A later log of the same name would be
@@ -40,12 +78,27 @@ impl Checkpoints {
             if lines.len() == before {
                 continue;
             }
-            if let Err(error) = checkpoint::write(disk, dir, name, &lines) {
+            if let Err(error) = self.replace(disk, dir, name, &lines) {
                 tracing::warn!(dir = %dir.display(), name, %error, "a checkpoint cannot be written");
+                self.owe(dir, name);
             }
-            let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
-            written.remove(&(name, dir.to_owned()));
         }
+    }
+
+    /// Writes the file. What it said before does not count any more, also where that fails half way.
+    fn replace(&self, disk: &dyn Disk, dir: &Path, name: &'static str, lines: &Lines) -> io::Result<()> {
+        self.known().retain(|key, standing| *standing == Standing::Owed || (key.0, &*key.1) != (name, dir));
+        checkpoint::write(disk, dir, name, lines)
+    }
+
+    fn note(&self, dir: &Path, name: &'static str, standing: Standing) {
+        let mut known = self.known();
+        known.insert((name, dir.to_owned()), standing);
+        self.owes.store(known.values().any(|standing| *standing == Standing::Owed), Ordering::Relaxed);
+    }
+
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -69,21 +122,36 @@ fn digest(lines: &Lines) -> u64 {
 mod tests {
     use std::path::Path;
 
-    use log::checkpoint::Lines;
+    use log::checkpoint::{self, HIGH_WATERMARK, Lines, RECOVERY_POINT};
     use model::{Offset, PartitionIndex, TopicName, TopicPartition};
 
     use super::Checkpoints;
+    use crate::tests::disk;
+
+    fn lines(offset: i64) -> Lines {
+        let topic = TopicName::new("t").expect("legal");
+        Lines::from([(TopicPartition { topic, partition: PartitionIndex::new(0) }, Offset::new(offset))])
+    }
 
     #[test]
-    fn only_what_changed_is_new() {
-        let topic = TopicName::new("t").expect("legal");
-        let partition = TopicPartition { topic, partition: PartitionIndex::new(0) };
-        let (checkpoints, dir) = (Checkpoints::default(), Path::new("/d"));
-        let mut lines = Lines::new();
-        assert!(checkpoints.is_new("a", dir, &lines));
-        lines.insert(partition, Offset::new(3));
-        assert!(checkpoints.is_new("a", dir, &lines));
-        assert!(!checkpoints.is_new("a", dir, &lines));
-        assert!(checkpoints.is_new("b", dir, &lines));
+    fn only_what_changed_is_written() {
+        let (checkpoints, disk, dir) = (Checkpoints::default(), disk(), Path::new("/a"));
+        let writes = |(name, offset)| {
+            let before = disk.operations();
+            checkpoints.write(&disk, dir, name, &lines(offset)).expect("no fault");
+            disk.operations() > before
+        };
+        let asked = [(HIGH_WATERMARK, 1), (HIGH_WATERMARK, 3), (HIGH_WATERMARK, 3), (RECOVERY_POINT, 3)];
+        assert_eq!(asked.map(writes), [true, true, false, true]);
+    }
+
+    #[test]
+    fn what_had_no_room_is_not_taken_for_written() {
+        let (checkpoints, disk, dir) = (Checkpoints::default(), disk(), Path::new("/a"));
+        disk.set_capacity(Some(0));
+        checkpoints.write(&disk, dir, HIGH_WATERMARK, &lines(3)).expect_err("no room");
+        disk.set_capacity(None);
+        checkpoints.write(&disk, dir, HIGH_WATERMARK, &lines(3)).expect("room");
+        assert_eq!(checkpoint::read(&disk, dir, HIGH_WATERMARK).expect("readable"), lines(3));
     }
 }

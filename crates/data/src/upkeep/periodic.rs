@@ -16,6 +16,7 @@ use replica::Input;
 use crate::replicas::partition::{Partition, State};
 use crate::replicas::plane::Plane;
 use crate::replicas::{checkpoint, durability};
+use crate::storage::checkpoints::OWED_RETRY;
 use crate::storage::open::tell_mended;
 use crate::upkeep::remote::local;
 
@@ -32,6 +33,7 @@ enum Job {
     HighWatermarks,
     RecoveryPoints,
     LogStarts,
+    OwedCheckpoints,
     Retention,
     Producers,
     IdleFiles,
@@ -59,7 +61,7 @@ pub async fn run(plane: Arc<Plane>) {
     }
 }
 
-fn intervals(plane: &Plane) -> [(Job, Duration); 8] {
+fn intervals(plane: &Plane) -> [(Job, Duration); 9] {
     let (log, replication) = (&plane.options.config.log, &plane.options.config.replication);
     let bounded =
         |interval: Duration| interval.clamp(Duration::from_millis(10), Duration::from_secs(24 * 3600));
@@ -69,6 +71,7 @@ fn intervals(plane: &Plane) -> [(Job, Duration); 8] {
         (Job::HighWatermarks, bounded(replication.high_watermark_checkpoint_interval)),
         (Job::RecoveryPoints, bounded(log.recovery_point_checkpoint_interval)),
         (Job::LogStarts, bounded(log.start_offset_checkpoint_interval)),
+        (Job::OwedCheckpoints, OWED_RETRY),
         (Job::Retention, bounded(log.retention_check_interval)),
         (Job::Producers, bounded(log.producer_expiration_check_interval)),
         (Job::IdleFiles, IDLE),
@@ -88,6 +91,7 @@ async fn carry_out(plane: &Arc<Plane>, job: Job) {
             checkpoint::write(plane, RECOVERY_POINT).await;
         }
         Job::LogStarts => checkpoint::write(plane, LOG_START).await,
+        Job::OwedCheckpoints => checkpoint::write_owed(plane).await,
         Job::Retention => retain(plane).await,
         Job::Producers => expire_producers(plane),
         Job::IdleFiles => release_idle(plane),

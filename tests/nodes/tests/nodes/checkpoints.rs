@@ -6,11 +6,11 @@
 use std::path::Path;
 use std::time::Duration;
 
-use log::checkpoint::{self, OF_EACH_LOG};
+use log::checkpoint::{self, LOG_START, OF_EACH_LOG};
 use log::disk::{Disk, MemDisk};
 use wire::messages::{DeleteTopicsRequest, ResponseKind, topic};
 
-use crate::support::records::{batch, create, delete_records, produce};
+use crate::support::records::{batch, check_led, create, create_on, delete_records, offset_at, produce};
 use crate::support::{Client, Cluster, run};
 
 /// The three checkpoints of `disk`, as `topic-partition@offset`.
@@ -84,5 +84,51 @@ fn a_start_lowers_the_checkpoints_to_what_is_left_of_a_log() {
         cluster.boot(1).await;
         cluster.kill(1);
         check(cluster.disk(1), ["t-0@3 u-0@0", "t-0@3 u-0@0", "t-0@1"]);
+    });
+}
+
+/// Node 2 leads `t` and node 3 follows; it has three records. With it a client of the leader.
+async fn replicated() -> (Cluster, Client) {
+    // Without a reserve nothing but the checkpoints notices that a disk is full.
+    let cluster = Cluster::start_configured(1, 3, "log.dir.reserve.bytes=0\n").await;
+    let client = cluster.client(2).await;
+    create_on(&client, "t", &[2, 3], &[]).await;
+    check_led(&client, "t", "2 [2, 3]").await;
+    produce(&client, "t", -1, batch(&["a", "b", "c"], None)).await.expect("taken");
+    (cluster, client)
+}
+
+#[test]
+fn no_deletion_is_acknowledged_that_a_replica_has_no_room_to_write_down() {
+    for (full, refusal) in [(2, "KAFKA_STORAGE_ERROR"), (3, "REQUEST_TIMED_OUT")] {
+        run(async move {
+            let (cluster, client) = replicated().await;
+            let disk = cluster.disk(full);
+            disk.set_capacity(Some(disk.used_bytes()));
+            assert_eq!(delete_records(&client, "t", 1, 500).await, refusal);
+            disk.set_capacity(None);
+            // Nobody has to ask again for that.
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            assert_eq!(said(disk)[2], "t-0@1");
+            assert_eq!(delete_records(&client, "t", 1, 5_000).await, "low 1");
+        });
+    }
+}
+
+#[test]
+fn a_digit_that_flips_in_a_logs_start_after_a_kill_hides_no_record() {
+    run(async {
+        let mut cluster = stopped().await;
+        cluster.boot(1).await;
+        cluster.ready(1).await;
+        cluster.kill_to_return(1);
+        // The 1 of `t 0 1` becomes a 3.
+        let digit = "0\n2\nt 0 ".len() as u64;
+        cluster.disk(1).flip(&Path::new("/data").join(LOG_START), digit, 2).expect("it is there");
+        cluster.boot(1).await;
+        cluster.ready(1).await;
+        let client = cluster.client(1).await;
+        check_led(&client, "t", "1 [1]").await;
+        assert_eq!(offset_at(&client, "t", -2).await, 0);
     });
 }

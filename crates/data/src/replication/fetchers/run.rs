@@ -71,8 +71,8 @@ impl Follow {
             let config = &self.plane.options.config.replication;
             let partition_bytes_max = i32::try_from(config.fetch_bytes_max).unwrap_or(i32::MAX);
             let plane = &self.plane;
-            let pause = plane.throttles.follower.pauses_until(now);
-            let rests_until = |followed: &Followed| pace::rests_until(plane, pause, followed);
+            let debts = pace::Debts::at(plane, now);
+            let rests_until = |followed: &Followed| pace::rests_until(plane, debts, followed);
             let round = self.session.gather(&self.lane, self.first, now, partition_bytes_max, rests_until);
             if round.partitions == 0 {
                 self.session.restart();
@@ -215,7 +215,7 @@ impl Follow {
             self.forget_what_was_cut().await;
         } else if deletes {
             // The next fetch tells the leader that they are gone here: a kill must not bring them back.
-            checkpoint::write(&self.plane, LOG_START).await;
+            checkpoint::correct(&self.plane, LOG_START).await;
         }
         // What flush.messages asks for: the next fetch tells the leader that it is safe here.
         for (partition, end) in to_sync {
@@ -239,9 +239,9 @@ impl Follow {
     /// The checkpoints must not say that records are durable, committed or deleted which are gone: after a crash,
     /// those that took their offsets would be taken for it.
     async fn forget_what_was_cut(&self) {
-        checkpoint::write(&self.plane, LOG_START).await;
-        checkpoint::write(&self.plane, RECOVERY_POINT).await;
-        checkpoint::write(&self.plane, HIGH_WATERMARK).await;
+        checkpoint::correct(&self.plane, LOG_START).await;
+        checkpoint::correct(&self.plane, RECOVERY_POINT).await;
+        checkpoint::correct(&self.plane, HIGH_WATERMARK).await;
     }
 
     /// Followers whose log's end the leader does not have: asks what it has.

@@ -67,7 +67,7 @@ pub(super) async fn one(plane: &Arc<Plane>, key: Key, to: usize) {
     plane.moves.finish(key, to, moved.map(|from| (from, to)));
     if moved.is_some() {
         for name in OF_EACH_LOG {
-            checkpoint::write(plane, name).await;
+            checkpoint::correct(plane, name).await;
         }
         // Where it lies is told to the controller as after a step of the metadata.
         plane.applied.send_modify(|_| {});

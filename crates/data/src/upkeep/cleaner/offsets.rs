@@ -88,10 +88,10 @@ impl CleanedOffsets {
         let blocking = plane.options.blocking.clone();
         let work = move || {
             for (at, (dir, lines)) in plane.dirs.all.iter().zip(&dirs).enumerate() {
-                if plane.dirs.failed.contains(at) || !plane.dirs.checkpoints.is_new(CLEANED, &dir.0, lines) {
-                    continue;
-                }
-                if let Err(error) = checkpoint::write(plane.dirs.disk.as_ref(), &dir.0, CLEANED, lines) {
+                if !plane.dirs.failed.contains(at)
+                    && let Err(error) =
+                        plane.dirs.checkpoints.write(plane.dirs.disk.as_ref(), &dir.0, CLEANED, lines)
+                {
                     tracing::warn!(dir = %dir.0.display(), %error, "what was cleaned cannot be written down");
                 }
             }

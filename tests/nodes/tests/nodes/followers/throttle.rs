@@ -9,6 +9,7 @@ use crate::support::{Client, Cluster, run};
 
 const LEADERS: &str = "leader.replication.throttled";
 const FOLLOWERS: &str = "follower.replication.throttled";
+const ALL_MOVES: &str = "replica.move.max.bytes.per.second";
 
 /// Three megabytes in thirty batches.
 async fn fill(client: &Client, name: &str) {
@@ -18,16 +19,18 @@ async fn fill(client: &Client, name: &str) {
     }
 }
 
-/// A partition of three megabytes on 2 that moves to 3, and what is set before: `side`'s list of replicas, at
-/// 200,000 bytes a second. How long it takes.
-async fn moves(side: &str, list: &str) -> Duration {
+/// A partition of three megabytes on 2 that moves to 3, and what is set before: the key of a `rate` of 200,000 bytes
+/// a second, and configs of the topic. How long it takes.
+async fn moves(rate: &str, configs: &[(&str, &str)]) -> Duration {
     let cluster = Cluster::start_with(1, 3).await;
     let client = cluster.client(1).await;
     create_on(&client, "t", &[2], &[]).await;
     check_led(&client, "t", "2 [2]").await;
     fill(&cluster.client(2).await, "t").await;
-    configure(&client, 4, "", &format!("{side}.rate"), "200000").await;
-    configure(&client, 2, "t", &format!("{side}.replicas"), list).await;
+    configure(&client, 4, "", rate, "200000").await;
+    for (key, value) in configs {
+        configure(&client, 2, "t", key, value).await;
+    }
     let begun = Instant::now();
     reassign(&client, "t", &[3]).await;
     check_led(&client, "t", "3 [3]").await;
@@ -38,7 +41,7 @@ async fn moves(side: &str, list: &str) -> Duration {
 
 fn check(side: &'static str, list: &'static str, is_slow: bool) {
     run(async move {
-        let took = moves(side, list).await;
+        let took = moves(&format!("{side}.rate"), &[(&format!("{side}.replicas"), list)]).await;
         let expected = if is_slow { 8..=16 } else { 0..=2 };
         assert!(expected.contains(&took.as_secs()), "{side} {list}: {took:?}");
     });
@@ -59,10 +62,19 @@ fn a_follower_fetches_within_its_bound_while_it_is_added() {
 }
 
 #[test]
+fn one_key_bounds_all_that_is_added_without_any_list() {
+    run(async {
+        let took = moves(ALL_MOVES, &[]).await;
+        assert!((8..=16).contains(&took.as_secs()), "{took:?}");
+    });
+}
+
+#[test]
 fn replicas_in_sync_are_not_held_back_and_a_forgotten_bound_ends_with_the_move() {
     run(async {
         let mut cluster = Cluster::start_with(1, 3).await;
         let client = cluster.client(1).await;
+        configure(&client, 4, "", ALL_MOVES, "1000").await;
         for (side, key) in [(LEADERS, "0:2"), (FOLLOWERS, "0:3")] {
             configure(&client, 4, "", &format!("{side}.rate"), "1000").await;
             for name in ["named", "starred"] {
