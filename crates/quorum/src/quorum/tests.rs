@@ -125,6 +125,11 @@ fn one_that_was_away_for_long_gets_a_snapshot_and_the_tail() {
         for number in 1..100 {
             trio.append(number).await;
         }
+        // The leader's log does not grow for as long as a voter is down.
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        assert!(
+            trio.running[leader].as_ref().expect("up").quorum.status().borrow().log_start > Offset::new(50)
+        );
         trio.revive(away).await;
         let last = trio.append(100).await;
         trio.settle(last).await;
