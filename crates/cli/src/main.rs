@@ -18,7 +18,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 
 use tools::failure::Failure;
 use tools::{
-    acls, cluster, consume, dump, groups, produce, quorum_describe, quotas, storage, tokens, topics,
+    acls, brokers, cluster, consume, dump, groups, produce, quorum_describe, quotas, storage, tokens, topics,
     transactions, users, voters,
 };
 
@@ -70,6 +70,9 @@ enum Command {
     /// Say who may do what.
     #[command(subcommand)]
     Acls(acls::Command),
+    /// Spread replicas over brokers that come, and take them off those that go.
+    #[command(subcommand)]
+    Brokers(brokers::Command),
     /// See whether all of a cluster is well.
     #[command(subcommand)]
     Cluster(cluster::Command),
@@ -126,6 +129,7 @@ fn main() -> ExitCode {
         Command::Users(command) => users::run(command),
         Command::Tokens(command) => tokens::run(command),
         Command::Acls(command) => acls::run(command),
+        Command::Brokers(command) => brokers::run(command),
         Command::Cluster(command) => cluster::run(command),
         Command::Quorum(QuorumCommand::Describe(arguments)) => quorum_describe::run(&arguments),
         Command::Quorum(QuorumCommand::Add(arguments)) => voters::add::run(&arguments),

@@ -4,6 +4,8 @@
 //! exit status 3, an answer that says no is 1; errors that pass by themselves are
 //! tried again until [`PATIENCE`] is over.
 
+mod waiting;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::pin::{Pin, pin};
@@ -12,27 +14,24 @@ use std::time::Duration;
 
 use clap::Args;
 use config::Approach;
-use model::ErrorCode;
+use model::{ErrorCode, NodeId};
 use net::{ConnectOptions, Connection, Network, TcpNetwork};
 use tokio::time::Instant;
 use wire::api::Api;
+use wire::messages::describe_cluster_response::DescribeClusterBroker;
 use wire::messages::metadata_request::MetadataRequestTopic;
 use wire::messages::{
-    ApiVersionsRequest, MetadataRequest, MetadataResponse, RequestKind, ResponseKind, WireUuid, text, topic,
+    ApiVersionsRequest, DescribeClusterRequest, MetadataRequest, MetadataResponse, RequestKind, ResponseKind,
+    WireUuid, text, topic,
 };
 
+pub use crate::client::waiting::{PATIENCE, PAUSE, Patience, Showing};
 use crate::config_file;
 use crate::failure::{Failure, Outcome};
 
 /// For one request; above what a broker waits for replicas.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long errors that pass by themselves (elections, restarts) are waited out.
-pub const PATIENCE: Duration = Duration::from_secs(30);
-/// Nobody waits for longer until a topic shows that was created.
-const SHOWS_WITHIN: Duration = Duration::from_secs(5);
-/// Between two tries.
-pub const PAUSE: Duration = Duration::from_millis(100);
 
 /// What every command that speaks to a cluster takes.
 #[derive(Args, Clone)]
@@ -243,6 +242,20 @@ impl Cluster {
         Ok(if self.nodes.contains_key(&id) { To::Node(id) } else { To::Any })
     }
 
+    /// The brokers that serve, by their ids.
+    pub async fn serving(&mut self) -> Outcome<Vec<NodeId>> {
+        let brokers = self.metadata(Some(&[]), false).await?.brokers;
+        let serves = |id: &&i32| brokers.iter().any(|broker| broker.node_id.0 == **id);
+        Ok(self.nodes.keys().filter(serves).copied().map(NodeId::new).collect())
+    }
+
+    /// All brokers, those that are fenced too.
+    pub async fn registered(&mut self) -> Outcome<Vec<DescribeClusterBroker>> {
+        let request =
+            DescribeClusterRequest::default().with_endpoint_type(1).with_include_fenced_brokers(true);
+        Ok(answer!(DescribeCluster, self.ask(To::Any, request).await?).brokers)
+    }
+
     /// The nodes that are known by now.
     pub fn node_ids(&self) -> Vec<i32> {
         self.nodes.keys().copied().collect()
@@ -281,16 +294,15 @@ impl Cluster {
         let names: Vec<String> = created.keys().cloned().collect();
         // Kafka before 2.8 has no ids.
         let has_ids = created.values().all(|id| !id.is_nil());
-        let deadline = Instant::now() + SHOWS_WITHIN;
-        while has_ids && !names.is_empty() && Instant::now() < deadline {
+        let showing = Showing::begin();
+        while has_ids && !names.is_empty() {
             let response = self.metadata(Some(&names), false).await?;
             let shows = |id: &WireUuid| {
                 response.topics.iter().any(|topic| topic.topic_id == *id && topic.error_code == 0)
             };
-            if created.values().all(shows) {
+            if created.values().all(shows) || !showing.waits().await {
                 break;
             }
-            tokio::time::sleep(PAUSE).await;
         }
         Ok(())
     }
@@ -299,11 +311,12 @@ impl Cluster {
         match to {
             To::Node(id) => self.nodes.get(&id).cloned().into_iter().collect(),
             To::Any => {
-                // Those that answered before come first: a dead bootstrap node is dialled once.
-                let linked = self.links.keys().cloned();
-                let others = self.bootstrap.iter().chain(self.nodes.values()).cloned();
-                let mut all: Vec<Address> = linked.collect();
-                for address in others {
+                // Those that answered before come first: a dead bootstrap node is dialled once. Of them always the same
+                // one, for another may not know yet what that has told.
+                let known = self.bootstrap.iter().chain(self.nodes.values());
+                let linked = known.clone().filter(|address| self.links.contains_key(address));
+                let mut all: Vec<Address> = Vec::new();
+                for address in linked.chain(known).cloned() {
                     if !all.contains(&address) {
                         all.push(address);
                     }
@@ -418,6 +431,18 @@ pub fn unexpected() -> Failure {
     Failure::refused(
         "cannot read the answer: it is of another kind than was asked for; is this a Kafka port?",
     )
+}
+
+/// Fails where an answer's error code says no to `deed`.
+pub fn check(deed: &str, code: i16, message: Option<&str>) -> Outcome {
+    let code = ErrorCode::from_code(code);
+    if code.is_error() { Err(refused(deed, code, message)) } else { Ok(()) }
+}
+
+/// The same for who has [`Patience`]: an error that passes by itself counts as a cluster that was not reached.
+pub fn check_passing(deed: &str, code: i16, message: Option<&str>) -> Outcome {
+    let passes = ErrorCode::from_code(code).is_retriable();
+    check(deed, code, message).map_err(|no| if passes { Failure::unreachable(no.to_string()) } else { no })
 }
 
 /// The cluster's no to `deed`.

@@ -7,9 +7,11 @@
 //! Nothing here runs a node: that is the binary's part, which is built while this is.
 
 pub mod acls;
+pub mod brokers;
 pub mod client;
 pub mod cluster;
 pub mod config_file;
+mod configs;
 pub mod consume;
 mod coordinator;
 pub mod dump;
@@ -20,6 +22,8 @@ pub mod output;
 pub mod produce;
 pub mod quorum_describe;
 pub mod quotas;
+mod reassign;
+mod size;
 pub mod storage;
 mod time;
 pub mod tokens;

@@ -1,13 +1,13 @@
 //! `kastle quorum describe`: the metadata quorum's leader, and how far each replica has come.
 
 use clap::Args;
-use model::{ErrorCode, METADATA_TOPIC};
+use model::METADATA_TOPIC;
 use serde_json::{Value, json};
 use wire::messages::describe_quorum_request::{PartitionData as AskedPartition, TopicData as AskedTopic};
 use wire::messages::describe_quorum_response::{Node, PartitionData, ReplicaState};
 use wire::messages::{DescribeQuorumRequest, from_wire_uuid, topic};
 
-use crate::client::{Cluster, Target, To, answer, converse, refused, unexpected};
+use crate::client::{Cluster, Target, To, answer, check, converse, unexpected};
 use crate::failure::{Outcome, say};
 use crate::output;
 
@@ -40,17 +40,12 @@ pub async fn ask_with_nodes(cluster: &mut Cluster) -> Outcome<(PartitionData, Ve
     let asked = AskedTopic::default().with_topic_name(topic(METADATA_TOPIC)).with_partitions(vec![partition]);
     let request = DescribeQuorumRequest::default().with_topics(vec![asked]);
     let response = answer!(DescribeQuorum, cluster.ask(To::Any, request).await?);
-    check(response.error_code, response.error_message.as_deref())?;
+    check("describe the quorum", response.error_code, response.error_message.as_deref())?;
     let nodes = response.nodes;
     let found = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
     let Some(quorum) = found else { return Err(unexpected()) };
-    check(quorum.error_code, quorum.error_message.as_deref())?;
+    check("describe the quorum", quorum.error_code, quorum.error_message.as_deref())?;
     Ok((quorum, nodes))
-}
-
-fn check(code: i16, message: Option<&str>) -> Outcome {
-    let code = ErrorCode::from_code(code);
-    if code.is_error() { Err(refused("describe the quorum", code, message)) } else { Ok(()) }
 }
 
 /// Voters first; each with its role.

@@ -3,7 +3,18 @@
 //! `2026-01-31T08:30:00.000Z`, `2026-01-31T08:30:00+02:00`, `2026-01-31`, or milliseconds since 1970; spans as `90s`,
 //! `15m`, `2h`, `7d`, or `P1DT2H30M5S`. Without a zone a time is UTC's.
 
+use std::time::Duration;
+
 const DAY_MS: i64 = 86_400_000;
+
+/// Roughly how long: `40 s`, `3 min`, `2.5 h`.
+pub fn span(span: Duration) -> String {
+    match span.as_secs_f64() {
+        seconds @ ..100.0 => format!("{:.0} s", seconds.ceil()),
+        seconds @ ..6_000.0 => format!("{:.0} min", seconds / 60.0),
+        seconds => format!("{:.1} h", seconds / 3_600.0),
+    }
+}
 
 /// Milliseconds since 1970.
 pub fn timestamp(text: &str) -> Option<i64> {

@@ -5,11 +5,10 @@ mod end;
 mod list;
 
 use clap::Subcommand;
-use model::ErrorCode;
 use wire::messages::describe_delegation_token_response::DescribedDelegationToken;
 use wire::messages::{Bytes, DescribeDelegationTokenRequest};
 
-use crate::client::{Cluster, To, answer, refused};
+use crate::client::{Cluster, To, answer, check};
 use crate::failure::{Failure, Outcome};
 
 #[derive(Subcommand)]
@@ -37,7 +36,7 @@ pub fn run(command: Command) -> Outcome {
 async fn all(cluster: &mut Cluster) -> Outcome<Vec<DescribedDelegationToken>> {
     let request = DescribeDelegationTokenRequest::default().with_owners(None);
     let response = answer!(DescribeDelegationToken, cluster.ask(To::Any, request).await?);
-    check("list the tokens", response.error_code).map(|()| response.tokens)
+    check("list the tokens", response.error_code, None).map(|()| response.tokens)
 }
 
 /// The password by which requests name a token.
@@ -48,11 +47,4 @@ async fn password(cluster: &mut Cluster, id: &str) -> Outcome<Bytes> {
             "cannot change {id}: you have no such token; `kastle tokens list` shows yours"
         ))
     })
-}
-
-fn check(deed: &str, code: i16) -> Outcome {
-    match ErrorCode::from_code(code) {
-        ErrorCode::None => Ok(()),
-        code => Err(refused(deed, code, None)),
-    }
 }

@@ -6,6 +6,7 @@ mod delete;
 mod describe;
 mod list;
 mod offsets;
+mod replicate;
 
 use clap::Subcommand;
 
@@ -23,6 +24,8 @@ pub enum Command {
     Offsets(offsets::Arguments),
     /// Add partitions and change configs.
     Alter(alter::Arguments),
+    /// Give topics more replicas, or fewer.
+    Replicate(replicate::Arguments),
     /// Delete topics.
     Delete(delete::Arguments),
 }
@@ -34,12 +37,11 @@ pub fn run(command: Command) -> Outcome {
         Command::Describe(arguments) => describe::run(&arguments),
         Command::Offsets(arguments) => offsets::run(&arguments),
         Command::Alter(arguments) => alter::run(&arguments),
+        Command::Replicate(arguments) => replicate::run(&arguments),
         Command::Delete(arguments) => delete::run(&arguments),
     }
 }
 
-/// The resource type of a topic in config requests.
-pub(crate) const TOPIC_RESOURCE: i8 = 2;
 /// How long the cluster may take.
 const TIMEOUT_MS: i32 = 25_000;
 

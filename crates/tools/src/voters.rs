@@ -9,7 +9,6 @@ pub mod replace;
 
 use std::time::Duration;
 
-use model::ErrorCode;
 use serde_json::json;
 use tokio::time::Instant;
 use wire::messages::describe_quorum_response::{Node, PartitionData, ReplicaState};
@@ -17,7 +16,7 @@ use wire::messages::{
     AddRaftVoterRequest, RemoveRaftVoterRequest, WireUuid, add_raft_voter_request, from_wire_uuid,
 };
 
-use crate::client::{Cluster, PAUSE, To, answer, refused};
+use crate::client::{Cluster, PAUSE, To, answer, check};
 use crate::failure::{Failure, Outcome, say};
 use crate::{output, quorum_describe};
 
@@ -103,11 +102,6 @@ async fn remove(cluster: &mut Cluster, node: i32, directory: WireUuid) -> Outcom
     let request = request.with_voter_id(node).with_voter_directory_id(directory);
     let response = answer!(RemoveRaftVoter, cluster.ask(To::Any, request).await?);
     check(&format!("remove controller {node}"), response.error_code, response.error_message.as_deref())
-}
-
-fn check(what: &str, code: i16, message: Option<&str>) -> Outcome {
-    let code = ErrorCode::from_code(code);
-    if code.is_error() { Err(refused(what, code, message)) } else { Ok(()) }
 }
 
 /// Says what was done, and who votes now.

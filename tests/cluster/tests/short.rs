@@ -51,7 +51,7 @@ fn check_one(trouble: Trouble, strikes: u32) {
 
 #[test]
 fn nothing_acknowledged_is_lost_while_nodes_are_killed_and_replicas_move() {
-    check(&[(Trouble::Kill, 3), (Trouble::KillAll, 2), (Trouble::Reassign, 3)]);
+    check(&[(Trouble::Kill, 3), (Trouble::KillAll, 2), (Trouble::Reassign, 3), (Trouble::Drain, 2)]);
 }
 
 #[test]

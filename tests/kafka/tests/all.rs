@@ -2,6 +2,7 @@
 
 mod answers;
 mod broker;
+mod brokers;
 mod client_metrics;
 mod controllers;
 mod exactly_once;
@@ -12,6 +13,7 @@ mod quotas;
 mod security;
 mod share_groups;
 mod shares;
+mod shell;
 mod streams_groups;
 mod takeover;
 mod tickets;

@@ -24,6 +24,7 @@ pub const MAP: &[(&str, Kind)] = &[
     ("delivery", Kind::Pure),
     ("remote", Kind::Pure),
     ("telemetry", Kind::Pure),
+    ("balance", Kind::Pure),
     ("coordinator", Kind::Pure),
     ("log", Kind::Files),
     ("net", Kind::Shell),

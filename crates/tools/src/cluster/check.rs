@@ -12,15 +12,12 @@ use tokio::task::JoinSet;
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
 use wire::messages::describe_configs_request::DescribeConfigsResource;
 use wire::messages::metadata_response::MetadataResponseTopic;
-use wire::messages::{
-    DescribeClusterRequest, DescribeConfigsRequest, DescribeLogDirsRequest, ResponseKind, text,
-};
+use wire::messages::{DescribeConfigsRequest, DescribeLogDirsRequest, ResponseKind, text};
 
 use crate::client::{Cluster, Target, To, answer, converse};
 use crate::cluster::problems::{self, Node, State};
 use crate::failure::{Failure, Outcome, say};
-use crate::topics::TOPIC_RESOURCE;
-use crate::{output, quorum_describe};
+use crate::{configs, output, quorum_describe};
 
 const MIN_ISR: &str = "min.insync.replicas";
 /// Topics whose configs are asked for at once.
@@ -41,9 +38,8 @@ pub fn run(arguments: &Arguments) -> Outcome {
 
 async fn check(mut cluster: Cluster, arguments: &Arguments) -> Outcome {
     let patience = Duration::from_millis(arguments.timeout_ms);
-    let request = DescribeClusterRequest::default().with_endpoint_type(1).with_include_fenced_brokers(true);
-    let described = answer!(DescribeCluster, cluster.ask(To::Any, request).await?);
-    let nodes = ask_all(&cluster, described.brokers, patience).await;
+    let brokers = cluster.registered().await?;
+    let nodes = ask_all(&cluster, brokers, patience).await;
     let topics = cluster.metadata(None, false).await?.topics;
     let min_isr = min_isr(&mut cluster, &topics).await?;
     let quorum = tokio::time::timeout(patience, quorum_describe::ask(&mut cluster)).await;
@@ -95,7 +91,7 @@ async fn min_isr(
     for names in names.into_iter().collect::<Vec<_>>().chunks(TOPICS_AT_ONCE) {
         let resource = |name: &String| {
             DescribeConfigsResource::default()
-                .with_resource_type(TOPIC_RESOURCE)
+                .with_resource_type(configs::TOPIC)
                 .with_resource_name(text(name))
                 .with_configuration_keys(Some(vec![text(MIN_ISR)]))
         };

@@ -7,7 +7,7 @@ use wire::messages::describe_delegation_token_response::{
 };
 use wire::messages::{CreateDelegationTokenRequest, text};
 
-use crate::client::{Target, To, answer, converse};
+use crate::client::{Target, To, answer, check, converse};
 use crate::failure::{Failure, Outcome};
 use crate::time;
 use crate::tokens::list;
@@ -40,7 +40,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
         .with_max_lifetime_ms(span("make a token", arguments.lifetime.as_deref())?.unwrap_or(-1));
     converse(&arguments.target, async |mut cluster| {
         let made = answer!(CreateDelegationToken, cluster.ask(To::Any, request).await?);
-        super::check("make a token", made.error_code)?;
+        check("make a token", made.error_code, None)?;
         let token = DescribedDelegationToken::default()
             .with_principal_name(made.principal_name)
             .with_expiry_timestamp(made.expiry_timestamp_ms)

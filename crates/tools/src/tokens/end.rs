@@ -3,7 +3,7 @@
 use clap::Args;
 use wire::messages::{ExpireDelegationTokenRequest, RenewDelegationTokenRequest};
 
-use crate::client::{Target, To, answer, converse};
+use crate::client::{Target, To, answer, check, converse};
 use crate::failure::{Outcome, say};
 use crate::time;
 use crate::tokens::create::span;
@@ -26,7 +26,7 @@ pub fn renew(arguments: &Arguments) -> Outcome {
         let hmac = super::password(&mut cluster, &arguments.token).await?;
         let request = RenewDelegationTokenRequest::default().with_hmac(hmac).with_renew_period_ms(period);
         let renewed = answer!(RenewDelegationToken, cluster.ask(To::Any, request).await?);
-        super::check("renew the token", renewed.error_code)?;
+        check("renew the token", renewed.error_code, None)?;
         say(format_args!("{} expires at {}", arguments.token, time::text(renewed.expiry_timestamp_ms)))
     })
 }
@@ -38,7 +38,7 @@ pub fn expire(arguments: &Arguments) -> Outcome {
         let request =
             ExpireDelegationTokenRequest::default().with_hmac(hmac).with_expiry_time_period_ms(period);
         let expired = answer!(ExpireDelegationToken, cluster.ask(To::Any, request).await?);
-        super::check("end the token", expired.error_code)?;
+        check("end the token", expired.error_code, None)?;
         match period {
             ..0 => say(format_args!("{} has ended", arguments.token)),
             _ => say(format_args!(

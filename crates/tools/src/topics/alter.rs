@@ -1,18 +1,14 @@
 //! `kastle topics alter NAME`: more partitions, other configs.
 
 use clap::Args;
-use model::ErrorCode;
 use wire::messages::create_partitions_request::CreatePartitionsTopic;
-use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use wire::messages::{CreatePartitionsRequest, IncrementalAlterConfigsRequest, text, topic};
+use wire::messages::incremental_alter_configs_request::AlterableConfig;
+use wire::messages::{CreatePartitionsRequest, topic};
 
-use crate::client::{Cluster, Target, To, answer, converse, refused};
+use crate::client::{Cluster, Target, To, answer, check, converse};
 use crate::failure::{Failure, Outcome, say};
-use crate::output;
-use crate::topics::{TIMEOUT_MS, TOPIC_RESOURCE, split_config};
-
-const SET: i8 = 0;
-const DELETE: i8 = 1;
+use crate::topics::{TIMEOUT_MS, split_config};
+use crate::{configs, output};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -46,29 +42,17 @@ fn configs(arguments: &Arguments) -> Outcome<Vec<AlterableConfig>> {
     let mut configs = Vec::new();
     for text_of in &arguments.set {
         let (key, value) = split_config("--set", text_of)?;
-        let config = AlterableConfig::default().with_name(text(key)).with_config_operation(SET);
-        configs.push(config.with_value(Some(text(value))));
+        configs.push(configs::change(key, Some(value)));
     }
-    for key in &arguments.unset {
-        configs.push(
-            AlterableConfig::default().with_name(text(key)).with_config_operation(DELETE).with_value(None),
-        );
-    }
+    configs.extend(arguments.unset.iter().map(|key| configs::change(key, None)));
     Ok(configs)
 }
 
 async fn alter(mut cluster: Cluster, configs: Vec<AlterableConfig>, arguments: &Arguments) -> Outcome {
     let name = &arguments.name;
+    let deed = format!("alter {name}");
     if !configs.is_empty() {
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(TOPIC_RESOURCE)
-            .with_resource_name(text(name))
-            .with_configs(configs);
-        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-        let response = answer!(IncrementalAlterConfigs, cluster.ask(To::Any, request).await?);
-        for result in &response.responses {
-            check(name, result.error_code, result.error_message.as_deref())?;
-        }
+        configs::alter(&mut cluster, To::Any, (configs::TOPIC, name), configs, &deed).await?;
     }
     if let Some(count) = arguments.partitions {
         let wanted =
@@ -78,16 +62,11 @@ async fn alter(mut cluster: Cluster, configs: Vec<AlterableConfig>, arguments: &
         let controller = cluster.controller().await?;
         let response = answer!(CreatePartitions, cluster.ask(controller, request).await?);
         for result in &response.results {
-            check(name, result.error_code, result.error_message.as_deref())?;
+            check(&deed, result.error_code, result.error_message.as_deref())?;
         }
     }
     if arguments.target.json {
         return output::json(&serde_json::json!({"altered": name}));
     }
     say(format_args!("altered {name}"))
-}
-
-fn check(name: &str, code: i16, message: Option<&str>) -> Outcome {
-    let code = ErrorCode::from_code(code);
-    if code.is_error() { Err(refused(&format!("alter {name}"), code, message)) } else { Ok(()) }
 }

@@ -3,14 +3,13 @@
 use clap::Args;
 use model::ErrorCode;
 use serde_json::{Value, json};
-use wire::messages::describe_configs_request::DescribeConfigsResource;
+use wire::messages::from_wire_uuid;
 use wire::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-use wire::messages::{DescribeConfigsRequest, from_wire_uuid, text};
 
-use crate::client::{Cluster, Target, To, answer, converse, refused};
+use crate::client::{Cluster, Target, To, converse, refused};
+use crate::configs;
 use crate::failure::{Outcome, say};
 use crate::output::{self, list};
-use crate::topics::TOPIC_RESOURCE;
 
 /// The source of a value that was set on the topic itself.
 const SET_ON_TOPIC: i8 = 1;
@@ -58,28 +57,9 @@ async fn describe(mut cluster: Cluster, arguments: &Arguments) -> Outcome {
 
 /// Keys and values of a topic.
 async fn configs(cluster: &mut Cluster, name: &str, all: bool) -> Outcome<Vec<(String, String)>> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(TOPIC_RESOURCE)
-        .with_resource_name(text(name))
-        .with_configuration_keys(None);
-    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let response = answer!(DescribeConfigs, cluster.ask(To::Any, request).await?);
-    let mut configs = Vec::new();
-    for result in response.results {
-        let code = ErrorCode::from_code(result.error_code);
-        if code.is_error() {
-            return Err(refused(
-                &format!("describe the configs of {name}"),
-                code,
-                result.error_message.as_deref(),
-            ));
-        }
-        let shown = result.configs.into_iter().filter(|config| all || config.config_source == SET_ON_TOPIC);
-        configs.extend(shown.map(|config| {
-            (config.name.to_string(), config.value.map(|value| value.to_string()).unwrap_or_default())
-        }));
-    }
-    Ok(configs)
+    let configs = configs::describe(cluster, To::Any, (configs::TOPIC, name), None).await?;
+    let shown = configs.into_iter().filter(|config| all || config.config_source == SET_ON_TOPIC);
+    Ok(shown.map(|it| (it.name.to_string(), it.value.as_deref().unwrap_or_default().to_owned())).collect())
 }
 
 fn sorted(topic: &MetadataResponseTopic) -> Vec<&MetadataResponsePartition> {

@@ -3,10 +3,10 @@
 use clap::Args;
 use model::ErrorCode;
 
-use crate::client::{Target, To, answer, converse};
+use crate::client::{Target, To, answer, check, converse};
 use crate::failure::{Failure, Outcome};
 use crate::quorum_describe::silent_voters;
-use crate::voters::{Quorum, check, remove, tell};
+use crate::voters::{Quorum, remove, tell};
 
 #[derive(Args)]
 pub struct Arguments {

@@ -6,6 +6,7 @@
 //! is checked.
 
 mod bad_disk;
+mod drain;
 mod partition;
 
 use std::time::Duration;
@@ -54,6 +55,8 @@ pub enum Trouble {
     BadDisk,
     /// Every partition moves on by one node, while one node after the other is killed.
     Reassign,
+    /// One broker after the other is drained by `kastle brokers` while another is killed, and gets its share again.
+    Drain,
 }
 
 impl Trouble {
@@ -63,7 +66,7 @@ impl Trouble {
             Self::Pause => impatient(),
             Self::Partition => impatient().with_links().with("replica.lag.time.max.ms=2000"),
             Self::BadDisk => Shape::of(3).with_disks().with("log.flush.interval.messages=100"),
-            Self::Reassign => Shape::of(4),
+            Self::Reassign | Self::Drain => Shape::of(4),
             _ => Shape::of(3),
         }
     }
@@ -94,6 +97,7 @@ impl Trouble {
             }
             Self::NoRoom => lack_room(cluster, at, interval / 2)?,
             Self::BadDisk => bad_disk::strike(cluster, round, interval / 2)?,
+            Self::Drain => drain::strike(cluster, at, interval / 4)?,
             Self::Reassign => {
                 move_on(cluster, name, partitions, round)?;
                 kill(cluster, at, interval / 2)?;
@@ -138,13 +142,18 @@ fn await_metadata(
     what: &str,
     holds: impl Fn(&MetadataResponse) -> bool,
 ) -> Result<()> {
+    let seen = || block_on(cluster.metadata_of(witness));
+    await_that(what, || Ok(holds(&seen()?))).with_context(|| format!("node {witness} sees {:?}", seen()))
+}
+
+fn await_that(what: &str, holds: impl Fn() -> Result<bool>) -> Result<()> {
     for _ in 0..TRIES {
-        if holds(&block_on(cluster.metadata_of(witness))?) {
+        if holds()? {
             return Ok(());
         }
         std::thread::sleep(LOOK_PAUSE);
     }
-    bail!("node {witness} does not see that {what}: {:?}", block_on(cluster.metadata_of(witness))?);
+    bail!("it does not come true that {what}");
 }
 
 fn partitions(seen: &MetadataResponse) -> impl Iterator<Item = &MetadataResponsePartition> {

@@ -1,0 +1,264 @@
+//! A layout while a plan is made of it: who has what, counted as replicas are put elsewhere.
+//!
+//! Brokers, topics and partitions go by their places in the layout's order, for a plan looks at each of them many
+//! times. Every change passes [`Board::set`].
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use model::{NodeId, TopicPartition};
+
+use crate::layout::{Layout, Move, Partition, State};
+
+/// A broker's place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct BrokerAt(usize);
+
+/// A topic's place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TopicAt(usize);
+
+/// A partition's place; those of a topic follow one another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PartitionAt(usize);
+
+/// What a broker is to a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    Replica,
+    /// The first of them.
+    Leader,
+}
+
+/// Which partitions are counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Among {
+    Topic(TopicAt),
+    All,
+}
+
+/// Who has what.
+pub struct Board<'a> {
+    brokers: Vec<Share>,
+    topics: Vec<Range<PartitionAt>>,
+    partitions: Vec<Piece<'a>>,
+}
+
+/// A partition, and where it lies by now.
+pub struct Piece<'a> {
+    pub name: &'a TopicPartition,
+    pub had: &'a Partition,
+    pub topic: TopicAt,
+    pub replicas: Vec<BrokerAt>,
+}
+
+/// What one broker has.
+struct Share {
+    node: NodeId,
+    /// The first broker of its rack.
+    rack: BrokerAt,
+    is_open: bool,
+    bytes: u64,
+    /// By role.
+    tallies: [Tally; 2],
+}
+
+#[derive(Clone)]
+struct Tally {
+    partitions: BTreeSet<PartitionAt>,
+    by_topic: Vec<usize>,
+}
+
+impl<'a> Board<'a> {
+    /// Of `layout`, where those who serve and are not `leaving` take replicas.
+    pub fn new(layout: &'a Layout, leaving: &[NodeId]) -> Self {
+        let mut board = Self { brokers: Vec::new(), topics: Vec::new(), partitions: Vec::new() };
+        layout.partitions.iter().for_each(|(name, had)| board.list(name, had));
+        let none = Tally { partitions: BTreeSet::new(), by_topic: vec![0; board.topics.len()] };
+        for (&node, broker) in &layout.brokers {
+            let rack =
+                BrokerAt(layout.brokers.values().take_while(|other| other.rack != broker.rack).count());
+            let is_open = broker.state == State::Serves && !leaving.contains(&node);
+            board.brokers.push(Share {
+                node,
+                rack,
+                is_open,
+                bytes: 0,
+                tallies: [none.clone(), none.clone()],
+            });
+        }
+        for at in board.partitions() {
+            let place = |node| board.brokers.binary_search_by_key(node, |share| share.node).map(BrokerAt);
+            let replicas: Result<_, _> = board.piece(at).had.replicas.iter().map(place).collect();
+            board.set(at, replicas.expect("a layout has each broker that it names"));
+        }
+        board
+    }
+
+    fn list(&mut self, name: &'a TopicPartition, had: &'a Partition) {
+        let at = PartitionAt(self.partitions.len());
+        if self.partitions.last().is_none_or(|last| last.name.topic != name.topic) {
+            self.topics.push(at..at);
+        }
+        let topic = TopicAt(self.topics.len() - 1);
+        self.topics[topic.0].end.0 += 1;
+        self.partitions.push(Piece { name, had, topic, replicas: Vec::new() });
+    }
+
+    pub fn partitions(&self) -> impl Iterator<Item = PartitionAt> + use<> {
+        (0..self.partitions.len()).map(PartitionAt)
+    }
+
+    /// Each topic by itself, then all together.
+    pub fn scopes(&self) -> impl Iterator<Item = Among> + use<> {
+        (0..self.topics.len()).map(|at| Among::Topic(TopicAt(at))).chain([Among::All])
+    }
+
+    /// The brokers that take replicas.
+    pub fn open(&self) -> impl Iterator<Item = BrokerAt> {
+        (0..self.brokers.len()).map(BrokerAt).filter(|&broker| self.is_open(broker))
+    }
+
+    /// The same, those first that have least: of `among`, of all, in bytes.
+    pub fn ranked(&self, role: Role, among: Among) -> Vec<BrokerAt> {
+        let mut open: Vec<BrokerAt> = self.open().collect();
+        open.sort_by_key(|&broker| self.burden(broker, role, among));
+        open
+    }
+
+    /// What [`Board::ranked`] goes by.
+    pub fn burden(&self, broker: BrokerAt, role: Role, among: Among) -> (usize, usize, u64) {
+        (self.count(broker, role, among), self.count(broker, role, Among::All), self.bytes(broker))
+    }
+
+    pub fn is_open(&self, broker: BrokerAt) -> bool {
+        self.brokers[broker.0].is_open
+    }
+
+    pub fn node(&self, broker: BrokerAt) -> NodeId {
+        self.brokers[broker.0].node
+    }
+
+    pub fn bytes(&self, broker: BrokerAt) -> u64 {
+        self.brokers[broker.0].bytes
+    }
+
+    pub fn piece(&self, at: PartitionAt) -> &Piece<'a> {
+        &self.partitions[at.0]
+    }
+
+    /// Of how many partitions a broker is that.
+    pub fn count(&self, broker: BrokerAt, role: Role, among: Among) -> usize {
+        let tally = &self.brokers[broker.0].tallies[role as usize];
+        match among {
+            Among::Topic(topic) => tally.by_topic[topic.0],
+            Among::All => tally.partitions.len(),
+        }
+    }
+
+    /// Of which.
+    pub fn held(&self, broker: BrokerAt, role: Role, among: Among) -> impl Iterator<Item = PartitionAt> {
+        let range = match among {
+            Among::Topic(topic) => self.topics[topic.0].clone(),
+            Among::All => PartitionAt(0)..PartitionAt(self.partitions.len()),
+        };
+        self.brokers[broker.0].tallies[role as usize].partitions.range(range).copied()
+    }
+
+    /// Whether the partition's topic is spread as evenly, or better, once `to` has the role that `from` has.
+    pub fn keeps_topic_even(&self, at: PartitionAt, role: Role, (from, to): (BrokerAt, BrokerAt)) -> bool {
+        let topic = Among::Topic(self.piece(at).topic);
+        self.count(from, role, topic) > self.count(to, role, topic)
+    }
+
+    /// How many replicas of a partition lie in the rack of `broker`, beside the one on `but`.
+    pub fn crowd(&self, at: PartitionAt, broker: BrokerAt, but: Option<BrokerAt>) -> usize {
+        let rack = self.brokers[broker.0].rack;
+        let others = self.piece(at).replicas.iter().filter(|&&other| Some(other) != but);
+        others.filter(|other| self.brokers[other.0].rack == rack).count()
+    }
+
+    /// Whether the replica on `from` can be copied to `to`, and is spread over racks as well there.
+    pub fn can_move(&self, at: PartitionAt, (from, to): (BrokerAt, BrokerAt)) -> bool {
+        let piece = self.piece(at);
+        piece.had.leader.is_some()
+            && !piece.replicas.contains(&to)
+            && self.crowd(at, to, Some(from)) <= self.crowd(at, from, Some(from))
+    }
+
+    /// Where one more replica of a partition lies best, or one `instead` of another.
+    pub fn best_place(&self, at: PartitionAt, instead: Option<BrokerAt>) -> Option<BrokerAt> {
+        let piece = self.piece(at);
+        let free = self.open().filter(|broker| !piece.replicas.contains(broker));
+        free.min_by_key(|&it| {
+            (self.crowd(at, it, instead), self.burden(it, Role::Replica, Among::Topic(piece.topic)))
+        })
+    }
+
+    /// `to` takes the place of `from` among the replicas. Where it has one, `from` gets that.
+    pub fn exchange(&mut self, at: PartitionAt, (from, to): (BrokerAt, BrokerAt)) {
+        assert!(self.is_open(to), "a broker that takes nothing got something");
+        let replicas = &self.piece(at).replicas;
+        assert!(replicas.contains(&from), "a broker gave what it has not");
+        let other = |&broker: &BrokerAt| match broker {
+            _ if broker == from => to,
+            _ if broker == to => from,
+            _ => broker,
+        };
+        self.set(at, replicas.iter().map(other).collect());
+    }
+
+    /// The partition has these replicas from now on.
+    pub fn set(&mut self, at: PartitionAt, replicas: Vec<BrokerAt>) {
+        assert!(!replicas.is_empty(), "a partition without replicas");
+        let piece = &mut self.partitions[at.0];
+        for (place, broker) in piece.replicas.iter().enumerate() {
+            let share = &mut self.brokers[broker.0];
+            share.bytes -= piece.had.bytes;
+            for tally in share.tallies_at(place) {
+                assert!(tally.partitions.remove(&at), "a replica that was not counted");
+                tally.by_topic[piece.topic.0] -= 1;
+            }
+        }
+        for (place, broker) in replicas.iter().enumerate() {
+            let share = &mut self.brokers[broker.0];
+            share.bytes += piece.had.bytes;
+            for tally in share.tallies_at(place) {
+                assert!(tally.partitions.insert(at), "two replicas on one broker");
+                tally.by_topic[piece.topic.0] += 1;
+            }
+        }
+        piece.replicas = replicas;
+    }
+
+    /// Whether the partition lies otherwise than in the layout.
+    pub fn is_changed(&self, at: PartitionAt) -> bool {
+        !self.nodes(at).eq(self.piece(at).had.replicas.iter().copied())
+    }
+
+    /// From the layout to here. What went back and forth on the way does not move.
+    pub fn moves(&self) -> Vec<Move> {
+        let moved = |at| {
+            let Piece { name, had, .. } = *self.piece(at);
+            Move {
+                partition: name.clone(),
+                from: had.replicas.clone(),
+                to: self.nodes(at).collect(),
+                bytes: had.bytes,
+            }
+        };
+        self.partitions().filter(|&at| self.is_changed(at)).map(moved).collect()
+    }
+
+    fn nodes(&self, at: PartitionAt) -> impl Iterator<Item = NodeId> {
+        self.piece(at).replicas.iter().map(|&broker| self.node(broker))
+    }
+}
+
+impl Share {
+    /// Those in which a replica counts that has that place in its partition's list.
+    fn tallies_at(&mut self, place: usize) -> &mut [Tally] {
+        let last = if place == 0 { Role::Leader } else { Role::Replica };
+        &mut self.tallies[..=last as usize]
+    }
+}

@@ -1,0 +1,79 @@
+//! `kastle brokers throttle [RATE]`: how fast each broker copies replicas that move to it.
+//!
+//! The bound is the cluster's and no part of a plan: it can change while replicas move, and one that is forgotten holds
+//! back nothing but later moves.
+
+use clap::Args;
+use model::NodeId;
+use serde_json::json;
+
+use crate::client::{Cluster, Showing, Target, To, converse};
+use crate::configs::{self, BROKER};
+use crate::failure::Outcome;
+use crate::{output, size};
+
+const KEY: &str = "replica.move.max.bytes.per.second";
+
+#[derive(Args)]
+pub struct Arguments {
+    /// Bytes a second, such as 50MB, or `none`. Without it the bound is shown.
+    #[arg(value_parser = read)]
+    rate: Option<Rate>,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// Bytes a second, if they are bounded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Rate(Option<u64>);
+
+pub fn run(arguments: &Arguments) -> Outcome {
+    converse(&arguments.target, async |mut cluster| {
+        if let Some(rate) = arguments.rate {
+            let change = configs::change(KEY, rate.0.map(|bytes| bytes.to_string()).as_deref());
+            configs::alter(&mut cluster, To::Any, (BROKER, ""), vec![change], "set the throttle").await?;
+            // A broker may have a bound of its own, and never show this one.
+            let showing = Showing::begin();
+            while rates(&mut cluster).await?.iter().any(|(_, has)| *has != rate) && showing.waits().await {}
+        }
+        let rates = rates(&mut cluster).await?.into_iter();
+        if arguments.target.json {
+            return output::json(
+                &rates.map(|(node, rate)| json!({ "node": node.get(), "bytesPerSecond": rate.0 })).collect(),
+            );
+        }
+        let text = |rate: Rate| rate.0.map_or_else(|| "none".to_owned(), |bytes| size::text(bytes) + "/s");
+        output::table(
+            &["NODE", "THROTTLE"],
+            rates.map(|(node, rate)| vec![node.to_string(), text(rate)]).collect(),
+        )
+    })
+}
+
+async fn rates(cluster: &mut Cluster) -> Outcome<Vec<(NodeId, Rate)>> {
+    let mut rates = Vec::new();
+    for node in cluster.serving().await? {
+        let bytes = configs::of_broker(cluster, node, KEY).await?.parse().ok();
+        rates.push((node, Rate(bytes.filter(|&bytes| bytes < i64::MAX.unsigned_abs()))));
+    }
+    Ok(rates)
+}
+
+fn read(text: &str) -> Result<Rate, &'static str> {
+    match size::read(text.trim_end_matches("/s")) {
+        Some(bytes) if bytes > 0 => Ok(Rate(Some(bytes))),
+        _ if text.eq_ignore_ascii_case("none") => Ok(Rate(None)),
+        _ => Err("expected more than 0 bytes a second, such as 50MB or 1GiB, or `none`"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Rate, read};
+
+    #[test]
+    fn a_rate_is_a_size_or_none() {
+        let rates = ["2kB", "2 kB/s", "None", "0", "fast"].map(|text| read(text).ok());
+        assert_eq!(rates, [Some(Rate(Some(2_000))), Some(Rate(Some(2_000))), Some(Rate(None)), None, None]);
+    }
+}

@@ -1,0 +1,42 @@
+//! A broker is drained by the command line while another node is killed, and filled again.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow};
+use wire::messages::MetadataResponse;
+
+use super::{await_metadata, await_that, kill};
+use crate::cluster::{Cluster, run};
+
+/// Drains the node `at`. The next one is `away` for so long once the first move has begun.
+pub(super) fn strike(cluster: &mut Cluster, at: usize, away: Duration) -> Result<()> {
+    let (id, nodes, bootstrap) = (cluster.nodes[at].id, cluster.nodes.len(), cluster.bootstrap());
+    let (node, first) = (id.to_string(), cluster.nodes[0].id);
+    let brokers =
+        |arguments: &[&str]| run(&[&["brokers"], arguments, &["--bootstrap-server", &bootstrap]].concat());
+    let holds = |seen: &MetadataResponse| {
+        let mut partitions = seen.topics.iter().flat_map(|topic| &topic.partitions);
+        partitions.any(|partition| partition.replica_nodes.iter().any(|replica| replica.0 == id))
+    };
+    // With something to copy, and slowly, it is not over before the kill.
+    await_metadata(cluster, first, &format!("node {id} has replicas"), holds)?;
+    await_that("there is something to copy", || Ok(!brokers(&["drain", &node])?.contains("(0 B)")))?;
+    brokers(&["throttle", "1"])?;
+    std::thread::scope(|scope| {
+        let draining = scope.spawn(|| brokers(&["drain", &node, "--execute", "--at-once", "2"]));
+        let struck = await_that("a move has begun", || Ok(brokers(&["moves"])? != "nothing moves\n"))
+            .and_then(|()| kill(cluster, (at + 1) % nodes, away))
+            .and_then(|()| brokers(&["throttle", "none"]));
+        if struck.is_err() {
+            // Else the drain would never end.
+            cluster.nodes.iter_mut().try_for_each(|node| node.kill())?;
+        }
+        let drained = draining.join().map_err(|_| anyhow!("the drain panicked"))?;
+        struck.with_context(|| format!("the drain: {drained:?}")).and(drained)
+    })?;
+    let is_drained = |seen: &MetadataResponse| !holds(seen) && seen.brokers.len() == nodes;
+    await_metadata(cluster, first, &format!("all serve, and node {id} has no replica"), is_drained)?;
+    brokers(&["uncordon", &node])?;
+    brokers(&["balance", "--execute"])?;
+    await_metadata(cluster, first, &format!("node {id} has replicas again"), holds)
+}

@@ -1,0 +1,114 @@
+//! Where the commands of pages are carried out that start nodes of their own.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use cluster::{Node, binary, free_port};
+use kastle_kafka_tests::page::steps;
+use tempfile::TempDir;
+
+/// The page whose nodes a shell begins with.
+pub const CONTROLLERS: &str = include_str!("../../../docs/controllers.md");
+const CLUSTER: &str = "4L6g3nShT-eMCtK--X86sw";
+
+/// A shell in a directory of its own, where the page's ports are free ones.
+pub struct Shell {
+    dir: TempDir,
+    /// The page's ports and those in their place.
+    ports: BTreeMap<&'static str, u16>,
+    /// What was started in the background, `%1` first.
+    jobs: Vec<Node>,
+}
+
+impl Shell {
+    /// With the files of three nodes.
+    pub fn new() -> Result<Self> {
+        let mut ports = BTreeMap::new();
+        for port in ["19092", "19093", "29092", "29093", "39092", "39093"] {
+            ports.insert(port, free_port()?);
+        }
+        let shell = Self { dir: tempfile::tempdir()?, ports, jobs: Vec::new() };
+        shell.configure(CONTROLLERS, 1)?;
+        Ok(shell)
+    }
+
+    /// The nodes from `first` on get files like the one that `page` shows of the first.
+    pub fn configure(&self, page: &str, first: i32) -> Result<()> {
+        let (_, shown) = page.split_once("```properties\n").context("the page has a file")?;
+        let (shown, _) = shown.split_once("```").context("a block ends")?;
+        for node in first..=3 {
+            let text = shown
+                .replace(&format!("node.id={first}"), &format!("node.id={node}"))
+                .replace(&format!("://localhost:{first}909"), &format!("://localhost:{node}909"));
+            let dirs = format!("log.dirs={}/data{node}", self.dir.path().display());
+            fs::write(
+                self.config(node),
+                self.ported(&text).replace(&format!("log.dirs=data{first}"), &dirs),
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Carries out all commands of a page, which have to print what it shows.
+    pub fn check(&mut self, page: &str) -> Result<()> {
+        let mut wrong = Vec::new();
+        for step in steps(page) {
+            let output = self.carry_out(&step.command).with_context(|| step.command.clone())?;
+            wrong.extend(step.difference(&output));
+        }
+        ensure!(wrong.is_empty(), "the page shows another output:\n{}", wrong.join("\n"));
+        Ok(())
+    }
+
+    pub fn config(&self, node: i32) -> std::path::PathBuf {
+        self.dir.path().join(format!("node{node}.properties"))
+    }
+
+    fn ported(&self, text: &str) -> String {
+        self.ports.iter().fold(text.to_owned(), |text, (port, free)| text.replace(port, &free.to_string()))
+    }
+
+    pub fn address(&self, port: &str) -> String {
+        format!("localhost:{}", self.ports[port])
+    }
+
+    pub fn carry_out(&mut self, command: &str) -> Result<String> {
+        if let Some(file) = command.strip_prefix("kastle start ") {
+            let file = file.trim_end_matches(" &");
+            let mut node = Node::of(0, self.dir.path().join(file), 0);
+            node.start()?;
+            self.jobs.push(node);
+            return Ok(String::new());
+        }
+        if let Some(job) = command.strip_prefix("kill -9 %") {
+            let job: usize = job.parse()?;
+            self.jobs[job - 1].kill()?;
+            return Ok(String::new());
+        }
+        if let Some(job) = command.strip_prefix("kill %") {
+            self.jobs[job.parse::<usize>()? - 1].stop()?;
+            return Ok(String::new());
+        }
+        let tools = binary()?;
+        let tools = tools.parent().context("a directory")?.display().to_string();
+        let output = Command::new("sh")
+            .current_dir(self.dir.path())
+            .args(["-c", &format!("exec 2>&1; {command}")])
+            .env("PATH", format!("{tools}:{}", std::env::var("PATH").unwrap_or_default()))
+            .env("KASTLE_BOOTSTRAP_SERVER", self.address("19092"))
+            .output()?;
+        let text =
+            String::from_utf8_lossy(&output.stdout).replace(&format!("{}/", self.dir.path().display()), "");
+        ensure!(output.status.success(), "{text}");
+        Ok(text)
+    }
+
+    pub fn format(&mut self, node: i32, voters: &str) -> Result<()> {
+        let file = format!("node{node}.properties");
+        self.carry_out(&format!("kastle storage format -t {CLUSTER} -c {file} {voters}"))?;
+        self.carry_out(&format!("kastle start {file} &"))?;
+        Ok(())
+    }
+}
