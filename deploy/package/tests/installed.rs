@@ -1,11 +1,12 @@
 //! Each package is installed outside of the checkout and does the main job: records are written, read, and still
-//! there after `kill -9`.
+//! there after `kill -9`. So are those that the first release stored.
 //!
 //! `KASTLE_PACKAGES` names the directory that `cargo run -p kastle-package` filled, or is filling. Has to run as root: a
-//! Debian package is installed, and the image's file system is entered by `chroot`, for there may be no container engine.
+//! Debian package is installed, and the image is run by Podman and, for machines that allow no containers, by `chroot`.
 
 use std::fs::{self, File};
 use std::io::Write;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
@@ -14,6 +15,9 @@ use needs::ports::free_ports;
 
 /// For a node to serve, on a busy machine too.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// A data directory of the first release, whose topic `prices` has the values 1 to 3.
+const RELEASED: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/cluster/tests/short/released.tar.gz");
 
 /// The package whose name ends so; `None` where there are no packages.
 fn package(suffix: &str) -> Option<PathBuf> {
@@ -51,12 +55,16 @@ impl Installed<'_> {
         let arguments: Vec<&str> = self.start.iter().map(String::as_str).collect();
         let child = (self.kastle)(&arguments).stdout(Stdio::null()).spawn().expect("the node starts");
         let node = Node(child);
+        self.await_serving();
+        node
+    }
+
+    fn await_serving(&self) {
         let deadline = Instant::now() + PATIENCE;
         while !self.client(&["topics", "list"]).output().expect("it runs").status.success() {
             assert!(Instant::now() < deadline, "the node does not serve");
             std::thread::sleep(Duration::from_millis(100));
         }
-        node
     }
 
     fn client(&self, arguments: &[&str]) -> Command {
@@ -72,8 +80,8 @@ impl Installed<'_> {
         assert!(child.wait().expect("it ends").success());
     }
 
-    fn check_records(&self, lines: &str) {
-        let output = succeed(&mut self.client(&["consume", "orders", "--from-beginning", "--exit-at-end"]));
+    fn check_records(&self, topic: &str, lines: &str) {
+        let output = succeed(&mut self.client(&["consume", topic, "--from-beginning", "--exit-at-end"]));
         assert_eq!(String::from_utf8_lossy(&output.stdout), lines);
     }
 
@@ -82,11 +90,22 @@ impl Installed<'_> {
         let node = self.start();
         succeed(&mut self.client(&["topics", "create", "orders"]));
         self.produce("one");
-        self.check_records("one\n");
+        self.check_records("orders", "one\n");
         drop(node);
         let _node = self.start();
         self.produce("two");
-        self.check_records("one\ntwo\n");
+        self.check_records("orders", "one\ntwo\n");
+    }
+
+    /// Puts what the first release stored in place of what `data` has, and reads it.
+    fn check_upgrade(&self, data: &Path) {
+        let owner =
+            fs::metadata(data).map(|it| format!("{}:{}", it.uid(), it.gid())).expect("a node has run");
+        fs::remove_dir_all(data).and_then(|()| fs::create_dir(data)).expect("the test's own data");
+        succeed(Command::new("tar").args(["xzf", RELEASED, "--strip-components", "1", "-C"]).arg(data));
+        succeed(Command::new("chown").args(["-R", &owner]).arg(data));
+        let _node = self.start();
+        self.check_records("prices", "1\n2\n3\n");
     }
 }
 
@@ -130,7 +149,9 @@ fn the_archive_is_unpacked_and_runs() {
     let id = String::from_utf8_lossy(&id).trim().to_owned();
     succeed(&mut kastle(&["storage", "format", "-t", &id, "-c", "server.properties"]));
     let start = ["start", "server.properties"].map(str::to_owned).to_vec();
-    Installed { kastle: &kastle, start, port }.do_the_job();
+    let installed = Installed { kastle: &kastle, start, port };
+    installed.do_the_job();
+    installed.check_upgrade(&dir.path().join("data"));
 }
 
 #[test]
@@ -160,8 +181,9 @@ fn the_debian_package_is_installed_upgraded_and_removed_without_its_data() {
     installed.do_the_job();
     dpkg("--install", &package);
     let node = installed.start();
-    installed.check_records("one\ntwo\n");
+    installed.check_records("orders", "one\ntwo\n");
     drop(node);
+    installed.check_upgrade(data);
     dpkg("--purge", Path::new("kastle"));
     assert!(!Path::new("/usr/bin/kastle").exists());
     assert!(data.join("orders-0").is_dir(), "a removal took the records");
@@ -203,10 +225,72 @@ fn the_images_file_system_is_all_that_its_node_needs() {
     let installed =
         Installed { kastle: &kastle, start: ["container", "start"].map(str::to_owned).to_vec(), port };
     installed.do_the_job();
+    installed.check_upgrade(&root.join("var/lib/kastle"));
     assert!(
         !kastle(&["container", "health"]).output().expect("it runs").status.success(),
         "the node is dead"
     );
     let _node = installed.start();
     succeed(&mut kastle(&["container", "health"]));
+}
+
+/// Podman with a storage of its own, which needs no systemd. Its containers end with it.
+struct Podman(tempfile::TempDir);
+
+impl Podman {
+    fn command(&self, words: &str) -> Command {
+        let mut command = Command::new("podman");
+        command.arg("--root").arg(self.0.path().join("root")).arg("--runroot").arg(self.0.path().join("run"));
+        // Debian's crun refuses machines that have both versions of cgroups.
+        command.args([
+            "--runtime=runc",
+            "--storage-driver=vfs",
+            "--cgroup-manager=cgroupfs",
+            "--events-backend=none",
+        ]);
+        command.args(words.split(' '));
+        command
+    }
+}
+
+impl Drop for Podman {
+    fn drop(&mut self) {
+        let _ = self.command("rm --all --force --volumes").output();
+    }
+}
+
+#[test]
+fn the_image_runs_without_any_setting_and_keeps_its_records_in_a_volume() -> anyhow::Result<()> {
+    // Podman's own limits are above what many machines have.
+    const RUN: &str = "run --pull=never --network=none --ulimit=nofile=4096 --ulimit=nproc=1024";
+    let Some(package) = package(".image.tar") else { return Ok(()) };
+    if !["podman", "runc"].iter().all(|program| needs::runs(Path::new(program), &["--version"])) {
+        return needs::missing::<()>("there is no Podman with runc", "apt install podman runc").map(drop);
+    }
+    let podman = Podman(tempfile::tempdir()?);
+    let loaded = podman.command("load --input").arg(package).output()?;
+    let tried = podman.command(&format!("{RUN} --rm kastle --version")).output()?;
+    let told = String::from_utf8_lossy(&[loaded.stderr, tried.stderr].concat()).into_owned();
+    if !tried.status.success() {
+        assert!(told.contains("not permitted") || told.contains("cgroup"), "{told}");
+        // Past the test's own output, which is shown only when it fails.
+        return Ok(writeln!(
+            std::io::stderr(),
+            "this machine allows no containers, the image runs by chroot alone: {told}"
+        )?);
+    }
+    let kastle =
+        |arguments: &[&str]| podman.command(&format!("exec -i node /usr/bin/kastle {}", arguments.join(" ")));
+    let installed = Installed { kastle: &kastle, start: Vec::new(), port: 9092 };
+    for (line, all) in [("one", "one\n"), ("two", "one\ntwo\n")] {
+        succeed(
+            &mut podman.command(&format!("{RUN} --detach --name=node --volume=data:/var/lib/kastle kastle")),
+        );
+        installed.await_serving();
+        succeed(&mut podman.command("healthcheck run node"));
+        installed.produce(line);
+        installed.check_records("orders", all);
+        succeed(&mut podman.command("rm --force --time=0 node"));
+    }
+    Ok(())
 }
