@@ -7,7 +7,7 @@ use serde_json::json;
 use wire::messages::{BrokerId, UnregisterBrokerRequest};
 
 use crate::client::{Showing, Target, To, answer, check, converse};
-use crate::failure::{Failure, Outcome, say};
+use crate::failure::{Failure, Outcome, note, say};
 use crate::output;
 use crate::reassign::{cordon, survey};
 
@@ -26,7 +26,10 @@ pub fn run(arguments: &Arguments) -> Outcome {
         if let Some(obstacle) = obstacle(&survey::layout(&mut cluster).await?, node) {
             return Err(Failure::refused(format!("cannot {deed}: {obstacle}")));
         }
-        cordon::forget(&mut cluster, node).await?;
+        // A broker of Kafka passes on no change of another one's configs.
+        if let Err(failure) = cordon::forget(&mut cluster, node).await {
+            note(failure.and("the next broker with this id may need `kastle brokers uncordon`"));
+        }
         let request = UnregisterBrokerRequest::default().with_broker_id(id);
         let response = answer!(UnregisterBroker, cluster.ask(To::Any, request).await?);
         check(&deed, response.error_code, response.error_message.as_deref())?;

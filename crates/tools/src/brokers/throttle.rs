@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::client::{Cluster, Showing, Target, To, converse};
 use crate::configs::{self, BROKER};
-use crate::failure::Outcome;
+use crate::failure::{Failure, Outcome};
 use crate::{output, size};
 
 const KEY: &str = "replica.move.max.bytes.per.second";
@@ -30,11 +30,7 @@ struct Rate(Option<u64>);
 pub fn run(arguments: &Arguments) -> Outcome {
     converse(&arguments.target, async |mut cluster| {
         if let Some(rate) = arguments.rate {
-            let change = configs::change(KEY, rate.0.map(|bytes| bytes.to_string()).as_deref());
-            configs::alter(&mut cluster, To::Any, (BROKER, ""), vec![change], "set the throttle").await?;
-            // A broker may have a bound of its own, and never show this one.
-            let showing = Showing::begin();
-            while rates(&mut cluster).await?.iter().any(|(_, has)| *has != rate) && showing.waits().await {}
+            set(&mut cluster, rate).await?;
         }
         let rates = rates(&mut cluster).await?.into_iter();
         if arguments.target.json {
@@ -48,6 +44,21 @@ pub fn run(arguments: &Arguments) -> Outcome {
             rates.map(|(node, rate)| vec![node.to_string(), text(rate)]).collect(),
         )
     })
+}
+
+async fn set(cluster: &mut Cluster, rate: Rate) -> Outcome {
+    let change = configs::change(KEY, rate.0.map(|bytes| bytes.to_string()).as_deref());
+    configs::alter(cluster, To::Any, (BROKER, ""), vec![change], "set the throttle").await?;
+    let showing = Showing::begin();
+    while let Some((node, _)) = rates(cluster).await?.into_iter().find(|(_, has)| *has != rate) {
+        if !showing.waits().await {
+            return Err(Failure::refused(format!(
+                "cannot set the throttle of all brokers: {node} does not go by it; it has {KEY} set for itself, or runs \
+                 Kafka or an older Kastle"
+            )));
+        }
+    }
+    Ok(())
 }
 
 async fn rates(cluster: &mut Cluster) -> Outcome<Vec<(NodeId, Rate)>> {
