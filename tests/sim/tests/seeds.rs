@@ -50,10 +50,16 @@ const FOUND: &[(u64, &str)] = &[
 ];
 
 /// The same with tiered topics.
-const FOUND_IN_TIERS: &[(u64, &str)] = &[(
-    2002,
-    "readers of a tiered topic went on behind records that retention had taken before they were copied",
-)];
+const FOUND_IN_TIERS: &[(u64, &str)] = &[
+    (
+        2002,
+        "readers of a tiered topic went on behind records that retention had taken before they were copied",
+    ),
+    (
+        122,
+        "the judge took a record that was sent before a power cut and acknowledged after it for one from before",
+    ),
+];
 
 #[test]
 fn seeds_that_found_a_bug_find_it_no_more() {

@@ -34,8 +34,14 @@ pub struct PassId(usize);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Write {
     sent: Moment,
-    /// Where it lies, once that was acknowledged.
-    offset: Option<Offset>,
+    /// Where it lies, once that was acknowledged, and when it was.
+    acked: Option<(Offset, Millis)>,
+}
+
+impl Write {
+    fn offset(&self) -> Option<Offset> {
+        self.acked.map(|(offset, _)| offset)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,18 +105,18 @@ impl TrimmedHistory {
     /// The next record is about to be sent; its number.
     pub fn sends(&mut self, at: Millis) -> u64 {
         let sent = self.moment(at);
-        self.writes.push(Write { sent, offset: None });
+        self.writes.push(Write { sent, acked: None });
         self.writes.len() as u64 - 1
     }
 
     /// It was acknowledged, and lies there.
-    pub fn lies_at(&mut self, number: u64, offset: Offset) {
-        self.writes[number as usize].offset = Some(offset);
+    pub fn lies_at(&mut self, at: Millis, number: u64, offset: Offset) {
+        self.writes[number as usize].acked = Some((offset, at));
     }
 
     /// The offset after the last record that was acknowledged.
     pub fn end(&self) -> Offset {
-        self.writes.iter().filter_map(|write| write.offset).max().map_or(Offset::ZERO, Offset::next)
+        self.writes.iter().filter_map(Write::offset).max().map_or(Offset::ZERO, Offset::next)
     }
 
     /// All records below are to be deleted.
@@ -208,16 +214,20 @@ impl Case<'_> {
     fn changed(&self) -> Vec<String> {
         let (mut places, mut numbers) = (BTreeMap::new(), BTreeMap::new());
         let acked = self.history.writes.iter().zip(0..);
-        let acked = acked.filter_map(|(write, number)| Some((write.offset?, number, write.sent)));
-        let seen = self.history.passes.iter().flat_map(|pass| pass.seen.iter().copied());
+        // A record that is sent again gets its place at any time up to its acknowledgement, behind a loss too.
+        let acked = acked.filter_map(|(write, number)| {
+            write.acked.map(|(offset, at)| (offset, number, write.sent.at(), at))
+        });
+        let seen = self.history.passes.iter().flat_map(|pass| &pass.seen);
+        let seen = seen.map(|&(offset, number, at)| (offset, number, at.at(), at.at()));
         let mut violations = Vec::new();
-        for (offset, number, at) in acked.chain(seen) {
-            let (first, since) = *places.entry(offset).or_insert((number, at));
+        for (offset, number, from, at) in acked.chain(seen) {
+            let (first, since, until) = *places.entry(offset).or_insert((number, from, at));
             let (place, _) = *numbers.entry(number).or_insert((offset, at));
             let is_known = usize::try_from(number).is_ok_and(|number| number < self.history.writes.len());
             let is_same = first == number && place == offset && is_known;
-            if !is_same && self.is_kept(since.at().min(at.at()), since.at().max(at.at())) {
-                let at = at.at().get();
+            if !is_same && self.is_kept(since.min(from), until.max(at)) {
+                let at = at.get();
                 let what = format!("record {number} is at {offset}, where was {first}; it was at {place}");
                 violations.push(format!("changed: at {at} ms {what}"));
             }
@@ -229,11 +239,11 @@ impl Case<'_> {
         let seen: BTreeSet<Offset> = pass.seen.iter().map(|(offset, ..)| *offset).collect();
         let ended = pass.seen.last()?.2.at();
         let is_missed = |write: &&Write| {
-            let passed = write.offset.filter(|&offset| pass.from <= offset && offset < pass.to);
+            let passed = write.offset().filter(|&offset| pass.from <= offset && offset < pass.to);
             passed.is_some_and(|offset| !seen.contains(&offset)) && self.is_kept(write.sent.at(), ended)
         };
         let missed: Vec<Offset> =
-            self.history.writes.iter().filter(is_missed).filter_map(|it| it.offset).collect();
+            self.history.writes.iter().filter(is_missed).filter_map(Write::offset).collect();
         let (first, last) = (missed.iter().min()?, missed.iter().max()?);
         let (from, to, ended) = (pass.from, pass.to, ended.get());
         Some(format!("skipped: read from {from} to {to}, until {ended} ms, without {first} to {last}"))
@@ -323,7 +333,7 @@ mod tests {
             match verb {
                 "write" => (0..number(0)).for_each(|_| {
                     let (place, id) = (history.end(), history.sends(at));
-                    history.lies_at(id, place);
+                    history.lies_at(at, id, place);
                 }),
                 "delete" => {
                     let id: DeletionId = history.deletes(at, offset(0));

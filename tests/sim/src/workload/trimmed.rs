@@ -81,8 +81,8 @@ impl Writer {
         builder.finish(&mut bytes).expect("no codec");
         let written = self.transactor.produce(&session, &place(), bytes.into(), PATIENCE).await?;
         if let Some(base) = written.base {
-            self.transactor.recorder.trimmed(|it, _| {
-                (0..).zip(&numbers).for_each(|(at, number)| it.lies_at(*number, base.plus(at)));
+            self.transactor.recorder.trimmed(|it, now| {
+                (0..).zip(&numbers).for_each(|(at, number)| it.lies_at(now, *number, base.plus(at)));
             });
         }
         Some(session)
