@@ -11,6 +11,8 @@
 //!
 //! Where nobody is left that has all for certain, the heirs count: who led last, then whoever restarted without proof
 //! that it kept all, as long as nothing was committed since. A replica whose disk was replaced inherits nothing.
+//! Where it was the only one with a claim and is empty, the other replicas are the heirs, however far behind: else they
+//! would follow it, and delete all that they have.
 //!
 //! Replay raises the leader epoch when the record names a leader, and the partition
 //! epoch always.
@@ -54,8 +56,10 @@ pub struct PartitionChange<'a> {
     pub recovering: bool,
     /// A broker that lost what it had not flushed: eligible no more.
     pub unclean_shutdown: Option<NodeId>,
-    /// A broker whose replica began anew, for its directory is gone: it has nothing.
+    /// A broker whose replica began anew, for its directory is gone.
     pub remade: Option<NodeId>,
+    /// The same where it says that it has nothing: nobody has copied its records to the new one.
+    pub emptied: Option<NodeId>,
     /// What kind of election is held.
     pub election: Election,
     /// Directories that differ from those before.
@@ -75,6 +79,7 @@ impl<'a> PartitionChange<'a> {
             recovering: is_recovering(before),
             unclean_shutdown: None,
             remade: None,
+            emptied: None,
             election: Election::Online,
             directories: BTreeMap::new(),
         }
@@ -90,8 +95,9 @@ impl<'a> PartitionChange<'a> {
         default_dir: impl Fn(NodeId) -> DirectoryId,
     ) -> Option<PartitionChangeRecord> {
         self.complete_reassignment();
+        let successors = self.pass_claim(&acceptable);
         let mut elr = self.eligible();
-        let heirs = self.heirs(&elr);
+        let heirs = successors.unwrap_or_else(|| self.heirs(&elr));
         let directory = |node| self.directory(node).unwrap_or_else(|| default_dir(node));
         // A leader that falls with this very change comes before them: it is waited for.
         let heir = heirs.first().copied().filter(|_| self.before.leader.is_none());
@@ -160,6 +166,22 @@ impl<'a> PartitionChange<'a> {
         self.adding.clear();
     }
 
+    /// Takes its claim to lead from an emptied replica that alone has one. Says who has it now, the best first.
+    fn pass_claim(&mut self, acceptable: &dyn Fn(NodeId, DirectoryId) -> bool) -> Option<Vec<NodeId>> {
+        let (before, emptied) = (self.before, self.emptied?);
+        let mut claims = before.isr.iter().chain(&*before.elr).chain(&*before.last_known_elr).peekable();
+        if before.leader.is_some() || claims.peek().is_none() || claims.any(|&node| node != emptied) {
+            return None;
+        }
+        let serves = |node| before.directory(node).is_some_and(|dir| acceptable(node, dir));
+        let mut others: Vec<NodeId> = self.replicas.iter().copied().filter(|&node| node != emptied).collect();
+        others.sort_by_key(|&node| (self.adding.contains(&node), !serves(node)));
+        let first = *others.first()?;
+        // Without eligible leader replicas only the in-sync set can say who is waited for.
+        self.isr = if self.rules.elr_enabled || serves(first) { Vec::new() } else { vec![first] };
+        Some(others)
+    }
+
     /// The eligible leader replicas after the change of the in-sync set, before the election.
     fn eligible(&self) -> Vec<NodeId> {
         if !self.rules.elr_enabled {
@@ -192,7 +214,7 @@ impl<'a> PartitionChange<'a> {
             let fallen = self.unclean_shutdown.filter(|node| had_all(node) && !heirs.contains(node));
             heirs.extend(fallen);
         }
-        // Where nobody else has anything, an empty log is better than none.
+        // Where nobody else is known to have more, an empty log is better than none.
         let others = isr.iter().chain(elr).chain(&heirs);
         if others.copied().any(|node| Some(node) != self.remade) {
             heirs.retain(|node| Some(*node) != self.remade);

@@ -9,6 +9,7 @@ pub mod beyond;
 pub mod bounds;
 pub mod client;
 pub mod cordoned;
+pub mod empty_replicas;
 pub mod errors;
 pub mod frame;
 pub mod header;

@@ -59,6 +59,10 @@ const FOUND_IN_TIERS: &[(u64, &str)] = &[
         122,
         "the judge took a record that was sent before a power cut and acknowledged after it for one from before",
     ),
+    (
+        169,
+        "the last replica in sync came back on an empty disk and led, and the others deleted their records",
+    ),
 ];
 
 #[test]

@@ -73,7 +73,8 @@ fn decide(before: &str, wish: &str) -> String {
     }
     change.recovering &= wish.get("recovering") != Some(&"0");
     change.unclean_shutdown = nodes(wish.get("unclean")).first().copied();
-    change.remade = nodes(wish.get("remade")).first().copied();
+    change.emptied = nodes(wish.get("emptied")).first().copied();
+    change.remade = nodes(wish.get("remade")).first().copied().or(change.emptied);
     change.election = match wish.get("election") {
         Some(&"preferred") => Election::Preferred,
         Some(&"unclean") => Election::Unclean,
@@ -139,6 +140,22 @@ fn a_replica_on_a_new_disk_does_not_inherit_while_another_has_something() {
     check("replicas=2 isr= elr= last=2 live=2 min=1 | isr= remade=2 | leader=2 isr=2 last= recovering=1");
     // One that stopped in order, and came back with one of its disks replaced.
     check("replicas=2,1 isr= elr=1,2 last=2 live=2 min=2 | isr= remade=2 | elr=1 last=");
+}
+
+#[test]
+fn an_empty_replica_that_alone_was_in_sync_leaves_the_lead_to_those_behind_it() {
+    check(
+        "replicas=1,2,3 isr= elr= last=1 live=1,3 min=1 | isr= emptied=1 | leader=3 isr=3 last= recovering=1",
+    );
+    check("replicas=1,2,3 isr=1 live=1,3 min=1 | isr=1 emptied=1 | leader=3 isr=3 recovering=1");
+    // They are waited for, also where one is there that has only begun to copy.
+    check("replicas=1,2,3 isr= elr=1 last=1 live=1 min=1 | isr= emptied=1 | elr= last=2,3");
+    check("replicas=1,2,3 isr= elr= last=1 adding=2 live=1,2 min=1 | isr= emptied=1 | last=3,2");
+    check("replicas=1,2,3 isr=1 live=1 min=1 | isr=1 emptied=1 | isr=2");
+    // Nobody passes one that has all, and the only replica leads as it is.
+    check("replicas=1,2,3 isr= elr=2 last=1 live=1,3 min=2 | isr= emptied=1 | last=");
+    check("replicas=1,2,3 isr=2 live=1,3 min=1 | isr=2 emptied=1 |");
+    check("replicas=1 isr=1 live=1 min=1 | isr=1 emptied=1 | leader=1");
 }
 
 #[test]

@@ -55,7 +55,8 @@ pub fn decide(
                 let place = place(topic.topic_id, partition.partition_index);
                 let found = find(view.image, place, broker.id);
                 if let Ok(found) = found {
-                    records.extend(assign(view, place, found, broker.id, directory));
+                    let is_empty = wire::empty_replicas::is_marked(partition);
+                    records.extend(assign(view, place, found, broker.id, directory, is_empty));
                     offline.extend((!is_online).then_some(place));
                 }
                 let code = found.err().map_or(ErrorCode::None, AssignError::code);
@@ -94,6 +95,7 @@ fn assign(
     partition: &Partition,
     node: NodeId,
     directory: DirectoryId,
+    is_empty: bool,
 ) -> Option<MetadataRecord> {
     let topic = view.image.topic_by_id(place.0)?;
     let mut change = PartitionChange::new(partition, TopicRules::of(view, topic).for_partition(partition));
@@ -102,6 +104,7 @@ fn assign(
         partition.directory(node).filter(|dir| ![DIRECTORY_UNASSIGNED, DIRECTORY_MIGRATING].contains(dir));
     let is_gone = |dir| view.image.broker(node).is_some_and(|broker| !broker.log_dirs.contains(&dir));
     change.remade = before.filter(|before| *before != directory && is_gone(*before)).map(|_| node);
+    change.emptied = change.remade.filter(|_| is_empty);
     let record = change.build(place, |node, dir| view.can_lead(node, dir), |node| view.default_dir(node));
     record.map(MetadataRecord::from)
 }

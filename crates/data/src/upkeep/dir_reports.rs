@@ -9,12 +9,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::{BrokerEpoch, DirectoryId, ErrorCode};
+use model::{BrokerEpoch, DirectoryId, ErrorCode, Offset, TopicId};
 use tokio::time::Instant;
 use wire::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 use wire::messages::{AssignReplicasToDirsRequest, BrokerId, ResponseKind, to_wire_uuid};
 
-use crate::replicas::partition::Key;
 use crate::replicas::plane::Plane;
 
 const VERSION: i16 = 0;
@@ -25,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Changes come in flocks; they are looked at together.
 const GATHER: Duration = Duration::from_millis(100);
 
-type Misplaced = BTreeMap<DirectoryId, Vec<Key>>;
+type Misplaced = BTreeMap<DirectoryId, Vec<(TopicId, PartitionData)>>;
 
 /// Reports until the node stops.
 pub async fn run(plane: Arc<Plane>) {
@@ -67,14 +66,17 @@ fn misplaced(plane: &Plane) -> Misplaced {
     for partition in plane.partitions() {
         let (topic, index) = partition.key;
         let Some(known) = versioned.image.partition(topic, index) else { continue };
-        let dir = {
+        let (dir, is_empty) = {
             let state = partition.peek();
             // Without a log there is nothing that could lead from there.
-            state.log.as_ref().map(|_| state.dir)
+            let Some(log) = &state.log else { continue };
+            (state.dir, log.end() == Offset::ZERO)
         };
-        let Some((_, actual)) = dir.and_then(|dir| plane.dirs.all.get(dir)) else { continue };
+        let Some((_, actual)) = plane.dirs.all.get(dir) else { continue };
         if known.directory(plane.options.node).is_some_and(|told| told != *actual) {
-            misplaced.entry(*actual).or_default().push(partition.key);
+            let replica = PartitionData::default().with_partition_index(index.get());
+            let replica = if is_empty { wire::empty_replicas::mark(replica) } else { replica };
+            misplaced.entry(*actual).or_default().push((topic, replica));
             count += 1;
         }
         // The records of these change the metadata, and then the others follow.
@@ -90,7 +92,7 @@ async fn report(plane: &Plane, epoch: BrokerEpoch, misplaced: Misplaced) -> bool
     let request = AssignReplicasToDirsRequest::default()
         .with_broker_id(BrokerId(plane.options.node.get()))
         .with_broker_epoch(epoch.get())
-        .with_directories(misplaced.into_iter().map(|(dir, keys)| directory(dir, &keys)).collect());
+        .with_directories(misplaced.into_iter().map(|(dir, replicas)| directory(dir, &replicas)).collect());
     let code = match plane.options.controllers.request(VERSION, request, Instant::now() + TIMEOUT).await {
         Ok(ResponseKind::AssignReplicasToDirs(response)) => ErrorCode::from_code(response.error_code),
         Ok(_) => return true,
@@ -106,11 +108,10 @@ async fn report(plane: &Plane, epoch: BrokerEpoch, misplaced: Misplaced) -> bool
     true
 }
 
-fn directory(id: DirectoryId, keys: &[Key]) -> DirectoryData {
-    let topics = keys.chunk_by(|one, other| one.0 == other.0).map(|keys| {
-        let partitions =
-            keys.iter().map(|(_, index)| PartitionData::default().with_partition_index(index.get()));
-        TopicData::default().with_topic_id(to_wire_uuid(keys[0].0)).with_partitions(partitions.collect())
+fn directory(id: DirectoryId, replicas: &[(TopicId, PartitionData)]) -> DirectoryData {
+    let topics = replicas.chunk_by(|one, other| one.0 == other.0).map(|replicas| {
+        let partitions = replicas.iter().map(|(_, replica)| replica.clone());
+        TopicData::default().with_topic_id(to_wire_uuid(replicas[0].0)).with_partitions(partitions.collect())
     });
     DirectoryData::default().with_id(to_wire_uuid(id)).with_topics(topics.collect())
 }

@@ -21,6 +21,7 @@ mod noise;
 mod permissions;
 mod quotas;
 mod records;
+mod replaced_disks;
 mod replication;
 mod security;
 mod sessions;

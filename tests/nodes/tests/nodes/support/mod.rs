@@ -319,11 +319,15 @@ impl Client {
 /// The disk of a new machine.
 pub fn formatted(id: i32) -> MemDisk {
     let disk = MemDisk::new();
+    format(&disk, id, Uuid::from_u128(1_000 + u128::from(id.unsigned_abs())));
+    disk
+}
+
+/// Makes `disk` that of node `id`, with a `directory` of that id.
+pub fn format(disk: &MemDisk, id: i32, directory: Uuid) {
     let dir = Path::new("/data");
     disk.create_dir_all(dir).expect("an empty disk takes directories");
-    let directory = Uuid::from_u128(1_000 + u128::from(id.unsigned_abs()));
     let meta = MetaProperties { cluster: CLUSTER.into(), node: NodeId::new(id), directory };
     let text = meta.to_text();
-    write_atomically(&disk, &dir.join(META_PROPERTIES), text.as_bytes()).expect("there is room");
-    disk
+    write_atomically(disk, &dir.join(META_PROPERTIES), text.as_bytes()).expect("there is room");
 }
