@@ -42,9 +42,8 @@ pub fn build(root: &Path, profile: &str) -> Result<PathBuf> {
     let bytes = fs::metadata(&binary)?.len();
     ensure!(
         SMALLER.is_empty() || bytes <= BYTES_MAX,
-        "kastle has {bytes} bytes, and may have {BYTES_MAX}: build it with CARGO_PROFILE_{}_STRIP=none, and \
-         `nm --size-sort --print-size --demangle` names what is large",
-        profile.to_uppercase()
+        "kastle has {bytes} bytes, and may have {BYTES_MAX}: build it without the `strip` settings of Cargo.toml, and \
+         `nm --size-sort --print-size --demangle` names what is large"
     );
     Ok(binary)
 }
