@@ -9,15 +9,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::archive::Entry;
 
-/// Takes a tenth off the binary: functions of equal code become one, and the addresses that a start has to adjust are
-/// written in fewer bytes, which glibc reads since 2.36. Only where Rust brings a linker that can.
-const SMALLER: &str = if cfg!(target_arch = "x86_64") {
-    "-C link-arg=-Wl,--icf=all -C link-arg=-Wl,--pack-dyn-relocs=relr"
-} else {
-    ""
-};
-
-/// So many bytes a binary may have where it is made [`SMALLER`].
+/// So many bytes a binary for x86-64 may have. There Rust brings a linker that makes it small (`crates/cli/build.rs`).
 const BYTES_MAX: u64 = 25_000_000;
 
 /// Builds `kastle` with glibc linked in and no path of this machine in it; says where it lies.
@@ -26,8 +18,7 @@ pub fn build(root: &Path, profile: &str) -> Result<PathBuf> {
     let home = env::var("CARGO_HOME").or_else(|_| env::var("HOME").map(|home| format!("{home}/.cargo")))?;
     let shown = root.display();
     let flags = format!(
-        "-C target-feature=+crt-static --remap-path-prefix={shown}=/kastle --remap-path-prefix={home}=/cargo \
-         {SMALLER}"
+        "-C target-feature=+crt-static --remap-path-prefix={shown}=/kastle --remap-path-prefix={home}=/cargo"
     );
     let status = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
         .args(["build", "--locked", "--package", "kastle", "--profile", profile, "--target", &target])
@@ -41,7 +32,7 @@ pub fn build(root: &Path, profile: &str) -> Result<PathBuf> {
     let binary = targets.join(target).join(profile).join("kastle");
     let bytes = fs::metadata(&binary)?.len();
     ensure!(
-        SMALLER.is_empty() || bytes <= BYTES_MAX,
+        !cfg!(target_arch = "x86_64") || bytes <= BYTES_MAX,
         "kastle has {bytes} bytes, and may have {BYTES_MAX}: build it without the `strip` settings of Cargo.toml, and \
          `nm --size-sort --print-size --demangle` names what is large"
     );
