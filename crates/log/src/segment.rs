@@ -45,6 +45,9 @@ pub struct Segment {
     pub newest: Option<TimeEntry>,
     /// When its first batch was appended, by the leader's clock; `None` when not known.
     pub begun_at: Option<Timestamp>,
+    /// Where the log ended before the last write to this segment, as an offset and as a position. Who keeps up reads
+    /// from there.
+    pub last_write: Option<(Offset, u32)>,
     file: Arc<Slot>,
     offsets: Index<OffsetEntry>,
     times: Index<TimeEntry>,
@@ -100,6 +103,7 @@ impl Segment {
             size,
             newest: None,
             begun_at: None,
+            last_write: None,
             file: Arc::default(),
             offsets: Index::default(),
             times: Index::default(),
@@ -278,6 +282,7 @@ impl Segment {
     /// Drops index entries at and behind `position`, before the segment is cut there or scanned anew.
     pub fn truncate_indexes(&mut self, position: u32) {
         self.found = self.found.min(position);
+        self.last_write = None;
         self.ordered = 0..0;
         self.offsets.truncate(|entry| entry.position < position);
         let last = self.offsets.entries().last().map_or(0, |entry| entry.offset);

@@ -222,6 +222,7 @@ impl Log {
             self.load_aborted(self.segments.len() - 1)?;
         }
         self.write_bytes(head, bytes)?;
+        self.active().last_write = Some((self.end, self.active_ref().size));
         let interval = self.options.index_interval_bytes;
         let (index, mut rest) = (self.segments.len() - 1, bytes);
         for header in headers {

@@ -1,6 +1,7 @@
 //! Reads: by offset, as a range of a file that can leave by `sendfile`, and by time.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use model::{LeaderEpoch, Offset, Timestamp};
@@ -93,6 +94,9 @@ impl Log {
         }
         let upper = upper.min(self.end);
         let mut index = self.segment_index(from);
+        if let Some(slice) = self.last_written(index, from..upper, max_bytes)? {
+            return Ok(Some((index, slice)));
+        }
         while from < upper && index < self.segments.len() && self.segments[index].base < upper {
             let (first, file) = match self.find(index, from)? {
                 (Some(first), file) => (first, file),
@@ -125,6 +129,24 @@ impl Log {
             return Ok((len > 0).then_some((index, slice)));
         }
         Ok(None)
+    }
+
+    /// What the last write brought, if it lies in segment `index` and exactly that is `wanted`. Most reads are such, and
+    /// need not look for batches in the file.
+    fn last_written(
+        &self,
+        index: usize,
+        wanted: Range<Offset>,
+        max_bytes: usize,
+    ) -> Result<Option<FileSlice>, LogError> {
+        let segment = &self.segments[index];
+        let Some((begins, position)) = segment.last_write else { return Ok(None) };
+        let len = (segment.size - position) as usize;
+        if index + 1 < self.segments.len() || wanted != (begins..self.end) || len > max_bytes {
+            return Ok(None);
+        }
+        let (file, position) = (self.file_of(index)?, u64::from(position));
+        Ok(Some(FileSlice { file, position, len, goes_on: false, upto: self.end }))
     }
 
     /// The first record at or after `timestamp`, by the records' own times.

@@ -18,6 +18,7 @@ mod full;
 mod harm;
 mod mended;
 mod overlap;
+mod tail;
 mod timeless;
 
 const DIR: &str = "/data/t-0";

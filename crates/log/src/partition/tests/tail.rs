@@ -1,0 +1,39 @@
+//! Reads of what was written last, which go by the log's memory and not through its file.
+
+use model::Offset;
+
+use super::{append, new_log};
+use crate::disk::MemDisk;
+use crate::partition::Log;
+
+/// Every read is the one that a search through the file finds.
+#[track_caller]
+fn check(log: &mut Log) {
+    let end = log.end().get();
+    for (from, upper) in (0..=end).flat_map(|from| (from..=end).map(move |upper| (from, upper))) {
+        for (max_bytes, at_least_one) in [(1 << 20, false), (100, false), (10, false), (10, true)] {
+            let read = |log: &mut Log| {
+                let slice = log.read(Offset::new(from), max_bytes, Offset::new(upper), at_least_one);
+                slice.expect("in range").map(|it| (it.position, it.len, it.goes_on, it.upto))
+            };
+            let remembered = read(log);
+            let forgotten: Vec<_> = log.segments.iter_mut().map(|it| it.last_write.take()).collect();
+            assert_eq!(remembered, read(log), "{from}..{upper} in {max_bytes} bytes");
+            log.segments.iter_mut().zip(forgotten).for_each(|(it, last)| it.last_write = last);
+        }
+    }
+}
+
+#[test]
+fn the_last_write_is_read_as_any_other_through_rolls_and_cuts() {
+    let mut log = new_log(&MemDisk::new(), 300);
+    for count in [1, 3, 1, 2, 9, 1, 1, 4] {
+        append(&mut log, count, 0).expect("no fault");
+        assert!(log.active_ref().last_write.is_some());
+        check(&mut log);
+    }
+    while log.end() > Offset::ZERO {
+        log.truncate_to(log.end().plus(-1)).expect("no fault");
+        check(&mut log);
+    }
+}
