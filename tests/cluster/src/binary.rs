@@ -1,8 +1,6 @@
 //! The `kastle` binary that the nodes run: found, or built.
 //!
-//! What is measured is what packages hold: the profile `dist`, and the package alone, with its own features. Built
-//! together with the workspace it would have those of every other package too, and the
-//! simulation's switch for planted bugs among them, in the middle of the hot paths.
+//! What is measured is what packages hold: the profile `dist`, and the package alone, with its own features.
 //!
 //! Tests measure nothing, and cargo has built the binary for them already: `cargo test
 //! --workspace` builds it for the command line's own tests, with the workspace's features.
@@ -12,11 +10,10 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::OnceLock;
 use std::time::SystemTime;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 
 /// What of the workspace goes into the binary: files, and directories with all that is in them.
 const MADE_OF: [&str; 4] = ["crates", "Cargo.toml", "Cargo.lock", "rust-toolchain.toml"];
@@ -39,22 +36,12 @@ fn of_this_build(own: &Path) -> Result<PathBuf> {
     let target = target.context("tests and tools run from cargo's target directory")?;
     let is_release = target.ends_with("release");
     let targets = target.parent().context("a profile's directory lies in the target directory")?;
-    let binary = if is_release { targets.join("dist/kastle") } else { target.join("kastle") };
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let binary = target.join("kastle");
     if !is_release && is_up_to_date(&workspace, &binary) {
         return Ok(binary);
     }
-    let mut build = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    build.args(["build", "--locked", "--package", "kastle", "--bin", "kastle", "--target-dir"]);
-    build.arg(targets);
-    if is_release {
-        build.args(["--profile", "dist"]);
-    }
-    let built = build.current_dir(&workspace).status().context("cannot run cargo")?;
-    if !built.success() {
-        bail!("cargo could not build the kastle binary");
-    }
-    Ok(binary)
+    needs::binary::build(&workspace, if is_release { "dist" } else { "dev" }, targets)
 }
 
 /// Whether the binary is there and as new as everything in the workspace that it is made of. A source saved while it

@@ -4,6 +4,7 @@
 //! (`CI=true`), where `.ci/run` gets all that the short forms need, it fails. So no
 //! check passes there that was never made.
 
+pub mod binary;
 pub mod classes;
 pub mod jars;
 pub mod ports;

@@ -1,8 +1,7 @@
 //! Binaries of Kastle to measure: that of this checkout, and that of another commit to hold it against.
 //!
-//! Each is built by itself and as packages have it, so that no other package's features come along.
+//! Each is built as packages have it.
 
-use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -61,18 +60,8 @@ fn build(checkout: &Path, target: &Path) -> Result<PathBuf> {
     // In a commit without `dist`, `release` is what is optimised in full.
     let has_dist = fs::read_to_string(checkout.join("Cargo.toml"))?.contains("[profile.dist]");
     let profile = if has_dist { "dist" } else { "release" };
-    let binary = target.join(profile).join("kastle");
-    eprintln!("building {}", binary.display());
-    let status = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo")))
-        .args(["build", "--profile", profile, "--locked", "--package", "kastle", "--target-dir"])
-        .arg(target)
-        // Line tables change no code, and take long to link.
-        .env("CARGO_PROFILE_RELEASE_DEBUG", "false")
-        .current_dir(checkout)
-        .status()
-        .context("cannot run cargo")?;
-    ensure!(status.success(), "cargo could not build kastle in {}", checkout.display());
-    Ok(binary)
+    eprintln!("building {}", checkout.display());
+    needs::binary::build(checkout, profile, target)
 }
 
 #[cfg(test)]
