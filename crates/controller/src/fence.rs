@@ -2,9 +2,11 @@
 //!
 //! A broker that goes (fenced, stopping, unregistered) leaves every in-sync set it
 //! is in, and what it led is led by another. One that lost what it had not flushed
-//! is no longer eligible either. One that comes back takes up what nobody leads.
+//! is no longer eligible either, nor is one for a log that it lacks. One that comes back takes up what nobody leads.
 //!
 //! Fencing is always safe: a fenced broker that lives on only registers again.
+
+use std::collections::BTreeSet;
 
 use metadata::{Partition, Topic};
 use model::{BrokerEpoch, DirectoryId, NodeId, Offset, TopicId};
@@ -12,7 +14,7 @@ use proto::metadata::{BrokerRegistrationChangeRecord, MetadataRecord};
 
 use crate::decision::Decision;
 use crate::elect::Election;
-use crate::partition_change::{PartitionChange, Rules};
+use crate::partition_change::{Loss, PartitionChange, Rules};
 use crate::sessions::Contact;
 use crate::view::{Place, View};
 
@@ -28,14 +30,14 @@ pub enum Fate {
     Leaves(NodeId),
     /// It may lead what has no leader.
     Returns(NodeId),
-    /// What it had not flushed is lost.
-    LostData(NodeId),
+    /// It leaves, and has lost that much.
+    Lost(NodeId, Loss),
 }
 
 impl Fate {
     fn gone(self) -> Option<NodeId> {
         match self {
-            Self::Leaves(node) | Self::LostData(node) => Some(node),
+            Self::Leaves(node) | Self::Lost(node, _) => Some(node),
             Self::Returns(_) => None,
         }
     }
@@ -70,8 +72,8 @@ pub fn move_partitions(
         if rules.unclean_allowed {
             change.election = Election::Unclean;
         }
-        if let Fate::LostData(node) = fate {
-            change.unclean_shutdown = Some(node);
+        if let Fate::Lost(node, loss) = fate {
+            change.loss = Some((node, loss));
         }
         let record = change.build((id, index), acceptable, |node| view.default_dir(node));
         records.extend(record.map(MetadataRecord::from));
@@ -134,13 +136,20 @@ pub fn registered_at(epoch: BrokerEpoch) -> Offset {
     Offset::new(epoch.get())
 }
 
-/// What a broker's previous run leaves behind when a new one begins, or the broker is forgotten.
-pub fn clean_up(view: &View<'_>, node: NodeId, clean: bool, records: &mut Vec<MetadataRecord>) {
-    let fate = if clean { Fate::Leaves(node) } else { Fate::LostData(node) };
-    move_partitions(view, fate, view.in_sync_on(node), records);
-    if !clean {
-        move_partitions(view, fate, view.eligible_on(node), records);
-    }
+/// What a broker's previous run leaves behind when a new one begins, or the broker is forgotten. Of the partitions that
+/// are `missing` the new run has no logs.
+pub fn clean_up(
+    view: &View<'_>,
+    node: NodeId,
+    clean: bool,
+    missing: &BTreeSet<Place>,
+    records: &mut Vec<MetadataRecord>,
+) {
+    let fate = if clean { Fate::Leaves(node) } else { Fate::Lost(node, Loss::Tail) };
+    let eligible = if clean { Vec::new() } else { view.eligible_on(node) };
+    let kept = view.in_sync_on(node).into_iter().chain(eligible).filter(|place| !missing.contains(place));
+    move_partitions(view, fate, kept, records);
+    move_partitions(view, Fate::Lost(node, Loss::Log), missing.iter().copied(), records);
 }
 
 /// Log directories of a broker failed: their partitions go elsewhere.

@@ -9,13 +9,12 @@
 //! never becomes empty: its last member stays in it, dead or not, because it alone
 //! has every committed record. With them it may, and the set remembers who had.
 //!
-//! Where nobody is left that has all for certain, the heirs count: who led last, then whoever restarted without proof
-//! that it kept all, as long as nothing was committed since. A replica whose disk was replaced inherits nothing.
-//! Where it was the only one with a claim and is empty, the other replicas are the heirs, however far behind: else they
-//! would follow it, and delete all that they have.
+//! Where nobody is left that has all for certain, the [heirs](heirs) count.
 //!
 //! Replay raises the leader epoch when the record names a leader, and the partition
 //! epoch always.
+
+mod heirs;
 
 use std::collections::BTreeMap;
 
@@ -24,6 +23,7 @@ use model::{DirectoryId, NodeId, PartitionIndex, TopicId};
 use proto::metadata::PartitionChangeRecord;
 
 use crate::elect::{Candidates, Elected, Election, elect};
+pub use crate::partition_change::heirs::Loss;
 
 /// In the record: no leader any more.
 const NO_LEADER: i32 = -1;
@@ -54,12 +54,8 @@ pub struct PartitionChange<'a> {
     pub adding: Vec<NodeId>,
     /// Whether the leader still recovers from an unclean election.
     pub recovering: bool,
-    /// A broker that lost what it had not flushed: eligible no more.
-    pub unclean_shutdown: Option<NodeId>,
-    /// A broker whose replica began anew, for its directory is gone.
-    pub remade: Option<NodeId>,
-    /// The same where it says that it has nothing: nobody has copied its records to the new one.
-    pub emptied: Option<NodeId>,
+    /// A broker whose replica lost something: eligible no more.
+    pub loss: Option<(NodeId, Loss)>,
     /// What kind of election is held.
     pub election: Election,
     /// Directories that differ from those before.
@@ -77,9 +73,7 @@ impl<'a> PartitionChange<'a> {
             removing: before.removing.to_vec(),
             adding: before.adding.to_vec(),
             recovering: is_recovering(before),
-            unclean_shutdown: None,
-            remade: None,
-            emptied: None,
+            loss: None,
             election: Election::Online,
             directories: BTreeMap::new(),
         }
@@ -95,12 +89,15 @@ impl<'a> PartitionChange<'a> {
         default_dir: impl Fn(NodeId) -> DirectoryId,
     ) -> Option<PartitionChangeRecord> {
         self.complete_reassignment();
-        let successors = self.pass_claim(&acceptable);
+        let before = self.before;
+        let serves = |node| before.directory(node).is_some_and(|dir| acceptable(node, dir));
+        let successor = self.pass_on(&serves);
         let mut elr = self.eligible();
-        let heirs = successors.unwrap_or_else(|| self.heirs(&elr));
+        let heirs = self.heirs(&elr, &serves);
         let directory = |node| self.directory(node).unwrap_or_else(|| default_dir(node));
+        let heir = successor.or_else(|| heirs.iter().copied().find(|heir| self.replicas.contains(heir)));
         // A leader that falls with this very change comes before them: it is waited for.
-        let heir = heirs.first().copied().filter(|_| self.before.leader.is_none());
+        let heir = heir.filter(|_| before.leader.is_none_or(|leader| self.is_remade(leader)));
         let elected = self.elect(&elr, heir, |node| acceptable(node, directory(node)));
         let leader_changes = elected.leader != self.before.leader;
         let unclean = leader_changes && elected.unclean;
@@ -166,22 +163,6 @@ impl<'a> PartitionChange<'a> {
         self.adding.clear();
     }
 
-    /// Takes its claim to lead from an emptied replica that alone has one. Says who has it now, the best first.
-    fn pass_claim(&mut self, acceptable: &dyn Fn(NodeId, DirectoryId) -> bool) -> Option<Vec<NodeId>> {
-        let (before, emptied) = (self.before, self.emptied?);
-        let mut claims = before.isr.iter().chain(&*before.elr).chain(&*before.last_known_elr).peekable();
-        if before.leader.is_some() || claims.peek().is_none() || claims.any(|&node| node != emptied) {
-            return None;
-        }
-        let serves = |node| before.directory(node).is_some_and(|dir| acceptable(node, dir));
-        let mut others: Vec<NodeId> = self.replicas.iter().copied().filter(|&node| node != emptied).collect();
-        others.sort_by_key(|&node| (self.adding.contains(&node), !serves(node)));
-        let first = *others.first()?;
-        // Without eligible leader replicas only the in-sync set can say who is waited for.
-        self.isr = if self.rules.elr_enabled || serves(first) { Vec::new() } else { vec![first] };
-        Some(others)
-    }
-
     /// The eligible leader replicas after the change of the in-sync set, before the election.
     fn eligible(&self) -> Vec<NodeId> {
         if !self.rules.elr_enabled {
@@ -194,32 +175,10 @@ impl<'a> PartitionChange<'a> {
         let mut elr: Vec<NodeId> = self.before.elr.iter().chain(&self.before.isr).copied().collect();
         // A replica that leaves with this very change is nobody's leader any more.
         elr.retain(|node| self.replicas.contains(node));
-        elr.retain(|node| {
-            !self.isr.contains(node) && ![self.unclean_shutdown, self.remade].contains(&Some(*node))
-        });
+        elr.retain(|node| !self.isr.contains(node) && self.loss.is_none_or(|(lost, _)| lost != *node));
         elr.sort_unstable();
         elr.dedup();
         elr
-    }
-
-    /// Who may lead once nobody has all that was committed for certain, the best first.
-    fn heirs(&self, elr: &[NodeId]) -> Vec<NodeId> {
-        let mut heirs = self.before.last_known_elr.to_vec();
-        if !self.rules.elr_enabled {
-            return heirs;
-        }
-        let (isr, before) = (&self.isr, self.before);
-        if isr.len() < self.rules.min_insync_replicas {
-            let had_all = |node: &NodeId| before.isr.contains(node) || before.elr.contains(node);
-            let fallen = self.unclean_shutdown.filter(|node| had_all(node) && !heirs.contains(node));
-            heirs.extend(fallen);
-        }
-        // Where nobody else is known to have more, an empty log is better than none.
-        let others = isr.iter().chain(elr).chain(&heirs);
-        if others.copied().any(|node| Some(node) != self.remade) {
-            heirs.retain(|node| Some(*node) != self.remade);
-        }
-        heirs
     }
 
     fn elect(
@@ -273,7 +232,7 @@ impl<'a> PartitionChange<'a> {
             return;
         }
         match (record.leader, self.before.leader) {
-            (NO_LEADER, Some(leader)) if Some(leader) != self.remade => {
+            (NO_LEADER, Some(leader)) if !self.is_remade(leader) => {
                 heirs.retain(|node| *node != leader);
                 heirs.insert(0, leader);
             }

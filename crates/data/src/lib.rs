@@ -30,6 +30,7 @@ use auth::RequestContext;
 use membership::Step;
 use model::{ProducerId, TopicId};
 use net::{Answer, Faults, Reply, Threads};
+use wire::inventory::Inventory;
 use wire::messages::{
     FetchRequest, InitProducerIdRequest, RequestKind, ResponseKind, WriteTxnMarkersRequest,
 };
@@ -72,6 +73,8 @@ pub struct Data {
     applier: tokio::sync::Mutex<Applier>,
     /// A log was cut when it was opened.
     is_damaged: bool,
+    /// The logs that were there at the start.
+    inventory: Inventory,
 }
 
 /// Logs are closed on so many threads at least: most of it is waiting for syncs, which the disk does together.
@@ -95,7 +98,9 @@ impl Data {
             lost_power: options.lost_power,
             threads: if options.blocking.has_threads() { threads.max(2) } else { 1 },
         };
-        let Opened { logs, failed } = options.blocking.run(move || storage::open::open_all(&plan)).await?;
+        let opened = options.blocking.run(move || storage::open::open_all(&plan)).await?;
+        let inventory = opened.inventory(dirs.absent.is_empty());
+        let Opened { logs, failed } = opened;
         let is_damaged = logs.values().any(|found| found.is_damaged);
         if is_damaged {
             // Nothing of the damage can be seen any more: the next start must not believe the marks either.
@@ -120,6 +125,7 @@ impl Data {
             shares: shares.clone(),
             applier,
             is_damaged,
+            inventory,
         });
         plane.tasks.spawn("the keeper of in-sync sets", replication::isr::run(plane.clone()));
         plane.tasks.spawn("the upkeep of logs", upkeep::periodic::run(plane.clone()));
@@ -143,6 +149,11 @@ impl Data {
     /// that it had acknowledged, however its last run ended.
     pub fn is_damaged(&self) -> bool {
         self.is_damaged
+    }
+
+    /// The logs that were there at the start. For its other replicas this broker makes empty ones.
+    pub fn inventory(&self) -> &Inventory {
+        &self.inventory
     }
 
     /// `dir` is not there any more, or not what it was. False when it is none of the log directories.

@@ -21,6 +21,7 @@ use net::Repeated;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use wire::inventory::Inventory;
 use wire::messages::broker_registration_request::{Feature, Listener};
 use wire::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId, BrokerRegistrationRequest, ResponseKind,
@@ -149,6 +150,8 @@ pub struct Lifecycle {
     told_dirs: watch::Sender<BTreeSet<DirectoryId>>,
     /// Those that are to take no new replicas (KIP-1066).
     cordoned_dirs: watch::Receiver<BTreeSet<DirectoryId>>,
+    /// The logs that were there at the start, until a controller has heard of them.
+    inventory: Option<Inventory>,
     pace: Pace,
     standing: watch::Sender<Registration>,
     /// When a controller last said that this broker is not fenced.
@@ -209,6 +212,7 @@ impl Lifecycle {
             offline_dirs,
             told_dirs: watch::Sender::default(),
             cordoned_dirs,
+            inventory: None,
             pace,
             standing,
             admissions,
@@ -221,6 +225,11 @@ impl Lifecycle {
     /// What it stored when its last run ended is not all there any more.
     pub fn forget_last_run(&mut self) {
         self.describe.previous_epoch = None;
+    }
+
+    /// Has the first registration say which logs there are.
+    pub fn tell_of(&mut self, inventory: Inventory) {
+        self.inventory = Some(inventory);
     }
 
     /// Lives until the controller lets it go, or `leave` and no controller answers.
@@ -241,7 +250,7 @@ impl Lifecycle {
             if self.serve(epoch).await == Verdict::Left {
                 return Ok(());
             }
-            self.describe.previous_epoch = None;
+            (self.describe.previous_epoch, self.inventory) = (None, None);
         }
     }
 
@@ -323,7 +332,7 @@ impl Lifecycle {
         };
         let offline = self.offline_dirs.borrow();
         let online = describe.log_dirs.iter().copied().filter(|dir| !offline.contains(dir));
-        BrokerRegistrationRequest::default()
+        let request = BrokerRegistrationRequest::default()
             .with_broker_id(BrokerId(describe.node.get()))
             .with_cluster_id(text(describe.cluster.as_str()))
             .with_incarnation_id(to_wire_uuid(describe.incarnation))
@@ -331,7 +340,11 @@ impl Lifecycle {
             .with_features(describe.features.iter().map(feature).collect())
             .with_rack(describe.rack.as_deref().map(text))
             .with_log_dirs(online.map(to_wire_uuid).collect())
-            .with_previous_broker_epoch(describe.previous_epoch.map_or(-1, BrokerEpoch::get))
+            .with_previous_broker_epoch(describe.previous_epoch.map_or(-1, BrokerEpoch::get));
+        match &self.inventory {
+            Some(inventory) => inventory.told_in(request),
+            None => request,
+        }
     }
 
     /// Heartbeats until this registration is over.

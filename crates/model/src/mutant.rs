@@ -50,6 +50,8 @@ pub enum Mutant {
     ChecksumUnchecked,
     /// A broker that crashed claims to have stopped in order.
     CleanShutdownClaimed,
+    /// A replica whose log is gone stays eligible, and leads with an empty one.
+    MissingLogLeads,
     /// Readers of committed data are let into transactions that are open.
     StableAheadOfTransaction,
     /// The epochs of transactional batches and of markers are not looked at.
@@ -78,7 +80,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 33] = [
+    pub const ALL: [Self; 34] = [
         Self::PartitionSyncSkipped,
         Self::QuorumSyncSkipped,
         Self::VoteNotPersisted,
@@ -100,6 +102,7 @@ impl Mutant {
         Self::ProducersForgotten,
         Self::ChecksumUnchecked,
         Self::CleanShutdownClaimed,
+        Self::MissingLogLeads,
         Self::StableAheadOfTransaction,
         Self::TransactionEpochUnchecked,
         Self::MarkedBeforeCommitted,

@@ -157,6 +157,7 @@ fn needs(mutant: Mutant) -> Option<Vec<Kind>> {
         Mutant::ChecksumUnchecked => Some(vec![Kind::BitFlip, Kind::DiskLost]),
         // Only where voters live in the log do they know each other's directories.
         Mutant::ReplacedDiskVotes => Some(vec![Kind::DiskLost, Kind::VoterLeaves]),
+        Mutant::MissingLogLeads => Some(vec![Kind::LogsRemoved]),
         // Somebody is deposed while it copies, and does not know.
         Mutant::DeposedManifestCounts => Some(vec![Kind::Pause, Kind::PartitionOne, Kind::StoreFails]),
         _ => None,

@@ -106,6 +106,9 @@ impl Nemesis {
         if only.is_none() && cluster.shape.is_dynamic {
             kinds.push(Kind::VoterLeaves);
         }
+        if only.is_none() && cluster.shape.removes_logs {
+            kinds.push(Kind::LogsRemoved);
+        }
         if only.is_none() && cluster.shape.tiered {
             // They are half of what strikes there.
             let share = kinds.len().div_ceil(2);

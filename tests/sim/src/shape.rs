@@ -21,6 +21,8 @@ const PATIENT_EVERY: u64 = 4;
 const DYNAMIC_EVERY: (u64, u64) = (11, 9);
 /// One seed in so many has tiered topics, by what is left over; none of those that found a bug is among them.
 const TIERED_EVERY: (u64, u64) = (15, 14);
+/// In one seed of so many logs are removed, by what is left over; none of those that found a bug is among them.
+const REMOVES_EVERY: (u64, u64) = (13, 11);
 /// `log.cleaner.delete.retention.ms` where logs are compacted.
 pub const TOMBSTONE_RETENTION: Duration = Duration::from_secs(2);
 /// Files are begun and cleaned every few records, and tombstones are gone soon after.
@@ -70,6 +72,8 @@ pub struct Shape {
     pub shares: bool,
     /// Whether the older records of clients' topics go to the remote storage.
     pub tiered: bool,
+    /// Whether somebody removes partition logs of a node.
+    pub removes_logs: bool,
     /// What the network is like without faults.
     pub links: LinkQuality,
     /// What the clocks on the walls say at first.
@@ -94,6 +98,7 @@ impl Shape {
             is_dynamic: seed % DYNAMIC_EVERY.0 == DYNAMIC_EVERY.1,
             shares: seed % SHARES_EVERY == 6,
             tiered: seed % TIERED_EVERY.0 == TIERED_EVERY.1,
+            removes_logs: seed % REMOVES_EVERY.0 == REMOVES_EVERY.1,
             links: LinkQuality {
                 latency_min: Duration::ZERO,
                 latency_max: Duration::from_millis(pick(rng, &[1, 2, 10])),

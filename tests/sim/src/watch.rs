@@ -135,7 +135,7 @@ impl Watch {
         match harm {
             Harm::BitsFlipped => self.invariants.set_damaged(node, true),
             Harm::DiskLost => self.invariants.lost_disk(node),
-            Harm::PowerLost | Harm::SyncFailed => {}
+            Harm::PowerLost | Harm::SyncFailed | Harm::LogsLost => {}
         }
         self.measure();
     }

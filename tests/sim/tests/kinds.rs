@@ -35,6 +35,7 @@ fn effect(kind: Kind, outcome: &Outcome) -> u64 {
         Kind::SyncFails => of_disks(outcome, |disk| disk.failed_syncs),
         Kind::BitFlip => of_disks(outcome, |disk| disk.flips),
         Kind::DiskLost => of_disks(outcome, |disk| disk.replaced),
+        Kind::LogsRemoved => of_disks(outcome, |disk| disk.removed),
         Kind::VoterLeaves => outcome.effects.leaves,
         Kind::StoreAway => outcome.effects.store.refused,
         Kind::StoreFails => outcome.effects.store.untold.min(outcome.effects.store.late),

@@ -14,6 +14,7 @@ fn planted_bugs_are_caught() {
         Mutant::MinIsrIgnored,
         Mutant::IsrCountedBeforeCommitted,
         Mutant::SequenceUnchecked,
+        Mutant::MissingLogLeads,
         Mutant::SharedRecordsConfused,
         Mutant::UncopiedDeleted,
         Mutant::DeposedManifestCounts,

@@ -1,5 +1,7 @@
 //! What becomes of partitions when brokers go and come, as text.
 
+use std::collections::BTreeSet;
+
 use model::NodeId;
 
 use super::{clean_up, fence, unfence};
@@ -15,7 +17,7 @@ fn check(spec: &str, event: &str, outcome: &str) {
     match event {
         "fence" => fence(&cluster.view(), node, &mut records),
         "unfence" => unfence(&cluster.view(), node, &mut records),
-        "lost" => clean_up(&cluster.view(), node, false, &mut records),
+        "lost" => clean_up(&cluster.view(), node, false, &BTreeSet::new(), &mut records),
         other => panic!("no such event: {other}"),
     }
     assert_lines(&cluster.take(Decision::new(records, ())).0, outcome);

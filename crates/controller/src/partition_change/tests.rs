@@ -14,7 +14,7 @@ use metadata::{LeaderRecoveryState, Partition};
 use model::{LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, Uuid};
 use proto::metadata::PartitionChangeRecord;
 
-use super::{PartitionChange, Rules, ids};
+use super::{Loss, PartitionChange, Rules, ids};
 use crate::elect::Election;
 use crate::testing::{describe_sets, list};
 
@@ -72,9 +72,8 @@ fn decide(before: &str, wish: &str) -> String {
         change.replicas = nodes(wish.get("replicas"));
     }
     change.recovering &= wish.get("recovering") != Some(&"0");
-    change.unclean_shutdown = nodes(wish.get("unclean")).first().copied();
-    change.emptied = nodes(wish.get("emptied")).first().copied();
-    change.remade = nodes(wish.get("remade")).first().copied().or(change.emptied);
+    let losses = [("unclean", Loss::Tail), ("remade", Loss::Directory), ("emptied", Loss::Log)];
+    change.loss = losses.into_iter().find_map(|(name, loss)| Some((*nodes(wish.get(name)).first()?, loss)));
     change.election = match wish.get("election") {
         Some(&"preferred") => Election::Preferred,
         Some(&"unclean") => Election::Unclean,
@@ -152,10 +151,41 @@ fn an_empty_replica_that_alone_was_in_sync_leaves_the_lead_to_those_behind_it() 
     check("replicas=1,2,3 isr= elr=1 last=1 live=1 min=1 | isr= emptied=1 | elr= last=2,3");
     check("replicas=1,2,3 isr= elr= last=1 adding=2 live=1,2 min=1 | isr= emptied=1 | last=3,2");
     check("replicas=1,2,3 isr=1 live=1 min=1 | isr=1 emptied=1 | isr=2");
+    // The controller has not missed it yet.
+    check("replicas=1,2,3 isr=1 elr= leader=1 live=3 min=1 | isr= emptied=1 | leader=3 isr=3 recovering=1");
+    check("replicas=1,2,3 isr=1 elr= leader=1 live= min=1 | isr= emptied=1 | leader=-1 isr= last=2,3");
+    check("replicas=1,2,3 isr=1 leader=1 live= min=1 | isr= emptied=1 | leader=-1 isr=2");
     // Nobody passes one that has all, and the only replica leads as it is.
-    check("replicas=1,2,3 isr= elr=2 last=1 live=1,3 min=2 | isr= emptied=1 | last=");
+    check("replicas=1,2,3 isr= elr=2 last=1 live=1,3 min=2 | isr= emptied=1 | last=2,3");
+    check("replicas=1 isr= elr=1 last=1 live= min=1 | isr= emptied=1 | elr=");
     check("replicas=1,2,3 isr=2 live=1,3 min=1 | isr=2 emptied=1 |");
     check("replicas=1 isr=1 live=1 min=1 | isr=1 emptied=1 | leader=1");
+}
+
+#[test]
+fn of_several_that_lost_their_logs_none_leads_before_one_that_kept_its_own() {
+    // First one that was out of sync, then the last leader.
+    check("replicas=1,2,3 isr= elr=1 last=1 live= min=1 | isr= emptied=2 | last=1,3");
+    check("replicas=1,2,3 isr= elr=1 last=1,3 live=2 min=1 | isr= emptied=1 | elr= last=3,2");
+    // Both that were eligible.
+    check("replicas=1,2,3 isr= elr=1,2 last=1 live= min=2 | isr= emptied=1 | elr=2 last=2,3");
+    check("replicas=1,2,3 isr= elr=2 last=2,3 live=1 min=2 | isr= emptied=2 | elr= last=3,1");
+    // When the last one has nothing either, there is nobody to wait for.
+    check(
+        "replicas=1,2,3 isr= elr= last=3,1 live=1,2 min=2 | isr= emptied=3 | leader=1 isr=1 last=2 recovering=1",
+    );
+}
+
+#[test]
+fn an_heir_that_had_all_comes_before_those_that_were_behind() {
+    check("replicas=1,2,3 isr= elr=2 last=1,3 live= min=3 | isr= unclean=2 | elr= last=1,2,3");
+    check("replicas=1,2,3 isr=1 elr=2 leader=1 last=3 live=1 min=3 | isr=1 unclean=2 | elr= last=2,3");
+}
+
+/// Nobody would lead it ever again.
+#[test]
+fn the_last_eligible_replica_inherits_though_its_directory_is_new() {
+    check("replicas=1,2 isr= elr=1 live=1 min=2 | isr= remade=1 | leader=1 isr=1 elr= recovering=1");
 }
 
 #[test]

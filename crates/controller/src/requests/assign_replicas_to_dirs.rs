@@ -8,7 +8,7 @@ use wire::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, 
 
 use crate::decision::Decision;
 use crate::fence::{Fate, TopicRules, move_partitions};
-use crate::partition_change::PartitionChange;
+use crate::partition_change::{Loss, PartitionChange};
 use crate::requests::heartbeat::{StaleBroker, speaker};
 use crate::view::{Place, View};
 
@@ -55,8 +55,8 @@ pub fn decide(
                 let place = place(topic.topic_id, partition.partition_index);
                 let found = find(view.image, place, broker.id);
                 if let Ok(found) = found {
-                    let is_empty = wire::empty_replicas::is_marked(partition);
-                    records.extend(assign(view, place, found, broker.id, directory, is_empty));
+                    let has_records = wire::inventory::has_records(partition);
+                    records.extend(assign(view, place, found, broker.id, directory, has_records));
                     offline.extend((!is_online).then_some(place));
                 }
                 let code = found.err().map_or(ErrorCode::None, AssignError::code);
@@ -95,7 +95,7 @@ fn assign(
     partition: &Partition,
     node: NodeId,
     directory: DirectoryId,
-    is_empty: bool,
+    has_records: bool,
 ) -> Option<MetadataRecord> {
     let topic = view.image.topic_by_id(place.0)?;
     let mut change = PartitionChange::new(partition, TopicRules::of(view, topic).for_partition(partition));
@@ -103,8 +103,8 @@ fn assign(
     let before =
         partition.directory(node).filter(|dir| ![DIRECTORY_UNASSIGNED, DIRECTORY_MIGRATING].contains(dir));
     let is_gone = |dir| view.image.broker(node).is_some_and(|broker| !broker.log_dirs.contains(&dir));
-    change.remade = before.filter(|before| *before != directory && is_gone(*before)).map(|_| node);
-    change.emptied = change.remade.filter(|_| is_empty);
+    let is_remade = !has_records && before.is_some_and(|before| before != directory && is_gone(before));
+    change.loss = is_remade.then_some((node, Loss::Directory));
     let record = change.build(place, |node, dir| view.can_lead(node, dir), |node| view.default_dir(node));
     record.map(MetadataRecord::from)
 }

@@ -4,7 +4,8 @@
 //! registration in the log; with it come all its later requests, so that a run that
 //! was replaced is told apart. What an earlier run left behind is cleaned up first:
 //! if the broker can name that run's epoch it stopped in order and lost nothing,
-//! else it is eligible nowhere until it has caught up again (KIP-966).
+//! else it is eligible nowhere until it has caught up again (KIP-966). Nor is it where it
+//! lacks the log, however that run ended.
 //!
 //! A second process with the same id is refused while the first is heard of. Being
 //! stricter than "its session has not expired" lets a node that was killed together
@@ -13,15 +14,16 @@
 use std::collections::BTreeSet;
 
 use metadata::Broker;
-use model::{BrokerEpoch, ErrorCode, IncarnationId, Mutant, NodeId};
+use model::{BrokerEpoch, DirectoryId, ErrorCode, IncarnationId, Mutant, NodeId};
 use proto::metadata::{BrokerEndpoint, BrokerFeature, MetadataRecord, RegisterBrokerRecord};
-use wire::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse, from_wire_uuid};
+use wire::inventory::{self, Coverage};
+use wire::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse, from_wire_uuid, to_wire_uuid};
 
 use crate::decision::Decision;
 use crate::fence::clean_up;
 use crate::sessions::Contact;
 use crate::settings::METADATA_VERSION;
-use crate::view::View;
+use crate::view::{Place, View};
 
 /// Why a broker is turned away.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -61,7 +63,7 @@ pub enum RegisterBrokerError {
         /// The other broker.
         broker: NodeId,
         /// The directory.
-        directory: model::DirectoryId,
+        directory: DirectoryId,
     },
     /// It says nothing about metadata.version.
     #[error("Request features do not contain '{METADATA_VERSION}'")]
@@ -126,7 +128,7 @@ pub fn decide(
             let clean = existing.is_none_or(|known| known.epoch.get() == request.previous_broker_epoch)
                 || Mutant::CleanShutdownClaimed.is_planted();
             record.broker_epoch = view.next_offset.get();
-            clean_up(view, node, clean, &mut records);
+            clean_up(view, node, clean, &missing_logs(view, node, request), &mut records);
         }
     }
     let epoch = BrokerEpoch::new(record.broker_epoch);
@@ -142,6 +144,23 @@ pub fn decide(
 /// The answer that turns it away.
 pub fn refuse(error: &RegisterBrokerError) -> BrokerRegistrationResponse {
     BrokerRegistrationResponse::default().with_error_code(error.code().code()).with_broker_epoch(-1)
+}
+
+/// The replicas whose logs the broker is about to make anew. None where it does not tell what it has.
+fn missing_logs(view: &View<'_>, node: NodeId, request: &BrokerRegistrationRequest) -> BTreeSet<Place> {
+    let mut missing = BTreeSet::new();
+    missing.extend(view.image.partitions_on(node).map(|(topic, index, _)| (topic.id, index)));
+    let coverage = inventory::read(request, |topic, index| {
+        view.image.topic(topic).inspect(|topic| _ = missing.remove(&(topic.id, index)));
+    });
+    let was_read = |dir: DirectoryId| dir.is_reserved() || request.log_dirs.contains(&to_wire_uuid(dir));
+    let directory = |&(topic, index): &Place| view.image.partition(topic, index)?.directory(node);
+    match coverage.filter(|_| !Mutant::MissingLogLeads.is_planted()) {
+        Some(Coverage::Complete) => {}
+        Some(Coverage::Partial) => missing.retain(|place| directory(place).is_some_and(was_read)),
+        None => missing.clear(),
+    }
+    missing
 }
 
 fn check_identity(

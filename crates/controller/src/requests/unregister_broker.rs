@@ -1,5 +1,7 @@
 //! UnregisterBroker: an operator says that a broker will not come back.
 
+use std::collections::BTreeSet;
+
 use model::{ErrorCode, NodeId};
 use proto::metadata::UnregisterBrokerRecord;
 use wire::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
@@ -28,7 +30,7 @@ pub fn decide(
     let id = *request.broker_id;
     let broker = view.image.broker(NodeId::new(id)).ok_or(NotRegistered(id))?;
     let mut records = Vec::new();
-    clean_up(view, broker.id, true, &mut records);
+    clean_up(view, broker.id, true, &BTreeSet::new(), &mut records);
     records.push(UnregisterBrokerRecord { broker_id: id, broker_epoch: broker.epoch.get() }.into());
     Ok(Decision::new(records, UnregisterBrokerResponse::default().with_error_message(None)))
 }

@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use log::checkpoint::{self, CLEANED, HIGH_WATERMARK, Lines, OF_EACH_LOG, RECOVERY_POINT};
 use log::{Disk, Log, LogError, LogOptions, Opening};
 use model::{METADATA_TOPIC, Offset, PartitionIndex, TopicName, TopicPartition};
+use wire::inventory::{Coverage, Inventory};
 
 use crate::options::DataError;
 use crate::storage::moved;
@@ -31,6 +32,8 @@ pub struct Found {
     pub moving_to: Option<usize>,
     /// Records may be gone that were whole once, and may have been acknowledged.
     pub is_damaged: bool,
+    /// All of them are.
+    is_emptied: bool,
 }
 
 impl Found {
@@ -76,6 +79,16 @@ pub struct Opened {
     pub logs: BTreeMap<TopicPartition, Found>,
     /// Which of the log directories cannot be used, and why.
     pub failed: BTreeMap<usize, DataError>,
+}
+
+impl Opened {
+    /// What the controller is to know of them. `saw_all_dirs` unless the node started without some of `log.dirs`.
+    pub fn inventory(&self, saw_all_dirs: bool) -> Inventory {
+        let kept = self.logs.iter().filter(|(_, found)| !found.is_emptied);
+        let coverage =
+            if saw_all_dirs && self.failed.is_empty() { Coverage::Complete } else { Coverage::Partial };
+        Inventory::new(&kept.map(|(partition, _)| partition).collect::<Vec<_>>(), coverage)
+    }
 }
 
 /// Opens every log in the log directories. Removes what was deleted before the stop.
@@ -163,6 +176,11 @@ fn correct_checkpoints(
 ) -> Result<(), DataError> {
     let here: BTreeSet<_> = jobs.iter().filter(|job| job.dir == index).map(|job| &job.partition).collect();
     let dir = &plan.dirs[index];
+    let [_, committed, _] = said;
+    for (partition, _) in committed.iter().filter(|(it, end)| **end > Offset::ZERO && !found.contains_key(it))
+    {
+        tracing::warn!(%partition, dir = %dir.display(), "a log is gone that had records; other replicas come first");
+    }
     for (name, said) in OF_EACH_LOG.into_iter().zip(said) {
         let lines = said.iter().filter(|(partition, _)| here.contains(partition));
         let held = lines.map(|(partition, &said)| {
@@ -269,7 +287,29 @@ fn open(plan: &OpenPlan, job: &Job) -> Found {
     let (start, end) = log.as_ref().map_or((Offset::ZERO, Offset::ZERO), |log| (log.start(), log.whole_to()));
     let synced = if plan.lost_power { job.opening.recovery_point } else { end };
     let high_watermark = job.high_watermark.min(synced).clamp(start, end);
-    Found { dir: job.dir, path: job.path.clone(), log, high_watermark, moving_to: None, is_damaged }
+    let short = log.as_ref().ok().filter(|log| is_short(plan, job, log));
+    let is_emptied = short.is_some_and(|log| log.start() == log.end());
+    is_damaged |= short.is_some();
+    Found {
+        dir: job.dir,
+        path: job.path.clone(),
+        log,
+        high_watermark,
+        moving_to: None,
+        is_damaged,
+        is_emptied,
+    }
+}
+
+/// Whether a log ends before what the checkpoints know that it had: files were removed, or cut between two batches.
+fn is_short(plan: &OpenPlan, job: &Job, log: &Log) -> bool {
+    let synced = job.opening.recovery_point;
+    let had = if plan.lost_power { synced } else { synced.max(job.high_watermark) };
+    let is_short = log.end() < had;
+    if is_short {
+        tracing::warn!(partition = %job.partition, end = %log.end(), %had, "a log has lost records; other replicas come first");
+    }
+    is_short
 }
 
 /// Names the files of a log that were found damaged and made anew since it was last asked.

@@ -66,16 +66,16 @@ fn misplaced(plane: &Plane) -> Misplaced {
     for partition in plane.partitions() {
         let (topic, index) = partition.key;
         let Some(known) = versioned.image.partition(topic, index) else { continue };
-        let (dir, is_empty) = {
+        let (dir, has_records) = {
             let state = partition.peek();
             // Without a log there is nothing that could lead from there.
             let Some(log) = &state.log else { continue };
-            (state.dir, log.end() == Offset::ZERO)
+            (state.dir, log.end() > Offset::ZERO)
         };
         let Some((_, actual)) = plane.dirs.all.get(dir) else { continue };
         if known.directory(plane.options.node).is_some_and(|told| told != *actual) {
             let replica = PartitionData::default().with_partition_index(index.get());
-            let replica = if is_empty { wire::empty_replicas::mark(replica) } else { replica };
+            let replica = if has_records { wire::inventory::with_records(replica) } else { replica };
             misplaced.entry(*actual).or_default().push((topic, replica));
             count += 1;
         }

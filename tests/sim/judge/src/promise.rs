@@ -9,7 +9,7 @@
 //!    node that lost its tail counts until it is in sync again everywhere, for until then the
 //!    copy that it lost is not restored. A failed fsync drops what was dirty: the same.
 //! 4. With power lost on more, only topics with **`flush.messages=1`** promise: what they
-//!    acknowledged was on disk. Lost disks and flipped bits cost them a copy too.
+//!    acknowledged was on disk. Lost disks or logs and flipped bits cost them a copy too.
 //!    A reader recognises a **flipped bit** by the checksum and gets no further while that copy leads.
 //! 5. An **unclean election** loses whatever the elected replica lacks: who allows it, agreed.
 //!
@@ -45,6 +45,8 @@ pub enum Harm {
     SyncFailed,
     /// Bits of its partition logs flipped. What befalls metadata is [`Harm::DiskLost`].
     BitsFlipped,
+    /// Partition logs were removed; the metadata is whole.
+    LogsLost,
     /// Everything is gone.
     DiskLost,
 }
@@ -233,7 +235,7 @@ impl Harm {
         match self {
             // With `flush.messages=1` nothing was acknowledged that was not on disk.
             Self::PowerLost | Self::SyncFailed => !flushes,
-            Self::BitsFlipped | Self::DiskLost => true,
+            Self::BitsFlipped | Self::LogsLost | Self::DiskLost => true,
         }
     }
 }

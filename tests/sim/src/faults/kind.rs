@@ -52,6 +52,8 @@ pub enum Kind {
     RollingRestart,
     /// A voter's disk dies and an empty one takes its place, after some of the others were away.
     DiskLost,
+    /// While all nodes are down, somebody removes partition logs of one of them.
+    LogsRemoved,
     /// A voter is removed, and joins again by itself: in runs whose voters live in the metadata log.
     VoterLeaves,
     /// One node, or every one, is cut off from the remote storage: in runs with tiered topics.
@@ -62,7 +64,7 @@ pub enum Kind {
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 27] = [
         Self::KillOne,
         Self::KillMajority,
         Self::KillAll,
@@ -86,6 +88,7 @@ impl Kind {
         Self::BitFlip,
         Self::RollingRestart,
         Self::DiskLost,
+        Self::LogsRemoved,
         Self::VoterLeaves,
         Self::StoreAway,
         Self::StoreFails,
@@ -94,8 +97,8 @@ impl Kind {
     /// Kinds that strike the remote storage.
     pub const OF_STORE: [Self; 2] = [Self::StoreAway, Self::StoreFails];
 
-    /// Kinds that strike what only some runs have: they are not drawn.
-    const APART: [Self; 3] = [Self::VoterLeaves, Self::StoreAway, Self::StoreFails];
+    /// Kinds that the run's shape decides on: they are not drawn.
+    const APART: [Self; 4] = [Self::LogsRemoved, Self::VoterLeaves, Self::StoreAway, Self::StoreFails];
 
     /// Kinds by which records may be lost legally, so that a run with them proves less about records.
     const LOSSY: [Self; 2] = [Self::PowerMany, Self::BitFlip];
@@ -152,6 +155,7 @@ impl Kind {
             Self::BitFlip => "bit-flip",
             Self::RollingRestart => "rolling-restart",
             Self::DiskLost => "disk-lost",
+            Self::LogsRemoved => "logs-removed",
             Self::VoterLeaves => "voter-leaves",
             Self::StoreAway => "store-away",
             Self::StoreFails => "store-fails",

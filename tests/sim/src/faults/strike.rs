@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use judge::promise::Harm;
-use model::{ErrorCode, NodeId, PartitionIndex, TopicName, TopicPartition};
+use model::{ErrorCode, METADATA_TOPIC, NodeId, PartitionIndex, TopicName, TopicPartition};
 use net::{ConnectOptions, Connection};
 use tokio::time::{Instant, sleep};
 use wire::messages::{RemoveRaftVoterRequest, ResponseKind, to_wire_uuid};
@@ -58,7 +58,7 @@ impl Nemesis {
         match kind {
             Kind::KillMajority => Some(self.majority()),
             Kind::KillAll => Some(self.running()),
-            Kind::PowerOne | Kind::SyncFails | Kind::DiskLost | Kind::VoterLeaves => {
+            Kind::PowerOne | Kind::SyncFails | Kind::DiskLost | Kind::LogsRemoved | Kind::VoterLeaves => {
                 self.forgive();
                 // A second one before the first has its records back may lose what was acknowledged.
                 if !self.deficient.is_empty() || self.flipped {
@@ -182,7 +182,7 @@ impl Nemesis {
                     let path = path.to_string_lossy();
                     path.ends_with(".log") && !path.contains("__cluster_metadata")
                 })?;
-                self.harms(node, Harm::BitsFlipped, partition_of(&flip.path));
+                self.harms(node, Harm::BitsFlipped, flip.path.parent().and_then(partition_named));
                 format!("{flip:?}")
             }
             Kind::RollingRestart => {
@@ -190,6 +190,7 @@ impl Nemesis {
                 if stopped { String::new() } else { "killed, as it did not stop".to_owned() }
             }
             Kind::DiskLost => self.lose_disk(node).await,
+            Kind::LogsRemoved => self.remove_logs(node).await,
             Kind::VoterLeaves => self.remove_voter(node).await?,
             Kind::StoreAway => {
                 cluster.store.cut_off(&machine.name);
@@ -259,6 +260,32 @@ impl Nemesis {
             }
         }
         format!("while {away:?} were cut off, and {down:?} died")
+    }
+
+    /// All nodes end, `lost` after the others, so that it is the one that is waited for. Its logs are removed, and it is the
+    /// first to come back.
+    async fn remove_logs(&mut self, lost: NodeId) -> String {
+        let cluster = self.cluster.clone();
+        let mut others: Vec<NodeId> = self.running().into_iter().filter(|id| *id != lost).collect();
+        self.rng.shuffle(&mut others);
+        for &node in others.iter().chain([&lost]) {
+            if self.rng.bool() {
+                cluster.stop(node, STOP_PATIENCE).await;
+            } else {
+                cluster.kill(node);
+            }
+            sleep(Duration::from_millis(self.rng.u64(0..1_000))).await;
+        }
+        self.harms(lost, Harm::LogsLost, None);
+        let logs = cluster.machine(lost).disk.remove_dirs(Path::new(DATA_DIR), |path| {
+            partition_named(path).is_some_and(|log| log.topic.as_str() != METADATA_TOPIC)
+                && self.rng.u8(..4) > 0
+        });
+        for &node in [&lost].into_iter().chain(&others) {
+            cluster.boot(node);
+            sleep(Duration::from_millis(self.rng.u64(0..2_000))).await;
+        }
+        format!("{logs} logs, after {others:?} had ended")
     }
 
     /// Has the others take `node`'s vote away. Until it has it again no other voter may lose its disk: a majority of
@@ -384,10 +411,9 @@ impl Nemesis {
     }
 }
 
-/// Whose log a file below `/data/topic-0` is.
-fn partition_of(path: &Path) -> Option<TopicPartition> {
-    let dir = path.parent()?.file_name()?.to_str()?;
-    let (topic, index) = dir.rsplit_once('-')?;
+/// Whose log the directory `/data/topic-0` is.
+fn partition_named(dir: &Path) -> Option<TopicPartition> {
+    let (topic, index) = dir.file_name()?.to_str()?.rsplit_once('-')?;
     let partition = PartitionIndex::new(index.parse().ok()?);
     Some(TopicPartition { topic: TopicName::new(topic).ok()?, partition })
 }

@@ -97,6 +97,8 @@ pub struct Counts {
     pub work_ms: u64,
     /// Disks that died whole, with an empty one in their place.
     pub replaced: u64,
+    /// Directories that somebody removed.
+    pub removed: u64,
     /// What processes tried after their death.
     pub stale: u64,
 }
@@ -190,6 +192,20 @@ impl SimDisk {
         self.mem.set_capacity(None);
         state.faults = Faults::default();
         state.counts.replaced += 1;
+    }
+
+    /// Somebody removes those directories in `parent` that `is_meant` chooses; says how many. No process may run.
+    pub fn remove_dirs(&self, parent: &Path, mut is_meant: impl FnMut(&Path) -> bool) -> u64 {
+        let mut state = self.lock();
+        assert!(!state.alive, "directories were removed under a running process");
+        let entries = self.mem.list(parent).unwrap_or_default();
+        let dirs = entries.into_iter().filter(|entry| entry.is_dir).map(|entry| parent.join(entry.name));
+        let removed =
+            dirs.filter(|dir| is_meant(dir)).map(|dir| self.mem.remove_dir_all(&dir).expect("memory"));
+        let count = removed.count() as u64;
+        self.mem.sync_dir(parent).expect("memory");
+        state.counts.removed += count;
+        count
     }
 
     /// Flips one bit of one file of those that `is_meant` chooses; `None` when they hold nothing.

@@ -59,6 +59,7 @@ impl Starting {
             Lifecycle::new(describe, links.separate(), reached, lost.clone(), told, pace, leaving);
         let dirs = (offline, cordoned);
         let data = self.open_data(published, links, &registration, dirs, markers, guard).await?;
+        lifecycle.tell_of(data.inventory().clone());
         if data.is_damaged() {
             lifecycle.forget_last_run();
         }

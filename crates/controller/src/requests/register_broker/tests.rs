@@ -1,6 +1,7 @@
 //! Registrations taken and refused, as text.
 
-use model::{NodeId, Uuid};
+use model::{NodeId, PartitionIndex, TopicName, TopicPartition, Uuid};
+use wire::inventory::{Coverage, Inventory};
 use wire::messages::broker_registration_request::{Feature, Listener};
 use wire::messages::{BrokerId, BrokerRegistrationRequest, text, to_wire_uuid};
 
@@ -15,7 +16,8 @@ const THREE: &str = "
     t-1 replicas=2,3,1 isr=2 leader=2 elr=1
 ";
 
-/// `id=1 run=7 cluster=x dirs=1,2 previous=101 level=33`; run 0 is the one registered.
+/// `id=1 run=7 cluster=x dirs=1,2 previous=101 level=33`; run 0 is the one registered. `logs=0,1` are the partitions of `t`
+/// that it has; `some_logs` the same where it could not read all its directories.
 fn request(text_of: &str) -> BrokerRegistrationRequest {
     let fields = fields(text_of);
     let number =
@@ -32,7 +34,7 @@ fn request(text_of: &str) -> BrokerRegistrationRequest {
     let elr =
         Feature::default().with_name(text("eligible.leader.replicas.version")).with_max_supported_version(1);
     let listener = Listener::default().with_name(text("PLAINTEXT")).with_host(text("here")).with_port(9092);
-    BrokerRegistrationRequest::default()
+    let request = BrokerRegistrationRequest::default()
         .with_broker_id(BrokerId(id))
         .with_cluster_id(text(fields.get("cluster").unwrap_or(&"cluster")))
         .with_incarnation_id(to_wire_uuid(incarnation))
@@ -40,7 +42,19 @@ fn request(text_of: &str) -> BrokerRegistrationRequest {
         .with_previous_broker_epoch(number("previous", -1))
         .with_listeners(vec![listener])
         .with_features(if level > 0 { vec![metadata, elr] } else { Vec::new() })
-        .with_is_migrating_zk_broker(fields.contains_key("zk"))
+        .with_is_migrating_zk_broker(fields.contains_key("zk"));
+    match (fields.get("logs"), fields.get("some_logs")) {
+        (Some(logs), _) => inventory(logs, Coverage::Complete).told_in(request),
+        (_, Some(logs)) => inventory(logs, Coverage::Partial).told_in(request),
+        (None, None) => request,
+    }
+}
+
+fn inventory(partitions: &str, coverage: Coverage) -> Inventory {
+    let topic = TopicName::new("t").expect("a name");
+    let log = |index| TopicPartition { topic: topic.clone(), partition: PartitionIndex::new(index) };
+    let logs: Vec<TopicPartition> = ids(partitions).into_iter().map(log).collect();
+    Inventory::new(&logs.iter().collect::<Vec<_>>(), coverage)
 }
 
 fn register(cluster: &mut TestCluster, asked: &str) -> String {
@@ -103,6 +117,34 @@ fn a_broker_that_can_name_its_last_epoch_stopped_in_order_and_stays_eligible() {
         t-0 leader=2 isr=2,3
         ",
     );
+}
+
+#[test]
+fn a_broker_that_stopped_in_order_is_not_eligible_where_its_log_is_missing() {
+    let stopped = "
+        feature eligible.leader.replicas.version=1
+        config broker - min.insync.replicas=2
+        broker 1 fenced
+        broker 2 fenced
+        t-0 replicas=1,2 isr= elr=1,2 last=1
+        t-1 replicas=1,2 isr= elr=1,2 last=1
+    ";
+    let check = |asked: &str, changes: &str| {
+        check(
+            stopped,
+            &format!("id=1 previous=101 {asked}"),
+            &format!("+broker 1 epoch=1000 fenced\n{changes}"),
+        );
+    };
+    check("logs=0", "t-1 elr=2 last=2");
+    check("logs=", "t-0 elr=2 last=2\n t-1 elr=2 last=2");
+    check("logs=0,1,7", "");
+    // A broker of Kafka says nothing.
+    check("", "");
+    // What lies in a directory that could not be read is not missing.
+    check("some_logs=0", "t-1 elr=2 last=2");
+    check("some_logs= dirs=8", "");
+    check("logs=0 dirs=8", "t-1 elr=2 last=2");
 }
 
 #[test]

@@ -1,0 +1,122 @@
+//! A replica that was last in sync comes back without its log, or with less of it. It must not lead those that have more.
+
+use std::path::Path;
+use std::time::Duration;
+
+use log::Disk;
+use log::disk::{Harm, MemDisk};
+use model::Uuid;
+
+use crate::support::records::{batch, check_led, create_on, fetch, leader, produce};
+use crate::support::{Cluster, format, formatted, run};
+
+const LOG: &str = "/data/t-0";
+const SEGMENT: &str = "/data/t-0/00000000000000000000.log";
+
+/// What befalls the disk of a stopped node, and the disk that it starts with.
+type Mishap = fn(&MemDisk, i32) -> MemDisk;
+
+fn replaced(_: &MemDisk, id: i32) -> MemDisk {
+    copied(&MemDisk::new(), id)
+}
+
+/// To a disk with another directory id.
+fn copied(disk: &MemDisk, id: i32) -> MemDisk {
+    let disk = disk.copied();
+    format(&disk, id, Uuid::from_u128(7_000 + u128::from(id.unsigned_abs())));
+    disk
+}
+
+fn replaced_under_the_old_id(_: &MemDisk, id: i32) -> MemDisk {
+    formatted(id)
+}
+
+fn directory_removed(disk: &MemDisk, _: i32) -> MemDisk {
+    disk.remove_dir_all(Path::new(LOG)).expect("it is there");
+    disk.copied()
+}
+
+fn files_removed(disk: &MemDisk, _: i32) -> MemDisk {
+    for entry in disk.list(Path::new(LOG)).expect("it is there") {
+        disk.remove_file(&Path::new(LOG).join(entry.name)).expect("it was listed");
+    }
+    disk.copied()
+}
+
+fn cut_behind_the_first_batch(disk: &MemDisk, _: i32) -> MemDisk {
+    Harm::Cut(batch(&["a"], None).len() as u64).inflict(disk, Path::new(SEGMENT));
+    disk.copied()
+}
+
+/// Node 4 stopped with the record `a` of `t`, then node 3 with `b` too, then node 2: with `c` too, unless that takes
+/// more replicas in sync than one.
+async fn stopped(min_insync: &str) -> Cluster {
+    let mut cluster = Cluster::start_configured(1, 4, "leader.imbalance.check.interval.seconds=1").await;
+    let client = cluster.client(2).await;
+    create_on(&client, "t", &[2, 3, 4], &[("min.insync.replicas", min_insync)]).await;
+    for (in_sync, value, leaves) in [("2 [2, 3, 4]", "a", 4), ("2 [2, 3]", "b", 3), ("2 [2]", "c", 2)] {
+        check_led(&client, "t", in_sync).await;
+        let taken = produce(&client, "t", -1, batch(&[value], None)).await;
+        assert_eq!(taken.is_ok(), leaves != 2 || min_insync == "1", "{value}: {taken:?}");
+        cluster.stop(leaves).await;
+    }
+    cluster
+}
+
+/// After the mishaps the nodes start in that order. Then all are in sync, and have these `records`.
+#[track_caller]
+fn check(min_insync: &str, mishaps: &[(i32, Mishap)], order: [i32; 3], records: &str) {
+    let mut outcome = String::new();
+    run(async {
+        let mut cluster = stopped(min_insync).await;
+        for &(id, mishap) in mishaps {
+            cluster.insert(id, mishap(cluster.disk(id), id));
+        }
+        let client = cluster.client(1).await;
+        for id in order {
+            cluster.boot(id).await;
+            cluster.ready(id).await;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        // It is the preferred leader.
+        check_led(&client, "t", "2 [2, 3, 4]").await;
+        let (_, id) = leader(&client, "t").await;
+        outcome = fetch(&cluster.client(2).await, id, 0, 0).await;
+        cluster.stop_all().await;
+    });
+    assert_eq!(outcome, records, "{order:?}");
+}
+
+#[test]
+fn an_empty_one_leaves_the_lead_to_the_others_whoever_starts_first() {
+    for mishap in [replaced, replaced_under_the_old_id, directory_removed, files_removed] {
+        for (min_insync, order) in [("1", [2, 3, 4]), ("1", [3, 2, 4]), ("2", [2, 4, 3])] {
+            check(min_insync, &[(2, mishap)], order, "@0 a @1 b hw=2");
+        }
+    }
+}
+
+#[test]
+fn one_whose_log_is_shorter_leaves_it_to_one_that_has_all() {
+    check("2", &[(2, cut_behind_the_first_batch)], [2, 4, 3], "@0 a @1 b hw=2");
+}
+
+#[test]
+fn two_empty_ones_leave_it_to_the_third_in_any_order() {
+    for order in [[2, 3, 4], [2, 4, 3], [3, 2, 4], [3, 4, 2], [4, 2, 3], [4, 3, 2]] {
+        for min_insync in ["1", "2"] {
+            check(min_insync, &[(2, replaced), (3, replaced)], order, "@0 a hw=1");
+        }
+    }
+}
+
+#[test]
+fn where_all_are_empty_the_partition_begins_anew() {
+    check("2", &[(2, replaced), (3, directory_removed), (4, replaced)], [2, 3, 4], "hw=0");
+}
+
+#[test]
+fn logs_that_were_copied_to_new_disks_lead_as_before() {
+    check("1", &[(2, copied)], [3, 2, 4], "@0 a @1 b @2 c hw=3");
+    check("2", &[(2, copied), (3, copied), (4, copied)], [2, 3, 4], "@0 a @1 b hw=2");
+}
