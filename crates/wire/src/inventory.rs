@@ -16,7 +16,7 @@ use crate::messages::assign_replicas_to_dirs_request::PartitionData;
 use crate::messages::{BrokerRegistrationRequest, StrBytes, text};
 
 /// Kafka's own tags are counted from 0.
-const TAG: i32 = 0x4b45;
+const TAG: i32 = 0x4b49;
 
 /// The logs that a broker found when it started.
 #[derive(Clone, Debug, PartialEq, Eq)]
