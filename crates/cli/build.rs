@@ -40,7 +40,7 @@ fn try_link(flag: &str) -> Option<()> {
 
 /// Abbreviated id and date; `None` outside of a repository.
 fn commit() -> Option<String> {
-    let log = git(&["log", "-1", "--format=%h %cs"])?;
+    let log = git(&["log", "-1", "--abbrev=7", "--format=%h %cs"])?;
     let head = git(&["rev-parse", "--git-path", "logs/HEAD"])?;
     println!("cargo::rerun-if-changed={head}");
     Some(log)

@@ -12,7 +12,7 @@ use crate::archive::Entry;
 /// So many bytes a binary for x86-64 may have. There Rust brings a linker that makes it small (`crates/cli/build.rs`).
 const BYTES_MAX: u64 = 25_000_000;
 
-/// Builds `kastle` with glibc linked in and no path of this machine in it; says where it lies.
+/// Builds `kastle` with glibc linked in and no path or time of this machine in it; says where it lies.
 pub fn build(root: &Path, profile: &str) -> Result<PathBuf> {
     let target = format!("{}-unknown-linux-gnu", env::consts::ARCH);
     let home = env::var("CARGO_HOME").or_else(|_| env::var("HOME").map(|home| format!("{home}/.cargo")))?;
@@ -24,6 +24,8 @@ pub fn build(root: &Path, profile: &str) -> Result<PathBuf> {
         .args(["build", "--locked", "--package", "kastle", "--profile", profile, "--target", &target])
         .env("RUSTFLAGS", flags)
         .env("CFLAGS", format!("-ffile-prefix-map={home}=/cargo -ffile-prefix-map={shown}=/kastle"))
+        // The allocator's C code holds the time of its compilation. Not the commit's: it is not compiled anew for each.
+        .env("SOURCE_DATE_EPOCH", "0")
         .current_dir(root)
         .status()
         .context("cannot run cargo")?;

@@ -154,6 +154,20 @@ fn the_archive_is_unpacked_and_runs() {
     installed.check_upgrade(&dir.path().join("data"));
 }
 
+/// Either would make two builds of a commit differ.
+#[test]
+fn the_binary_tells_neither_where_nor_when_it_was_built() {
+    let Some(archive) = package(".tar.gz") else { return };
+    let unpacked = succeed(Command::new("tar").arg("xzOf").arg(archive).args(["--wildcards", "*/kastle"]));
+    let binary = String::from_utf8_lossy(&unpacked.stdout);
+    let checkout =
+        Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("it lies in deploy/package");
+    for place in [checkout.join("target/").display().to_string(), "/.cargo/registry/".to_owned()] {
+        assert!(!binary.contains(&place), "it holds the path {place}");
+    }
+    assert!(binary.contains("Jan  1 1970"), "the allocator's C code has another date");
+}
+
 #[test]
 fn the_debian_package_is_installed_upgraded_and_removed_without_its_data() {
     let Some(package) = package(".deb") else { return };
