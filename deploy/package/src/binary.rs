@@ -23,6 +23,8 @@ pub fn build(root: &Path, profile: &str) -> Result<PathBuf> {
     let status = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
         .args(["build", "--locked", "--package", "kastle", "--profile", profile, "--target", &target])
         .env("RUSTFLAGS", flags)
+        // A wrapper's path would go into the names of symbols, and so into their order.
+        .env("RUSTC_WORKSPACE_WRAPPER", "")
         .env("CFLAGS", format!("-ffile-prefix-map={home}=/cargo -ffile-prefix-map={shown}=/kastle"))
         // The allocator's C code holds the time of its compilation. Not the commit's: it is not compiled anew for each.
         .env("SOURCE_DATE_EPOCH", "0")
