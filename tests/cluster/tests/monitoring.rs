@@ -1,10 +1,7 @@
 //! What operators see of a cluster over HTTP, and what real Prometheus makes of it with the rules in `deploy/prometheus`.
 
-#[path = "monitoring/clients.rs"]
 mod clients;
-#[path = "monitoring/prometheus.rs"]
 mod prometheus;
-#[path = "monitoring/telemetry.rs"]
 mod telemetry;
 
 use std::fs;
@@ -21,7 +18,7 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{Offset, TopicPartitionList};
 
-use crate::prometheus::{HOW, MOST_ALERTS, Prometheus, deployed, foreign_queries, queries};
+use self::prometheus::{HOW, MOST_ALERTS, Prometheus, deployed, foreign_queries, queries};
 
 /// For all that takes a while: elections, scrapes, alerts.
 const PATIENCE: Duration = Duration::from_secs(60);

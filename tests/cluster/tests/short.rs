@@ -1,6 +1,5 @@
 //! The cluster work in short form: real processes, real kills, librdkafka.
 
-#[path = "short/released.rs"]
 mod released;
 
 use std::path::Path;
