@@ -24,7 +24,8 @@ fn planted_bugs_are_caught() {
         first: 0,
         count: 60,
         options: RunOptions::default(),
-        threads: std::thread::available_parallelism().map_or(1, usize::from),
+        // Most are caught by their first seed: one that ran beside it would be of no use.
+        threads: 1,
         stop_at_failure: true,
     };
     let survivors: Vec<Mutant> = hunt(&mutants, &campaign, |_| ())

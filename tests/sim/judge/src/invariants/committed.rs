@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::{LeaderEpoch, NodeId, Offset};
 use records::batch::BatchRef;
+use twox_hash::XxHash3_64;
 
 use super::{Bench, Rule};
 use crate::keyed;
@@ -264,7 +265,8 @@ fn batches_of(bytes: &[u8]) -> impl Iterator<Item = (Batch, &[u8])> + '_ {
         let whole = rest.get(..length)?;
         rest = &rest[length..];
         let next = base.checked_add(i64::from(number(23)?))?.checked_add(1)?;
-        Some((Batch { base, next, epoch: LeaderEpoch::new(number(12)?), digest: fnv(whole) }, whole))
+        let digest = XxHash3_64::oneshot(whole);
+        Some((Batch { base, next, epoch: LeaderEpoch::new(number(12)?), digest }, whole))
     })
 }
 
@@ -276,22 +278,13 @@ fn records_of(batch: Batch, bytes: &[u8]) -> Result<Vec<Batch>, String> {
     let each = records.iter().map(|record| {
         let record = record.map_err(|error| unreadable(error.to_string()))?;
         let base = record.offset.get();
-        let mut digest = fnv(&record.timestamp.get().to_be_bytes());
+        let mut digest = XxHash3_64::oneshot(&record.timestamp.get().to_be_bytes());
         for part in [record.key, record.value] {
-            // None is neither empty nor part of what is beside it.
-            let length = part.map_or(-1, |bytes| bytes.len() as i64);
-            digest = fnv_on(fnv_on(digest, &length.to_be_bytes()), part.unwrap_or_default());
+            // None is not empty.
+            let seed = digest ^ u64::from(part.is_none());
+            digest = XxHash3_64::oneshot_with_seed(seed, part.unwrap_or_default());
         }
         Ok(Batch { base, next: base + 1, digest, ..batch })
     });
     each.collect()
-}
-
-fn fnv(bytes: &[u8]) -> u64 {
-    fnv_on(0xcbf2_9ce4_8422_2325, bytes)
-}
-
-/// The digest of what `digest` is of and these bytes behind it.
-fn fnv_on(digest: u64, bytes: &[u8]) -> u64 {
-    bytes.iter().fold(digest, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3))
 }
