@@ -3,6 +3,7 @@
 //! Values are read as Kafka reads them (trimmed, lists split at commas and without the items
 //! that come twice) and refused in Kafka's words, because clients show those words to people.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 /// What a key belongs to.
@@ -343,13 +344,9 @@ pub(crate) fn trim(text: &str) -> &str {
 /// Splits a list as Kafka does: nothing is no item, a comma alone is an empty one, and what comes twice
 /// comes once.
 fn split_list(text: &str) -> Vec<String> {
-    let mut items: Vec<String> = Vec::new();
-    for item in text.split(',').map(trim).filter(|_| !text.is_empty()) {
-        if !items.iter().any(|known| known == item) {
-            items.push(item.to_owned());
-        }
-    }
-    items
+    let mut seen = BTreeSet::new();
+    let items = text.split(',').map(trim).filter(|_| !text.is_empty());
+    items.filter(|&item| seen.insert(item)).map(str::to_owned).collect()
 }
 
 /// Reads what Java's `Double` reads, its type letter included; not hexadecimal digits, and not `NaN`, which

@@ -18,6 +18,13 @@ fn check(change: &str, answer: &str) {
     assert_eq!(outcome, answer, "{change}");
 }
 
+/// Each item held against each other one, this would take minutes.
+#[test]
+fn a_list_of_very_many_items_is_read_in_one_pass() {
+    let many: String = (0..200_000).map(|at| format!("{at}:1,")).collect();
+    check(&format!("leader.replication.throttled.replicas={many}0:1"), "ok");
+}
+
 #[test]
 fn topic_values_are_judged_in_kafkas_words() {
     check("nope=1", "Unknown topic config name: nope");

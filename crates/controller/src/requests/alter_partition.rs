@@ -150,8 +150,8 @@ fn check(
         check_epochs(partition, leader, asked)?;
     }
     let ids: Vec<NodeId> = members.iter().map(|member| NodeId::new(member.broker_id.0)).collect();
-    let repeats = ids.iter().enumerate().any(|(at, id)| ids[..at].contains(id));
-    if repeats || !ids.contains(&leader) || !ids.iter().all(|id| partition.replicas.contains(id)) {
+    let is_wrong = |(at, id)| !partition.replicas.contains(id) || ids[..at].contains(id);
+    if !ids.contains(&leader) || ids.iter().enumerate().any(is_wrong) {
         return Err(AlterPartitionError::InvalidSet);
     }
     let recovering = match asked.leader_recovery_state {

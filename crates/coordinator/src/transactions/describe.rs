@@ -1,6 +1,6 @@
 //! DescribeTransactions and ListTransactions: what is committed, as an administrator sees it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::{ErrorCode, Timestamp};
@@ -83,11 +83,11 @@ fn list_of<'a>(
         return ListTransactionsResponse::default()
             .with_error_code(ErrorCode::InvalidRegularExpression.code());
     };
+    let states: BTreeSet<&str> = states.iter().map(StrBytes::as_str).collect();
+    let producers: BTreeSet<i64> = request.producer_id_filters.iter().map(|id| id.0).collect();
     let passes = |state: State, producer: i64, started: i64| {
-        let named = |name: &StrBytes| name.as_str() == state.name();
-        (states.is_empty() || states.iter().any(named))
-            && (request.producer_id_filters.is_empty()
-                || request.producer_id_filters.contains(&WireProducerId(producer)))
+        (states.is_empty() || states.contains(state.name()))
+            && (producers.is_empty() || producers.contains(&producer))
             && (request.duration_filter < 0 || now.get().saturating_sub(started) > request.duration_filter)
     };
     let listed = known.filter_map(|(id, known)| {

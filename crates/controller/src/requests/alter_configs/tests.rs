@@ -130,6 +130,18 @@ fn lists_grow_and_shrink() {
     );
 }
 
+/// Each item held against each other one, this would keep the controller from all else for minutes.
+#[test]
+fn a_list_of_very_many_items_is_appended_or_subtracted_in_one_pass() {
+    let many: String = (0..200_000).map(|at| format!("{at}:1,")).collect();
+    check(
+        &format!("topic t append leader.replication.throttled.replicas={many}"),
+        "-> INVALID_CONFIG: The configuration value cannot be added because it exceeds the maximum value size of \
+         32767 bytes.",
+    );
+    check(&format!("topic t subtract cleanup.policy={many}delete"), "-> ok");
+}
+
 #[test]
 fn each_resource_fails_alone() {
     check(

@@ -3,7 +3,7 @@
 //! The controller decides with it. So does a broker before it passes a request on: only
 //! a broker knows the file that a change of its own values has to fit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use config::{Kind, Overrides, Scope};
 use metadata::ResourceKind;
@@ -94,8 +94,8 @@ impl Standing<'_> {
         Changed { after, set, changes }
     }
 
-    /// The items of a list as they are now, inherited ones if none are set.
-    fn listed(&self, name: &str, operation: &'static str) -> Result<Vec<String>, AlterConfigsError> {
+    /// A list as it is now, the inherited one if none is set.
+    fn listed(&self, name: &str, operation: &'static str) -> Result<String, AlterConfigsError> {
         let key = config::find(scope(self.kind), name).filter(|key| key.kind == Kind::List);
         let key = key.ok_or_else(|| AlterConfigsError::NotList { operation, key: name.to_owned() })?;
         let inherited = || match key.default {
@@ -103,7 +103,7 @@ impl Standing<'_> {
             config::Default::Required | config::Default::Absent => String::new(),
         };
         let text = self.had.get(name).or_else(|| self.file.get(name)).cloned();
-        Ok(items(&text.unwrap_or_else(inherited)))
+        Ok(text.unwrap_or_else(inherited))
     }
 }
 
@@ -116,21 +116,17 @@ fn scope(kind: ResourceKind) -> Scope {
     }
 }
 
-fn items(text: &str) -> Vec<String> {
-    text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
+fn items(text: &str) -> impl Iterator<Item = &str> {
+    text.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
-fn appended(had: &[String], more: &str) -> String {
-    let mut all = had.to_vec();
-    for item in items(more) {
-        if !all.contains(&item) {
-            all.push(item);
-        }
-    }
-    all.join(",")
+fn appended(had: &str, more: &str) -> String {
+    let mut seen: BTreeSet<&str> = items(had).collect();
+    items(had).chain(items(more).filter(|&item| seen.insert(item))).collect::<Vec<_>>().join(",")
 }
 
-fn subtracted(had: &[String], less: &str) -> String {
-    let less = items(less);
-    had.iter().filter(|item| !less.contains(item)).cloned().collect::<Vec<_>>().join(",")
+fn subtracted(had: &str, less: &str) -> String {
+    let mut left: BTreeSet<&str> = items(had).collect();
+    items(less).for_each(|item| _ = left.remove(item));
+    items(had).filter(|item| left.contains(item)).collect::<Vec<_>>().join(",")
 }
