@@ -173,11 +173,11 @@ pub fn java(classes: &Path) -> Result<Option<Client>> {
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/java/Member.java");
     compile(&compiler, &["-cp", &jars, "-d", &classes, source])?;
     let classpath = format!("{jars}:{classes}");
-    // Cheap to start rather than fast in the long run: there are ten and more of them.
-    let machine = ["-Xmx96m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto"];
     let prepared = needs::jars::KAFKA.prepared();
     let prepared: Vec<&str> = prepared.iter().map(String::as_str).collect();
-    let java = Client::at(Path::new("java")).leading(&machine).leading(&prepared);
+    // Small: there are ten and more of them.
+    let java =
+        Client::at(Path::new("java")).leading(&["-Xmx96m"]).leading(needs::jars::BRIEF).leading(&prepared);
     Ok(Some(java.leading(&["-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", &classpath, "Member"])))
 }
 

@@ -15,11 +15,8 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use needs::jars::{KAFKA, KAFKA_3, Release};
+use needs::jars::{BRIEF, KAFKA, KAFKA_3, Release};
 
-/// Cheap to start rather than fast in the long run.
-const JVM: &[&str] =
-    &["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:+PerfDisableSharedMem", "-Xshare:auto"];
 /// A broker that does not serve after this long never will.
 const SERVES_WITHIN: Duration = Duration::from_secs(180);
 /// Of the log of a server that does not serve, so many are shown.
@@ -69,7 +66,8 @@ impl Kafka {
 
     fn java(&self, level: &str) -> Command {
         let mut java = Command::new("java");
-        java.args(JVM)
+        java.arg("-Xmx256m")
+            .args(BRIEF)
             .args(&self.prepared)
             .arg(format!("-Dorg.slf4j.simpleLogger.defaultLogLevel={level}"))
             .args(["-cp", &self.classpath]);

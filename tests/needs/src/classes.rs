@@ -19,6 +19,8 @@ use crate::ports::free_port;
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
 /// Archives leave out what they cannot hold, and tell of each class.
 const SILENT: &str = "-Xlog:cds=off";
+/// An archive is mapped where it was made for: at another address each JVM would rewrite all of it.
+const IN_PLACE: &str = "-XX:ArchiveRelocationMode=0";
 /// A server that does not answer after this long never will.
 const SERVES_WITHIN: Duration = Duration::from_secs(180);
 
@@ -54,7 +56,8 @@ pub fn archive(metadata: Metadata, jars: &Path, archive: &Path) -> Result<()> {
 
 /// Has a JVM use an archive, and say nothing where it cannot.
 pub fn flags_to_use(archive: &Path) -> Vec<String> {
-    vec![flag("SharedArchiveFile", archive), SILENT.to_owned()]
+    let plain = [SILENT, "-XX:+UnlockDiagnosticVMOptions", IN_PLACE].map(str::to_owned);
+    plain.into_iter().chain([flag("SharedArchiveFile", archive)]).collect()
 }
 
 fn flag(name: &str, path: &Path) -> String {

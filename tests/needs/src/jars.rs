@@ -37,6 +37,16 @@ pub const KAFKA_3: Release = Release {
     metadata: Metadata::ZooKeeper,
 };
 
+/// For a JVM that is cheap to start rather than fast in the long run. Most of what Java would compile in its first second
+/// never runs again.
+pub const BRIEF: &[&str] = &[
+    "-XX:+UseSerialGC",
+    "-XX:TieredStopAtLevel=1",
+    "-XX:CompileThresholdScaling=5",
+    "-XX:+PerfDisableSharedMem",
+    "-Xshare:auto",
+];
+
 const CENTRAL: &str = "https://repo1.maven.org/maven2";
 /// How they are had, and what runs them.
 const HOW: &str = "cargo run -p kastle-needs";
