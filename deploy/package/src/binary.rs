@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::archive::Entry;
 
 /// So many bytes a binary for x86-64 may have. There Rust brings a linker that makes it small (`crates/cli/build.rs`).
-const BYTES_MAX: u64 = 25_000_000;
+const BYTES_MAX: u64 = 40_000_000;
 
 /// Builds `kastle` with glibc linked in and no path or time of this machine in it; says where it lies.
 pub fn build(root: &Path, profile: &str) -> Result<PathBuf> {

@@ -2,7 +2,6 @@
 //!
 //! ```text
 //! cargo run -p kastle-package                     target/packages/: tar archive, Debian package, image, SHA256SUMS
-//! cargo run -p kastle-package -- --profile release    quicker to build, slower at work
 //! ```
 //!
 //! The same commit gives the same bytes: every file has the commit's time, no path of this machine is in it.
@@ -24,7 +23,7 @@ use crate::archive::Entry;
 
 #[derive(Parser)]
 struct Arguments {
-    /// Cargo's profile: `dist` is what is published.
+    /// Cargo's profile: `dist` and `release` are the same.
     #[arg(long, default_value = "dist")]
     profile: String,
     /// Package this binary instead of building one.

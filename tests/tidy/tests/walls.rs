@@ -102,6 +102,23 @@ fn openraft_and_the_protocols_are_each_named_in_one_crate() {
 }
 
 #[test]
+fn the_release_profile_fully_optimizes_the_request_path() {
+    /// Crates that a record passes through in a node.
+    const REQUEST_PATH: &str = "kastle kastle-broker kastle-data kastle-log kastle-records kastle-wire kastle-net \
+        kastle-replica kastle-auth kastle-metrics kastle-model kastle-metadata kastle-membership kastle-tls \
+        kastle-coordinator kastle-coordinators kastle-delivery kastle-remote kastle-store kafka-protocol tokio mio \
+        bytes imbl rustls ring object_store crc32c lz4-sys lz4_flex snap zlib-rs zstd-sys libmimalloc-sys";
+    let manifest = fs::read_to_string(root().join("Cargo.toml")).expect("the workspace has a manifest");
+    let (_, profiles) = manifest.split_once("[profile.release]").expect("it has a release profile");
+    let lowered = profiles.lines().filter(|line| !line.starts_with('#') && line.contains("opt-level"));
+    let on_path = |line: &&str| {
+        let name = line.split(['.', ' ']).next().unwrap_or_default();
+        name == "opt-level" || REQUEST_PATH.split_whitespace().any(|hot| hot == name)
+    };
+    none_found(&lowered.filter(on_path).map(str::to_owned).collect::<Vec<_>>());
+}
+
+#[test]
 fn nothing_is_left_unfinished() {
     let own = |member: &Crate| member.name == "tidy";
     let mut found = Vec::new();
