@@ -111,6 +111,14 @@ groups:
           summary: "{{ $labels.instance }} cannot bring records to the remote storage; they stay on its disks"
           remedy: Its log says why. Mount the storage, or make room there, before the disks are full.
 
+      - alert: KastleMetricsLeftOut
+        expr: kastle_metrics_left_out > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} leaves out {{ $value }} series; dashboards and consumer lag may be incomplete"
+          remedy: Raise metrics.max.series on that node and restart it.
+
       - alert: KastleCertificateExpires
         expr: kastle_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: { severity: warning }

@@ -77,6 +77,8 @@ pub struct NodeConfig {
     pub transactions: TransactionsConfig,
     /// `http.listener`: metrics and health checks.
     pub http: Option<HttpListener>,
+    /// `metrics.max.series`: limit on the series by topic, partition or group in one scrape.
+    pub metrics_series_max: usize,
     /// `otlp.*`: what is sent to a collector.
     pub telemetry: Option<TelemetryConfig>,
     /// Who gets in, and what they may do.
@@ -251,6 +253,7 @@ impl NodeConfig {
             transaction_log: groups::read_transaction_log(&reader),
             transactions: groups::read_transactions(&reader),
             http,
+            metrics_series_max: reader.small("metrics.max.series") as usize,
             telemetry,
             host: String::new(),
             file: with_both_ids(properties.to_overrides(), node_id),

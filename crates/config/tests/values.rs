@@ -215,7 +215,7 @@ fn every_default_is_a_value_of_its_key() {
 }
 
 /// Those that Kafka does not have.
-const OWN_KEYS: [&str; 23] = [
+const OWN_KEYS: &[&str] = &[
     "audit.log.file",
     "http.listener",
     "http.listener.ssl.key.password",
@@ -224,6 +224,7 @@ const OWN_KEYS: [&str; 23] = [
     "http.listener.users",
     "java.security.auth.login.config",
     "log.dir.reserve.bytes",
+    "metrics.max.series",
     "otlp.endpoint",
     "otlp.headers",
     "otlp.metrics.interval.ms",

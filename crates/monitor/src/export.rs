@@ -94,14 +94,14 @@ async fn bring_metrics(
         sleep_until(due).await;
         // What was missed is not made up for.
         due = (due + interval).max(Instant::now());
-        let mut points = Points::new(begun, SystemTime::now());
-        let written = metrics::add_to(&mut points, &pages.scrape().await);
-        written.expect("there is room for points");
-        for (request, _) in requests(resource, points.into_encoded()) {
-            if !collector.take(&request, due).await {
-                break;
-            }
-        }
+        let (mut points, scrape) = (Points::new(begun, SystemTime::now()), pages.scrape().await);
+        // Encoding many series takes a while, and health checks run on this thread.
+        let encoding = tokio::task::spawn_blocking(move || {
+            metrics::add_to(&mut points, &scrape).expect("encoding into memory cannot fail");
+            points.into_encoded()
+        });
+        let Ok(encoded) = encoding.await else { continue };
+        collector.send_each(requests(resource, encoded), || due).await;
     }
 }
 
@@ -111,13 +111,8 @@ async fn bring_traces(mut collector: Collector, resource: &Resource, pages: &Pag
         let now = Now { instant: Instant::now(), wall: SystemTime::now() };
         let events = pages.node().take_journeys();
         let spans = events.iter().flat_map(|event| spans::encoded(event, now)).collect();
-        let mut arrives = true;
-        for (request, count) in requests(resource, spans) {
-            arrives = arrives && collector.take(&request, Instant::now() + ARRIVES_WITHIN).await;
-            if !arrives {
-                pages.lost_spans.add(count as u64);
-            }
-        }
+        let lost = collector.send_each(requests(resource, spans), || Instant::now() + ARRIVES_WITHIN).await;
+        pages.lost_spans.add(lost as u64);
     }
 }
 

@@ -45,6 +45,8 @@ const GROUPS: &str = "kafka_coordinator_group_groupmetadatamanager_numgroups";
 /// What a page is made of.
 pub(crate) struct Scrape {
     pub(crate) is_serving: bool,
+    /// `metrics.max.series`.
+    pub(crate) series_max: usize,
     pub(crate) seen: Arc<Mutex<Inspection>>,
     pub(crate) quorum_lag: Vec<(NodeId, i64)>,
     pub(crate) requests: Vec<RequestInspection>,
@@ -127,16 +129,25 @@ impl Scrape {
             if let Some(done) = &self.log_work.remote {
                 remote::remote(done, &mut page)?;
             }
-            // Last what may have more lines than there is room for.
-            partitions::logs(&seen.partitions, &mut page)?;
-            partitions::unstable(&self.unstable, &mut page)?;
-            partitions::in_sync(&seen, &mut page)?;
-            groups(&self.groups.committed, &mut page)?;
-            shares::shares(&self.shares, &mut page)?;
-            log_work::lag(&seen.partitions, &mut page)?;
-            partitions::traffic(&self.traffic, &mut page)?;
+            self.write_limited(&seen, &mut page)?;
         }
         page.end()
+    }
+
+    /// Writes the series by topic, partition and group, the most important first: `metrics.max.series` cuts off the rest.
+    fn write_limited(&self, seen: &Inspection, page: &mut Page<'_>) -> fmt::Result {
+        // Consumer lag needs a committed offset and the leader's log end offset, so neither may crowd out the other.
+        let led = partitions::led_count(seen);
+        page.allow(self.series_max - led.min(self.series_max / 2));
+        groups(&self.groups.committed, page)?;
+        page.allow(led.min(self.series_max / 2));
+        partitions::end_offsets(&seen.partitions, page)?;
+        partitions::unstable(&self.unstable, page)?;
+        partitions::in_sync(seen, page)?;
+        log_work::lag(&seen.partitions, page)?;
+        shares::shares(&self.shares, page)?;
+        partitions::traffic(&self.traffic, page)?;
+        partitions::logs(&seen.partitions, page)
     }
 }
 

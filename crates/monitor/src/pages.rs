@@ -8,6 +8,7 @@ use std::time::{Instant, SystemTime};
 
 use ::metrics::Counter;
 use broker::{Inspection, Node, PushesInspection};
+use hyper::StatusCode;
 use log::Disk;
 
 use crate::metrics::{self, LogDir, Recent, Scrape};
@@ -42,25 +43,25 @@ pub struct Pages {
 
 /// One answer.
 pub(crate) struct Page {
-    pub(crate) status: &'static str,
+    pub(crate) status: StatusCode,
     pub(crate) content_type: &'static str,
     pub(crate) text: String,
 }
 
 impl Page {
-    pub(crate) fn text(status: &'static str, text: &str) -> Self {
+    pub(crate) fn text(status: StatusCode, text: &str) -> Self {
         Self { status, content_type: TEXT, text: text.to_owned() }
     }
 
     /// `fine`, unless something stands in the way.
     fn verdict(fine: &str, obstacle: Option<String>) -> Self {
         match obstacle {
-            None => Self::text("200 OK", &format!("{fine}\n")),
-            Some(obstacle) => Self::text("503 Service Unavailable", &format!("{obstacle}\n")),
+            None => Self::text(StatusCode::OK, &format!("{fine}\n")),
+            Some(obstacle) => Self::text(StatusCode::SERVICE_UNAVAILABLE, &format!("{obstacle}\n")),
         }
     }
 
-    pub(crate) fn refusal(status: &'static str, why: &str) -> Self {
+    fn refusal(status: StatusCode, why: &str) -> Self {
         Self::text(status, &format!("{why}; ask for one of these:\n{INDEX}"))
     }
 }
@@ -78,22 +79,24 @@ impl Pages {
         &self.node
     }
 
-    /// The page of a path, which may end with a query.
-    pub(crate) async fn page(&self, path: &str) -> Page {
-        let (path, query) = path.split_once('?').unwrap_or((path, ""));
+    /// The page at `path`.
+    pub(crate) async fn page(&self, path: &str, query: &str) -> Page {
+        let purpose = query.split('&').find_map(|parameter| parameter.strip_prefix("for="));
         match path {
-            "/" => Page { status: "200 OK", content_type: HTML, text: OVERVIEW.to_owned() },
-            "/livez" => Page::text("200 OK", "it runs\n"),
-            "/readyz" if query == "for=restart" => {
-                Page::verdict("it can be stopped", health::risk(&self.look()))
+            "/" => Page { status: StatusCode::OK, content_type: HTML, text: OVERVIEW.to_owned() },
+            "/livez" => Page::text(StatusCode::OK, "it runs\n"),
+            // With a typo here, a 200 would allow a restart that is not safe.
+            "/readyz" if purpose.is_some_and(|purpose| purpose != "restart") => {
+                Page::refusal(StatusCode::BAD_REQUEST, "the only value of `for` is `restart`")
             }
+            "/readyz" if purpose.is_some() => Page::verdict("it can be stopped", health::risk(&self.look())),
             "/readyz" => {
                 let obstacle = health::obstacle(&self.look(), self.node.is_serving());
                 let ended = || health::ended(&self.node.certificate_ends(), SystemTime::now());
                 Page::verdict("it serves", obstacle.or_else(ended))
             }
             "/metrics" => self.metrics().await,
-            _ => Page::refusal("404 Not Found", "there is no such page"),
+            _ => Page::refusal(StatusCode::NOT_FOUND, "there is no such page"),
         }
     }
 
@@ -102,9 +105,9 @@ impl Pages {
         // Tens of thousands of lines take a while: no other task of this thread waits for that.
         let writing = tokio::task::spawn_blocking(move || metrics::text(scrape));
         match writing.await.unwrap_or(Err(fmt::Error)) {
-            Ok(text) => Page { status: "200 OK", content_type: METRICS, text },
+            Ok(text) => Page { status: StatusCode::OK, content_type: METRICS, text },
             Err(error) => {
-                Page::text("500 Internal Server Error", &format!("cannot write the metrics: {error}\n"))
+                Page::text(StatusCode::INTERNAL_SERVER_ERROR, &format!("cannot write the metrics: {error}\n"))
             }
         }
     }
@@ -129,6 +132,7 @@ impl Pages {
             pushes: self.pushes(),
             unstable: self.node.unstable(),
             is_serving: self.node.is_serving(),
+            series_max: self.node.config().metrics_series_max,
             groups: self.node.groups().await,
             shares: self.node.shares(),
             quorum_lag: self.node.quorum_lag().await,

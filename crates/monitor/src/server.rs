@@ -1,156 +1,223 @@
-//! As much of HTTP/1.1 as monitoring asks for: GET, one request a connection.
+//! HTTP/1.1 server for metrics and health checks: GET and HEAD, one request per connection.
+//!
+//! A liveness probe is always accepted. At the connection limit an older connection is closed to make room, and
+//! `/livez` waits for nothing that other requests hold.
 
+use std::collections::VecDeque;
+use std::convert::Infallible;
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use httparse::{EMPTY_HEADER, Request, Status};
+use http_body_util::Full;
+use hyper::body::{Bytes, Incoming};
+use hyper::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Method, Request, Response, StatusCode};
+use hyper_util::rt::TokioIo;
 use net::Stream;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::task::JoinSet;
+use tokio::sync::Semaphore;
+use tokio::task::{AbortHandle, JoinSet};
 
 use crate::door::{Door, Guard};
 use crate::pages::{Page, Pages};
 
-/// A longer request is refused.
-const REQUEST_BYTES_MAX: usize = 8 << 10;
-/// So is one with more headers.
-const HEADERS_MAX: usize = 64;
-/// How long a client may take to ask and to read.
-const CLIENT_MAX: Duration = Duration::from_secs(10);
-/// Connections at once; the next one waits to be accepted.
-const CONNECTIONS_MAX: usize = 16;
-/// After a failed accept, so that it does not spin.
-const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
-/// Before a client hears that its password is wrong, so that it cannot try thousands; Kafka's listeners wait as long.
-const REFUSAL_PAUSE: Duration = Duration::from_millis(100);
-/// What needs no login, for it tells nothing: probes that restart a node seldom have a password.
-const OPEN_TO_ALL: &str = "/livez";
-const LOGIN_NEEDED: &str = "401 Unauthorized";
+/// Largest request line and headers. Browsers send the cookies of every other service on the same host.
+const REQUEST_BYTES_MAX: usize = 32 << 10;
+/// Time that a client has to send its request and read the response.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
+/// Password checks at once. Each failed one takes [`FAILED_AUTHENTICATION_DELAY`], which bounds the rate of guesses.
+const AUTHENTICATIONS_MAX: usize = 16;
+/// Responses to `/metrics` in memory at once: each can be tens of megabytes.
+const SCRAPES_MAX: usize = 8;
+/// Pause after a failed accept, so that the loop does not spin.
+const ACCEPT_BACKOFF: Duration = Duration::from_secs(1);
+/// Delay before a wrong password is rejected, to slow down guessing. Kafka's listeners wait as long.
+const FAILED_AUTHENTICATION_DELAY: Duration = Duration::from_millis(100);
+/// Needs no authentication: it reveals nothing, and liveness probes seldom have a password.
+const PUBLIC_PATH: &str = "/livez";
 
-/// Answers whoever connects, for as long as it is polled.
+/// Serves connections for as long as it is polled.
 pub async fn serve(door: Door, pages: Arc<Pages>) {
     let Door { mut listener, guard } = door;
-    let mut clients = JoinSet::new();
+    let handler = Arc::new(Handler {
+        guard,
+        pages,
+        scrapes: Arc::new(Semaphore::new(SCRAPES_MAX)),
+        authentications: Semaphore::new(AUTHENTICATIONS_MAX),
+    });
+    let limit = connections_max();
+    let mut tasks = JoinSet::new();
+    let mut open = VecDeque::new();
     loop {
         tokio::select! {
-            accepted = listener.accept(), if clients.len() < CONNECTIONS_MAX => match accepted {
-                Ok(stream) => drop(clients.spawn(served(stream, guard.clone(), pages.clone()))),
+            accepted = listener.accept() => match accepted {
+                Ok(stream) => {
+                    make_room(&mut open, limit);
+                    let has_request = Arc::new(AtomicBool::new(false));
+                    let task = tasks.spawn(handler.clone().serve(stream, has_request.clone()));
+                    open.push_back(Connection { task, has_request });
+                    // Lets the new connection read its request before a burst of others can replace it.
+                    tokio::task::yield_now().await;
+                }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection for monitoring");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
             },
-            Some(ended) = clients.join_next() => {
-                // It ends alone, as those of Kafka's clients do.
-                if let Err(error) = ended {
+            Some(ended) = tasks.join_next() => match ended {
+                // A panic closes only its own connection, as with Kafka clients.
+                Err(error) if error.is_panic() => {
                     tracing::error!(%error, "closed a connection for monitoring: an invariant is broken");
                 }
+                _ => {}
             }
         }
     }
 }
 
-async fn served(stream: Box<dyn Stream>, guard: Guard, pages: Arc<Pages>) {
-    let peer = stream.peer_addr().ip();
-    let answering = async {
-        match guard.secure(stream).await {
-            Ok(stream) => answer(stream, &guard, &pages).await,
-            Err(error) => {
-                tracing::info!(%peer, %error, "refused a TLS connection for monitoring");
-                Ok(())
-            }
+/// Limit on open connections: a small part of the file descriptors that neither logs nor Kafka clients may use.
+fn connections_max() -> usize {
+    (log::descriptors::connections_max() / 16).clamp(16, 512)
+}
+
+struct Connection {
+    task: AbortHandle,
+    has_request: Arc<AtomicBool>,
+}
+
+/// At the limit, closes one connection: the oldest that has sent no request, or else the oldest.
+fn make_room(open: &mut VecDeque<Connection>, limit: usize) {
+    open.retain(|connection| !connection.task.is_finished());
+    if open.len() < limit {
+        return;
+    }
+    let idle = open.iter().position(|connection| !connection.has_request.load(Ordering::Relaxed));
+    open.remove(idle.unwrap_or(0)).expect("the limit is above zero").task.abort();
+}
+
+struct Handler {
+    guard: Guard,
+    pages: Arc<Pages>,
+    scrapes: Arc<Semaphore>,
+    authentications: Semaphore,
+}
+
+impl Handler {
+    async fn serve(self: Arc<Self>, stream: Box<dyn Stream>, has_request: Arc<AtomicBool>) {
+        let peer = stream.peer_addr().ip();
+        match tokio::time::timeout(CONNECTION_TIMEOUT, Box::pin(self.exchange(stream, &has_request))).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::debug!(%peer, %error, "a connection for monitoring failed"),
+            Err(_) => tracing::debug!(%peer, "a connection for monitoring timed out"),
         }
-    };
-    match tokio::time::timeout(CLIENT_MAX, answering).await {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::debug!(%peer, %error, "a connection for monitoring broke off"),
-        Err(_) => tracing::debug!(%peer, "a connection for monitoring took too long"),
+    }
+
+    async fn exchange(&self, stream: Box<dyn Stream>, has_request: &AtomicBool) -> io::Result<()> {
+        let peer = stream.peer_addr().ip();
+        let stream = self.guard.secure(stream).await.inspect_err(|error| {
+            tracing::info!(%peer, %error, "refused a TLS connection for monitoring");
+        })?;
+        let (read, write) = stream.split()?;
+        let service = service_fn(|request| {
+            has_request.store(true, Ordering::Relaxed);
+            async move { Ok::<_, Infallible>(self.respond(request, peer).await) }
+        });
+        let connection = http1::Builder::new()
+            .keep_alive(false)
+            .half_close(true)
+            .title_case_headers(true)
+            .max_buf_size(REQUEST_BYTES_MAX)
+            .serve_connection(TokioIo::new(tokio::io::join(read, write)), service);
+        connection.await.map_err(io::Error::other)
+    }
+
+    /// For HEAD, hyper sends the headers of the response and drops its body.
+    async fn respond(&self, request: Request<Incoming>, peer: IpAddr) -> Response<Full<Bytes>> {
+        let (request, _) = request.into_parts();
+        if !matches!(request.method, Method::GET | Method::HEAD) {
+            let mut response = response(Page::text(StatusCode::METHOD_NOT_ALLOWED, "use GET or HEAD\n"), ());
+            response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+            return response;
+        }
+        let path = request.uri.path();
+        let authorization = request.headers.get(AUTHORIZATION).map(HeaderValue::as_bytes);
+        if path != PUBLIC_PATH && !self.authenticate(authorization, peer).await {
+            let text = "log in with a name and password of http.listener.users\n";
+            let mut response = response(Page::text(StatusCode::UNAUTHORIZED, text), ());
+            // Makes browsers prompt for a password.
+            let challenge = HeaderValue::from_static("Basic realm=\"kastle\"");
+            response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
+            return response;
+        }
+        let permit = match path {
+            "/metrics" => self.scrapes.clone().acquire_owned().await.ok(),
+            _ => None,
+        };
+        response(self.pages.page(path, request.uri.query().unwrap_or_default()).await, permit)
+    }
+
+    async fn authenticate(&self, authorization: Option<&[u8]>, peer: IpAddr) -> bool {
+        let _permit = self.authentications.acquire().await;
+        let is_known = self.guard.knows(authorization);
+        if !is_known && authorization.is_some() {
+            tracing::warn!(%peer, "refused a wrong name or password for monitoring");
+            tokio::time::sleep(FAILED_AUTHENTICATION_DELAY).await;
+        }
+        is_known
     }
 }
 
-async fn answer(stream: Box<dyn Stream>, guard: &Guard, pages: &Pages) -> io::Result<()> {
-    let peer = stream.peer_addr().ip();
-    let (mut read, mut write) = stream.split()?;
-    let mut request = Vec::new();
-    let page = loop {
-        match asked(&request) {
-            Asked::More => {}
-            Asked::For { path, login } if path == OPEN_TO_ALL || guard.knows(login.as_deref()) => {
-                break pages.page(&path).await;
-            }
-            Asked::For { login, .. } => {
-                if login.is_some() {
-                    tracing::warn!(%peer, "refused a wrong name or password for monitoring");
-                    tokio::time::sleep(REFUSAL_PAUSE).await;
-                }
-                break Page::text(LOGIN_NEEDED, "log in with a name and password of http.listener.users\n");
-            }
-            Asked::Wrong(why) => break Page::refusal("400 Bad Request", why),
-        }
-        if read.read_buf(&mut request).await? == 0 {
-            return Ok(());
-        }
-    };
-    let Page { status, content_type, text } = page;
-    // Browsers ask for a password where they see this.
-    let how = if status == LOGIN_NEEDED { "WWW-Authenticate: Basic realm=\"kastle\"\r\n" } else { "" };
-    let head = format!(
-        "HTTP/1.1 {status}\r\n{how}Content-Type: {content_type}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",
-        text.len()
-    );
-    write.write_all(head.as_bytes()).await?;
-    write.write_all(text.as_bytes()).await?;
-    write.shutdown().await
-}
-
-/// What a request comes to, as far as it has arrived.
-#[derive(Debug, PartialEq, Eq)]
-enum Asked {
-    More,
-    For {
-        path: String,
-        /// The header `Authorization`.
-        login: Option<Vec<u8>>,
-    },
-    Wrong(&'static str),
-}
-
-fn asked(request: &[u8]) -> Asked {
-    let mut headers = [EMPTY_HEADER; HEADERS_MAX];
-    let mut head = Request::new(&mut headers);
-    match head.parse(request) {
-        Ok(Status::Complete(_)) => {}
-        Ok(Status::Partial) if request.len() <= REQUEST_BYTES_MAX => return Asked::More,
-        Ok(Status::Partial) => return Asked::Wrong("the request is too long"),
-        Err(_) => return Asked::Wrong("this port speaks HTTP/1.1"),
+/// Builds a response that holds `permit` until its body is sent.
+fn response(page: Page, permit: impl Send + 'static) -> Response<Full<Bytes>> {
+    struct Body<P> {
+        text: String,
+        _permit: P,
     }
-    match (head.method, head.path) {
-        (Some("GET"), Some(path)) => {
-            let login = head.headers.iter().find(|it| it.name.eq_ignore_ascii_case("authorization"));
-            Asked::For { path: path.to_owned(), login: login.map(|it| it.value.to_vec()) }
+    impl<P> AsRef<[u8]> for Body<P> {
+        fn as_ref(&self) -> &[u8] {
+            self.text.as_bytes()
         }
-        _ => Asked::Wrong("only GET is answered"),
     }
+    let mut response = Response::new(Full::new(Bytes::from_owner(Body { text: page.text, _permit: permit })));
+    *response.status_mut() = page.status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(page.content_type));
+    response
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Asked, REQUEST_BYTES_MAX, asked};
+    use std::collections::VecDeque;
+    use std::sync::Arc;
 
-    #[test]
-    fn a_request_is_a_get_and_anything_else_is_told_what_to_do() {
-        let whole = b"GET /metrics?name[]=x HTTP/1.1\r\nHost: node\r\n\r\n";
-        for end in 0..whole.len() {
-            assert_eq!(asked(&whole[..end]), Asked::More, "{end}");
+    use tokio::task::JoinSet;
+
+    use super::{Connection, make_room};
+
+    /// Whether each open connection has sent a request, oldest first, and which one is closed at a limit of three.
+    async fn check(has_request: &[bool], closed: Option<usize>) {
+        let mut tasks = JoinSet::new();
+        let connect = |&has_request: &bool| Connection {
+            task: tasks.spawn(std::future::pending::<()>()),
+            has_request: Arc::new(has_request.into()),
+        };
+        let mut open: VecDeque<_> = has_request.iter().map(connect).collect();
+        let ids: Vec<_> = open.iter().map(|connection| connection.task.id()).collect();
+        make_room(&mut open, 3);
+        assert_eq!(open.len(), has_request.len().min(2));
+        if let Some(closed) = closed {
+            let aborted = tasks.join_next().await.expect("there are tasks").expect_err("none ends by itself");
+            assert_eq!(aborted.id(), ids[closed], "{has_request:?}");
         }
-        assert_eq!(asked(whole), Asked::For { path: "/metrics?name[]=x".to_owned(), login: None });
-        let known = b"GET / HTTP/1.1\r\nauthorization: Basic YTpi\r\n\r\n";
-        assert_eq!(asked(known), Asked::For { path: "/".to_owned(), login: Some(b"Basic YTpi".to_vec()) });
-        assert_eq!(asked(b"POST / HTTP/1.1\r\n\r\n"), Asked::Wrong("only GET is answered"));
-        // The first bytes of a Kafka client.
-        assert_eq!(asked(b"\x00\x00\x00\x2a\x00\x12"), Asked::Wrong("this port speaks HTTP/1.1"));
-        let endless = [&b"GET /"[..], &vec![b'a'; REQUEST_BYTES_MAX]].concat();
-        assert_eq!(asked(&endless), Asked::Wrong("the request is too long"));
+    }
+
+    #[tokio::test]
+    async fn at_the_limit_the_oldest_idle_connection_is_closed_before_any_busy_one() {
+        check(&[false, false], None).await;
+        check(&[true, false, false], Some(1)).await;
+        check(&[true, true, true], Some(0)).await;
     }
 }

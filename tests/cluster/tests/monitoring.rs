@@ -1,6 +1,7 @@
 //! What operators see of a cluster over HTTP, and what real Prometheus makes of it with the rules in `deploy/prometheus`.
 
 mod clients;
+mod limits;
 mod prometheus;
 mod telemetry;
 

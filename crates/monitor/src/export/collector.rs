@@ -40,10 +40,23 @@ pub(super) struct Collector {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Arrival {
     Arrived,
+    /// The collector accepted the request but rejected this many of its items. OTLP forbids a retry.
+    Partial(usize),
     /// The collector cannot read it, or finds it too large.
     Unreadable,
     /// For another reason, or not in time.
     Lost,
+}
+
+impl Arrival {
+    /// Number of lost items in a request of `count`.
+    fn lost_of(self, count: usize) -> usize {
+        match self {
+            Self::Arrived => 0,
+            Self::Partial(rejected) => rejected.min(count),
+            Self::Unreadable | Self::Lost => count,
+        }
+    }
 }
 
 /// Why something did not arrive.
@@ -71,24 +84,31 @@ impl Collector {
         Ok(Self { what, endpoint, headers, rests_until: Instant::now(), is_failing: false })
     }
 
-    /// Brings it `body`, again and again until the time is over; whether that arrived.
-    pub(super) async fn take(&mut self, body: &[u8], until: Instant) -> bool {
-        self.offer(body, until).await == Arrival::Arrived
+    /// Sends requests, given with their item counts, and retries each until `deadline`. Returns the number of lost items.
+    ///
+    /// A rejected request affects no other. Once the collector is unavailable, the rest are dropped.
+    pub(super) async fn send_each(
+        &mut self,
+        requests: impl Iterator<Item = (Vec<u8>, usize)>,
+        deadline: impl Fn() -> Instant,
+    ) -> usize {
+        let (mut lost, mut is_available) = (0, true);
+        for (body, count) in requests {
+            let arrival = if is_available { self.offer(&body, deadline()).await } else { Arrival::Lost };
+            is_available = arrival != Arrival::Lost;
+            lost += arrival.lost_of(count);
+        }
+        lost
     }
 
     /// Brings it several bodies as one, each of them for so long; how many did not arrive. One that it cannot read does
     /// not cost the others their way.
     pub(super) async fn take_all(&mut self, bodies: &[Vec<u8>], within: Duration) -> usize {
         match self.offer(&bodies.concat(), Instant::now() + within).await {
-            Arrival::Arrived => 0,
             Arrival::Unreadable if bodies.len() > 1 => {
-                let mut lost = 0;
-                for body in bodies {
-                    lost += usize::from(!self.take(body, Instant::now() + within).await);
-                }
-                lost
+                self.send_each(bodies.iter().map(|body| (body.clone(), 1)), || Instant::now() + within).await
             }
-            Arrival::Unreadable | Arrival::Lost => bodies.len(),
+            arrival => arrival.lost_of(bodies.len()),
         }
     }
 
@@ -104,6 +124,11 @@ impl Collector {
                 self.tell_success();
                 return Arrival::Arrived;
             };
+            if let Arrival::Partial(_) = arrival {
+                self.tell_success();
+                tracing::warn!(reason = ?why, "{self} rejected some {}", self.what);
+                return arrival;
+            }
             // Several that failed at once do not come back at once.
             let wait = again_after.map(|rest| rest.max(pause.mul_f64(0.5 + fastrand::f64() / 2.0)));
             self.rests_until = Instant::now() + again_after.unwrap_or_default();
@@ -155,7 +180,8 @@ fn judge(answer: io::Result<Answer>) -> Result<(), Failure> {
             return Ok(());
         }
         let why = format!("{} of them were rejected: {}", partial.rejected, partial.message);
-        return Err(Failure { why, again_after: None, arrival: Arrival::Lost });
+        let arrival = Arrival::Partial(usize::try_from(partial.rejected).unwrap_or(usize::MAX));
+        return Err(Failure { why, again_after: None, arrival });
     }
     let refusal = Refusal::decode(body.as_slice()).unwrap_or_default().message;
     let why = format!("the answer is {status} {refusal}").trim_end().to_owned();
@@ -187,7 +213,11 @@ mod tests {
         let outcome = outcome.map_err(|(why, after)| Failure {
             why: why.to_owned(),
             again_after: after.map(Duration::from_secs),
-            arrival: if status == 400 { Arrival::Unreadable } else { Arrival::Lost },
+            arrival: match status {
+                200 => Arrival::Partial(3),
+                400 => Arrival::Unreadable,
+                _ => Arrival::Lost,
+            },
         });
         assert_eq!(judge(Ok(answer)), outcome, "{status}");
     }
@@ -220,6 +250,30 @@ mod tests {
                     otlp.endpoint=http://collector";
         let properties = Properties::parse("f", text.as_bytes()).expect("well-formed");
         config::NodeConfig::from_properties(&properties).expect("sound").telemetry.expect("it is named")
+    }
+
+    impl Collector {
+        async fn take(&mut self, body: &[u8], until: Instant) -> bool {
+            self.offer(body, until).await == Arrival::Arrived
+        }
+    }
+
+    #[tokio::test]
+    async fn a_partial_success_or_a_rejected_request_does_not_drop_the_later_requests() {
+        let network = PipeNetwork::new();
+        let listener = network.host("collector").bind("collector:80").await.expect("the port is free");
+        let mut collector =
+            Collector::open(("metrics", "metrics"), &config(), Arc::new(network.host("node")))
+                .expect("it is a URL");
+        let partial = Taken { partial: Some(Partial { rejected: 3, message: "too old".to_owned() }) };
+        let partial = String::from_utf8(partial.encode_to_vec()).expect("ASCII");
+        let partial = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{partial}", partial.len());
+        let responses = [&partial, "HTTP/1.1 413 Too Large\r\n\r\n", "HTTP/1.1 200 OK\r\n\r\n"];
+        let requests = [10, 20, 400].map(|count| (b"body".to_vec(), count));
+        let sending = collector.send_each(requests.into_iter(), || Instant::now() + Duration::from_secs(60));
+        let serving = tokio::time::timeout(Duration::from_secs(60), serve(listener, &responses));
+        let (lost, served) = tokio::join!(sending, serving);
+        assert_eq!((lost, served), (3 + 20, Ok(())));
     }
 
     /// Says one of `answers` to each request.

@@ -9,16 +9,14 @@ use prometheus_client::metrics::MetricType;
 use crate::metrics::points::Points;
 use crate::metrics::value::{Kind, Label, Value, buckets};
 
-/// Lines with labels on one page: a scrape of more takes Prometheus and the node too long.
-const LABELLED_MAX: usize = 60_000;
 /// Of what an exemplar would have, which none of these lines has.
 type NoLabels = [(&'static str, &'static str); 0];
 
 /// A page that is being written.
 pub(super) struct Page<'a> {
     sheet: Sheet<'a>,
-    /// For so many more lines with labels.
-    room: usize,
+    /// Series with labels that may still be written; `None` before [`Page::allow`] sets a limit.
+    room: Option<usize>,
     left_out: usize,
 }
 
@@ -32,11 +30,16 @@ enum Sheet<'a> {
 
 impl<'a> Page<'a> {
     pub(super) fn text(encoder: DescriptorEncoder<'a>) -> Self {
-        Self { sheet: Sheet::Text(encoder), room: LABELLED_MAX, left_out: 0 }
+        Self { sheet: Sheet::Text(encoder), room: None, left_out: 0 }
     }
 
     pub(super) fn points(points: &'a mut Points) -> Self {
-        Self { sheet: Sheet::Points(points), room: LABELLED_MAX, left_out: 0 }
+        Self { sheet: Sheet::Points(points), room: None, left_out: 0 }
+    }
+
+    /// Limits the series with labels from here on: `count` more are written, and the rest are counted as left out.
+    pub(super) fn allow(&mut self, count: usize) {
+        self.room = Some(self.room.unwrap_or(0) + count);
     }
 
     /// One number.
@@ -87,8 +90,17 @@ impl<'a> Page<'a> {
 
     /// The last line.
     pub(super) fn end(mut self) -> fmt::Result {
+        if self.left_out > 0 {
+            tracing::warn!(
+                "some metrics by topic, partition or group are left out; raise metrics.max.series"
+            );
+        }
         let left_out = number(self.left_out);
-        self.gauge("kastle_metrics_left_out", "Lines that this page has no room for", left_out)
+        self.gauge(
+            "kastle_metrics_left_out",
+            "Series that are left out because of metrics.max.series",
+            left_out,
+        )
     }
 
     fn family<'l, 't, const N: usize>(
@@ -103,11 +115,14 @@ impl<'a> Page<'a> {
                 // It stands for all.
                 return Some((None, value));
             }
-            let Some(less) = room.checked_sub(1) else {
-                *left_out += 1;
-                return None;
-            };
-            *room = less;
+            match room {
+                Some(0) => {
+                    *left_out += 1;
+                    return None;
+                }
+                Some(room) => *room -= 1,
+                None => {}
+            }
             Some((Some(labels), value))
         });
         match &mut self.sheet {
@@ -196,7 +211,9 @@ mod tests {
     use prometheus_client::encoding::text::encode;
     use prometheus_client::registry::Registry;
 
-    use super::{LABELLED_MAX, Page};
+    use super::Page;
+
+    const LABELLED_MAX: usize = 100;
 
     #[derive(Debug)]
     struct Crowd;
@@ -204,6 +221,7 @@ mod tests {
     impl Collector for Crowd {
         fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
             let mut page = Page::text(encoder);
+            page.allow(LABELLED_MAX);
             let each = (0..LABELLED_MAX as i32 + 2).map(|number| ([number.into()], 1));
             let odd = [(["a \"name\"\\\n".into()], 7)];
             page.gauges("odd", "Odd", ["group"], odd.into_iter())?;

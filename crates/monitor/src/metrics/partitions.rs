@@ -94,7 +94,26 @@ pub(super) fn in_sync(seen: &Inspection, page: &mut Page<'_>) -> fmt::Result {
     page.gauges("kafka_cluster_partition_underminisr", help, ["topic", "partition"], all.chain(lines))
 }
 
-/// The partitions' logs on this broker.
+/// Number of partitions that this broker leads.
+pub(super) fn led_count(seen: &Inspection) -> usize {
+    seen.partitions.iter().filter(|partition| partition.part == Part::Leader).count()
+}
+
+/// Log end offsets, in the order in which consumer lag needs them: leaders with records, empty leaders, followers.
+pub(super) fn end_offsets(partitions: &[PartitionInspection], page: &mut Page<'_>) -> fmt::Result {
+    let mut ends: Vec<_> =
+        partitions.iter().filter_map(|it| Some((it, it.log.as_ref()?.end.get()))).collect();
+    ends.sort_by_key(|(partition, end)| (partition.part != Part::Leader, *end == 0));
+    let samples = ends.into_iter().map(|(partition, end)| (place(&partition.name), end));
+    page.gauges(
+        "kafka_log_log_logendoffset",
+        "The offset of the next record",
+        ["topic", "partition"],
+        samples,
+    )
+}
+
+/// Start offsets and sizes of the logs on this broker.
 pub(super) fn logs(partitions: &[PartitionInspection], page: &mut Page<'_>) -> fmt::Result {
     let mut each = |name: &str, help: &str, value: fn(&broker::LogInspection) -> i64| {
         let samples = partitions
@@ -102,7 +121,6 @@ pub(super) fn logs(partitions: &[PartitionInspection], page: &mut Page<'_>) -> f
             .filter_map(|partition| partition.log.as_ref().map(|log| (place(&partition.name), value(log))));
         page.gauges(&format!("kafka_log_log_{name}"), help, ["topic", "partition"], samples)
     };
-    each("logendoffset", "The offset of the next record", |log| log.end.get())?;
     each("logstartoffset", "The first offset that can be read", |log| log.start.get())?;
     each("size", "Bytes of the log", |log| number(log.bytes))?;
     each("numlogsegments", "Files that the log lies in", |log| number(log.segments))
