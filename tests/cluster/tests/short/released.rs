@@ -1,42 +1,81 @@
-//! What the first release stored opens whole.
+//! Data written by each release opens whole. Each archive was taken after `kill -9`.
 //!
-//! `released.tar.gz` is a data directory of c6c5c6b after `kill -9`: 50 records in the two partitions of `orders`, three
-//! in `prices`, which is compacted and has zstd, and what the group `billing` committed.
+//! `released.tar.gz` is format 1, from c6c5c6b: 50 records in the two partitions of `orders`, three in `prices`, which is
+//! compacted and has zstd, and the offsets of the group `billing`.
+//!
+//! `released-2.tar.gz` is format 2, from bb91da3: a dynamic voter; a user with ACLs and a quota; `clicks`, with 400 records
+//! from two leader epochs in remote storage and ten local ones; and `jobs`, of whose eight records the share group
+//! `workers` has acknowledged five.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use kastle_cluster::{Node, free_ports, run};
+use tempfile::TempDir;
 
-const ARCHIVE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/short/released.tar.gz");
+/// A node on an unpacked archive.
+struct Released {
+    node: Node,
+    server: String,
+    _dir: TempDir,
+}
+
+impl Released {
+    /// `settings` is given the directory and the controller's port.
+    fn start(archive: &str, settings: impl Fn(&Path, u16) -> String) -> Result<Self> {
+        let dir = tempfile::tempdir()?;
+        let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/short").join(archive);
+        let unpacked = Command::new("tar").arg("xzf").arg(&archive).arg("-C").arg(dir.path()).status()?;
+        ensure!(unpacked.success(), "tar cannot unpack {}", archive.display());
+        let [clients, controllers] = free_ports()?;
+        let config = dir.path().join("server.properties");
+        fs::write(
+            &config,
+            format!(
+                "process.roles=broker,controller\nnode.id=1\nlog.dirs={}\nhttp.listener=\n\
+                 controller.listener.names=CONTROLLER\n\
+                 listeners=PLAINTEXT://localhost:{clients},CONTROLLER://localhost:{controllers}\n\
+                 listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n{}\n",
+                dir.path().join("data").display(),
+                settings(dir.path(), controllers)
+            ),
+        )?;
+        let mut node = Node::of(1, config, clients);
+        node.start()?;
+        Ok(Self { node, server: format!("localhost:{clients}"), _dir: dir })
+    }
+
+    fn run(&self, command: &str) -> Result<String> {
+        run(&command.split(' ').chain(["--bootstrap-server", &self.server]).collect::<Vec<_>>())
+    }
+
+    /// The rows of the table that `command` prints, with single spaces between the cells.
+    fn rows(&self, command: &str) -> Result<Vec<String>> {
+        let cells = |row: &str| row.split_whitespace().collect::<Vec<_>>().join(" ");
+        Ok(self.run(command)?.lines().skip(1).map(cells).collect())
+    }
+
+    fn await_rows(&self, command: &str, expected: &[&str]) -> Result<()> {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        loop {
+            let rows = self.rows(command);
+            if rows.as_ref().is_ok_and(|rows| rows == expected) {
+                return Ok(());
+            }
+            ensure!(Instant::now() < deadline, "{command}: {rows:?}\n{}", self.node.log());
+            std::thread::sleep(Duration::from_millis(100));
+        }
+    }
+}
 
 #[test]
 fn data_of_the_first_release_opens_whole() -> Result<()> {
-    let dir = tempfile::tempdir()?;
-    let unpacked = Command::new("tar").args(["xzf", ARCHIVE, "-C"]).arg(dir.path()).status()?;
-    ensure!(unpacked.success(), "tar cannot unpack {ARCHIVE}");
-    let [clients, controllers] = free_ports()?;
-    let config = dir.path().join("server.properties");
-    let data = dir.path().join("data");
-    fs::write(
-        &config,
-        format!(
-            "process.roles=broker,controller\nnode.id=1\nlog.dirs={}\nhttp.listener=\n\
-             controller.quorum.voters=1@localhost:{controllers}\ncontroller.listener.names=CONTROLLER\n\
-             listeners=PLAINTEXT://localhost:{clients},CONTROLLER://localhost:{controllers}\n\
-             listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n",
-            data.display()
-        ),
-    )?;
-    let mut node = Node::of(1, config, clients);
-    node.start()?;
-
-    let server = format!("localhost:{clients}");
-    let ask = |words: &str| {
-        let words: Vec<&str> = words.split(' ').chain(["--bootstrap-server", &server]).collect();
-        run(&words)
-    };
+    let voters = |_: &Path, port| format!("controller.quorum.voters=1@localhost:{port}");
+    let released = Released::start("released.tar.gz", voters)?;
+    let ask = |command: &str| released.run(command);
     let read =
         |topic: &str| ask(&format!("consume {topic} --from-beginning --exit-at-end --format %k=%v\\n"));
     let orders = read("orders")?;
@@ -55,5 +94,38 @@ fn data_of_the_first_release_opens_whole() -> Result<()> {
     ensure!(configs.contains("retention.ms=-1\n"), "{configs}");
     // The quorum goes on from what it had.
     ask("topics create later")?;
+    Ok(())
+}
+
+#[test]
+fn data_of_the_second_release_opens_whole_and_tiering_continues() -> Result<()> {
+    let mut released = Released::start("released-2.tar.gz", |dir, port| {
+        format!(
+            "controller.quorum.bootstrap.servers=localhost:{port}\n\
+             authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+             super.users=User:ANONYMOUS\nremote.log.storage.system.enable=true\n\
+             remote.log.storage.location={}\nremote.log.manager.task.interval.ms=200\n\
+             log.retention.check.interval.ms=200",
+            dir.join("tier").display()
+        )
+    })?;
+    assert_eq!(released.rows("users list")?, ["alice SCRAM-SHA-256,SCRAM-SHA-512"]);
+    let acls = ["User:alice allow Read Topic clicks *", "User:alice allow Write Topic clicks *"];
+    assert_eq!(released.rows("acls list")?, acls);
+    assert_eq!(released.rows("quotas list")?, ["alice - - producer_byte_rate 1048576"]);
+    let quorum = released.rows("quorum describe")?;
+    ensure!(quorum[1].starts_with("1 esUif4pSS5Sjqe0RaOu6sw leader"), "{quorum:?}");
+    released.await_rows("groups lag workers --no-seconds", &["workers jobs 0 0 8 3 3 - -"])?;
+
+    let clicks: String = (1..=410).map(|number| format!("{number}\n")).collect();
+    released.await_rows("topics offsets clicks", &["0 0 400 400 410"])?;
+    assert_eq!(released.run("consume clicks --from-beginning --exit-at-end")?, clicks);
+    // A manifest of this release names the old segments too.
+    released.run("topics alter clicks --set local.retention.ms=1")?;
+    released.await_rows("topics offsets clicks", &["0 0 410 410 410"])?;
+    released.node.kill()?;
+    released.node.start()?;
+    released.await_rows("topics offsets clicks", &["0 0 410 410 410"])?;
+    assert_eq!(released.run("consume clicks --from-beginning --exit-at-end")?, clicks);
     Ok(())
 }
