@@ -119,9 +119,12 @@ pub struct Acls {
 
 #[derive(Clone, Debug, Default)]
 struct ByName {
-    literal: BTreeMap<String, Vec<Arc<Acl>>>,
-    prefixed: BTreeMap<String, Vec<Arc<Acl>>>,
+    literal: BTreeMap<String, OfName>,
+    prefixed: BTreeMap<String, OfName>,
 }
+
+/// The ACLs of one resource name by id, so that a removal does not scan them.
+type OfName = BTreeMap<Uuid, Arc<Acl>>;
 
 /// What ACLs say of somebody who wants to do something.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,7 +145,7 @@ impl Acls {
         self.remove(id);
         let acl = Arc::new(acl);
         let names = self.by_kind.entry(acl.kind).or_default().of(acl.pattern);
-        names.entry(acl.name.clone()).or_default().push(acl.clone());
+        names.entry(acl.name.clone()).or_default().insert(id, acl.clone());
         self.by_id.insert(id, acl);
     }
 
@@ -151,7 +154,7 @@ impl Acls {
         let Some(acl) = self.by_id.remove(&id) else { return };
         let names = self.by_kind.get_mut(&acl.kind).expect("an ACL is in both maps").of(acl.pattern);
         let same = names.get_mut(&acl.name).expect("an ACL is in both maps");
-        same.retain(|other| !Arc::ptr_eq(other, &acl));
+        same.remove(&id);
         if same.is_empty() {
             names.remove(&acl.name);
         }
@@ -195,8 +198,8 @@ impl Acls {
             let is_meant = acl.operation.is_none_or(|own| own == operation);
             acl.permission == permission && is_meant && acl.is_about(who, at)
         };
-        let denies = |acls: Option<&Vec<Arc<Acl>>>| {
-            acls.is_some_and(|acls| acls.iter().any(|acl| says(acl, Permission::Deny)))
+        let denies = |acls: Option<&OfName>| {
+            acls.is_some_and(|acls| acls.values().any(|acl| says(acl, Permission::Deny)))
         };
         if denies(names.literal.get(ANY)) {
             return false;
@@ -205,7 +208,7 @@ impl Acls {
             let same = acl.pattern == Pattern::Literal && denies(names.literal.get(&acl.name));
             same || names.prefixes(&acl.name).any(|acls| denies(Some(acls)))
         };
-        let allowing = names.literal.values().chain(names.prefixed.values()).flatten();
+        let allowing = names.literal.values().chain(names.prefixed.values()).flat_map(OfName::values);
         allowing.filter(|acl| says(acl, Permission::Allow)).any(|acl| acl.name == ANY || !is_denied(acl))
     }
 }
@@ -236,7 +239,7 @@ pub fn judge<'a>(
 }
 
 impl ByName {
-    fn of(&mut self, pattern: Pattern) -> &mut BTreeMap<String, Vec<Arc<Acl>>> {
+    fn of(&mut self, pattern: Pattern) -> &mut BTreeMap<String, OfName> {
         match pattern {
             Pattern::Literal => &mut self.literal,
             Pattern::Prefixed => &mut self.prefixed,
@@ -246,11 +249,11 @@ impl ByName {
     /// Those whose resource name stands for `name`.
     fn about<'a, 'b>(&'a self, name: &'b str) -> impl Iterator<Item = &'a Arc<Acl>> + use<'a, 'b> {
         let own = self.literal.get(name).filter(|_| name != ANY);
-        own.into_iter().chain(self.literal.get(ANY)).chain(self.prefixes(name)).flatten()
+        own.into_iter().chain(self.literal.get(ANY)).chain(self.prefixes(name)).flat_map(OfName::values)
     }
 
     /// Those of every name that `name` begins with.
-    fn prefixes<'a, 'b>(&'a self, name: &'b str) -> impl Iterator<Item = &'a Vec<Arc<Acl>>> + use<'a, 'b> {
+    fn prefixes<'a, 'b>(&'a self, name: &'b str) -> impl Iterator<Item = &'a OfName> + use<'a, 'b> {
         // The last name up to this one is a prefix of it, or says how long the next one can be.
         let mut left = Some(name);
         std::iter::from_fn(move || {

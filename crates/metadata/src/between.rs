@@ -12,7 +12,7 @@ impl Changes {
         changes.configs = old.configs.differences(&new.configs);
         changes.features = differing(&old.features.levels, &new.features.levels);
         changes.quotas = differing(&old.quotas.entities, &new.quotas.entities);
-        changes.acls = differing(&old.security.acls, &new.security.acls);
+        changes.acls = differing(&old.security.acls.by_id, &new.security.acls.by_id);
         changes.scram = differing(&old.security.scram, &new.security.scram);
         changes.delegation_tokens = differing(&old.security.tokens, &new.security.tokens);
         changes.producer_ids = old.producer_ids != new.producer_ids;

@@ -13,6 +13,7 @@ use proto::metadata::{
     UserScramCredentialRecord,
 };
 
+use crate::acls::AclTable;
 use crate::changes::Changes;
 use crate::cluster::{Broker, Cluster, Controller};
 use crate::configs::{ConfigTable, Configs};
@@ -233,12 +234,17 @@ impl Image {
 
     /// Every ACL, by its id.
     pub fn acls(&self) -> impl Iterator<Item = &AccessControlEntryRecord> {
-        self.security.acls.values().map(Arc::as_ref)
+        self.security.acls.by_id.values().map(Arc::as_ref)
+    }
+
+    /// The indexes of the ACLs.
+    pub fn acl_table(&self) -> &AclTable {
+        &self.security.acls
     }
 
     /// One ACL.
     pub fn acl(&self, id: Uuid) -> Option<&AccessControlEntryRecord> {
-        self.security.acls.get(&id).map(Arc::as_ref)
+        self.security.acls.by_id.get(&id).map(Arc::as_ref)
     }
 
     /// A user's SCRAM credential for a mechanism (Kafka's number: 1 is SHA-256, 2 is SHA-512).

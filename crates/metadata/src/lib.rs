@@ -7,6 +7,7 @@
 //! Images are persistent maps: a copy costs nothing and shares all that does not change. What a
 //! batch changed is told by [`Changes`], so that nobody has to look at the rest.
 
+mod acls;
 mod between;
 mod changes;
 mod check;
@@ -25,6 +26,7 @@ mod snapshot;
 mod topics;
 mod transaction;
 
+pub use acls::AclTable;
 pub use changes::Changes;
 pub use cluster::{Broker, Controller, Endpoint, VersionRange};
 pub use configs::Configs;

@@ -5,19 +5,19 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use model::Uuid;
 use proto::metadata::{
     AccessControlEntryRecord, DelegationTokenRecord, MetadataRecord, RemoveAccessControlEntryRecord,
     RemoveDelegationTokenRecord, RemoveUserScramCredentialRecord, UserScramCredentialRecord,
 };
 
+use crate::acls::AclTable;
 use crate::changes::Changes;
 use crate::error::ReplayError;
 
 /// Who may do what, and how they prove who they are.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Security {
-    pub(crate) acls: OrdMap<Uuid, Arc<AccessControlEntryRecord>>,
+    pub(crate) acls: AclTable,
     /// By mechanism and user.
     pub(crate) scram: OrdMap<(i8, String), Arc<UserScramCredentialRecord>>,
     /// By token id.
@@ -26,7 +26,7 @@ pub(crate) struct Security {
 
 impl Security {
     pub(crate) fn add_acl(&mut self, record: &AccessControlEntryRecord, changes: &mut Changes) {
-        self.acls.insert(record.id, Arc::new(record.clone()));
+        self.acls.insert(record);
         changes.acls.insert(record.id);
     }
 
@@ -36,7 +36,7 @@ impl Security {
         changes: &mut Changes,
     ) -> Result<(), ReplayError> {
         let unknown = || ReplayError::unknown("RemoveAccessControlEntryRecord", "ACL", record.id);
-        self.acls.remove(&record.id).ok_or_else(unknown)?;
+        self.acls.remove(record.id).then_some(()).ok_or_else(unknown)?;
         changes.acls.insert(record.id);
         Ok(())
     }
@@ -66,7 +66,7 @@ impl Security {
     }
 
     pub(crate) fn records(&self, emit: &mut dyn FnMut(MetadataRecord)) {
-        self.acls.values().for_each(|record| emit(AccessControlEntryRecord::clone(record).into()));
+        self.acls.by_id.values().for_each(|record| emit(AccessControlEntryRecord::clone(record).into()));
         self.scram.values().for_each(|record| emit(UserScramCredentialRecord::clone(record).into()));
         self.tokens.values().for_each(|record| emit(DelegationTokenRecord::clone(record).into()));
     }

@@ -114,7 +114,8 @@ fn all_prefixes_count() {
     let acls = acls(&spec);
     let topics = &acls.by_kind[&ResourceType::Topic];
     for name in ["abcdef", "ab\u{e9}x", "a", "", "c", "abcd-1", "aaa"] {
-        let found: Vec<&str> = topics.prefixes(name).map(|acls| acls[0].name.as_str()).collect();
+        let found: Vec<&str> =
+            topics.prefixes(name).flat_map(|acls| acls.values()).map(|acl| acl.name.as_str()).collect();
         let mut expected: Vec<&str> = prefixes.into_iter().filter(|it| name.starts_with(it)).collect();
         expected.sort_by_key(|it| std::cmp::Reverse(it.len()));
         assert_eq!(found, expected, "{name}");

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use auth::acl::{Network, NotANetwork, Pattern, Permission};
+use auth::acl::{Filter, Network, NotANetwork, Pattern, Permission};
 use auth::{Operation, Principal, Resource, ResourceType};
 use model::{ErrorCode, Uuid};
 use proto::metadata::{AccessControlEntryRecord, MetadataVersion};
@@ -64,7 +64,7 @@ impl CreateAclError {
 /// Creates what is right of it.
 pub fn decide(view: &View<'_>, request: &CreateAclsRequest) -> Decision<CreateAclsResponse> {
     let mut chance = Chance::new(view.seed);
-    let mut known: BTreeSet<_> = view.image.acls().map(key).collect();
+    let mut seen = BTreeSet::new();
     let (mut added, mut results) = (Vec::new(), Vec::new());
     for creation in &request.creations {
         let mut result = AclCreationResult::default();
@@ -79,7 +79,7 @@ pub fn decide(view: &View<'_>, request: &CreateAclsRequest) -> Decision<CreateAc
     }
     let mut records = Vec::new();
     for record in &added {
-        if known.insert(key(record)) {
+        if seen.insert(key(record)) && Filter::equal_to(record).select(view.image).is_empty() {
             records.push(AccessControlEntryRecord { id: chance.next_id(), ..record.clone() }.into());
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use auth::acl::Filter;
+use model::ErrorCode;
 use proto::metadata::{AccessControlEntryRecord, RemoveAccessControlEntryRecord};
 use wire::messages::delete_acls_request::DeleteAclsFilter;
 use wire::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
@@ -11,20 +12,36 @@ use wire::messages::{DeleteAclsRequest, DeleteAclsResponse, text};
 use crate::decision::Decision;
 use crate::view::View;
 
+/// Matches of all filters of one request: each is a record of one batch, and an entry of the response.
+const MATCHES_MAX: usize = 100_000;
+
 /// Deletes them; an ACL that two filters mean is told of for both.
 pub fn decide(view: &View<'_>, request: &DeleteAclsRequest) -> Decision<DeleteAclsResponse> {
-    let mut gone = BTreeSet::new();
-    let results = request.filters.iter().map(|asked| {
-        let filter = filter(asked);
-        let meant: Vec<_> = view.image.acls().filter(|acl| filter.fits(acl)).collect();
+    let (mut gone, mut matches) = (BTreeSet::new(), 0);
+    let mut results = Vec::with_capacity(request.filters.len());
+    for asked in &request.filters {
+        let meant = filter(asked).select(view.image);
+        matches += meant.len();
+        if matches > MATCHES_MAX {
+            return Decision::answer(too_many(request));
+        }
         gone.extend(meant.iter().map(|acl| acl.id));
-        DeleteAclsFilterResult::default()
-            .with_error_message(None)
-            .with_matching_acls(meant.into_iter().map(told).collect())
-    });
-    let response = DeleteAclsResponse::default().with_filter_results(results.collect());
+        let result = DeleteAclsFilterResult::default().with_error_message(None);
+        results.push(result.with_matching_acls(meant.into_iter().map(told).collect()));
+    }
+    let response = DeleteAclsResponse::default().with_filter_results(results);
     let records = gone.into_iter().map(|id| RemoveAccessControlEntryRecord { id }.into());
     Decision::new(records.collect(), response)
+}
+
+fn too_many(request: &DeleteAclsRequest) -> DeleteAclsResponse {
+    let message = format!(
+        "Cannot remove more than {MATCHES_MAX} ACLs in a single delete operation. Use narrower filters."
+    );
+    let result = DeleteAclsFilterResult::default()
+        .with_error_code(ErrorCode::InvalidRequest.code())
+        .with_error_message(Some(text(&message)));
+    DeleteAclsResponse::default().with_filter_results(vec![result; request.filters.len()])
 }
 
 fn filter(asked: &DeleteAclsFilter) -> Filter<'_> {
