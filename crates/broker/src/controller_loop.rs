@@ -8,12 +8,13 @@
 //!
 //! While this node leads the quorum the loop is in *office*: it takes every request
 //! that waits, decides each against a working image that is ahead of the committed
-//! one, and appends what they come to as one batch. Several batches may be on their
-//! way. An answer leaves when its batch, and every one before it, is committed, so
+//! one, and appends their records in batches of bounded size. Several batches may be on their
+//! way. An answer leaves when its last batch, and every one before it, is committed, so
 //! nobody ever hears of what may still be lost. Losing the leadership drops the
 //! working image and answers NOT_CONTROLLER.
 
 mod decisions;
+mod limits;
 mod presence;
 mod term;
 mod working;

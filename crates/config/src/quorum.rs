@@ -40,6 +40,8 @@ pub struct QuorumConfig {
     pub fetch_bytes_max: u32,
     /// `controller.quorum.fetch.snapshot.max.bytes`.
     pub fetch_snapshot_bytes_max: u32,
+    /// `internal.metadata.max.batch.size.in.bytes`; `None` if it is unset or negative.
+    pub batch_bytes_max: Option<u64>,
     /// `metadata.log.segment.bytes`.
     pub segment_bytes: u32,
     /// `metadata.log.max.record.bytes.between.snapshots`.
@@ -96,6 +98,7 @@ pub(crate) fn read(reader: &mut Reader<'_>, roles: Roles, node: NodeId) -> Quoru
         retry_backoff: reader.millis("controller.quorum.retry.backoff.ms"),
         fetch_bytes_max: reader.small("controller.quorum.fetch.max.bytes"),
         fetch_snapshot_bytes_max: reader.small("controller.quorum.fetch.snapshot.max.bytes"),
+        batch_bytes_max: limit(reader, "internal.metadata.max.batch.size.in.bytes"),
         segment_bytes: reader.small("metadata.log.segment.bytes"),
         bytes_between_snapshots: reader.count("metadata.log.max.record.bytes.between.snapshots"),
         snapshot_interval_max: Some(reader.millis("metadata.log.max.snapshot.interval.ms"))

@@ -5,6 +5,10 @@
 //! is no longer eligible either, nor is one for a log that it lacks. One that comes back takes up what nobody leads.
 //!
 //! Fencing is always safe: a fenced broker that lives on only registers again.
+//!
+//! These decisions have a record per partition, so they may span several batches. In every prefix a fenced
+//! broker leads nothing: it is fenced after its partitions move, and unfenced before it is elected. A record
+//! that ends a decision is written again when its cause is seen again; [`resume`] completes the others.
 
 use std::collections::BTreeSet;
 
@@ -201,7 +205,21 @@ pub fn gone(view: &View<'_>, node: NodeId, epoch: BrokerEpoch) -> Decision<()> {
         0 => registered_at(epoch),
         count => view.next_offset.plus(count - 1),
     };
-    Decision { records, response: (), contact: Some(Contact::Gone { broker: node, epoch, fenced_at }) }
+    Decision::new(records, ()).divisible().with_contact(Contact::Gone { broker: node, epoch, fenced_at })
+}
+
+/// Completes what the previous controller may have committed only in part for this broker: its controlled shutdown, or
+/// the elections for partitions that it can lead. Decides nothing if every decision was committed whole.
+pub fn resume(view: &View<'_>, node: NodeId) -> Decision<()> {
+    let mut records = Vec::new();
+    match view.image.broker(node).filter(|broker| !broker.fenced) {
+        Some(broker) if broker.in_controlled_shutdown => {
+            move_partitions(view, Fate::Leaves(node), view.in_sync_on(node), &mut records);
+        }
+        Some(_) => move_partitions(view, Fate::Returns(node), view.leaderless_on(node), &mut records),
+        None => {}
+    }
+    Decision::new(records, ()).divisible()
 }
 
 /// Fences one broker whose session expired. To be asked again, on the image that follows, until it

@@ -9,6 +9,7 @@
 //! known here, so that a test can run a year of a cluster in a second.
 
 mod admit;
+pub mod batches;
 pub mod bootstrap;
 mod chance;
 pub mod decision;
@@ -30,9 +31,9 @@ pub mod topics;
 pub mod view;
 
 pub use admit::secured;
-pub use decision::{Decision, Refusal};
+pub use decision::{Atomicity, Decision, Refusal};
 pub use dispatch::decide;
-pub use fence::{expire_one, gone};
+pub use fence::{expire_one, gone, resume};
 pub use mutations::Mutations;
 pub use passwords::Passwords;
 pub use sessions::{Contact, Sessions};

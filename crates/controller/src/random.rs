@@ -23,7 +23,7 @@ use wire::messages::*;
 use crate::requests::elect_leaders;
 use crate::settings::supported_features;
 use crate::testing::{TestCluster, cluster, directory};
-use crate::{bootstrap, expire_one, gone};
+use crate::{Atomicity, Sessions, bootstrap, expire_one, gone, resume};
 
 const BROKERS: i32 = 5;
 
@@ -204,6 +204,40 @@ fn configure(number: u8, key: &str, value: &str) -> IncrementalAlterConfigsReque
     IncrementalAlterConfigsRequest::default().with_resources(vec![resource])
 }
 
+/// Commits only a prefix of a divisible decision, chosen by `cut`, and lets the next controller resume.
+fn interrupt(cluster: &mut TestCluster, step: Step, cut: usize) {
+    let mut decision = match (step, request(cluster, step)) {
+        (Step::Gone { broker }, _) => {
+            gone(&cluster.view(), NodeId::new(broker), model::BrokerEpoch::new(known_epoch(cluster, broker)))
+        }
+        (_, Some(request)) => {
+            let asker = RequestContext::new(ApiKey::CreateTopics, 2, Peer::own(ListenerKind::Controller));
+            crate::decide(&cluster.view(), &asker, &request).expect("a controller's request").map(drop)
+        }
+        (_, None) => return,
+    };
+    if decision.atomicity == Atomicity::Divisible {
+        decision.records.truncate(cut % (decision.records.len() + 1));
+    }
+    cluster.take(decision);
+    for (topic, index, partition) in cluster.view().partitions() {
+        let leader =
+            partition.leader.map(|leader| cluster.image.broker(leader).expect("a leader is registered"));
+        assert!(leader.is_none_or(|leader| !leader.fenced), "a fenced broker leads {}-{index}", topic.name);
+    }
+    cluster.sessions = Sessions::new(cluster.now);
+    for broker in 0..BROKERS {
+        let decision = resume(&cluster.view(), NodeId::new(broker));
+        cluster.take(decision);
+    }
+    let view = cluster.view();
+    for (topic, index, partition) in view.partitions().filter(|(_, _, partition)| partition.leader.is_none())
+    {
+        let can_lead = partition.isr.iter().chain(partition.elr.iter()).any(|node| view.is_active(*node));
+        assert!(!can_lead, "{}-{index} is offline needlessly: {partition:?}", topic.name);
+    }
+}
+
 fn take(cluster: &mut TestCluster, step: Step) {
     match step {
         Step::Gone { broker } => {
@@ -275,16 +309,21 @@ fn check(cluster: &TestCluster, before: &Epochs, had_at: Offset) {
     }
 }
 
-fn live(steps: &[Step], elr: bool) {
+/// A step with a cut is interrupted by a failover.
+fn live(steps: impl Iterator<Item = (Step, Option<usize>)>, elr: bool, batch_records_max: usize) {
     let mut cluster = cluster("");
+    cluster.settings.batch_limit.records = batch_records_max;
     if elr {
         cluster.image = metadata::Image::default();
         let begun = bootstrap::decide(&cluster.image, &cluster.settings, &[]);
         cluster.take(begun);
     }
-    for &step in steps {
+    for (step, cut) in steps {
         let (before, had_at) = (epochs(&cluster), cluster.next_offset);
-        take(&mut cluster, step);
+        match cut {
+            Some(cut) => interrupt(&mut cluster, step, cut),
+            None => take(&mut cluster, step),
+        }
         check(&cluster, &before, had_at);
     }
 }
@@ -294,6 +333,14 @@ proptest! {
 
     #[test]
     fn what_must_hold_holds_after_every_decision(steps in prop::collection::vec(step(), 1..120), elr in any::<bool>()) {
-        live(&steps, elr);
+        live(steps.into_iter().map(|step| (step, None)), elr, usize::MAX);
+    }
+
+    #[test]
+    fn what_must_hold_holds_after_a_failover_within_any_decision(
+        steps in prop::collection::vec((step(), prop::option::weighted(0.4, 0..64usize)), 1..120),
+        elr in any::<bool>(),
+    ) {
+        live(steps.into_iter(), elr, 1);
     }
 }

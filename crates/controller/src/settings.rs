@@ -10,6 +10,8 @@ use auth::delegation::TokenSecret;
 use config::Overrides;
 use model::NodeId;
 
+use crate::batches::BatchSize;
+
 /// The newest metadata.version this controller knows: 4.4-IV2.
 pub const METADATA_VERSION_MAX: i16 = 33;
 /// The oldest it can run at: 3.9-IV0. Before it, directories and the registration of controllers
@@ -49,6 +51,8 @@ pub struct Settings {
     pub may_delete_topics: bool,
     /// `leader.imbalance.per.broker.percentage`.
     pub leader_imbalance_percent: u32,
+    /// The size at which a new batch of records starts.
+    pub batch_limit: BatchSize,
     /// Delegation tokens; `None` where there are none.
     pub delegation: Option<DelegationSettings>,
     /// The controller's `server.properties`, as given: topics inherit from it.
@@ -79,6 +83,7 @@ impl Default for Settings {
             default_replication_factor: 1,
             may_delete_topics: true,
             leader_imbalance_percent: 10,
+            batch_limit: BatchSize::LIMIT,
             delegation: None,
             static_configs: Overrides::new(),
             features: supported_features(),

@@ -52,6 +52,8 @@ pub enum Mutant {
     CleanShutdownClaimed,
     /// A replica whose log is gone stays eligible, and leads with an empty one.
     MissingLogLeads,
+    /// A registration that spans several batches is committed before the previous run's leaderships are removed.
+    RegisteredBeforeCleanup,
     /// Readers of committed data are let into transactions that are open.
     StableAheadOfTransaction,
     /// The epochs of transactional batches and of markers are not looked at.
@@ -80,7 +82,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 34] = [
+    pub const ALL: [Self; 35] = [
         Self::PartitionSyncSkipped,
         Self::QuorumSyncSkipped,
         Self::VoteNotPersisted,
@@ -103,6 +105,7 @@ impl Mutant {
         Self::ChecksumUnchecked,
         Self::CleanShutdownClaimed,
         Self::MissingLogLeads,
+        Self::RegisteredBeforeCleanup,
         Self::StableAheadOfTransaction,
         Self::TransactionEpochUnchecked,
         Self::MarkedBeforeCommitted,

@@ -6,6 +6,7 @@
 //! know what was promised.
 
 pub mod kind;
+mod split;
 mod strike;
 
 use std::cell::RefCell;
@@ -108,6 +109,9 @@ impl Nemesis {
         }
         if only.is_none() && cluster.shape.removes_logs {
             kinds.push(Kind::LogsRemoved);
+        }
+        if only.is_none() && cluster.shape.splits {
+            kinds.push(Kind::SplitFailover);
         }
         if only.is_none() && cluster.shape.tiered {
             // They are half of what strikes there.

@@ -185,6 +185,7 @@ impl Run {
         let begun = Instant::now();
         let mut shape = Shape::draw(seed, &mut rng);
         shape.is_dynamic |= options.faults.as_ref().is_some_and(|faults| faults.contains(&Kind::VoterLeaves));
+        shape.splits |= options.faults.as_ref().is_some_and(|faults| faults.contains(&Kind::SplitFailover));
         shape.shares |= options.shares;
         let is_of_store = |kind: &Kind| Kind::OF_STORE.contains(kind);
         shape.tiered |= options.tiered || options.faults.iter().flatten().any(is_of_store);

@@ -23,6 +23,10 @@ const DYNAMIC_EVERY: (u64, u64) = (11, 9);
 const TIERED_EVERY: (u64, u64) = (15, 14);
 /// In one seed of so many logs are removed, by what is left over; none of those that found a bug is among them.
 const REMOVES_EVERY: (u64, u64) = (13, 11);
+/// One seed in so many splits the controller's decisions, by what is left over; none of those that found a bug is among them.
+const SPLITS_EVERY: (u64, u64) = (14, 7);
+/// A metadata batch holds one or two partition changes.
+const SPLITTING: &str = "internal.metadata.max.batch.size.in.bytes=80\n";
 /// `log.cleaner.delete.retention.ms` where logs are compacted.
 pub const TOMBSTONE_RETENTION: Duration = Duration::from_secs(2);
 /// Files are begun and cleaned every few records, and tombstones are gone soon after.
@@ -74,6 +78,8 @@ pub struct Shape {
     pub tiered: bool,
     /// Whether somebody removes partition logs of a node.
     pub removes_logs: bool,
+    /// Whether metadata batches are so small that a decision about a broker spans several.
+    pub splits: bool,
     /// What the network is like without faults.
     pub links: LinkQuality,
     /// What the clocks on the walls say at first.
@@ -99,6 +105,7 @@ impl Shape {
             shares: seed % SHARES_EVERY == 6,
             tiered: seed % TIERED_EVERY.0 == TIERED_EVERY.1,
             removes_logs: seed % REMOVES_EVERY.0 == REMOVES_EVERY.1,
+            splits: seed % SPLITS_EVERY.0 == SPLITS_EVERY.1,
             links: LinkQuality {
                 latency_min: Duration::ZERO,
                 latency_max: Duration::from_millis(pick(rng, &[1, 2, 10])),
@@ -164,6 +171,7 @@ impl Shape {
         );
         let sharing = if self.shares { sharing.as_str() } else { "" };
         let tiering = if self.tiered { TIERING } else { "" };
+        let splitting = if self.splits { SPLITTING } else { "" };
         let text = format!(
             "process.roles={roles}\nnode.id={id}\nlog.dirs=/data\nlisteners={listeners}\n\
              controller.listener.names=CONTROLLER\n\
@@ -175,7 +183,7 @@ impl Shape {
              offsets.topic.num.partitions=1\noffsets.topic.replication.factor=3\n\
              transaction.state.log.num.partitions=1\ntransaction.state.log.replication.factor=3\n\
              transaction.abort.timed.out.transaction.cleanup.interval.ms=1000\n\
-             group.initial.rebalance.delay.ms=100\n{compacting}{sharing}{tiering}"
+             group.initial.rebalance.delay.ms=100\n{splitting}{compacting}{sharing}{tiering}"
         );
         let properties = Properties::parse("sim.properties", text.as_bytes()).expect("well-formed");
         NodeConfig::from_properties(&properties).unwrap_or_else(|error| panic!("{error}"))

@@ -36,6 +36,7 @@ fn effect(kind: Kind, outcome: &Outcome) -> u64 {
         Kind::BitFlip => of_disks(outcome, |disk| disk.flips),
         Kind::DiskLost => of_disks(outcome, |disk| disk.replaced),
         Kind::LogsRemoved => of_disks(outcome, |disk| disk.removed),
+        Kind::SplitFailover => of_disks(outcome, |disk| disk.process_crashes).saturating_sub(1),
         Kind::VoterLeaves => outcome.effects.leaves,
         Kind::StoreAway => outcome.effects.store.refused,
         Kind::StoreFails => outcome.effects.store.untold.min(outcome.effects.store.late),

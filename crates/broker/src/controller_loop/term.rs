@@ -1,11 +1,13 @@
 //! One term of a controller: from the quorum's election to the loss of its leadership.
 
+use std::collections::VecDeque;
+
+use controller::batches::{Batch, BatchSize};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
 use membership::{Asked, NotController};
 use model::{LeaderEpoch, Offset};
-use proto::metadata::MetadataRecord;
 use quorum::{Quorum, QuorumStatus};
 use tokio::sync::{mpsc, oneshot, watch};
 use wire::messages::ResponseKind;
@@ -18,14 +20,12 @@ use crate::controller_loop::{ControllerOptions, TICK};
 const IN_FLIGHT_MAX: usize = 16;
 /// Requests decided into one batch.
 const REQUESTS_PER_BATCH_MAX: usize = 512;
-/// A batch is closed beyond it, so that answers do not wait for ever larger ones.
-const RECORDS_PER_BATCH_SOFT: usize = 5_000;
 
-type Answers = Vec<(oneshot::Sender<Result<ResponseKind, NotController>>, ResponseKind)>;
+type Answer = (oneshot::Sender<Result<ResponseKind, NotController>>, ResponseKind);
 
 /// A batch's way: its answers, and whether it was committed.
 struct Landed {
-    answers: Answers,
+    answers: Vec<Answer>,
     outcome: Outcome,
 }
 
@@ -41,6 +41,12 @@ pub(super) struct ControllerTerm {
     quorum: Quorum,
     working: Working,
     in_flight: FuturesOrdered<BoxFuture<'static, Landed>>,
+    /// The size of each entry of `in_flight`.
+    in_flight_sizes: VecDeque<BatchSize>,
+    /// No batch is appended while more is in flight: the timeout of an append includes its wait for earlier ones.
+    window: BatchSize,
+    /// Responses whose records are still queued, each with the offset after its last record.
+    waiting: VecDeque<(Offset, Answer)>,
 }
 
 impl ControllerTerm {
@@ -59,6 +65,9 @@ impl ControllerTerm {
             quorum: options.quorum.clone(),
             working: Working::new(options, &versioned, seed, log_end),
             in_flight: FuturesOrdered::new(),
+            in_flight_sizes: VecDeque::new(),
+            window: options.tuning.settings.batch_limit,
+            waiting: VecDeque::new(),
         })
     }
 
@@ -70,11 +79,11 @@ impl ControllerTerm {
         presence: &mut Presence,
     ) {
         presence.take_office();
-        let bootstrap = self.working.bootstrap();
-        self.append(bootstrap, Vec::new());
+        self.working.begin();
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
+            self.append_queued();
             if let Some(brokers) = self.working.watch_list() {
                 presence.watch(brokers);
             }
@@ -82,7 +91,7 @@ impl ControllerTerm {
                 // A change of the voters takes a place in the log, too.
                 self.working.note_log_end(status.borrow().log_end);
             }
-            let room = self.in_flight.len() < IN_FLIGHT_MAX;
+            let room = self.in_flight.len() < IN_FLIGHT_MAX && self.working.batches.is_empty();
             tokio::select! {
                 biased;
                 changed = status.changed() => {
@@ -101,52 +110,58 @@ impl ControllerTerm {
                 }
                 () = presence.changed() => {
                     for lost in presence.lost() {
-                        self.happened(Event::Lost(lost));
+                        self.working.happened(Event::Lost(lost));
                     }
                 }
                 Some(first) = requests.recv(), if room => self.take_requests(first, requests, presence),
-                _ = ticks.tick(), if room => self.happened(Event::Tick),
+                _ = ticks.tick(), if room => self.working.happened(Event::Tick),
             }
         }
     }
 
     /// Decides all requests that wait, up to a batch.
     fn take_requests(&mut self, first: Asked, requests: &mut mpsc::Receiver<Asked>, presence: &mut Presence) {
-        let mut records = Vec::new();
-        let mut answers = Vec::new();
         let mut next = Some(first);
         while let Some(asked) = next {
-            let decided = self.working.decide(&asked.asker, &asked.request);
+            let response = self.working.decide(&asked.asker, &asked.request);
             if let Some(broker) = self.working.heard(&asked.request) {
                 presence.heard(broker);
             }
-            records.extend(decided.records);
-            answers.push((asked.answer, decided.response));
-            let full = answers.len() >= REQUESTS_PER_BATCH_MAX || records.len() >= RECORDS_PER_BATCH_SOFT;
+            self.waiting.push_back((self.working.next_offset(), (asked.answer, response)));
+            let full = self.waiting.len() >= REQUESTS_PER_BATCH_MAX || self.working.batches.has_full_batch();
             next = if full { None } else { requests.try_recv().ok() };
         }
-        self.append(records, answers);
     }
 
-    fn happened(&mut self, event: Event) {
-        let records = self.working.happened(event);
-        self.append(records, Vec::new());
-    }
-
-    /// Sends a batch on its way. Answers without records wait all the same: what they say may rest
-    /// on batches that are not committed yet.
-    fn append(&mut self, records: Vec<MetadataRecord>, answers: Answers) {
-        if records.is_empty() {
-            if !answers.is_empty() {
-                self.in_flight
-                    .push_back(Box::pin(std::future::ready(Landed { answers, outcome: Outcome::Nothing })));
-            }
-            return;
+    /// Appends the queued batches that the window allows. Responses without records wait too: they may depend on
+    /// batches that are not committed yet.
+    fn append_queued(&mut self) {
+        while BatchSize::total(self.in_flight_sizes.iter().copied()).is_within(self.window)
+            && let Some(batch) = self.working.batches.pop()
+        {
+            self.append(batch);
         }
+        if self.working.batches.is_empty() && !self.waiting.is_empty() {
+            let answers = self.take_answers(self.working.next_offset());
+            self.in_flight_sizes.push_back(BatchSize::default());
+            self.in_flight
+                .push_back(Box::pin(std::future::ready(Landed { answers, outcome: Outcome::Nothing })));
+        }
+    }
+
+    /// Removes the responses that depend only on records below `end`.
+    fn take_answers(&mut self, end: Offset) -> Vec<Answer> {
+        let count = self.waiting.partition_point(|(needed, _)| *needed <= end);
+        self.waiting.drain(..count).map(|(_, answer)| answer).collect()
+    }
+
+    fn append(&mut self, batch: Batch) {
+        let answers = self.take_answers(batch.end());
         let (quorum, epoch) = (self.quorum.clone(), self.epoch);
         // It rests on those before it: should one be refused, it must not be taken either. And broker
         // epochs are offsets.
-        let base_offset = self.working.next_offset().plus(-(records.len() as i64));
+        let Batch { base_offset, records, size } = batch;
+        self.in_flight_sizes.push_back(size);
         self.in_flight.push_back(Box::pin(async move {
             let outcome = match quorum.append(epoch, Some(base_offset), records).await {
                 Ok(_) => Outcome::Committed,
@@ -158,6 +173,7 @@ impl ControllerTerm {
 
     /// Answers what is certain now; false when the working image can no longer be trusted.
     fn land(&mut self, landed: Landed) -> bool {
+        self.in_flight_sizes.pop_front();
         let is_certain = match &landed.outcome {
             Outcome::Committed => true,
             // Somebody else may lead by now, and know better.

@@ -3,13 +3,15 @@
 //! Every decision's records are replayed here at once, so that the next decision
 //! sees them. A decision that panics, or whose records do not replay, is a fault of ours:
 //! it is undone, which costs nothing with persistent maps, and its asker told so. The
-//! controller goes on, for the next one would be asked the same.
+//! controller goes on, for the next one would be asked the same. A decision that the quorum
+//! could not append is undone in the same way. The records of all others are queued in batches.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use auth::RequestContext;
+use controller::batches::{BatchSize, Batches};
 use controller::requests::{delegation_tokens, elect_leaders};
 use controller::{Decision, Mutations, Passwords, Sessions, Settings, View};
 use membership::VersionedImage;
@@ -22,6 +24,7 @@ use proto::metadata::MetadataRecord;
 use wire::messages::{RequestKind, ResponseKind};
 
 use crate::controller_loop::decisions::{Refused, decide};
+use crate::controller_loop::limits::{Rejection, measure};
 use crate::controller_loop::presence::{Loss, Lost, Watched};
 use crate::controller_loop::{ControllerOptions, TICK};
 
@@ -39,14 +42,10 @@ pub(super) enum Event {
     Lost(Lost),
 }
 
-/// A request's outcome.
-pub(super) struct Decided {
-    pub(super) records: Vec<MetadataRecord>,
-    pub(super) response: ResponseKind,
-}
-
 /// The working image and all that decisions look at.
 pub(super) struct Working {
+    /// Records that are in the image and not appended yet.
+    pub(super) batches: Batches,
     image: Image,
     next_offset: Offset,
     sessions: Sessions,
@@ -112,6 +111,7 @@ impl Working {
         let (balance, unclean) = (options.tuning.balance_interval, options.tuning.unclean_interval);
         let delegation = options.tuning.settings.delegation.as_ref();
         Self {
+            batches: Batches::new(options.tuning.settings.batch_limit),
             image: versioned.image.clone(),
             next_offset: log_end.max(versioned.end),
             sessions: Sessions::new(now),
@@ -132,15 +132,21 @@ impl Working {
         }
     }
 
-    /// What a new cluster begins with; nothing in one that has begun.
-    pub(super) fn bootstrap(&mut self) -> Vec<MetadataRecord> {
+    /// Starts a term: bootstraps a new cluster, or completes what the previous controller committed only in part.
+    pub(super) fn begin(&mut self) {
         let formatted = self.bootstrap.as_deref().unwrap_or_default();
-        let decision = controller::bootstrap::decide(&self.image, &self.settings, formatted);
-        self.take(decision).map(|(records, ())| records).unwrap_or_default()
+        self.take_event(controller::bootstrap::decide(&self.image, &self.settings, formatted));
+        let brokers: Vec<NodeId> = self.image.brokers().map(|broker| broker.id).collect();
+        for broker in brokers {
+            let partitions = self.take_event(controller::resume(&self.view(), broker));
+            if partitions > 0 {
+                tracing::info!(%broker, partitions, "controller: completing leader changes from before the failover");
+            }
+        }
     }
 
     /// Decides one request; what follows sees its records.
-    pub(super) fn decide(&mut self, asker: &RequestContext, request: &RequestKind) -> Decided {
+    pub(super) fn decide(&mut self, asker: &RequestContext, request: &RequestKind) -> ResponseKind {
         let (mut refused, mut mutations) =
             (std::mem::take(&mut self.refused), std::mem::take(&mut self.mutations));
         let decided = catch(|| {
@@ -149,76 +155,81 @@ impl Working {
             mutations.decide(&view, asker, request, decide)
         });
         (self.refused, self.mutations) = (refused, mutations);
-        let taken = match decided {
-            Ok(Some(decision)) => self.take(decision).ok_or(ErrorCode::UnknownServerError),
-            Ok(None) => Err(ErrorCode::InvalidRequest),
+        let refuse =
+            |code, message: Option<&str>| wire::errors::refuse(request, asker.version, code, message);
+        match decided {
+            Ok(Some(decision)) => self.take(decision).unwrap_or_else(|rejection| {
+                match rejection {
+                    Rejection::Replay(_) => {
+                        tracing::error!(%rejection, api = asker.api_key, "controller: a request failed")
+                    }
+                    _ => {
+                        tracing::warn!(%rejection, api = asker.api_key, "controller: a request was rejected")
+                    }
+                }
+                refuse(rejection.code(), Some(&rejection.to_string()))
+            }),
+            Ok(None) => refuse(ErrorCode::InvalidRequest, None),
             Err(panic) => {
                 tracing::error!(%panic, api = asker.api_key, "controller: an invariant is broken, and a request refused");
-                Err(ErrorCode::UnknownServerError)
+                refuse(ErrorCode::UnknownServerError, None)
             }
-        };
-        let (records, response) = taken
-            .unwrap_or_else(|code| (Vec::new(), wire::errors::refuse(request, asker.version, code, None)));
-        Decided { records, response }
+        }
     }
 
     /// Decides what follows from an event.
-    pub(super) fn happened(&mut self, event: Event) -> Vec<MetadataRecord> {
+    pub(super) fn happened(&mut self, event: Event) {
         match event {
             Event::Lost(Lost { broker, epoch, loss }) => {
-                let decision = controller::gone(&self.view(), broker, epoch);
-                let records = self.take(decision).map(|(records, ())| records).unwrap_or_default();
-                if !records.is_empty() {
+                if self.take_event(controller::gone(&self.view(), broker, epoch)) > 0 {
                     let what = match loss {
                         Loss::Dead => "its process is gone",
                         Loss::Silent => "it answers nothing",
                     };
                     tracing::info!(%broker, %epoch, "controller: a broker is fenced, {what}");
                 }
-                records
             }
             Event::Tick => self.tick(),
         }
     }
 
-    fn tick(&mut self) -> Vec<MetadataRecord> {
-        let mut all = Vec::new();
+    fn tick(&mut self) {
         let now = self.clock.now();
         let since_last = now.since(std::mem::replace(&mut self.ticked_at, now));
         if since_last >= 2 * TICK {
             self.sessions.excuse(since_last);
         }
         // Each one fenced changes the image that the next is judged by; there are finitely many brokers.
-        loop {
-            let decision = controller::expire_one(&self.view());
-            match self.take(decision) {
-                Some((records, ())) if !records.is_empty() => all.extend(records),
-                _ => break,
-            }
-        }
+        while self.take_event(controller::expire_one(&self.view())) > 0 {}
         if self.balance.as_ref().is_some_and(|round| round.is_due(now)) {
-            let more = self.go_on(elect_leaders::balance(&self.view()), &mut all);
+            let more = self.go_on(elect_leaders::balance(&self.view()));
             self.balance.as_mut().expect("it was due").done(now, more);
         }
         if self.unclean.is_due(now) {
-            let more = self.go_on(elect_leaders::elect_unclean(&self.view()), &mut all);
+            let more = self.go_on(elect_leaders::elect_unclean(&self.view()));
             self.unclean.done(now, more);
         }
         if self.expiry.as_ref().is_some_and(|round| round.is_due(now)) {
-            let more = self.go_on(delegation_tokens::remove_expired(&self.view()), &mut all);
+            let more = self.go_on(delegation_tokens::remove_expired(&self.view()));
             self.expiry.as_mut().expect("it was due").done(now, more);
         }
-        all
     }
 
     /// Takes a round of something; whether more remain.
-    fn go_on(&mut self, decision: Decision<bool>, all: &mut Vec<MetadataRecord>) -> bool {
+    fn go_on(&mut self, decision: Decision<bool>) -> bool {
+        let more = decision.response;
+        self.take_event(decision) > 0 && more
+    }
+
+    /// Takes a decision that no request waits for. Returns the number of records that it added.
+    fn take_event<R>(&mut self, decision: Decision<R>) -> usize {
+        let records = decision.records.len();
         match self.take(decision) {
-            Some((records, more)) => {
-                all.extend(records);
-                more
+            Ok(_) => records,
+            Err(rejection) => {
+                tracing::error!(%rejection, "controller: a decision was dropped");
+                0
             }
-            None => false,
         }
     }
 
@@ -235,19 +246,19 @@ impl Working {
         }
     }
 
-    /// Makes a decision the state that the next one starts from. `None` when it does not replay.
-    fn take<R>(&mut self, decision: Decision<R>) -> Option<(Vec<MetadataRecord>, R)> {
+    /// Makes a decision the state that the next one starts from, and queues its records.
+    fn take<R>(&mut self, decision: Decision<R>) -> Result<R, Rejection> {
         // The next view draws another seed.
         self.seeds.u64(..);
-        if !self.replay(&decision.records) {
-            return None;
-        }
+        let offset = self.next_offset;
+        let sizes = self.replay(&decision)?;
         self.unclean_elections
             .add(decision.records.iter().filter(|it| is_unclean_election(it)).count() as u64);
         if let Some(contact) = decision.contact {
             self.sessions.apply(contact);
         }
-        Some((decision.records, decision.response))
+        self.batches.push(offset, decision.records, &sizes, decision.atomicity);
+        Ok(decision.response)
     }
 
     /// The broker that a request tells to be alive, if it is registered.
@@ -279,30 +290,25 @@ impl Working {
         Some(watch_list(&self.image, &self.listener))
     }
 
-    /// Replays what was decided. False when it cannot be: then nothing of it stays.
-    fn replay(&mut self, records: &[MetadataRecord]) -> bool {
-        let before = (self.image.clone(), self.next_offset);
-        let mut changes = Changes::default();
+    /// Replays a decision and returns the sizes of its records. After an error nothing of it stays.
+    fn replay<R>(&mut self, decision: &Decision<R>) -> Result<Vec<BatchSize>, Rejection> {
+        let (mut image, mut offset, mut changes) = (self.image.clone(), self.next_offset, Changes::default());
         let replayed = catch(|| {
-            records.iter().try_for_each(|record| {
-                self.image.replay(self.next_offset, record, &mut changes)?;
-                self.next_offset = self.next_offset.next();
+            decision.records.iter().try_for_each(|record| {
+                image.replay(offset, record, &mut changes)?;
+                offset = offset.next();
                 Ok::<_, ReplayError>(())
             })
         });
-        let error = match replayed {
-            Ok(replayed) => replayed.err().map(|error| error.to_string()),
-            Err(panic) => Some(panic.to_string()),
-        };
-        if let Some(error) = error {
-            tracing::error!(error, "controller: a decision does not replay and is dropped");
-            (self.image, self.next_offset) = before;
-            return false;
-        }
+        let replayed = replayed.map_err(|panic| Rejection::Replay(panic.to_string()))?;
+        replayed.map_err(|error| Rejection::Replay(error.to_string()))?;
+        // The quorum encodes a batch for the version that the batch itself sets.
+        let sizes = measure(&decision.records, decision.atomicity, image.metadata_version())?;
+        (self.image, self.next_offset) = (image, offset);
         self.mutations.change(&self.image, &changes);
         self.passwords.change(&self.image, &changes);
         self.brokers_changed |= !changes.brokers.is_empty();
-        true
+        Ok(sizes)
     }
 }
 

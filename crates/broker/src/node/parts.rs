@@ -9,6 +9,7 @@ use std::time::Duration;
 use auth::ListenerSpec;
 use auth::delegation::TokenSecret;
 use config::{Listener, NodeConfig};
+use controller::batches::BatchSize;
 use controller::{DelegationSettings, Settings};
 use membership::Advertised;
 use model::{ClusterId, Uuid};
@@ -187,7 +188,10 @@ pub(super) fn settings(config: &NodeConfig, cluster: &ClusterId, secret: Option<
     let delegation = config.security.delegation.as_ref().zip(secret).map(|(tokens, secret)| {
         DelegationSettings { secret, lifetime_max: tokens.lifetime_max, renewal_max: tokens.renewal_max }
     });
+    let configured = config.quorum.batch_bytes_max.and_then(|bytes| usize::try_from(bytes).ok());
+    let bytes = configured.unwrap_or(usize::MAX).min(BatchSize::LIMIT.bytes);
     Settings {
+        batch_limit: BatchSize { bytes, ..BatchSize::LIMIT },
         delegation,
         node: config.node_id,
         cluster_id: cluster.to_string(),

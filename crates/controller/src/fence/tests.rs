@@ -186,3 +186,19 @@ fn fencing_the_leader_of_a_third_of_ten_thousand_partitions_is_quick() {
     println!("fenced in {took:?}");
     assert!(took.as_millis() < 1_000, "fencing took {took:?}");
 }
+
+#[test]
+fn a_new_controller_completes_a_controlled_shutdown_and_the_elections_of_an_unfenced_broker() {
+    let mut cluster = cluster(
+        "broker 1 stopping
+         broker 2
+         broker 3 fenced
+         t-0 replicas=1,2 isr=1,2 leader=1
+         t-1 replicas=2,3 isr=2
+         t-2 replicas=3,2 isr=3",
+    );
+    for (broker, expected) in [(1, "t-0 leader=2 isr=2"), (2, "t-1 leader=2"), (3, ""), (1, ""), (2, "")] {
+        let decision = super::resume(&cluster.view(), NodeId::new(broker));
+        assert_lines(&cluster.take(decision).0, expected);
+    }
+}

@@ -97,7 +97,7 @@ pub fn decide(
         let answers = answers.collect();
         topics.push(TopicData::default().with_topic_id(asked.topic_id).with_partitions(answers));
     }
-    Ok(Decision::new(records, AlterPartitionResponse::default().with_topics(topics)))
+    Ok(Decision::new(records, AlterPartitionResponse::default().with_topics(topics)).divisible())
 }
 
 /// The answer to a broker that must register again.

@@ -4,11 +4,11 @@
 //! configs, its partitions and replicas. Its id is drawn from the request's seed and
 //! carried in the record, so that every node knows the topic by the same id.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use config::Overrides;
 use config::alter::AlterError;
-use metadata::{ResourceKind, Topic};
+use metadata::ResourceKind;
 use model::{ErrorCode, METADATA_TOPIC, NodeId, TopicId, TopicName, TopicNameError};
 use proto::metadata::{ConfigRecord, MetadataRecord, TopicRecord};
 use wire::messages::create_topics_request::CreatableTopic;
@@ -97,6 +97,9 @@ impl CreateTopicError {
     }
 }
 
+/// Topic names by the key under which metrics report them.
+type Names = BTreeMap<String, TopicName>;
+
 /// A topic that can be created.
 struct Laid {
     replicas: Vec<Vec<NodeId>>,
@@ -110,7 +113,7 @@ pub fn decide(view: &View<'_>, request: &CreateTopicsRequest) -> Decision<Create
     let too_many = partitions_asked(view, request) > PARTITIONS_PER_REQUEST_MAX;
     let repeated = repeated(request.topics.iter().map(|topic| topic.name.as_str()));
     let mut answered = BTreeSet::new();
-    let mut created: Vec<TopicName> = Vec::new();
+    let mut names = if too_many { Names::new() } else { existing_names(view, request) };
     let mut records = Vec::new();
     let mut results = Vec::new();
     for topic in &request.topics {
@@ -123,11 +126,11 @@ pub fn decide(view: &View<'_>, request: &CreateTopicsRequest) -> Decision<Create
         } else if repeated.contains(topic.name.as_str()) {
             Err(CreateTopicError::Duplicate)
         } else {
-            lay_out(view, topic, &created, chance.next_u64())
+            lay_out(view, topic, &names, chance.next_u64())
         };
         results.push(match laid {
             Ok((name, laid)) => {
-                created.push(name);
+                names.insert(name.collision_key(), name);
                 write(view, id, topic, &laid, &mut records);
                 laid.result.with_topic_id(to_wire_uuid(id))
             }
@@ -164,7 +167,7 @@ fn draw_topic_id(view: &View<'_>, chance: &mut Chance) -> TopicId {
 fn lay_out(
     view: &View<'_>,
     topic: &CreatableTopic,
-    created: &[TopicName],
+    names: &Names,
     seed: u64,
 ) -> Result<(TopicName, Laid), CreateTopicError> {
     let name = TopicName::new(&topic.name)?;
@@ -174,8 +177,8 @@ fn lay_out(
     if view.image.topic(name.as_str()).is_some() {
         return Err(CreateTopicError::Exists(name.to_string()));
     }
-    if let Some(existing) = colliding(view, &name, created) {
-        return Err(CreateTopicError::Collides { name: name.to_string(), existing });
+    if let Some(existing) = names.get(&name.collision_key()) {
+        return Err(CreateTopicError::Collides { name: name.to_string(), existing: existing.to_string() });
     }
     let configs = check_configs(view, topic)?;
     let replicas =
@@ -189,17 +192,16 @@ fn lay_out(
     Ok((name, Laid { replicas, configs, result }))
 }
 
-/// A topic, there or about to be, whose name metrics could not tell from this one.
-fn colliding(view: &View<'_>, name: &TopicName, created: &[TopicName]) -> Option<String> {
-    let key = name.collision_key();
-    if !key.contains('_') {
-        return None;
+/// The existing topics that a name of the request could collide with: only '.' and '_' collide.
+fn existing_names(view: &View<'_>, request: &CreateTopicsRequest) -> Names {
+    let can_collide = |name: &str| name.contains(['.', '_']);
+    let mut names = Names::new();
+    if request.topics.iter().any(|topic| can_collide(&topic.name)) {
+        for topic in view.image.topics().filter(|topic| can_collide(topic.name.as_str())) {
+            names.entry(topic.name.collision_key()).or_insert_with(|| topic.name.clone());
+        }
     }
-    let fresh = created.iter().find(|other| other.collision_key() == key).map(TopicName::to_string);
-    fresh.or_else(|| {
-        let same = |other: &&Topic| other.name.collision_key() == key;
-        view.image.topics().find(same).map(|other| other.name.to_string())
-    })
+    names
 }
 
 fn check_configs(view: &View<'_>, topic: &CreatableTopic) -> Result<Overrides, AlterError> {

@@ -99,7 +99,7 @@ pub fn decide(
             }
         });
     }
-    Decision::new(records, DeleteTopicsResponse::default().with_responses(results))
+    Decision::new(records, DeleteTopicsResponse::default().with_responses(results)).divisible()
 }
 
 /// What comes more than once, and every id that was given.

@@ -93,7 +93,7 @@ pub fn decide(view: &View<'_>, request: &ElectLeadersRequest) -> Decision<ElectL
         ReplicaElectionResult::default().with_topic(topic(&name)).with_partition_result(partitions)
     });
     let response = ElectLeadersResponse::default().with_replica_election_results(results.collect());
-    Decision::new(records, response)
+    Decision::new(records, response).divisible()
 }
 
 fn elect_one(
@@ -152,7 +152,7 @@ pub fn balance(view: &View<'_>) -> Decision<bool> {
         displaced.into_values().flatten().filter_map(|place| hold(view, place, Election::Preferred));
     let records: Vec<MetadataRecord> = elections.take(ELECTIONS_PER_ROUND_MAX).collect();
     let more = records.len() == ELECTIONS_PER_ROUND_MAX;
-    Decision::new(records, more)
+    Decision::new(records, more).divisible()
 }
 
 /// Elects leaders at any price where nobody leads and the topic's configuration wants that.
@@ -162,7 +162,7 @@ pub fn elect_unclean(view: &View<'_>) -> Decision<bool> {
     let elections = allowed.filter_map(|place| hold(view, place, Election::Unclean));
     let records: Vec<MetadataRecord> = elections.take(ELECTIONS_PER_ROUND_MAX).collect();
     let more = records.len() == ELECTIONS_PER_ROUND_MAX;
-    Decision::new(records, more)
+    Decision::new(records, more).divisible()
 }
 
 #[cfg(test)]

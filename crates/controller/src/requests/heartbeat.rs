@@ -99,7 +99,7 @@ pub fn decide(
         .with_is_caught_up(caught_up)
         .with_is_fenced(matches!(next, Standing::Fenced | Standing::MayStop))
         .with_should_shut_down(next == Standing::MayStop);
-    Ok(Decision { records, response, contact: Some(contact) })
+    Ok(Decision::new(records, response).divisible().with_contact(contact))
 }
 
 /// Notes which of its directories are to take no new replicas, where that changes (KIP-1066).

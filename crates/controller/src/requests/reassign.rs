@@ -105,7 +105,7 @@ pub fn decide(
         .with_error_message(None)
         .with_allow_replication_factor_change(request.allow_replication_factor_change)
         .with_responses(answers);
-    Decision::new(records, response)
+    Decision::new(records, response).divisible()
 }
 
 fn reassign(

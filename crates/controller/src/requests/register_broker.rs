@@ -7,6 +7,9 @@
 //! else it is eligible nowhere until it has caught up again (KIP-966). Nor is it where it
 //! lacks the log, however that run ended.
 //!
+//! The registration is never committed without all of that cleanup: the broker creates its missing logs once it
+//! is registered, and a retry skips the cleanup. Either both are in one batch, or the registration comes last.
+//!
 //! A second process with the same id is refused while the first is heard of. Being
 //! stricter than "its session has not expired" lets a node that was killed together
 //! with the controller come back at once.
@@ -19,6 +22,7 @@ use proto::metadata::{BrokerEndpoint, BrokerFeature, MetadataRecord, RegisterBro
 use wire::inventory::{self, Coverage};
 use wire::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse, from_wire_uuid, to_wire_uuid};
 
+use crate::batches::BatchSize;
 use crate::decision::Decision;
 use crate::fence::clean_up;
 use crate::sessions::Contact;
@@ -131,14 +135,26 @@ pub fn decide(
             clean_up(view, node, clean, &missing_logs(view, node, request), &mut records);
         }
     }
+    let is_split = !records.is_empty() && !fits_one_batch(view, &record, &records);
+    let position = if is_split && !Mutant::RegisteredBeforeCleanup.is_planted() { records.len() } else { 0 };
+    // Its offset is its epoch, up to which a broker must have replayed to be unfenced.
+    record.broker_epoch += position as i64;
     let epoch = BrokerEpoch::new(record.broker_epoch);
-    // First in its batch: its offset is its epoch, up to which a broker must have replayed to be unfenced.
-    records.insert(0, MetadataRecord::from(record));
-    Ok(Decision {
-        records,
-        response: BrokerRegistrationResponse::default().with_broker_epoch(epoch.get()),
-        contact: Some(Contact::Heard { broker: node, epoch, metadata_offset: None, at: view.now }),
-    })
+    records.insert(position, MetadataRecord::from(record));
+    let response = BrokerRegistrationResponse::default().with_broker_epoch(epoch.get());
+    let contact = Contact::Heard { broker: node, epoch, metadata_offset: None, at: view.now };
+    let decision = Decision::new(records, response).with_contact(contact);
+    Ok(if is_split { decision.divisible() } else { decision })
+}
+
+fn fits_one_batch(view: &View<'_>, registration: &RegisterBrokerRecord, cleanup: &[MetadataRecord]) -> bool {
+    let size = |records: &[MetadataRecord]| {
+        BatchSize::of_each(records, view.image.metadata_version()).map(BatchSize::total)
+    };
+    match (size(&[registration.clone().into()]), size(cleanup)) {
+        (Ok(registration), Ok(cleanup)) => registration.plus(cleanup).is_within(view.settings.batch_limit),
+        _ => false,
+    }
 }
 
 /// The answer that turns it away.

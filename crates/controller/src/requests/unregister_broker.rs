@@ -32,7 +32,7 @@ pub fn decide(
     let mut records = Vec::new();
     clean_up(view, broker.id, true, &BTreeSet::new(), &mut records);
     records.push(UnregisterBrokerRecord { broker_id: id, broker_epoch: broker.epoch.get() }.into());
-    Ok(Decision::new(records, UnregisterBrokerResponse::default().with_error_message(None)))
+    Ok(Decision::new(records, UnregisterBrokerResponse::default().with_error_message(None)).divisible())
 }
 
 /// The answer when there is nothing to forget.

@@ -16,6 +16,7 @@ mod full_disks;
 mod groups;
 mod inspect;
 mod intruders;
+mod large_decisions;
 mod lies;
 mod lost_logs;
 mod noise;

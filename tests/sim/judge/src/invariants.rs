@@ -76,6 +76,8 @@ pub enum Rule {
     LeaderIsComplete,
     /// A broker's epochs only grow.
     BrokerEpochGrows,
+    /// A fenced broker leads no partition, after any batch of the metadata log.
+    FencedLeadsNothing,
 }
 
 /// An invariant that did not hold.

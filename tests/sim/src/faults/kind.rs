@@ -54,6 +54,8 @@ pub enum Kind {
     DiskLost,
     /// While all nodes are down, somebody removes partition logs of one of them.
     LogsRemoved,
+    /// The active controller is killed within a decision about a restarting broker: in runs with small metadata batches.
+    SplitFailover,
     /// A voter is removed, and joins again by itself: in runs whose voters live in the metadata log.
     VoterLeaves,
     /// One node, or every one, is cut off from the remote storage: in runs with tiered topics.
@@ -64,7 +66,7 @@ pub enum Kind {
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Self; 27] = [
+    pub const ALL: [Self; 28] = [
         Self::KillOne,
         Self::KillMajority,
         Self::KillAll,
@@ -89,6 +91,7 @@ impl Kind {
         Self::RollingRestart,
         Self::DiskLost,
         Self::LogsRemoved,
+        Self::SplitFailover,
         Self::VoterLeaves,
         Self::StoreAway,
         Self::StoreFails,
@@ -98,7 +101,8 @@ impl Kind {
     pub const OF_STORE: [Self; 2] = [Self::StoreAway, Self::StoreFails];
 
     /// Kinds that the run's shape decides on: they are not drawn.
-    const APART: [Self; 4] = [Self::LogsRemoved, Self::VoterLeaves, Self::StoreAway, Self::StoreFails];
+    const APART: [Self; 5] =
+        [Self::LogsRemoved, Self::SplitFailover, Self::VoterLeaves, Self::StoreAway, Self::StoreFails];
 
     /// Kinds by which records may be lost legally, so that a run with them proves less about records.
     const LOSSY: [Self; 2] = [Self::PowerMany, Self::BitFlip];
@@ -156,6 +160,7 @@ impl Kind {
             Self::RollingRestart => "rolling-restart",
             Self::DiskLost => "disk-lost",
             Self::LogsRemoved => "logs-removed",
+            Self::SplitFailover => "split-failover",
             Self::VoterLeaves => "voter-leaves",
             Self::StoreAway => "store-away",
             Self::StoreFails => "store-fails",

@@ -191,6 +191,7 @@ impl Nemesis {
             }
             Kind::DiskLost => self.lose_disk(node).await,
             Kind::LogsRemoved => self.remove_logs(node).await,
+            Kind::SplitFailover => self.interrupt_decisions(node).await,
             Kind::VoterLeaves => self.remove_voter(node).await?,
             Kind::StoreAway => {
                 cluster.store.cut_off(&machine.name);

@@ -148,6 +148,44 @@ fn a_broker_that_stopped_in_order_is_not_eligible_where_its_log_is_missing() {
 }
 
 #[test]
+fn a_registration_that_exceeds_a_batch_comes_after_its_cleanup_and_a_retry_completes_any_prefix() {
+    let spec = "
+        feature eligible.leader.replicas.version=1
+        config broker - min.insync.replicas=2
+        broker 1
+        broker 2
+        broker 3 fenced
+        t-0 replicas=1,2 isr=1,2 leader=1
+        t-1 replicas=1,3 isr=1 leader=1 elr=3
+        t-2 replicas=1,3 isr=1 leader=1
+        t-3 replicas=2,1 isr=2 leader=2 elr=1
+    ";
+    let asked = "id=1 previous=101 logs=0";
+    let mut whole = cluster(spec);
+    register(&mut whole, asked);
+    let claims = |cluster: &TestCluster| -> Vec<_> {
+        let partitions = cluster.view().partitions();
+        partitions
+            .map(|(_, _, it)| (it.leader, it.isr.to_vec(), it.elr.to_vec(), it.last_known_elr.to_vec()))
+            .collect()
+    };
+    for committed in 0..=4 {
+        let mut split = cluster(spec);
+        split.settings.batch_limit.bytes = 200;
+        let decision = decide(&split.view(), &request(asked)).expect("a valid request");
+        assert_eq!((decision.records.len(), decision.response.broker_epoch), (5, 1_004));
+        split.replay(&decision.records[..committed]);
+        assert_eq!(split.image.broker(NodeId::new(1)).expect("registered").epoch.get(), 101);
+        for broker in 1..=3 {
+            let resumed = crate::resume(&split.view(), NodeId::new(broker));
+            split.take(resumed);
+        }
+        register(&mut split, asked);
+        assert_eq!(claims(&split), claims(&whole), "after {committed} records");
+    }
+}
+
+#[test]
 fn the_same_run_keeps_its_epoch_and_standing() {
     check(THREE, "id=1 run=0", "+broker 1 epoch=101 unfenced");
     check("broker 1 fenced", "id=1 run=0", "+broker 1 epoch=101 fenced");

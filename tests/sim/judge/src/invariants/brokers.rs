@@ -3,6 +3,8 @@
 //! A process keeps its epoch or takes a higher one; the next process of the node takes a
 //! higher one than any before it. In the metadata, a later image never has a lower epoch.
 //! Never suspended: a reused epoch would let a replica that lost its tail pass for whole.
+//!
+//! A fenced broker leads nothing in any image. A new registration is fenced, so it inherits no leadership.
 
 use std::collections::BTreeMap;
 
@@ -32,6 +34,14 @@ impl Brokers {
         }
         if !view.news.metadata {
             return;
+        }
+        for (key, assignment) in &view.metadata.assignments {
+            let is_fenced =
+                |leader: &NodeId| view.metadata.brokers.get(leader).is_some_and(|broker| broker.fenced);
+            if let Some(leader) = assignment.leader.filter(is_fenced) {
+                let what = format!("{}: broker {leader} is fenced and leads", assignment.name);
+                bench.break_of(Rule::FencedLeadsNothing, Some(*key), what);
+            }
         }
         let end = view.metadata.end;
         for (&id, broker) in &view.metadata.brokers {

@@ -406,6 +406,19 @@ fn each_registration_of_a_broker_is_a_later_one() {
 }
 
 #[test]
+fn a_fenced_broker_leads_nothing() {
+    let with_fenced = |fenced| {
+        let mut view = assigned(1, 0, &[1]);
+        let broker = BrokerView { epoch: BrokerEpoch::new(5), fenced: true, shutting_down: false };
+        view.metadata.brokers = BTreeMap::from([(NodeId::new(fenced), broker)]);
+        view.news.metadata = true;
+        view
+    };
+    check(vec![See(with_fenced(2))], &[]);
+    check(vec![See(with_fenced(1))], &[Rule::FencedLeadsNothing]);
+}
+
+#[test]
 fn a_violation_reads_as_a_sentence_and_is_told_once() {
     let steps = vec![See(leads(1, 4, 9, 10)), See(leads(1, 4, 9, 10))];
     let told: Vec<String> = run(steps).violations().iter().map(ToString::to_string).collect();

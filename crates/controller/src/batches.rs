@@ -1,0 +1,180 @@
+//! Packs the records of decisions into batches of the metadata log.
+//!
+//! A batch is one Raft append, so it commits entirely or not at all. Its size is bounded, because
+//! the quorum replicates and replays it in one step, between two heartbeats.
+//!
+//! Invariant: the records of an atomic decision are in one batch, even if they exceed the limit.
+
+use std::collections::VecDeque;
+
+use model::Offset;
+use proto::EncodeError;
+use proto::metadata::{MetadataRecord, MetadataVersion};
+
+use crate::decision::Atomicity;
+
+/// The size of a run of records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BatchSize {
+    /// Their number.
+    pub records: usize,
+    /// The bytes of their encoded values.
+    pub bytes: usize,
+}
+
+impl BatchSize {
+    /// The size at which a new batch starts: Kafka's record count, and bytes that reach a follower within a heartbeat
+    /// interval. Far below the limit of an append, so a `metadata.version` upgrade that grows records cannot exceed that.
+    pub const LIMIT: Self = Self { records: 10_000, bytes: 1 << 20 };
+
+    /// The size of each record when encoded for `version`.
+    pub fn of_each(records: &[MetadataRecord], version: MetadataVersion) -> Result<Vec<Self>, EncodeError> {
+        let mut value = Vec::new();
+        let measure = |record: &MetadataRecord| {
+            value.clear();
+            record.to_value(version.level(), &mut value)?;
+            Ok(Self { records: 1, bytes: value.len() })
+        };
+        records.iter().map(measure).collect()
+    }
+
+    /// The size of all runs together.
+    pub fn total(sizes: impl IntoIterator<Item = Self>) -> Self {
+        sizes.into_iter().fold(Self::default(), Self::plus)
+    }
+
+    /// The size of both runs together.
+    pub fn plus(self, other: Self) -> Self {
+        Self { records: self.records + other.records, bytes: self.bytes + other.bytes }
+    }
+
+    /// Whether neither the count nor the bytes exceed `limit`.
+    pub fn is_within(self, limit: Self) -> bool {
+        self.records <= limit.records && self.bytes <= limit.bytes
+    }
+}
+
+/// The records of one append.
+#[derive(Debug)]
+pub struct Batch {
+    /// The offset of the first record.
+    pub base_offset: Offset,
+    /// Never empty.
+    pub records: Vec<MetadataRecord>,
+    /// The size of `records`.
+    pub size: BatchSize,
+}
+
+impl Batch {
+    /// The offset after the last record.
+    pub fn end(&self) -> Offset {
+        self.base_offset.plus(self.records.len() as i64)
+    }
+}
+
+/// Batches that are decided and not appended yet, oldest first.
+#[derive(Debug)]
+pub struct Batches {
+    limit: BatchSize,
+    queue: VecDeque<Batch>,
+}
+
+impl Batches {
+    /// An empty queue whose batches are filled up to `limit`.
+    pub fn new(limit: BatchSize) -> Self {
+        Self { limit, queue: VecDeque::new() }
+    }
+
+    /// Adds the records of one decision, which start at `offset` and have these `sizes`.
+    pub fn push(
+        &mut self,
+        offset: Offset,
+        records: Vec<MetadataRecord>,
+        sizes: &[BatchSize],
+        atomicity: Atomicity,
+    ) {
+        assert_eq!(records.len(), sizes.len(), "every record has a size");
+        assert!(self.queue.back().is_none_or(|last| last.end() == offset), "queued batches are contiguous");
+        let whole = BatchSize::total(sizes.iter().copied());
+        for (index, (record, &size)) in records.into_iter().zip(sizes).enumerate() {
+            let needed = match atomicity {
+                Atomicity::Atomic => (index == 0).then_some(whole),
+                Atomicity::Divisible => Some(size),
+            };
+            let limit = self.limit;
+            let has_space =
+                |last: &&mut Batch| needed.is_none_or(|needed| last.size.plus(needed).is_within(limit));
+            match self.queue.back_mut().filter(has_space) {
+                Some(last) => {
+                    last.records.push(record);
+                    last.size = last.size.plus(size);
+                }
+                None => {
+                    let base_offset = offset.plus(index as i64);
+                    self.queue.push_back(Batch { base_offset, records: vec![record], size });
+                }
+            }
+        }
+    }
+
+    /// Removes the oldest batch.
+    pub fn pop(&mut self) -> Option<Batch> {
+        self.queue.pop_front()
+    }
+
+    /// Whether no batch is queued.
+    pub fn is_empty(&self) -> bool {
+        self.queue.is_empty()
+    }
+
+    /// Whether the oldest batch accepts no more records.
+    pub fn has_full_batch(&self) -> bool {
+        self.queue.len() > 1
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::Offset;
+    use proto::metadata::{MetadataRecord, NoOpRecord};
+
+    use super::{BatchSize, Batches};
+    use crate::decision::Atomicity;
+
+    /// Decisions are `a:BYTES,...` (atomic) or `d:BYTES,...` (divisible); batches are `OFFSET+RECORDS`. The limit is 3
+    /// records and 100 bytes.
+    #[track_caller]
+    fn check(decisions: &str, expected: &str) {
+        let mut batches = Batches::new(BatchSize { records: 3, bytes: 100 });
+        let mut offset = Offset::ZERO;
+        for decision in decisions.split(' ') {
+            let (kind, sizes) = decision.split_once(':').expect("a kind and sizes");
+            let size = |bytes: &str| BatchSize { records: 1, bytes: bytes.parse().expect("a number") };
+            let sizes: Vec<BatchSize> = sizes.split(',').map(size).collect();
+            let records = vec![MetadataRecord::from(NoOpRecord::default()); sizes.len()];
+            let atomicity = if kind == "a" { Atomicity::Atomic } else { Atomicity::Divisible };
+            batches.push(offset, records, &sizes, atomicity);
+            offset = offset.plus(sizes.len() as i64);
+        }
+        let popped = std::iter::from_fn(|| batches.pop());
+        let popped: Vec<String> =
+            popped.map(|it| format!("{}+{}", it.base_offset, it.records.len())).collect();
+        assert_eq!(popped.join(" "), expected);
+    }
+
+    #[test]
+    fn a_divisible_decision_is_split_by_count_and_by_bytes() {
+        check("d:1,1,1", "0+3");
+        check("d:1,1,1,1,1,1,1", "0+3 3+3 6+1");
+        check("d:50,50,1", "0+2 2+1");
+        check("d:1,500,1", "0+1 1+1 2+1");
+    }
+
+    #[test]
+    fn an_atomic_decision_is_never_split_and_shares_a_batch_only_within_the_limit() {
+        check("a:1 a:1,1", "0+3");
+        check("a:1,1 a:1,1", "0+2 2+2");
+        check("a:60 a:30,30", "0+1 1+2");
+        check("d:1 a:90,90,90,90 d:1", "0+1 1+4 5+1");
+    }
+}
