@@ -66,6 +66,13 @@ pub enum CheckpointError {
     Checksum,
 }
 
+impl CheckpointError {
+    /// Whether no file descriptor was available, which says nothing about the checkpoint.
+    pub fn is_exhausted(&self) -> bool {
+        matches!(self, Self::Io(error) if crate::descriptors::is_exhausted(error))
+    }
+}
+
 /// Reads the checkpoint `name` in `dir`; a missing one is empty.
 pub fn read(disk: &dyn Disk, dir: &Path, name: &str) -> Result<Lines, CheckpointError> {
     let path = dir.join(name);

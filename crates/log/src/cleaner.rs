@@ -130,6 +130,17 @@ pub enum CleaningError {
 }
 
 impl CleaningError {
+    /// Whether no file descriptor was available, which says nothing about the log or its disk.
+    pub fn is_exhausted(&self) -> bool {
+        match self {
+            Self::Unreadable { source, .. } | Self::Unwritable { source, .. } => {
+                crate::descriptors::is_exhausted(source)
+            }
+            Self::Log(error) => error.is_exhausted(),
+            Self::Damaged { .. } | Self::Gone(_) | Self::Full(_) => false,
+        }
+    }
+
     fn writing(path: &std::path::Path) -> impl FnOnce(io::Error) -> Self {
         move |source| {
             let path = path.to_owned();

@@ -9,6 +9,7 @@
 //! removal or rename after `sync_dir` of its directory. Nothing else.
 
 mod harm;
+mod lent;
 mod mem;
 mod mem_file;
 mod mem_state;
@@ -22,6 +23,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub use harm::Harm;
+pub use lent::LentFiles;
 pub use mem::{Crash, MemDisk};
 use model::Timestamp;
 pub use real::RealDisk;

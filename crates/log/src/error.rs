@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use model::{ErrorCode, Offset};
 
+use crate::descriptors::is_exhausted;
 use crate::disk::is_full;
 
 /// Why a log cannot do what it was asked.
@@ -55,6 +56,11 @@ impl LogError {
     /// Whether the disk had no room.
     pub fn is_full(&self) -> bool {
         matches!(self, Self::Io { source, .. } if is_full(source))
+    }
+
+    /// Whether no file descriptor was available, which says nothing about the disk.
+    pub fn is_exhausted(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if is_exhausted(source))
     }
 
     pub(crate) fn io(doing: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {

@@ -9,7 +9,8 @@
 //! A file holds whole batches or the log is cut back to where it does. What lies
 //! below the recovery point was synced; what lies above may go with the power.
 //! After a failed write or sync the log takes no more writes: nobody knows what
-//! the disk holds then.
+//! the disk holds then. A lack of file descriptors is no such failure: the call did
+//! nothing, and the operation can be retried.
 
 mod append;
 mod closed;
@@ -30,19 +31,25 @@ use std::sync::Arc;
 pub use append::{Appended, ClientBatch, LeaderRules};
 pub use closed::{ClosedSegment, Extract};
 pub use cut::Retention;
+use cut::UnfinishedCut;
 use model::{ErrorCode, Mutant, Offset, TopicId};
 pub use open::{Opening, RecoveryReport};
 pub use outline::Outline;
 pub use read::{FileSlice, FoundTimestamp};
 use records::batch::{BatchError, ValidationError};
 
-use crate::disk::{Disk, DiskFile, is_temporary};
+use crate::descriptors::is_exhausted;
+use crate::disk::{Disk, DiskFile, OpenMode, is_temporary};
 use crate::epochs::Epochs;
 use crate::error::LogError;
 use crate::options::LogOptions;
 use crate::partition_metadata;
 use crate::producers::{ProducerError, Producers, Verifications};
 use crate::segment::{Segment, WalkError};
+
+/// A sync takes no further segment once it holds this many files. Any number of segments may be unsynced, and several
+/// logs are synced at once, so a long backlog takes several rounds.
+const SYNC_FILES_MAX: usize = 12;
 
 /// Why batches are not appended.
 #[derive(Debug, thiserror::Error)]
@@ -117,6 +124,8 @@ pub struct Log {
     retired: Vec<PathBuf>,
     /// How often the log's end was cut: a sync that began before a cut proves nothing after it.
     cuts: u64,
+    /// The rest of a truncation that ran out of file descriptors; the next write completes it first.
+    unfinished_cut: Option<UnfinishedCut>,
     /// Where it was cut at the lowest since it was last cleaned.
     lowest_cut: Offset,
     /// The cleaned segment that waits to be swapped in.
@@ -127,13 +136,13 @@ pub struct Log {
     mended: Vec<String>,
 }
 
-/// A file to sync so that everything below `end` becomes durable; done without holding the log.
+/// The files to sync so that everything below `end` becomes durable; done without holding the log.
 pub struct Unsynced {
     /// The segments' files, oldest first, and the indexes of those that do not grow any more.
     files: Vec<Arc<dyn DiskFile>>,
     /// The directory, when names in it are new.
     names: Option<(Arc<dyn Disk>, PathBuf)>,
-    /// The log's end when this was taken.
+    /// The log's end when this was taken, or the base offset of the first segment that is left for the next round.
     end: Offset,
     cuts: u64,
 }
@@ -236,10 +245,10 @@ impl Log {
         self.options = options;
     }
 
-    /// What to sync so that all of the log is durable; `None` when it is. The epochs are written
+    /// The oldest files that are not durable; `None` when the whole log is. The epochs are written
     /// here, rarely and at once: no recovery looks for them below the recovery point.
     pub fn unsynced(&mut self) -> Result<Option<Unsynced>, LogError> {
-        self.check_sound()?;
+        self.prepare_write()?;
         let has_aborted = self.persist_aborted()?;
         if self.recovery_point >= self.end && !self.names_unsynced && !has_aborted {
             return Ok(None);
@@ -249,18 +258,21 @@ impl Log {
             self.seal_aborted()?;
         }
         self.write_epochs()?;
-        let first = self.segment_index(self.recovery_point);
-        let mut files = self.files_from(first).map_err(LogError::io("open files of", &self.dir))?;
-        files.extend(self.take_unsynced_aborted()?);
+        let (files, end) = self.retry_if_full(Self::take_unsynced_files, "open files of")?;
         let names = std::mem::take(&mut self.names_unsynced).then(|| (self.disk.clone(), self.dir.clone()));
-        Ok(Some(Unsynced { files, names, end: self.end, cuts: self.cuts }))
+        Ok(Some(Unsynced { files, names, end, cuts: self.cuts }))
     }
 
     /// A sync has succeeded, or failed: then the log is poisoned, because a later sync may succeed
     /// without having written what this one lost.
     pub fn note_synced(&mut self, synced: io::Result<Synced>) -> Result<(), LogError> {
         let synced = synced.map_err(|source| {
-            self.poisoned = true;
+            if is_exhausted(&source) {
+                // Only the directory is opened during a sync, after the files were synced.
+                self.names_unsynced = true;
+            } else {
+                self.poisoned = true;
+            }
             LogError::Io { doing: "sync", path: self.dir.clone(), source }
         })?;
         // One that ends well after another failed proves nothing.
@@ -272,25 +284,34 @@ impl Log {
         Ok(())
     }
 
-    /// The files that hold the batches from segment `first` on, and their finished indexes.
-    fn files_from(&self, first: usize) -> io::Result<Vec<Arc<dyn DiskFile>>> {
-        let mut files = Vec::new();
-        let last = self.segments.len() - 1;
-        for (index, segment) in self.segments.iter().enumerate().skip(first) {
-            if segment.size > 0 {
-                files.push(segment.file(self.disk.as_ref(), &self.dir)?);
+    /// Opens the files of one round, and returns them with the offset below which the log is durable after their sync.
+    /// Their transaction indexes count as synced from now on: a failed sync poisons the whole log.
+    fn take_unsynced_files(&mut self) -> io::Result<(Vec<Arc<dyn DiskFile>>, Offset)> {
+        let (first, last) = (self.segment_index(self.recovery_point), self.segments.len() - 1);
+        let (disk, mut files, mut taken) = (self.disk.as_ref(), Vec::new(), 0);
+        while taken <= last && files.len() < SYNC_FILES_MAX {
+            let segment = &self.segments[taken];
+            if taken >= first && segment.size > 0 {
+                files.push(segment.file(disk, &self.dir)?);
             }
-            if index < last {
-                files.extend(segment.index_files(self.disk.as_ref(), &self.dir)?);
+            if (first..last).contains(&taken) {
+                files.extend(segment.index_files(disk, &self.dir)?);
             }
+            if segment.aborted.is_unsynced() {
+                files.push(disk.open(&segment.transaction_index_path(&self.dir), OpenMode::ReadWrite)?);
+            }
+            taken += 1;
         }
-        Ok(files)
+        for segment in &mut self.segments[..taken] {
+            segment.aborted.take_unsynced();
+        }
+        Ok((files, self.segments.get(taken).map_or(self.end, |next| next.base)))
     }
 
     /// Makes everything durable: batches, epochs, names. Index files are written, not synced,
     /// while their segment grows: recovery builds them anew.
     pub fn flush(&mut self) -> Result<(), LogError> {
-        if let Some(unsynced) = self.unsynced()? {
+        while let Some(unsynced) = self.unsynced()? {
             let synced = unsynced.sync();
             self.note_synced(synced)?;
         }
@@ -357,13 +378,20 @@ impl Log {
         if self.poisoned { Err(LogError::Poisoned(self.dir.clone())) } else { Ok(()) }
     }
 
+    /// Precedes every change to the log's files.
+    fn prepare_write(&mut self) -> Result<(), LogError> {
+        self.check_sound()?;
+        self.finish_cut()
+    }
+
+    /// Poisons the log if `act` fails, unless it only ran out of file descriptors.
     fn poison_on<T>(
         &mut self,
         act: impl FnOnce(&mut Self) -> io::Result<T>,
         doing: &'static str,
     ) -> Result<T, LogError> {
         act(self).map_err(|source| {
-            self.poisoned = true;
+            self.poisoned |= !is_exhausted(&source);
             LogError::Io { doing, path: self.dir.clone(), source }
         })
     }

@@ -204,10 +204,15 @@ impl AbortedIndex {
         self.entries[first..].iter().copied().filter(move |entry| entry.first < upper)
     }
 
+    /// Whether the file has every entry.
+    pub fn is_persisted(&self) -> bool {
+        !self.is_loaded || self.written == Some(self.entries.len())
+    }
+
     /// Writes what the file lacks; there is none where nothing was aborted. What it has is not written again: that may
     /// be durable, and a power cut in between would take it back.
     pub fn persist(&mut self, disk: &dyn Disk, path: &Path) -> io::Result<Persisted> {
-        if !self.is_loaded || self.written == Some(self.entries.len()) {
+        if self.is_persisted() {
             return Ok(Persisted::Unchanged);
         }
         if self.entries.is_empty() {

@@ -106,6 +106,11 @@ impl MemDisk {
         Ok(())
     }
 
+    /// After `calls` more calls that need a file descriptor, all such calls fail with EMFILE; `None` ends that.
+    pub fn exhaust_descriptors_after(&self, calls: Option<u64>) {
+        self.lock().descriptors_left = calls;
+    }
+
     /// Bounds what all files together may hold; `None` lifts the bound.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.lock().capacity = bytes;
@@ -169,6 +174,7 @@ impl MemDisk {
 impl Disk for MemDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let mut state = self.lock();
+        state.admit_descriptor()?;
         let file = match state.file(path) {
             Err(error) if mode == OpenMode::ReadWrite && error.kind() == io::ErrorKind::NotFound => {
                 let (dir, name) = state.place(path)?;
@@ -187,6 +193,7 @@ impl Disk for MemDisk {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
+        self.lock().admit_descriptor()?;
         let dir = self.lock().dir(dir)?;
         let entries = &locked(&dir).names;
         let named = entries.iter().filter_map(|(name, node)| {
@@ -246,6 +253,7 @@ impl Disk for MemDisk {
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.lock();
+        state.admit_descriptor()?;
         state.admit_change()?;
         state.sync_names(dir)
     }

@@ -65,6 +65,8 @@ pub struct State {
     pub operations: u64,
     pub stop_after: Option<u64>,
     pub fail_at: Option<u64>,
+    /// Calls that still get a file descriptor; `None` for all.
+    pub descriptors_left: Option<u64>,
 }
 
 /// No holder of these locks leaves a thing half done.
@@ -280,6 +282,14 @@ impl State {
         self.locks.clear();
         self.stop_after = None;
         self.fail_at = None;
+    }
+
+    /// Fails a call that needs a file descriptor if none is left.
+    pub fn admit_descriptor(&mut self) -> io::Result<()> {
+        if let Some(left) = &mut self.descriptors_left {
+            *left = left.checked_sub(1).ok_or(rustix::io::Errno::MFILE)?;
+        }
+        Ok(())
     }
 }
 

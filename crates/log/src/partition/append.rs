@@ -103,7 +103,7 @@ impl Log {
         now: Timestamp,
         rules: &LeaderRules,
     ) -> Result<Appended, AppendError> {
-        self.check_sound()?;
+        self.prepare_write()?;
         self.append_valid(&ClientBatch::check(origin, batch, &rules.batch)?, epoch, now, rules)
     }
 
@@ -116,7 +116,7 @@ impl Log {
         now: Timestamp,
         rules: &LeaderRules,
     ) -> Result<Appended, AppendError> {
-        self.check_sound()?;
+        self.prepare_write()?;
         let ClientBatch { bytes, valid, origin } = *batch;
         let log_append_time = rules.log_append_time.then_some(now);
         if let Some(written) = self.producers.judge(&valid.header, origin, &self.verifications)? {
@@ -143,7 +143,7 @@ impl Log {
         bytes: &[u8],
         now: Timestamp,
     ) -> Result<Option<Appended>, AppendError> {
-        self.check_sound()?;
+        self.prepare_write()?;
         let start = self.start;
         self.begin_within(bytes)?;
         let (headers, len) = self.check_continues(bytes)?;

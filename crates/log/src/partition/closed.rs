@@ -77,7 +77,7 @@ impl Log {
         if self.segments[last].size == 0 {
             return Ok(());
         }
-        self.check_sound()?;
+        self.prepare_write()?;
         self.load_indexes(last)?;
         let most = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
         if now.get().saturating_sub(self.time_of(last)?.get()) > most { self.roll(self.end) } else { Ok(()) }

@@ -92,7 +92,7 @@ impl Log {
         limits: CleaningLimits,
         now: Timestamp,
     ) -> Result<Cleaning, LogError> {
-        self.check_sound()?;
+        self.prepare_write()?;
         let below = self.segments.partition_point(|segment| segment.base < cleanable.end);
         let sources = self.segments[..below.min(self.segments.len() - 1)].iter();
         let segments = sources.map(|segment| Source { base: segment.base, size: segment.size }).collect();
@@ -163,7 +163,7 @@ impl Log {
     /// retention took it, or the log was cut. Otherwise [`Cleaned::sync_names`] and
     /// [`Log::finish_swap`] are to follow.
     pub fn begin_swap(&mut self, cleaned: &Cleaned) -> Result<bool, LogError> {
-        self.check_sound()?;
+        self.prepare_write()?;
         if self.place_of(cleaned).is_none() {
             return Ok(false);
         }
@@ -178,13 +178,18 @@ impl Log {
 
     /// Puts a cleaned segment in place, whose names were synced. False when the swap was abandoned.
     pub fn finish_swap(&mut self, cleaned: Cleaned, synced: io::Result<()>) -> Result<bool, LogError> {
-        self.poison_on(|_| synced, "sync")?;
+        if let Err(error) = self.poison_on(|_| synced, "sync") {
+            if error.is_exhausted() {
+                self.abandon_swap()?;
+            }
+            return Err(error);
+        }
         let place = self.place_of(&cleaned).filter(|_| self.swapping == Some(cleaned.segment.base));
         let Some(place) = place else {
             self.abandon_swap()?;
             return Ok(false);
         };
-        self.check_sound()?;
+        self.prepare_write()?;
         self.swapping = None;
         self.names_unsynced = true;
         for at in place.clone() {

@@ -17,6 +17,15 @@ pub struct Retention {
     pub bytes: Option<u64>,
 }
 
+/// The steps of a truncation that need file descriptors. The log is already shorter in memory, and each can be repeated.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum UnfinishedCut {
+    /// The tail was cut off.
+    Tail { removed_segments: bool, shortened_file: bool },
+    /// All segments were removed.
+    Restart,
+}
+
 /// The suffix of a producer snapshot.
 pub(super) const SNAPSHOT_SUFFIX: &str = ".snapshot";
 
@@ -25,7 +34,7 @@ impl Log {
     /// Cutting behind the end changes nothing. The recovery point may go back: the caller writes
     /// its checkpoint before it appends again, or a crash would trust bytes that were never synced.
     pub fn truncate_to(&mut self, end: Offset) -> Result<(), LogError> {
-        self.check_sound()?;
+        self.prepare_write()?;
         if end >= self.end {
             return self.forget_empty_epochs();
         }
@@ -34,7 +43,7 @@ impl Log {
         }
         self.abandon_swap()?;
         let index = self.segment_index(end);
-        // Where the cut will be is known once the segment was walked through.
+        let (position, new_end) = self.find_cut(index, end)?;
         let durable = self.recovery_point;
         self.recovery_point = durable.min(self.segments[index].base);
         let removed = self.segments.split_off(index + 1);
@@ -42,25 +51,60 @@ impl Log {
         for segment in removed.iter().rev() {
             self.poison_on(|log| segment.remove_files(log.disk.as_ref(), &log.dir), "remove a segment of")?;
         }
-        if !removed.is_empty() {
-            self.poison_on(|log| log.disk.sync_dir(&log.dir), "sync")?;
-        }
         self.cuts += 1;
         self.lowest_cut = self.lowest_cut.min(end);
-        self.truncate_active(end)?;
-        self.recovery_point = durable.min(self.end);
-        self.start = self.start.min(self.end);
-        self.epochs.truncate_end(self.end);
+        let segment = self.active();
+        let shortened_file = position < segment.size;
+        segment.truncate_indexes(position);
+        segment.aborted.truncate(new_end);
+        segment.size = position;
+        (self.start, self.end, self.recovery_point) =
+            (self.start.min(new_end), new_end, durable.min(new_end));
+        self.epochs.truncate_end(new_end);
+        self.unfinished_cut =
+            Some(UnfinishedCut::Tail { removed_segments: !removed.is_empty(), shortened_file });
+        self.finish_cut()
+    }
+
+    /// Makes a truncation durable. It stays unfinished, and blocks writes, while file descriptors are lacking.
+    pub(super) fn finish_cut(&mut self) -> Result<(), LogError> {
+        let Some(cut) = self.unfinished_cut.take() else { return Ok(()) };
+        let finished = match cut {
+            UnfinishedCut::Tail { removed_segments, shortened_file } => {
+                self.finish_tail(removed_segments, shortened_file)
+            }
+            UnfinishedCut::Restart => self.finish_restart(),
+        };
+        if finished.as_ref().is_err_and(LogError::is_exhausted) {
+            self.unfinished_cut = Some(cut);
+        }
+        self.check();
+        finished
+    }
+
+    fn finish_tail(&mut self, removed_segments: bool, shortened_file: bool) -> Result<(), LogError> {
+        if removed_segments {
+            self.poison_on(|log| log.disk.sync_dir(&log.dir), "sync")?;
+        }
+        if shortened_file {
+            // What follows may go to another file, and reach the disk without this one: a power cut would bring
+            // back what was cut beside what was written in its place.
+            let truncate = |log: &mut Self| {
+                let file = log.active_ref().file(log.disk.as_ref(), &log.dir)?;
+                file.truncate(u64::from(log.active_ref().size)).and_then(|()| file.sync())
+            };
+            self.poison_on(truncate, "truncate")?;
+        }
+        self.rescan_newest(self.segments.len() - 1)?;
         self.persist_epochs()?;
         self.remove_snapshots(|snapshot, log_end| snapshot > log_end)?;
-        self.reload_producers(self.end)?;
-        self.check();
-        Ok(())
+        self.reload_producers(self.end)
     }
 
     /// Cuts off that of which records may be missing ([`Log::whole_to`]): a follower fetches it anew.
     pub fn cut_doubtful(&mut self) -> Result<(), LogError> {
-        self.doubtful_from.take().map_or(Ok(()), |from| self.truncate_to(from))
+        let Some(from) = self.doubtful_from.take() else { return Ok(()) };
+        self.truncate_to(from).inspect_err(|_| self.doubtful_from = (from < self.end).then_some(from))
     }
 
     /// A leader that was deposed before its first record left an epoch at the log's end that nobody
@@ -75,7 +119,7 @@ impl Log {
     /// Throws everything away and begins again at `start`: a follower so far behind that the
     /// leader has no record of where it was.
     pub fn restart_at(&mut self, start: Offset) -> Result<(), LogError> {
-        self.check_sound()?;
+        self.prepare_write()?;
         self.abandon_swap()?;
         self.persist_identity()?;
         let old = std::mem::replace(&mut self.segments, vec![Segment::new(start, 0)]);
@@ -89,6 +133,11 @@ impl Log {
         for segment in old.iter().rev() {
             self.poison_on(|log| segment.remove_files(log.disk.as_ref(), &log.dir), "remove a segment of")?;
         }
+        self.unfinished_cut = Some(UnfinishedCut::Restart);
+        self.finish_cut()
+    }
+
+    fn finish_restart(&mut self) -> Result<(), LogError> {
         self.poison_on(
             |log| {
                 log.active_ref().file(log.disk.as_ref(), &log.dir)?;
@@ -99,8 +148,7 @@ impl Log {
         self.remove_snapshots(|_, _| true)?;
         // A power cut must not bring the old segments back below a gap.
         self.poison_on(|log| log.disk.sync_dir(&log.dir), "sync")?;
-        self.recovery_point = start;
-        self.check();
+        self.recovery_point = self.end;
         Ok(())
     }
 
@@ -113,7 +161,7 @@ impl Log {
             return Err(LogError::OutOfRange { asked: start, start: self.start, end: self.end });
         }
         // After a removal that failed, removing the next one would leave a hole.
-        self.check_sound()?;
+        self.prepare_write()?;
         self.start = start;
         self.epochs.truncate_start(start);
         self.remove_segments_before_start()
@@ -127,7 +175,7 @@ impl Log {
         now: Timestamp,
         committed: Offset,
     ) -> Result<usize, LogError> {
-        self.check_sound()?;
+        self.prepare_write()?;
         let mut start = self.start;
         let mut size = self.size_bytes();
         for index in 0..self.segments.len() {
@@ -165,7 +213,7 @@ impl Log {
         if !is_all_deleted && !is_next_deleted {
             return Ok(0);
         }
-        self.check_sound()?;
+        self.prepare_write()?;
         if is_all_deleted {
             self.roll(self.end)?;
         }
@@ -194,34 +242,18 @@ impl Log {
         Ok(())
     }
 
-    /// Cuts the last segment before the first batch that reaches `end`.
-    fn truncate_active(&mut self, end: Offset) -> Result<(), LogError> {
-        let index = self.segments.len() - 1;
+    /// The position of the first batch of segment `index` that reaches `end`, and the log's end without that batch.
+    fn find_cut(&mut self, index: usize, end: Offset) -> Result<(u32, Offset), LogError> {
         self.load_aborted(index)?;
         let mut walk = self.walk_from(index, |segment| segment.floor_of_offset(end))?;
-        let file = self.file_of(index)?;
         let segment = &self.segments[index];
-        let mut cut = segment.size;
-        // Behind the last batch there may be a gap: the log ends where it was told.
-        let mut new_end = end;
         while let Some(placed) = walk.next().map_err(|error| self.damaged(segment, error))? {
             if placed.header.next_offset() > end {
-                cut = placed.position;
-                new_end = end.min(placed.header.base_offset);
-                break;
+                return Ok((placed.position, end.min(placed.header.base_offset)));
             }
         }
-        if cut < segment.size {
-            // What follows may go to another file, and reach the disk without this one: a power cut would bring
-            // back what was cut beside what was written in its place.
-            self.poison_on(|_| file.truncate(u64::from(cut)).and_then(|()| file.sync()), "truncate")?;
-        }
-        let segment = self.active();
-        segment.truncate_indexes(cut);
-        segment.aborted.truncate(new_end);
-        segment.size = cut;
-        self.end = new_end;
-        self.rescan_newest(index)
+        // Behind the last batch there may be a gap: the log ends where it was told.
+        Ok((segment.size, end))
     }
 
     /// Looks up the newest timestamp again behind the last index entry.

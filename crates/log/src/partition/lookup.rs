@@ -46,10 +46,10 @@ impl Log {
         }
         // Retention goes by the last time entry, so it must be true, and the newest: every segment
         // has such a one once it was closed or rolled.
-        match segment.last_timed() {
-            Some(entry) if self.is_newest(index, entry)? => Ok(()),
-            _ => self.rebuild_indexes(index),
-        }
+        let is_true = segment.last_timed().map_or(Ok(false), |entry| self.is_newest(index, entry));
+        let checked = is_true.and_then(|is_true| if is_true { Ok(()) } else { self.rebuild_indexes(index) });
+        self.segments[index].is_index_checked = !checked.as_ref().is_err_and(LogError::is_exhausted);
+        checked
     }
 
     /// Whether the batch that a time entry names is there and has that time.

@@ -160,6 +160,7 @@ impl Log {
             identity_unwritten: false,
             retired: Vec::new(),
             cuts: 0,
+            unfinished_cut: None,
             lowest_cut: Offset::new(i64::MAX),
             swapping: None,
             doubtful_from: None,
@@ -405,7 +406,7 @@ impl Log {
         let mut newest = true;
         for name in names.iter().rev() {
             let Some(offset) = parse_name(&name.name, SNAPSHOT_SUFFIX) else { continue };
-            let is_base = self.segments.iter().any(|segment| segment.base == offset);
+            let is_base = self.segments[self.segment_index(offset)].base == offset;
             if offset <= self.end && (is_base || newest) {
                 newest = false;
                 continue;

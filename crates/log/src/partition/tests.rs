@@ -14,6 +14,7 @@ use crate::options::LogOptions;
 
 mod closed;
 mod damage;
+mod descriptors;
 mod full;
 mod harm;
 mod mended;

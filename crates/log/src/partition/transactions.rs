@@ -4,12 +4,10 @@
 //! one does not hold, it is built anew from the batches and the producers' state at the
 //! segment's beginning.
 
-use std::sync::Arc;
-
 use model::{Offset, Timestamp};
 use records::batch::{BatchHeader, BatchRef, EndMarker};
 
-use crate::disk::{DiskFile, OpenMode, read_file};
+use crate::disk::read_file;
 use crate::error::LogError;
 use crate::partition::append::Appended;
 use crate::partition::cut::SNAPSHOT_SUFFIX;
@@ -17,7 +15,7 @@ use crate::partition::open::SNAPSHOT_BYTES_MAX;
 use crate::partition::read::FileSlice;
 use crate::partition::{AppendError, Log};
 use crate::producers::{Completed, Entrant, Guard, ProducerError, Producers, TransactionEnd};
-use crate::segment::{Placed, Segment, file_name};
+use crate::segment::{Placed, file_name};
 use crate::transactions::{Aborted, AbortedIndex, Persisted, SEALS, Seal, read_seals, write_seals};
 
 /// Markers have 78 bytes.
@@ -50,7 +48,7 @@ impl Log {
         epoch: model::LeaderEpoch,
         now: Timestamp,
     ) -> Result<Appended, AppendError> {
-        self.check_sound()?;
+        self.prepare_write()?;
         self.producers.judge_end(end)?;
         let first = self.end;
         let marker = EndMarker { commit: end.commit, coordinator_epoch: end.coordinator_epoch };
@@ -115,6 +113,12 @@ impl Log {
         if self.segments[index].aborted.is_loaded() {
             return Ok(());
         }
+        // An index that could not be validated or rebuilt must be neither served nor written back.
+        let unloaded = self.segments[index].aborted.clone();
+        self.read_aborted(index).inspect_err(|_| self.segments[index].aborted = unloaded)
+    }
+
+    fn read_aborted(&mut self, index: usize) -> Result<(), LogError> {
         let (disk, dir) = (self.disk.clone(), self.dir.clone());
         let segment = &mut self.segments[index];
         let path = segment.transaction_index_path(&dir);
@@ -267,34 +271,19 @@ impl Log {
         let mut is_renewed = false;
         let persisted = self.retry_if_full(
             |log| {
-                log.segments.iter_mut().try_for_each(|segment| {
-                    let path = segment.transaction_index_path(&dir);
-                    is_renewed |= segment.aborted.persist(disk.as_ref(), &path)? == Persisted::Renewed;
-                    Ok(())
-                })
+                log.segments.iter_mut().filter(|segment| !segment.aborted.is_persisted()).try_for_each(
+                    |segment| {
+                        let path = segment.transaction_index_path(&dir);
+                        is_renewed |= segment.aborted.persist(disk.as_ref(), &path)? == Persisted::Renewed;
+                        Ok(())
+                    },
+                )
             },
             "write a transaction index of",
         );
         let is_unsynced = self.segments.iter().any(|segment| segment.aborted.is_unsynced());
         self.names_unsynced |= is_renewed;
         persisted.map(|()| is_unsynced)
-    }
-
-    /// The files of the transaction indexes that are to be synced. They count as synced from now on: after a
-    /// failure the whole log does.
-    pub(super) fn take_unsynced_aborted(&mut self) -> Result<Vec<Arc<dyn DiskFile>>, LogError> {
-        let (disk, dir) = (self.disk.clone(), self.dir.clone());
-        self.poison_on(
-            |log| {
-                let unsynced = log.segments.iter_mut().filter(|segment| segment.aborted.is_unsynced());
-                let open = |segment: &mut Segment| {
-                    segment.aborted.take_unsynced();
-                    disk.open(&segment.transaction_index_path(&dir), OpenMode::ReadWrite)
-                };
-                unsynced.map(open).collect()
-            },
-            "open a transaction index of",
-        )
     }
 
     /// Has `producers` take note of the batches from `from` to the end of segment `last`; `ended` is

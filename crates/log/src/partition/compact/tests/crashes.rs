@@ -180,3 +180,22 @@ fn a_power_cut_at_any_step_leaves_a_log_that_reads_the_same() {
         assert!(steps > 20, "a pass takes some steps: {steps}");
     }
 }
+
+#[test]
+fn a_pass_without_file_descriptors_leaves_the_log_usable() {
+    for calls in 0.. {
+        let (disk, mut journal, mut rng) = (MemDisk::new(), Journal::new(), Rng::with_seed(1));
+        let mut log = new_log(&disk);
+        grow(&mut log, &mut journal, &mut rng, &mut [0; 3]);
+        let end = log.end();
+        disk.exhaust_descriptors_after(Some(calls));
+        let outcome = clean_from(&mut log, 0, end, 0, LIMITS);
+        disk.exhaust_descriptors_after(None);
+        assert!(!log.is_poisoned(), "after {calls} calls");
+        assert_readable(&mut log, &journal, "after the pass");
+        let Err(error) = outcome else { return assert!(calls > 0) };
+        assert!(error.is_exhausted(), "{error}");
+        clean_from(&mut log, 0, end, 0, LIMITS).expect("descriptors are back");
+        assert_readable(&mut log, &journal, "after the retry");
+    }
+}

@@ -1,0 +1,98 @@
+//! Files that fetch responses hold open until they are sent.
+//!
+//! A response has a file per partition and lives as long as its client takes to read it, so these files cannot be
+//! closed to make way for others. Their number is bounded; above the bound a response carries a copy of the bytes.
+
+use std::io;
+use std::os::fd::RawFd;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use crate::disk::DiskFile;
+
+/// Counts the files that are lent.
+pub struct LentFiles {
+    max: usize,
+    count: AtomicUsize,
+}
+
+/// A read-only handle that counts as lent until it is dropped.
+struct Lent {
+    file: Arc<dyn DiskFile>,
+    lender: Arc<LentFiles>,
+}
+
+impl LentFiles {
+    /// Lends at most `max` files at a time.
+    pub fn new(max: usize) -> Arc<Self> {
+        Arc::new(Self { max, count: AtomicUsize::new(0) })
+    }
+
+    /// A handle for reading `file`, or `None` if too many are lent.
+    pub fn lend(self: &Arc<Self>, file: &Arc<dyn DiskFile>) -> Option<Arc<dyn DiskFile>> {
+        let one_more = |count: usize| (count < self.max).then_some(count + 1);
+        self.count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok()?;
+        Some(Arc::new(Lent { file: file.clone(), lender: self.clone() }))
+    }
+}
+
+impl Drop for Lent {
+    fn drop(&mut self) {
+        self.lender.count.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl DiskFile for Lent {
+    fn read_at(&self, buffer: &mut [u8], at: u64) -> io::Result<usize> {
+        self.file.read_at(buffer, at)
+    }
+
+    fn write_at(&self, _bytes: &[u8], _at: u64) -> io::Result<()> {
+        Err(io::ErrorKind::PermissionDenied.into())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.file.sync()
+    }
+
+    fn truncate(&self, _len: u64) -> io::Result<()> {
+        Err(io::ErrorKind::PermissionDenied.into())
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        self.file.len()
+    }
+
+    fn is_cached(&self, at: u64, len: usize) -> bool {
+        self.file.is_cached(at, len)
+    }
+
+    fn load(&self, at: u64, len: usize) {
+        self.file.load(at, len);
+    }
+
+    fn raw_fd(&self) -> Option<RawFd> {
+        self.file.raw_fd()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::LentFiles;
+    use crate::disk::{Disk, MemDisk, OpenMode};
+
+    #[test]
+    fn a_file_is_lent_again_only_after_another_is_returned() {
+        let file = MemDisk::new().open(Path::new("/f"), OpenMode::ReadWrite).expect("no fault");
+        file.write_at(b"abc", 0).expect("no fault");
+        let lender = LentFiles::new(2);
+        let mut lent: Vec<_> = (0..5).filter_map(|_| lender.lend(&file)).collect();
+        assert_eq!(lent.len(), 2);
+        lent.pop();
+        let again = lender.lend(&file).expect("one was returned");
+        assert_eq!(again.read_at(&mut [0; 8], 1).expect("no fault"), 2);
+        assert!(lender.lend(&file).is_none());
+    }
+}

@@ -1,0 +1,101 @@
+//! A log in a process that is short of file descriptors.
+
+use super::*;
+use crate::partition::SYNC_FILES_MAX;
+
+/// A log with one record per segment, none of them synced.
+fn rolled(disk: &MemDisk, segments: i64) -> Log {
+    let mut log = new_log(disk, 100);
+    (0..segments).for_each(|_| append(&mut log, 1, 0).expect("no fault"));
+    assert_eq!(log.segment_count() as i64, segments);
+    log
+}
+
+fn after_power_loss(disk: &MemDisk, log: &Log) -> Log {
+    let disk = disk.clone();
+    disk.crash(Crash::Power);
+    reopen(
+        &disk,
+        100,
+        Opening { recovery_point: log.recovery_point(), start: log.start(), ..Opening::default() },
+    )
+}
+
+#[test]
+fn many_segments_are_synced_in_rounds_of_few_files() {
+    let disk = MemDisk::new();
+    let mut log = rolled(&disk, 500);
+    while let Some(unsynced) = log.unsynced().expect("no fault") {
+        // The last segment of a round adds up to four files.
+        assert!(unsynced.files.len() < SYNC_FILES_MAX + 4, "{} files", unsynced.files.len());
+        log.note_synced(unsynced.sync()).expect("no fault");
+    }
+    assert_eq!(log.recovery_point().get(), 500);
+    assert_holds(&mut after_power_loss(&disk, &log), 0, 500);
+}
+
+#[test]
+fn the_recovery_point_after_a_round_covers_only_what_the_round_synced() {
+    let disk = MemDisk::new();
+    let mut log = rolled(&disk, 50);
+    let unsynced = log.unsynced().expect("no fault").expect("nothing is synced");
+    log.note_synced(unsynced.sync()).expect("no fault");
+    let durable = log.recovery_point().get();
+    assert!((1..50).contains(&durable), "{durable}");
+    assert_holds(&mut after_power_loss(&disk, &log), 0, durable);
+}
+
+/// Runs `operation` on a log of 20 records with descriptors running out at each call in turn. It is retried once they
+/// are back, and must leave the records from `start` to `end`; a record appended then must survive a power loss.
+fn check(operation: impl Fn(&mut Log) -> Result<(), LogError>, start: i64, end: i64) {
+    for calls in 0.. {
+        let disk = MemDisk::new();
+        let mut log = new_log(&disk, 200);
+        (0..20).for_each(|_| append(&mut log, 1, 0).expect("no fault"));
+        log.flush().expect("no fault");
+        log.release();
+        log.recovery_point = Offset::ZERO;
+        log.names_unsynced = true;
+        disk.exhaust_descriptors_after(Some(calls));
+        let outcome = operation(&mut log);
+        disk.exhaust_descriptors_after(None);
+        assert!(!log.is_poisoned(), "after {calls} calls: {outcome:?}");
+        if let Err(error) = &outcome {
+            assert!(error.is_exhausted(), "{error}");
+            assert_eq!(read_all(&mut log, start).len() as i64, log.end().get() - start, "the log has no gap");
+            // A follower that finds its log short enough does not truncate again.
+            if log.end().get() != end {
+                operation(&mut log).expect("descriptors are back");
+            }
+        }
+        append(&mut log, 1, 1).expect("descriptors are back");
+        log.flush().expect("descriptors are back");
+        assert_holds(&mut after_power_loss(&disk, &log), start, end + 1);
+        if outcome.is_ok() {
+            assert!(calls > 0, "the operation needs descriptors");
+            return;
+        }
+    }
+}
+
+#[test]
+fn a_sync_without_descriptors_is_retried() {
+    check(Log::flush, 0, 20);
+    check(Log::close, 0, 20);
+}
+
+#[test]
+fn a_truncation_without_descriptors_is_completed_by_the_next_write() {
+    check(|log| log.truncate_to(Offset::new(7)), 0, 7);
+    check(|log| log.truncate_to(Offset::new(8)), 0, 8);
+    check(|log| log.restart_at(Offset::new(30)), 30, 30);
+}
+
+#[test]
+fn a_roll_without_descriptors_rejects_only_its_batch() {
+    let roll = |log: &mut Log| match append(log, 1, 0) {
+        Err(AppendError::Log(error)) => Err(error),
+        other => other.map_err(|error| panic!("{error}")),
+    };
+    check(roll, 0, 21);
+}
