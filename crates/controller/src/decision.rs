@@ -9,7 +9,7 @@ use crate::sessions::Contact;
 /// What a decision comes to.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decision<R> {
-    /// What the log must hold before the response goes out, in order.
+    /// The records that must be committed before the response is sent, in order.
     pub records: Vec<MetadataRecord>,
     /// Whether the records may span several batches.
     pub atomicity: Atomicity,

@@ -1,20 +1,27 @@
 //! Metadata steps to partitions: who leads, who follows whom, what comes and goes.
 //!
-//! Steps come one at a time and in the order of the log. What touches the disk (new
-//! directories, renames) is done for a whole step at once on other threads; what
-//! does not is a lock and a few assignments a partition, so that thousands of
-//! partitions change hands in milliseconds.
+//! Steps come one at a time and in the order of the log. Role changes take a lock and a few
+//! assignments per partition, and happen first. Creating and renaming log directories takes
+//! much longer, so it goes to a backlog that is worked off in rounds between steps.
+//!
+//! Invariant: after the first step, every log that was found at startup and is still a replica
+//! of this node is a partition of the plane, because checkpoints are written from those.
+
+mod backlog;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use log::{Log, LogError};
-use membership::Step;
+use membership::{Step, VersionedImage};
 use metadata::{Changes, ConfigResource, Image, ResourceKind};
-use model::{Offset, TopicId, TopicName, TopicPartition};
+use model::{Offset, TopicId, TopicName, TopicPartition, is_internal_topic};
 use replica::{Assignment, Transition};
 
+use crate::apply::backlog::{Backlog, RemovedLog, Round};
 use crate::replicas::partition::{Key, Outcome, Partition, State};
 use crate::replicas::plane::Plane;
 use crate::replicas::remote::Remote;
@@ -41,6 +48,9 @@ pub struct Applier {
     dir_counts: Vec<usize>,
     /// Whether steps tell what happens, and not what was before the start.
     is_up_to_date: bool,
+    /// The metadata of the last step.
+    versioned: Arc<VersionedImage>,
+    backlog: Backlog,
 }
 
 /// A replica that has no log yet.
@@ -66,33 +76,119 @@ impl Applier {
             dir_counts[log.dir] += 1;
         }
         let moving = found.iter().filter_map(|(name, log)| Some((name.clone(), log.moving_to?))).collect();
-        Self { plane, fetchers, settings, found, moving, dir_counts, is_up_to_date: false }
+        let (versioned, backlog) = Default::default();
+        Self {
+            plane,
+            fetchers,
+            settings,
+            found,
+            moving,
+            dir_counts,
+            is_up_to_date: false,
+            versioned,
+            backlog,
+        }
     }
 
-    /// Takes one step.
+    /// Takes one step. Its disk work is complete on return if it fits one round.
     pub async fn apply(&mut self, step: &Step) {
-        let image = &step.versioned.image;
-        let changes = &step.changes;
+        let (image, changes) = (&step.versioned.image, &step.changes);
+        self.versioned = step.versioned.clone();
+        self.count_moves();
+        let mut fetching = Fetching::default();
+        let mut leaving = self.of_deleted_topics(changes);
+        self.take_configs(image, changes);
+        let (staying, new_replicas, gone) = self.sort(image, changes);
+        leaving.extend(gone);
+        for partition in &leaving {
+            fetching.stop(partition.key);
+            self.discard(partition);
+        }
+        self.assign(image, &staying, &mut fetching);
+        self.fetchers.change(&self.plane, fetching, &changes.brokers);
+        // The broker is unfenced after its first step, and coordinators look for their partitions after each.
+        let is_first = !self.plane.knows_its_partitions();
+        let is_internal =
+            |key: &Key| image.topic_by_id(key.0).is_some_and(|it| is_internal_topic(it.name.as_str()));
+        let (urgent, queued): (Vec<Key>, Vec<Key>) =
+            new_replicas.into_iter().partition(|key| is_first || is_internal(key));
+        self.create(Round { completed: urgent.clone(), create: urgent }).await;
+        self.backlog.add(&queued);
+        let mut completed = Vec::new();
+        if !queued.is_empty() || !leaving.is_empty() {
+            completed = self.next_round().await;
+        }
+        self.plane.progress.send_modify(|progress| {
+            progress.applied = step.versioned.clone();
+            progress.creating.extend(queued);
+            completed.iter().for_each(|key| _ = progress.creating.remove(key));
+        });
+        self.plane.applied.send_replace(step.versioned.end);
+    }
+
+    /// Does one round of the backlog. Returns whether more remain.
+    pub async fn work_off_backlog(&mut self) -> bool {
+        if self.backlog.is_empty() || self.plane.stop.is_cancelled() {
+            return false;
+        }
+        let completed = self.next_round().await;
+        if !completed.is_empty() {
+            self.plane
+                .progress
+                .send_modify(|progress| completed.iter().for_each(|key| _ = progress.creating.remove(key)));
+            self.plane.applied.send_modify(|_| {});
+        }
+        !self.backlog.is_empty()
+    }
+
+    /// Renames all removed logs: the next start would take them for strays, which are never deleted.
+    pub async fn finish_removals(&mut self) {
+        let removed = std::mem::take(&mut self.backlog.removed);
+        self.put_away(removed.into_iter().collect()).await;
+    }
+
+    /// Returns the replicas whose creation ended with this round.
+    async fn next_round(&mut self) -> Vec<Key> {
+        if let Some(round) = self.backlog.next_creations() {
+            return self.create(round).await;
+        }
+        let removed = self.backlog.next_removals();
+        self.put_away(removed).await;
+        Vec::new()
+    }
+
+    /// Creates the logs that the metadata still assigns to this node, and puts the completed replicas into service.
+    async fn create(&mut self, round: Round) -> Vec<Key> {
+        if round.create.is_empty() {
+            return round.completed;
+        }
+        let (versioned, me) = (self.versioned.clone(), self.plane.options.node);
+        let image = &versioned.image;
+        let mut new_replicas = Vec::new();
+        for key in round.create {
+            let Some(topic) = image.topic_by_id(key.0) else { continue };
+            if topic.partition(key.1).is_some_and(|partition| partition.replicas.contains(&me)) {
+                new_replicas.push(self.new_replica(image, key, &topic.name));
+            }
+        }
+        let namesakes =
+            new_replicas.iter().filter_map(|new| self.backlog.removed.remove_entry(&new.name)).collect();
+        self.put_away(namesakes).await;
+        let created = self.create_replicas(new_replicas).await;
+        self.plane.insert(created.iter().cloned());
+        self.go_on_moving(&created);
+        let completed: Vec<_> = round.completed.iter().filter_map(|&key| self.plane.partition(key)).collect();
+        let mut fetching = Fetching::default();
+        self.assign(image, &completed, &mut fetching);
+        self.fetchers.change(&self.plane, fetching, &BTreeSet::new());
+        round.completed
+    }
+
+    fn count_moves(&mut self) {
         for (from, to) in self.plane.moves.take_moved() {
             self.dir_counts[from] -= 1;
             self.dir_counts[to] += 1;
         }
-        let mut fetching = Fetching::default();
-        let mut leaving = self.of_deleted_topics(changes);
-        self.take_configs(image, changes);
-        let (mut staying, new_replicas, gone) = self.sort(image, changes);
-        leaving.extend(gone);
-        for partition in &leaving {
-            fetching.stop(partition.key);
-        }
-        self.discard(leaving).await;
-        let created = self.create_replicas(new_replicas).await;
-        self.plane.insert(created.iter().cloned());
-        self.go_on_moving(&created);
-        staying.extend(created);
-        self.assign(image, &staying, &mut fetching);
-        self.fetchers.change(&self.plane, fetching, &changes.brokers);
-        self.plane.applied.send_replace(step.versioned.end);
     }
 
     /// Sets aside the logs that no partition of this node wanted once its metadata was complete.
@@ -159,11 +255,7 @@ impl Applier {
     }
 
     /// What the changed partitions mean for this node: had already, new here, not here any more.
-    fn sort(
-        &mut self,
-        image: &Image,
-        changes: &Changes,
-    ) -> (Vec<Arc<Partition>>, Vec<NewReplica>, Vec<Arc<Partition>>) {
+    fn sort(&self, image: &Image, changes: &Changes) -> (Vec<Arc<Partition>>, Vec<Key>, Vec<Arc<Partition>>) {
         let (mut staying, mut new_replicas, mut gone) = (Vec::new(), Vec::new(), Vec::new());
         let me = self.plane.options.node;
         for &key in &changes.partitions {
@@ -172,8 +264,8 @@ impl Applier {
             match (self.plane.partition(key), is_mine) {
                 (Some(partition), true) => staying.push(partition),
                 (Some(partition), false) => gone.push(partition),
-                (None, true) => new_replicas.push(self.new_replica(image, key, &topic.name)),
-                (None, false) => {}
+                (None, true) if !self.backlog.will_create(key) => new_replicas.push(key),
+                (None, _) => {}
             }
         }
         (staying, new_replicas, gone)
@@ -274,24 +366,31 @@ impl Applier {
         }
     }
 
-    /// Takes replicas out of service and their directories out of the way.
-    async fn discard(&mut self, partitions: Vec<Arc<Partition>>) {
-        if partitions.is_empty() {
-            return;
+    /// Takes a replica out of service, and queues its log for renaming.
+    fn discard(&mut self, partition: &Partition) {
+        self.plane.remove(partition.key);
+        let mut state = partition.write();
+        state.replica.go_offline();
+        self.dir_counts[state.dir] -= 1;
+        // Of a log that never held a record, no checkpoint tells.
+        if state.log.as_ref().is_none_or(|log| log.end() > Offset::ZERO) {
+            self.backlog.checkpointed.push((state.dir, partition.name.clone()));
         }
-        let mut gone = Vec::new();
-        for partition in &partitions {
-            self.plane.remove(partition.key);
-            let state = partition.write();
-            self.dir_counts[state.dir] -= 1;
-            // Of a log that never held a record, no checkpoint tells.
-            if state.log.as_ref().is_none_or(|log| log.end() > Offset::ZERO) {
-                gone.push((state.dir, partition.name.clone()));
-            }
+        if let Some(log) = state.log.take() {
+            let removed = RemovedLog { log, delete_delay: state.settings.topic.file_delete_delay };
+            let other = self.backlog.removed.insert(partition.name.clone(), removed);
+            assert!(other.is_none(), "a log is renamed before its name is used again");
         }
-        self.forget(gone).await;
+        drop(state);
+        partition.waiters.wake();
+    }
+
+    /// Renames these logs for deletion, once no checkpoint has a line for any removed log.
+    async fn put_away(&mut self, removed: Vec<(TopicPartition, RemovedLog)>) {
+        let checkpointed = std::mem::take(&mut self.backlog.checkpointed);
+        self.forget(checkpointed).await;
         let plane = self.plane.clone();
-        self.split(partitions, move |partition| put_away(&plane, &partition)).await;
+        self.split(removed, move |(name, removed)| rename_for_deletion(&plane, &name, removed)).await;
     }
 
     /// Takes logs out of the checkpoints, before they go: killed in between, a start reads more of them.
@@ -322,21 +421,15 @@ fn set_bounds(plane: &Plane, settings: &SettingsSource, image: &Image) {
     }
 }
 
-fn put_away(plane: &Plane, partition: &Partition) {
-    let (log, delay) = {
-        let mut state = partition.write();
-        state.replica.go_offline();
-        (state.log.take(), state.settings.topic.file_delete_delay)
-    };
-    partition.waiters.wake();
-    let Some(log) = log else { return };
+fn rename_for_deletion(plane: &Plane, partition: &TopicPartition, removed: RemovedLog) {
+    let RemovedLog { log, delete_delay: delay } = removed;
     let path = log.dir().to_owned();
     drop(log);
-    let name = plane.dirs.pending_deletes.name(&partition.name, DELETE_SUFFIX);
+    let name = plane.dirs.pending_deletes.name(partition, DELETE_SUFFIX);
     match pending_deletes::rename(plane.dirs.disk.as_ref(), &path, &name) {
         Ok(renamed) => plane.dirs.pending_deletes.schedule(plane.options.clock.now().after(delay), renamed),
         Err(error) => {
-            tracing::error!(partition = %partition.name, %error, "a deleted partition's directory cannot be renamed");
+            tracing::error!(%partition, %error, "a deleted partition's directory cannot be renamed");
         }
     }
 }
@@ -376,7 +469,7 @@ fn bring_up(plane: &Plane, new_replica: NewReplica, found: Option<Found>) -> Arc
         Err(error) => {
             let code = error.code();
             tracing::error!(partition = %name, %error, code = code.code(), "a partition is offline");
-            if matches!(error, LogError::Io { .. }) {
+            if matches!(error, LogError::Io { .. }) && !error.is_exhausted() {
                 plane.dirs.failed.report(dir);
             }
             None

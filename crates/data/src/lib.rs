@@ -171,6 +171,12 @@ impl Data {
         self.applier.lock().await.apply(step).await;
     }
 
+    /// Creates or renames some of the logs that steps have left for later; to be called between steps. Returns whether
+    /// more remain.
+    pub async fn work_off_backlog(&self) -> bool {
+        self.applier.lock().await.work_off_backlog().await
+    }
+
     /// The threads that share the node's work.
     pub fn threads(&self) -> &Threads {
         &self.plane.options.threads
@@ -268,6 +274,7 @@ impl Data {
     pub async fn stop(&self) -> bool {
         self.plane.stop.cancel();
         self.plane.tasks.ended().await;
+        self.applier.lock().await.finish_removals().await;
         let threads = threads(&self.plane.options, self.plane.dirs.all.len());
         upkeep::periodic::close_all(&self.plane, threads.max(CLOSE_THREADS_MIN)).await
             && !self.plane.dirs.failed.is_any()

@@ -54,6 +54,9 @@ pub enum DataError {
         /// What is wrong with it.
         reason: String,
     },
+    /// The process has too many open files. The log directories may be sound, so none is marked as failed.
+    #[error("cannot open the logs in {}: too many open files; raise the limit (ulimit -n, LimitNOFILE) and start again", .0.display())]
+    OutOfDescriptors(PathBuf),
     /// Two directories have a replica of the same partition.
     #[error("{partition} is both in {} and in {}; remove the one that is older", .dirs[0].display(), .dirs[1].display())]
     Twice {
@@ -62,4 +65,14 @@ pub enum DataError {
         /// Where it lies.
         dirs: [PathBuf; 2],
     },
+}
+
+impl DataError {
+    /// The error for a failed operation in the log directory `dir`.
+    pub(crate) fn of_dir(dir: &std::path::Path, error: &std::io::Error) -> Self {
+        if log::descriptors::is_exhausted(error) {
+            return Self::OutOfDescriptors(dir.to_owned());
+        }
+        Self::LogDir { dir: dir.to_owned(), reason: error.to_string() }
+    }
 }

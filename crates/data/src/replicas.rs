@@ -10,6 +10,7 @@ pub mod log_work;
 pub mod moves;
 pub mod partition;
 pub mod plane;
+pub mod progress;
 pub mod remote;
 pub mod traffic;
 pub mod transactions;

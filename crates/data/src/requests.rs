@@ -1,6 +1,7 @@
 //! Requests about records, a file each.
 
 pub mod alter_replica_log_dirs;
+pub mod catch_up;
 pub mod delete_records;
 pub mod describe_producers;
 pub mod fetch;

@@ -140,11 +140,22 @@ impl Fed {
 
     /// One batch of the log, applied.
     pub(super) async fn feed(&mut self, records: Vec<MetadataRecord>) {
+        self.publish(records);
+        self.step().await;
+        while self.data.work_off_backlog().await {}
+    }
+
+    /// Publishes one batch of the log without applying it.
+    pub(super) fn publish(&mut self, records: Vec<MetadataRecord>) {
         let base_offset = self.end;
         self.end = base_offset.plus(i64::try_from(records.len()).expect("few"));
         let last_offset = Offset::new(self.end.get() - 1);
         let (epoch, timestamp) = (LeaderEpoch::new(1), Timestamp::new(0));
         self.replay.apply(&CommittedBatch { base_offset, last_offset, epoch, timestamp, records });
+    }
+
+    /// Applies what was published, and leaves the backlog.
+    pub(super) async fn step(&self) {
         let step = self.steps.take().await;
         self.data.apply(&step).await;
     }
@@ -448,6 +459,59 @@ fn a_directory_that_vanishes_fails_and_is_not_made_anew() {
         assert_eq!(fed.parts()[..2], ["t-0 leads 0", "t-1 waits without a log"]);
         assert!(!fed.data.stop().await);
         assert!(!disk.exists(b).expect("no fault"));
+    });
+}
+
+#[test]
+fn a_start_without_file_descriptors_fails_no_log_directory() {
+    let disk = disk();
+    (0..3).for_each(|index| write_gapped(&disk, &format!("/a/t-{index}")));
+    let lines = log::checkpoint::Lines::new();
+    log::checkpoint::write(&disk, Path::new("/a"), log::checkpoint::LOG_START, &lines).expect("no fault");
+    for calls in 0.. {
+        let disk = disk.copied();
+        disk.create_dir_all(Path::new("/b")).expect("no fault");
+        disk.exhaust_descriptors_after(Some(calls));
+        let plan = crate::OpenPlan {
+            disk: Arc::new(disk),
+            dirs: vec!["/a".into(), "/b".into()],
+            options: log::LogOptions::default(),
+            was_clean: false,
+            lost_power: false,
+            threads: 1,
+        };
+        match crate::storage::open::open_all(&plan) {
+            Err(error) => assert!(matches!(error, crate::DataError::OutOfDescriptors(_)), "{error}"),
+            Ok(opened) => {
+                assert!(calls > 0 && opened.failed.is_empty(), "after {calls} calls");
+                assert_eq!(opened.logs.values().filter(|found| found.log.is_ok()).count(), 3);
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn a_sync_without_file_descriptors_fails_no_log_directory() {
+    run(async {
+        for calls in 0.. {
+            let disk = disk();
+            write_gapped(&disk, "/a/t-0");
+            let mut fed = Fed::open(&disk, false).await;
+            fed.feed(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)]).await;
+            let (plane, end) = (&fed.data.plane, Offset::new(10));
+            let partition = plane.partition((TOPIC, PartitionIndex::new(0))).expect("it is there");
+            disk.exhaust_descriptors_after(Some(calls));
+            let first = crate::replicas::durability::sync_to(plane, &partition, end).await;
+            disk.exhaust_descriptors_after(None);
+            crate::replicas::durability::sync_to(plane, &partition, end).await.expect("descriptors are back");
+            assert_eq!((fed.parts(), fed.data.offline_dirs()), (vec!["t-0 leads 0".to_owned()], 0));
+            assert!(fed.data.stop().await);
+            if first.is_ok() {
+                assert!(calls > 0);
+                break;
+            }
+        }
     });
 }
 

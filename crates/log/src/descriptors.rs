@@ -40,13 +40,13 @@ pub(crate) fn files_max() -> usize {
     shares(soft_limit()).files
 }
 
-/// How many log files fetch responses may hold. They count among the files that are kept open, and leave half of those
+/// The most log files that fetch responses may hold. They count among the files that are kept open, and leave half of those
 /// to appends.
 pub fn lent_files_max() -> usize {
     files_max() / 2
 }
 
-/// How many logs may be synced at once. Each holds its files, usually one, until its sync ends.
+/// The most logs that are synced at once. Each holds its files, usually one, until its sync ends.
 pub fn syncs_max() -> usize {
     (files_max() / 32).max(1)
 }

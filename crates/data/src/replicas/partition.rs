@@ -288,8 +288,14 @@ impl State {
             Transition::Follow { .. } => {
                 if let Err(error) = log.cut_doubtful() {
                     tracing::error!(dir = %log.dir().display(), %error, "a log cannot be cut");
-                    self.fail();
-                    return (Transition::Stop, Outcome::of(effects));
+                    if !error.is_exhausted() {
+                        self.fail();
+                        return (Transition::Stop, Outcome::of(effects));
+                    } else if log.whole_to() < log.end() {
+                        // With a gap it must not join the ISR. The next assignment retries.
+                        self.replica.go_offline();
+                        return (Transition::Stop, Outcome::of(effects));
+                    }
                 }
             }
             _ => {}
@@ -531,7 +537,7 @@ impl State {
         self.is_syncing = false;
         let log = self.log.as_mut().ok_or(Refused::Offline)?;
         if let Err(error) = log.note_synced(synced) {
-            self.fail();
+            self.fail_if_poisoned();
             return Err(error.into());
         }
         if log.recovery_point() >= log.end() {

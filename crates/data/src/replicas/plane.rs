@@ -6,13 +6,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
-use std::time::Duration;
 
-use membership::VersionedImage;
+use log::disk::LentFiles;
 use metadata::Image;
 use model::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
 use net::task::Tasks;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::options::DataOptions;
@@ -22,15 +21,13 @@ use crate::replicas::journeys::Journeys;
 use crate::replicas::log_work::LogWork;
 use crate::replicas::moves::Moves;
 use crate::replicas::partition::{Key, Outcome, Partition, State};
+use crate::replicas::progress::Progress;
 use crate::replicas::remote::Remotes;
 use crate::replicas::traffic::Departed;
 use crate::replicas::transactions::Seams;
 use crate::replicas::waiters::Waiter;
 use crate::storage::dirs::{DirOptions, LogDirs};
 use crate::throttle::Throttles;
-
-/// How long a request waits for the data plane to reach the metadata that its client has seen.
-const CATCH_UP_MAX: Duration = Duration::from_secs(1);
 
 /// The shared parts.
 pub struct Plane {
@@ -54,8 +51,14 @@ pub struct Plane {
     pub journeys: Arc<Journeys>,
     /// The coordinators, as far as partitions have to do with them.
     pub seams: Seams,
-    /// How far the metadata was applied.
+    /// The end of the applied metadata. Also notifies when replicas were created or moved.
     pub applied: watch::Sender<Offset>,
+    /// The same in detail, for requests that wait for their partitions.
+    pub progress: watch::Sender<Progress>,
+    /// A permit for each sync that may hold files.
+    pub sync_permits: Arc<Semaphore>,
+    /// Segment files that fetch responses hold.
+    pub lent_files: Arc<LentFiles>,
     /// Ends every task.
     pub stop: CancellationToken,
     /// Every task.
@@ -79,7 +82,10 @@ impl Plane {
         let remotes =
             remotes.map(|(config, store)| Arc::new(Remotes::new(store, options.cluster.clone(), config)));
         let share = options.config.telemetry.as_ref().map_or(0.0, |telemetry| telemetry.traces_share);
+        let syncs_max =
+            dirs.disk.open_files().map_or(Semaphore::MAX_PERMITS, |_| log::descriptors::syncs_max());
         Arc::new(Self {
+            sync_permits: Arc::new(Semaphore::new(syncs_max)),
             journeys: Arc::new(Journeys::new(share)),
             seams: Seams::new(Arc::new(Coordinators::new(&options))),
             dirs: LogDirs::new(dirs, options.node, options.config.log.reserve_bytes, options.seed),
@@ -92,6 +98,8 @@ impl Plane {
             log_work: Arc::default(),
             remotes,
             applied: watch::Sender::new(Offset::ZERO),
+            progress: watch::Sender::default(),
+            lent_files: LentFiles::new(log::descriptors::lent_files_max()),
             stop: CancellationToken::new(),
             partitions: RwLock::default(),
         })
@@ -184,15 +192,6 @@ impl Plane {
         }
     }
 
-    /// Waits until the partitions are what `versioned` says: a client may have seen it before we acted on
-    /// it, and would take a refusal as a reason to look for another leader.
-    pub async fn catch_up(&self, versioned: &VersionedImage) {
-        if *self.applied.borrow() < versioned.end {
-            // Boxed: each request carries the room for it, and hardly one waits.
-            Box::pin(self.reach(versioned.end)).await;
-        }
-    }
-
     /// Waits until the metadata is complete, for the controller has let this broker in, and the partitions are what it
     /// says. A node that starts replays what was before: nothing that lasts may follow from that. `false` when the node
     /// stops first.
@@ -207,11 +206,5 @@ impl Plane {
             completed = completed => completed.is_some(),
             () = self.stop.cancelled() => false,
         }
-    }
-
-    async fn reach(&self, end: Offset) {
-        let mut applied = self.applied.subscribe();
-        let reached = applied.wait_for(|applied| *applied >= end);
-        let _ = tokio::time::timeout(CATCH_UP_MAX, reached).await;
     }
 }

@@ -21,7 +21,7 @@ pub async fn handle(
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
     let versioned = plane.options.published.get();
-    plane.catch_up(&versioned).await;
+    plane.catch_up(&versioned, &request).await;
     let mut results: BTreeMap<String, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
     for dir in request.dirs {
         let may = asker.check(Operation::Alter, Resource::CLUSTER);

@@ -22,7 +22,7 @@ pub async fn handle(
     request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
     let versioned = plane.options.published.get();
-    plane.catch_up(&versioned).await;
+    plane.catch_up(&versioned, &request).await;
     let topics = request.topics.into_iter().map(|topic| describe(&plane, &asker, &versioned.image, topic));
     DescribeProducersResponse::default().with_topics(topics.collect())
 }

@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::RequestContext;
+use log::FileSlice;
 use model::{ErrorCode, NodeId};
 use net::{Answer, Chunk, Reply};
 use tokio::time::Instant;
@@ -49,7 +50,7 @@ pub async fn handle(
     request: FetchRequest,
 ) -> Answer {
     let versioned = plane.options.published.get();
-    plane.catch_up(&versioned).await;
+    plane.catch_up(&versioned, &request).await;
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(WAIT_MAX);
     let mut plan = match Plan::new((plane.clone(), sessions.clone()), &versioned.image, asker, request) {
         Ok(plan) => plan,
@@ -78,7 +79,7 @@ pub async fn handle_throttled(
     request: FetchRequest,
 ) -> Answer {
     let versioned = plane.options.published.get();
-    plane.catch_up(&versioned).await;
+    plane.catch_up(&versioned, &request).await;
     let plan = Plan::new((plane.clone(), sessions.clone()), &versioned.image, asker, request);
     let (error, session) = match plan {
         Ok(Plan { session: Membership::Opens, .. }) => (ErrorCode::None, 0),
@@ -291,16 +292,12 @@ impl Plan {
 
     fn found(&self, want: &Want, out: ReadOut) -> PartitionOut {
         let upto = out.records.as_ref().map(|slice| slice.upto);
-        let records = match out.records {
-            None => None,
-            Some(slice) if slice.len <= COPY_BYTES_MAX => match slice.read() {
-                Ok(bytes) => Some(Chunk::Bytes(bytes.into())),
-                Err(error) => {
-                    tracing::warn!(topic = want.topic.name.as_str(), %error, "a read failed");
-                    return self.refused(want, ErrorCode::KafkaStorageError);
-                }
-            },
-            Some(slice) => Some(Chunk::File { file: slice.file, offset: slice.position, len: slice.len }),
+        let records = match out.records.map(|slice| self.chunk(&slice)).transpose() {
+            Ok(records) => records,
+            Err(error) => {
+                tracing::warn!(topic = want.topic.name.as_str(), %error, "a read failed");
+                return self.refused(want, ErrorCode::KafkaStorageError);
+            }
         };
         PartitionOut {
             high_watermark: Some(out.high_watermark),
@@ -311,6 +308,14 @@ impl Plan {
             records,
             upto,
             ..PartitionOut::failed(want.index, ErrorCode::None)
+        }
+    }
+
+    /// A file range, unless it is small or responses hold too many files already.
+    fn chunk(&self, slice: &FileSlice) -> std::io::Result<Chunk> {
+        match (slice.len > COPY_BYTES_MAX).then(|| self.plane.lent_files.lend(&slice.file)).flatten() {
+            Some(file) => Ok(Chunk::File { file, offset: slice.position, len: slice.len }),
+            None => Ok(Chunk::Bytes(slice.read()?.into())),
         }
     }
 

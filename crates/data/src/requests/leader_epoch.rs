@@ -19,7 +19,7 @@ pub async fn handle(
     request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
     let versioned = plane.options.published.get();
-    plane.catch_up(&versioned).await;
+    plane.catch_up(&versioned, &request).await;
     let is_node = asker.could(Operation::ClusterAction, Resource::CLUSTER);
     let topics = request.topics.into_iter().map(|topic| {
         let may = is_node || asker.may(Operation::Describe, Resource::topic(&topic.topic));

@@ -75,7 +75,7 @@ pub async fn handle(
     request: ListOffsetsRequest,
 ) -> ListOffsetsResponse {
     let versioned = plane.options.published.get();
-    plane.catch_up(&versioned).await;
+    plane.catch_up(&versioned, &request).await;
     let is_slow = request.topics.iter().flat_map(|topic| &topic.partitions).any(reads_batches);
     let stored = stored::search(&plane, &versioned.image, &asker, &request).await;
     let blocking = plane.options.blocking.clone();

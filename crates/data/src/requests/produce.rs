@@ -107,7 +107,7 @@ pub async fn handle(plane: &Arc<Plane>, asker: &RequestContext, request: Produce
         return refuse(asker, request, acks, code);
     }
     let versioned = plane.options.published.get();
-    plane.catch_up(&versioned).await;
+    plane.catch_up(&versioned, &request).await;
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let parts = transactional(&versioned.image, asker, &request);
     let id = request.transactional_id.as_ref().map_or("", |id| id.as_str());

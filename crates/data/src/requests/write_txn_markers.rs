@@ -41,7 +41,7 @@ pub async fn handle(plane: &Arc<Plane>, asker: &RequestContext, request: WriteTx
     let may = asker.could(Operation::Alter, Resource::CLUSTER)
         || asker.may(Operation::ClusterAction, Resource::CLUSTER);
     let versioned = plane.options.published.get();
-    plane.catch_up(&versioned).await;
+    plane.catch_up(&versioned, &request).await;
     let deadline = Instant::now() + TIMEOUT;
     let mut marked: Vec<(i64, Topics)> = Vec::with_capacity(request.markers.len());
     for marker in request.markers {

@@ -72,7 +72,13 @@ impl Checkpoints {
     pub fn forget(&self, disk: &dyn Disk, dir: &Path, gone: &BTreeSet<TopicPartition>) {
         let _alone = self.write_alone();
         for name in OF_EACH_LOG.into_iter().chain([CLEANED]) {
-            let mut lines = checkpoint::read(disk, dir, name).unwrap_or_default();
+            let mut lines = match checkpoint::read(disk, dir, name) {
+                Err(error) if error.is_exhausted() => {
+                    self.owe(dir, name);
+                    continue;
+                }
+                read => read.unwrap_or_default(),
+            };
             let before = lines.len();
             lines.retain(|partition, _| !gone.contains(partition));
             if lines.len() == before {

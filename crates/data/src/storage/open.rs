@@ -3,6 +3,7 @@
 //! Nothing is known of the metadata yet: which log is whose is seen when the first
 //! assignments come. A log that cannot be opened keeps its partition offline and
 //! nothing else; a directory that cannot be used fails as a whole, and the others are opened.
+//! A lack of file descriptors says nothing about either, and fails the start instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -96,7 +97,7 @@ pub fn open_all(plan: &OpenPlan) -> Result<Opened, DataError> {
     let (mut jobs, mut seen, mut moving) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
     let (mut said, mut failed) = (Vec::new(), BTreeMap::new());
     for (index, dir) in plan.dirs.iter().enumerate() {
-        let lines = read_checkpoints(plan.disk.as_ref(), dir);
+        let lines = read_checkpoints(plan.disk.as_ref(), dir)?;
         match collect(plan, (index, dir), &lines, &mut seen, &mut moving, &mut jobs) {
             Err(error @ DataError::LogDir { .. }) => {
                 seen.retain(|_, path: &mut PathBuf| !path.starts_with(dir));
@@ -108,7 +109,7 @@ pub fn open_all(plan: &OpenPlan) -> Result<Opened, DataError> {
     }
     for job in jobs.iter().filter(|_| plan.dirs.len() > 1) {
         if let Err(error) = moved::unmark(plan.disk.as_ref(), &job.path) {
-            failed.insert(job.dir, DataError::LogDir { dir: job.path.clone(), reason: error.to_string() });
+            failed.insert(job.dir, DataError::of_dir(&job.path, &error));
         }
     }
     jobs.retain(|job| !failed.contains_key(&job.dir));
@@ -130,6 +131,9 @@ pub fn open_all(plan: &OpenPlan) -> Result<Opened, DataError> {
         });
     }
     let mut found = found.into_inner().unwrap_or_else(PoisonError::into_inner);
+    if let Some(found) = found.values().find(|found| found.log.as_ref().is_err_and(LogError::is_exhausted)) {
+        return Err(DataError::OutOfDescriptors(found.path.clone()));
+    }
     for (partition, to) in moving {
         if let Some(found) = found.get_mut(&partition).filter(|found| found.dir != to) {
             found.moving_to = Some(to);
@@ -143,6 +147,11 @@ pub fn open_all(plan: &OpenPlan) -> Result<Opened, DataError> {
             failed.insert(index, error);
         }
     }
+    if let Some(DataError::OutOfDescriptors(dir)) =
+        failed.values().find(|it| matches!(it, DataError::OutOfDescriptors(_)))
+    {
+        return Err(DataError::OutOfDescriptors(dir.clone()));
+    }
     if failed.len() == plan.dirs.len()
         && let Some((_, error)) = failed.pop_first()
     {
@@ -155,13 +164,18 @@ pub fn open_all(plan: &OpenPlan) -> Result<Opened, DataError> {
 type Said = [Lines; OF_EACH_LOG.len()];
 
 /// One that cannot be read counts as empty: zero is always safe, more is read again.
-fn read_checkpoints(disk: &dyn Disk, dir: &Path) -> Said {
-    OF_EACH_LOG.map(|name| {
-        checkpoint::read(disk, dir, name).unwrap_or_else(|error| {
-            tracing::warn!(dir = %dir.display(), name, %error, "a checkpoint cannot be read; starting from zero");
-            Lines::new()
-        })
-    })
+fn read_checkpoints(disk: &dyn Disk, dir: &Path) -> Result<Said, DataError> {
+    let mut said = Said::default();
+    for (lines, name) in said.iter_mut().zip(OF_EACH_LOG) {
+        match checkpoint::read(disk, dir, name) {
+            Ok(read) => *lines = read,
+            Err(error) if error.is_exhausted() => return Err(DataError::OutOfDescriptors(dir.to_owned())),
+            Err(error) => {
+                tracing::warn!(dir = %dir.display(), name, %error, "a checkpoint cannot be read; starting from zero");
+            }
+        }
+    }
+    Ok(said)
 }
 
 /// A log that came up shorter than a checkpoint says grows again before the next is written, and so does
@@ -189,10 +203,15 @@ fn correct_checkpoints(
         });
         let held: Lines = held.collect();
         if held != *said {
-            checkpoint::write(plan.disk.as_ref(), dir, name, &held).map_err(|error| DataError::LogDir {
-                dir: dir.clone(),
-                reason: format!("the checkpoint {name} cannot be written: {error}"),
-            })?;
+            checkpoint::write(plan.disk.as_ref(), dir, name, &held).map_err(
+                |error| match DataError::of_dir(dir, &error) {
+                    DataError::LogDir { dir, reason } => DataError::LogDir {
+                        dir,
+                        reason: format!("the checkpoint {name} cannot be written: {reason}"),
+                    },
+                    other => other,
+                },
+            )?;
         }
     }
     Ok(())
@@ -207,19 +226,22 @@ fn collect(
     jobs: &mut Vec<Job>,
 ) -> Result<(), DataError> {
     let disk = plan.disk.as_ref();
-    let failed = |reason: String| DataError::LogDir { dir: dir.to_owned(), reason };
-    let entries = disk.list(dir).map_err(|error| failed(error.to_string()))?;
+    let failed = |error: std::io::Error| DataError::of_dir(dir, &error);
+    let entries = disk.list(dir).map_err(failed)?;
     // One that cannot be read is told by the cleaner, which looks again.
-    let cleaned = checkpoint::read(disk, dir, CLEANED).unwrap_or_default();
+    let cleaned = match checkpoint::read(disk, dir, CLEANED) {
+        Err(error) if error.is_exhausted() => return Err(DataError::OutOfDescriptors(dir.to_owned())),
+        read => read.unwrap_or_default(),
+    };
     for entry in entries.into_iter().filter(|entry| entry.is_dir) {
         let path = dir.join(&entry.name);
         if entry.name.ends_with(DELETE_SUFFIX) && entry.name.contains('.') {
-            disk.remove_dir_all(&path).map_err(|error| failed(error.to_string()))?;
+            disk.remove_dir_all(&path).map_err(failed)?;
             continue;
         }
         if let Some(copied) = moved::copied(&entry.name) {
             moving.extend(parse(copied).map(|partition| (partition, index)));
-            disk.remove_dir_all(&path).map_err(|error| failed(error.to_string()))?;
+            disk.remove_dir_all(&path).map_err(failed)?;
             continue;
         }
         let Some(partition) = parse(&entry.name) else {
@@ -229,8 +251,7 @@ fn collect(
             continue;
         };
         if let Some(other) = seen.insert(partition.clone(), path.clone()) {
-            let Some(kept) = moved::tidy(disk, &other, &path).map_err(|error| failed(error.to_string()))?
-            else {
+            let Some(kept) = moved::tidy(disk, &other, &path).map_err(failed)? else {
                 return Err(DataError::Twice { partition, dirs: [other, path] });
             };
             if kept == other {

@@ -9,6 +9,7 @@ use coordinators::internal_topics::InternalTopics;
 use coordinators::shares::{ShareCoordinator, ShareLink};
 use coordinators::transactions::Transactions;
 use data::{Data, DataOptions, DirOptions};
+use futures_util::FutureExt;
 use log::dirs::DirGuard;
 use membership::{
     BrokerState, ControllerLink, Lifecycle, LifecycleError, Pace, Peers, Published, SelfDescription, Steps,
@@ -242,12 +243,20 @@ async fn apply(steps: Steps, context: Arc<Context>, applied: watch::Sender<Offse
     if published.wait_for(|versioned| versioned.end.get() > epoch.get()).await.is_none() {
         return;
     }
+    let mut has_backlog = false;
     loop {
-        let step = steps.take().await;
-        data.apply(&step).await;
-        groups.apply(&step);
-        transactions.apply(&step);
-        shares.apply(&step);
-        applied.send_replace(step.versioned.end);
+        let step = if has_backlog { steps.take().now_or_never() } else { Some(steps.take().await) };
+        if let Some(step) = step {
+            data.apply(&step).await;
+            groups.apply(&step);
+            transactions.apply(&step);
+            shares.apply(&step);
+            applied.send_replace(step.versioned.end);
+        }
+        has_backlog = data.work_off_backlog().await;
+        if has_backlog {
+            // A round need not wait for anything, and requests share this thread.
+            tokio::task::yield_now().await;
+        }
     }
 }

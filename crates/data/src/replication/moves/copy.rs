@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use log::checkpoint::OF_EACH_LOG;
+use log::descriptors::is_exhausted;
 use log::{AppendError, Log, LogError, Opening};
 use model::Offset;
 use replica::{Divergence, EpochEnd, Input, Lookup};
@@ -210,11 +211,12 @@ impl Copy {
         let path = pending_deletes::rename(disk.as_ref(), &self.path, &partition.name.to_string())?;
         // From here on this is the replica, whatever happens: the next start takes it for that.
         let from = std::mem::replace(&mut state.dir, self.to);
-        if let Err(error) = disk.sync_dir(&plane.dirs.all[self.to].0) {
+        if let Err(error) = self.insist(|| disk.sync_dir(&plane.dirs.all[self.to].0), is_exhausted) {
             state.fail();
             return Err(error.into());
         }
-        let opened = Log::open(disk.clone(), path, state.settings.log.clone(), opening);
+        let open = || Log::open(disk.clone(), path.clone(), state.settings.log.clone(), opening);
+        let opened = self.insist(open, LogError::is_exhausted);
         match opened {
             Ok((mut new, None)) if new.end() == opening.recovery_point => {
                 if let Some(epoch) = epoch {
@@ -249,6 +251,21 @@ impl Copy {
             }
         }
         Ok(Step::Moved { from })
+    }
+
+    /// Repeats a step after the rename, which cannot be undone, while file descriptors are lacking and the node runs.
+    /// The disk pauses between attempts.
+    fn insist<T, E>(
+        &self,
+        step: impl Fn() -> Result<T, E>,
+        is_exhausted: impl Fn(&E) -> bool,
+    ) -> Result<T, E> {
+        loop {
+            match step() {
+                Err(error) if is_exhausted(&error) && !self.plane.stop.is_cancelled() => {}
+                outcome => return outcome,
+            }
+        }
     }
 
     fn discard(self) {

@@ -146,3 +146,28 @@ fn an_answer_that_cannot_grow_waits_for_nothing() {
         assert!(!waits(19, 1_000, 1_000, 1_000).await, "the rest of a segment does not grow");
     });
 }
+
+#[test]
+fn a_response_copies_its_records_while_other_responses_hold_too_many_files() {
+    run(async {
+        let disk = disk();
+        let (fed, partition) = leading(&disk).await;
+        let value = "x".repeat(20_000);
+        write(&partition, &value);
+        let holds_file = async || {
+            let Answer::Now(Reply::Body(chunks)) = fetch(&fed, Offset::ZERO).await else {
+                panic!("no records")
+            };
+            let is_file = chunks.iter().any(|chunk| matches!(chunk, Chunk::File { .. }));
+            assert!(holds(Reply::Body(chunks), &value));
+            is_file
+        };
+        assert!(holds_file().await);
+        let file =
+            log::Disk::open(&disk, "/other".as_ref(), log::disk::OpenMode::ReadWrite).expect("no fault");
+        let held: Vec<_> = std::iter::from_fn(|| fed.data.plane.lent_files.lend(&file)).collect();
+        assert!(!holds_file().await);
+        drop(held);
+        assert!(holds_file().await);
+    });
+}

@@ -30,7 +30,7 @@ pub async fn handle(
     request: ShareAcknowledgeRequest,
 ) -> Answer {
     let versioned = plane.options.published.get();
-    plane.catch_up(&versioned).await;
+    plane.catch_up(&versioned, &request).await;
     let manner = manner_of_acknowledge(&request);
     let admitted = admit(&versioned.image, &asker, request.group_id, request.member_id)
         .and_then(|reader| go_on(shares, &reader, request.share_session_epoch).map(|()| reader));

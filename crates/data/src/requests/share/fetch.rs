@@ -37,7 +37,7 @@ pub async fn handle(
     mut request: ShareFetchRequest,
 ) -> Answer {
     let versioned = plane.options.published.get();
-    plane.catch_up(&versioned).await;
+    plane.catch_up(&versioned, &request).await;
     let manner = manner_of_fetch(&request);
     let (group, member) = (request.group_id.take(), request.member_id.take());
     let admitted = admit(&versioned.image, &asker, group, member).and_then(|reader| {

@@ -23,7 +23,7 @@ pub enum Outcome {
     Cleaned { to: Offset },
     /// Something else happened to the log; it may be tried again soon.
     Left,
-    /// The disk is full.
+    /// The disk is full, or file descriptors are lacking.
     Full,
     /// The log cannot be cleaned as it is.
     Barred,
@@ -160,6 +160,7 @@ fn failed(partition: &Partition, cleaning: &Cleaning, error: CleaningError) -> O
     match error {
         // What was met is not there any more.
         _ if !stands => Outcome::Left,
+        _ if error.is_exhausted() => postponed(partition, &error),
         CleaningError::Gone(_) => Outcome::Left,
         CleaningError::Full(path) => {
             let path = path.display();
@@ -182,7 +183,15 @@ fn failed(partition: &Partition, cleaning: &Cleaning, error: CleaningError) -> O
     }
 }
 
+fn postponed(partition: &Partition, error: &dyn std::error::Error) -> Outcome {
+    tracing::warn!(partition = %partition.name, %error, "cannot compact a log for lack of file descriptors; retrying in a minute");
+    Outcome::Full
+}
+
 fn refused(partition: &Partition, error: &LogError) -> Outcome {
+    if error.is_exhausted() {
+        return postponed(partition, error);
+    }
     tracing::error!(partition = %partition.name, %error, "a log cannot be compacted");
     partition.write().fail_if_poisoned();
     Outcome::Barred
