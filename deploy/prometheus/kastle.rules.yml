@@ -111,6 +111,14 @@ groups:
           summary: "{{ $labels.instance }} cannot bring records to the remote storage; they stay on its disks"
           remedy: Its log says why. Mount the storage, or make room there, before the disks are full.
 
+      - alert: KastleRemoteUploadsStalled
+        expr: kastle_remote_stalled_partitions > 0 or kastle_remote_location_failing > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Uploads from {{ $labels.instance }} to the remote storage are stalled"
+          remedy: Run kastle cluster check, which names the partitions, the cause and what to do.
+
       - alert: KastleMetricsLeftOut
         expr: kastle_metrics_left_out > 0
         for: 5m

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use committed::{CommittedOffset, GroupsInspection};
-use data::{JourneyEvent, LogWorkInspection, PartitionInspection, SharesInspection, TrafficByTopic};
+use data::{JourneyEvent, LogWorkInspection, PartitionInspection, SharesInspection, Stall, TrafficByTopic};
 use membership::{Registration, VersionedImage};
 use metrics::Times;
 use model::{NodeId, Offset, PartitionIndex, TopicId, TopicPartition};
@@ -164,6 +164,11 @@ impl Node {
     /// What was done for its partitions' logs since its start.
     pub fn log_work(&self) -> LogWorkInspection {
         self.context().broker.as_ref().map(|broker| broker.data.log_work()).unwrap_or_default()
+    }
+
+    /// The partitions that it leads and cannot upload to the remote storage.
+    pub fn stalled_uploads(&self) -> Vec<Stall> {
+        self.context().broker.as_ref().map(|broker| broker.data.stalled_uploads()).unwrap_or_default()
     }
 
     /// How long syncs of the metadata log took since its start; none where it does not vote.

@@ -27,7 +27,7 @@ mod server;
 pub use client_metrics::{ClientMetrics, PushesInspection};
 pub use data::{
     CleanerInspection, Deed, Deeds, Dirt, Flow, Flows, LogInspection, LogWorkInspection, Part,
-    PartitionInspection, RemoteInspection, SharesInspection, TrafficByTopic,
+    PartitionInspection, RemoteInspection, SharesInspection, Stall, StallCause, TrafficByTopic,
 };
 pub use data::{Journey, JourneyEvent, Receiver, Stage, Written};
 pub use inspect::{CommittedOffset, GroupsInspection, Inspection, News, ReplicationInspection};

@@ -14,6 +14,9 @@ use crate::layers::{Layers, Overrides};
 use crate::topic::effective;
 use crate::{bounds, client_metrics, table};
 
+/// The cluster-wide config that binds a cluster to its remote storage location.
+pub const LOCATION_ID: &str = "remote.log.storage.location.id";
+
 /// Why a change is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AlterError {
@@ -126,6 +129,16 @@ pub fn topic(before: &Overrides, overrides: &Overrides, layers: &Layers<'_>) -> 
         return Err(AlterError::CompactionLag { min, max });
     }
     tiered::judge(before, overrides, layers)
+}
+
+/// Rejects replacing [`LOCATION_ID`], so that the first of two brokers that bind the cluster concurrently wins.
+pub fn location_id(before: &Overrides, after: &Overrides) -> Result<(), AlterError> {
+    match (before.get(LOCATION_ID), after.get(LOCATION_ID)) {
+        (Some(bound), Some(new)) if bound != new => Err(AlterError::Tiered(format!(
+            "{LOCATION_ID} is already {bound}; delete it to bind the cluster to another location"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// The refusal of topic configs that were given null values; `None` when there are none.

@@ -234,6 +234,7 @@ const OWN_KEYS: &[&str] = &[
     "otlp.ssl.truststore.password",
     "otlp.traces.sampling.ratio",
     "remote.log.storage.location",
+    "remote.log.storage.location.id",
     "remote.log.storage.s3.access.key.id",
     "remote.log.storage.s3.endpoint",
     "remote.log.storage.s3.region",

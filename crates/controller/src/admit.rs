@@ -135,13 +135,23 @@ fn keep_back(
         }
         K::IncrementalAlterConfigs(rest) => {
             let alters = |it: &incremental_alter_configs_request::AlterConfigsResource| {
-                alters(it.resource_type, &it.resource_name)
+                (binds_location(it) && asker.could(Operation::ClusterAction, Resource::CLUSTER))
+                    || alters(it.resource_type, &it.resource_name)
             };
             let told = |it: &incremental_alter_configs_request::AlterConfigsResource| told(it.resource_type);
             part!(rest.resources, with_resources, alters, told)
         }
         _ => Vec::new(),
     }
+}
+
+/// Whether the change only binds the cluster to its remote storage location, which brokers do with ClusterAction.
+fn binds_location(resource: &incremental_alter_configs_request::AlterConfigsResource) -> bool {
+    const SET: i8 = 0;
+    let [change] = &resource.configs[..] else { return false };
+    let is_cluster =
+        ResourceKind(resource.resource_type) == ResourceKind::BROKER && resource.resource_name.is_empty();
+    is_cluster && change.name.as_str() == config::alter::LOCATION_ID && change.config_operation == SET
 }
 
 /// Adds the answer to one part of a request to that of another.

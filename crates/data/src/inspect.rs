@@ -16,7 +16,8 @@ use crate::replicas::isr_queue::IsrCounts;
 use crate::replicas::journeys::JourneyEvent;
 use crate::replicas::log_work::LogWorkInspection;
 use crate::replicas::partition::{Key, Partition, State};
-use crate::replicas::remote::Remotes;
+use crate::replicas::remote::{RemoteInspection, Remotes};
+use crate::replicas::stalls::Stall;
 use crate::replicas::traffic::TrafficByTopic;
 
 /// This node's part in a partition.
@@ -203,8 +204,22 @@ impl Data {
     pub fn log_work(&self) -> LogWorkInspection {
         let wall = self.plane.options.clock.wall();
         let inspect = |remotes: &Arc<Remotes>| remotes.counts.inspect(wall, remotes.held.bytes());
-        let remote = self.plane.remotes.as_ref().map(inspect);
+        let failures = self.plane.stalls.errors.get();
+        // A broker without tiered storage reports too, once it has led a tiered partition.
+        let remote =
+            self.plane.remotes.as_ref().map(inspect).or((failures > 0).then(RemoteInspection::default));
+        let remote = remote.map(|remote| RemoteInspection {
+            failures,
+            stalled: self.plane.stalled().len() as u64,
+            is_location_failing: self.plane.stalls.location_error().is_some(),
+            ..remote
+        });
         LogWorkInspection { remote, ..self.plane.log_work.inspect() }
+    }
+
+    /// The partitions that this broker leads and cannot upload.
+    pub fn stalled_uploads(&self) -> Vec<Stall> {
+        self.plane.stalled()
     }
 
     /// What became of the batches that are watched since this was asked last.

@@ -45,6 +45,7 @@ pub use crate::replicas::leader_handle::{Extent, LeaderHandle, LeaderHandleError
 pub use crate::replicas::log_work::{CleanerInspection, Dirt, LogWorkInspection};
 use crate::replicas::plane::Plane;
 pub use crate::replicas::remote::{RemoteInspection, Standing};
+pub use crate::replicas::stalls::{Stall, StallCause};
 pub use crate::replicas::traffic::{Flow, Flows, TrafficByTopic};
 pub use crate::replicas::transactions::{Ended, Lookup, MarkerWriter, TxnVerifier, Verified};
 pub use crate::replicas::verify::Entering;

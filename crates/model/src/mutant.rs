@@ -78,11 +78,17 @@ pub enum Mutant {
     DeletionNotStored,
     /// The records of a topic that is not tiered any more are removed while its manifest names them.
     RemovedWhileNamed,
+    /// A missing or outdated manifest is taken as proof that the records below the local log were deleted.
+    MissingManifestTrusted,
+    /// A listing that lacks the object just written is trusted.
+    IncompleteListingTrusted,
+    /// A broker uploads to a location that lacks its cluster's marker.
+    LocationUnchecked,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 35] = [
+    pub const ALL: [Self; 38] = [
         Self::PartitionSyncSkipped,
         Self::QuorumSyncSkipped,
         Self::VoteNotPersisted,
@@ -118,6 +124,9 @@ impl Mutant {
         Self::DeposedManifestCounts,
         Self::DeletionNotStored,
         Self::RemovedWhileNamed,
+        Self::MissingManifestTrusted,
+        Self::IncompleteListingTrusted,
+        Self::LocationUnchecked,
     ];
 
     /// Whether this rule is broken on the current thread.

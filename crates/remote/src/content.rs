@@ -199,6 +199,20 @@ impl Content {
         Self::read(&mut { body }, bytes).ok_or(ContentError::Index)
     }
 
+    /// Finds the index in `tail`, the last bytes of an object of `size` bytes.
+    pub fn find(tail: &[u8], size: u64) -> Option<Self> {
+        (0..tail.len()).rev().find_map(|at| {
+            // The checksum is computed only where the version and the three lengths fit.
+            let mut rest = tail[at..].strip_prefix(&VERSION.to_be_bytes())?;
+            for entry_bytes in [CHUNK_ENTRY_BYTES, ABORTED_ENTRY_BYTES, 1] {
+                take_run(&mut rest, entry_bytes)?;
+            }
+            let bytes =
+                size.checked_sub((tail.len() - at) as u64).filter(|_| rest.len() == size_of::<u32>())?;
+            Self::decode(&tail[at..], u32::try_from(bytes).ok()?).ok()
+        })
+    }
+
     fn read(rest: &mut &[u8], bytes: u32) -> Option<Self> {
         if u16::from_be_bytes(take(rest)?) != VERSION {
             return None;
@@ -278,6 +292,16 @@ mod tests {
             vec![Aborted { producer: ProducerId::new(3), first: Offset::new(9), last: Offset::new(30) }];
         content.producers = b"who wrote".to_vec();
         (content, bytes)
+    }
+
+    #[test]
+    fn the_index_is_found_in_a_tail_that_holds_all_of_it() {
+        let (content, records) = content();
+        let object = [records.clone(), content.encode()].concat();
+        let find = |from: usize, to: usize| Content::find(&object[from..to], to as u64);
+        assert_eq!(find(records.len() - 500, object.len()), Some(content));
+        assert_eq!(find(records.len() + 1, object.len()), None);
+        assert_eq!(find(records.len() - 500, object.len() - 1), None);
     }
 
     #[test]

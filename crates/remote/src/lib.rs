@@ -11,17 +11,24 @@
 //! ```
 //!
 //! One leader writes at a time, and every write has a name of its own, so that what was given up and comes
-//! late is never taken for the newest ([`names`]). What is not in the newest manifest is not there.
+//! late is never taken for the newest ([`names`]). Consumers read only what the newest manifest names.
+//! A missing manifest or an incomplete listing never justifies deleting or hiding records ([`LogStart`], [`Listing`]).
 //!
 //! Fed with what a log and a store hold; answers with decisions. It touches neither.
 
 mod content;
+mod gap;
+mod listing;
 mod manifest;
 pub mod names;
 mod plan;
+mod rebuild;
 mod text;
 
 pub use content::{Aborted, CHUNK_BYTES, Chunk, Content, ContentError};
+pub use gap::{Gap, LogStart};
+pub use listing::{IncompleteListing, Listing, RECOVER, SENTINEL};
 pub use manifest::{Epochs, Manifest, Segment};
 pub use plan::{Backlog, Closed, CopyRules, Keep, LocalLog};
+pub use rebuild::Recovered;
 pub use text::ManifestError;

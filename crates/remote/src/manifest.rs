@@ -175,6 +175,14 @@ impl Manifest {
         self.check();
     }
 
+    /// Lowers a start above `offset`, from which on the log has new records that were never deleted.
+    pub fn limit_start(&mut self, offset: Offset) {
+        if offset < self.start {
+            self.part_from(offset);
+            self.start = offset;
+        }
+    }
+
     /// What holds between any two calls.
     pub(crate) fn check(&self) {
         let follow = |pair: &[Segment]| pair[0].end <= pair[1].base();

@@ -10,7 +10,7 @@
 //! after it, and counts nothing where there is one. In whatever order the two meet, one sees the other: so a
 //! leader that was deposed and does not know adds nothing that its successor has not read, and removes nothing.
 //!
-//! No name is ever used twice. A write that hung, was given up and arrives an hour later is an older one.
+//! No name is ever used for two contents. A write that hung, was given up and arrives an hour later is an older one.
 
 use std::fmt;
 use std::str::FromStr;

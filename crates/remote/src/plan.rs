@@ -83,7 +83,7 @@ impl Keep {
     }
 }
 
-fn is_older(time: Timestamp, now: Timestamp, age: Duration) -> bool {
+pub(crate) fn is_older(time: Timestamp, now: Timestamp, age: Duration) -> bool {
     now.get().saturating_sub(time.get()) > i64::try_from(age.as_millis()).unwrap_or(i64::MAX)
 }
 

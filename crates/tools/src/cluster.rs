@@ -2,6 +2,7 @@
 
 mod check;
 mod problems;
+mod tiering;
 
 use clap::Subcommand;
 

@@ -26,6 +26,7 @@ pub mod throttle;
 pub mod topic_ids;
 pub mod transaction_topics;
 pub mod unregister;
+pub mod upload_stalls;
 pub mod voters;
 
 mod body;

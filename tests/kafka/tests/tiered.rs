@@ -1,12 +1,13 @@
 //! Kafka's tools and Java's consumer on tiered topics (KIP-405); and what `docs/tiered-storage.md` shows.
 
 use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 use cluster::{Cluster, Shape, binary};
 use kastle_kafka_tests::Kafka;
-use kastle_kafka_tests::page::steps;
+use kastle_kafka_tests::page::{steps, steps_of};
 
 const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
 const PRODUCER: &str = "org.apache.kafka.tools.VerifiableProducer";
@@ -22,6 +23,7 @@ fn one_node() -> (Cluster, tempfile::TempDir) {
         .with("remote.log.storage.system.enable=true")
         .with(&format!("remote.log.storage.location={}", store.path().display()))
         .with("remote.log.manager.task.interval.ms=200")
+        .with("remote.log.manager.task.retry.backoff.max.ms=500")
         .with("log.retention.check.interval.ms=200");
     (Cluster::start(shape).expect("a node"), store)
 }
@@ -50,22 +52,69 @@ fn javas_consumer_reads_from_the_beginning_what_no_broker_has() {
     assert_eq!(values, (0..20_000).collect::<Vec<_>>());
 }
 
+/// The page without its section on recovery, and that section.
+fn sections() -> (String, &'static str) {
+    let (before, rest) = PAGE.split_once("## Recover orphaned segments").expect("the section exists");
+    let (recovery, after) = rest.split_once("\n## ").expect("another section follows");
+    (format!("{before}{after}"), recovery)
+}
+
+/// Runs a command of the page against `server`, and returns its output.
+fn shell(server: &str, command: &str) -> String {
+    let dir = tempfile::tempdir().expect("a directory");
+    symlink(binary().expect("the binary"), dir.path().join("kastle")).expect("a link");
+    let path = format!("{}:{}", dir.path().display(), std::env::var("PATH").unwrap_or_default());
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &format!("{{ {command}; }} 2>&1")]);
+    let output = shell.env("PATH", &path).env("KASTLE_BOOTSTRAP_SERVER", server).output();
+    String::from_utf8_lossy(&output.expect("there is a shell").stdout).into_owned()
+}
+
 #[test]
 fn the_pages_commands_print_what_it_shows() {
     let (cluster, _store) = one_node();
     let server = cluster.bootstrap();
-    let dir = tempfile::tempdir().expect("a directory");
-    symlink(binary().expect("the binary"), dir.path().join("kastle")).expect("a link");
-    let path = format!("{}:{}", dir.path().display(), std::env::var("PATH").unwrap_or_default());
-    let carry_out = |command: &str| -> String {
-        // This node looks more often.
-        let command = command.replace("sleep 40", "sleep 4");
-        let mut shell = Command::new("sh");
-        shell.args(["-c", &format!("{{ {command}; }} 2>&1")]);
-        let output = shell.env("PATH", &path).env("KASTLE_BOOTSTRAP_SERVER", &server).output();
-        String::from_utf8_lossy(&output.expect("there is a shell").stdout).into_owned()
-    };
+    // This node looks more often.
+    let carry_out = |command: &str| shell(&server, &command.replace("sleep 40", "sleep 4"));
     let wrong: Vec<String> =
-        steps(PAGE).iter().filter_map(|step| step.difference(&carry_out(&step.command))).collect();
+        steps(&sections().0).iter().filter_map(|step| step.difference(&carry_out(&step.command))).collect();
     assert!(wrong.is_empty(), "docs/tiered-storage.md shows another output:\n{}", wrong.join("\n"));
+}
+
+fn files(dir: &Path) -> Vec<PathBuf> {
+    let paths = std::fs::read_dir(dir).expect("a directory").map(|entry| entry.expect("an entry").path());
+    paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}
+
+/// Retries until `problem` finds none.
+fn eventually(problem: impl Fn() -> Option<String>) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while let Some(problem) = problem() {
+        assert!(Instant::now() < deadline, "{problem}");
+        std::thread::sleep(Duration::from_millis(200));
+    }
+}
+
+#[test]
+fn the_pages_steps_recover_orphaned_segments() {
+    let (mut cluster, store) = one_node();
+    let server = cluster.bootstrap();
+    let configs = "--config remote.storage.enable=true --config local.retention.ms=1000";
+    shell(&server, &format!("kastle topics create audit --partitions 1 {configs}"));
+    shell(&server, "printf 'a\\nb\\nc\\n' | kastle produce audit");
+    eventually(|| {
+        let offsets = shell(&server, "kastle topics offsets audit");
+        (!offsets.split_whitespace().skip(5).eq(["0", "0", "3", "3", "3"])).then_some(offsets)
+    });
+    cluster.node(1).stop().expect("it stops");
+    let manifests =
+        files(store.path()).into_iter().filter(|path| path.extension() == Some("manifest".as_ref()));
+    manifests.for_each(|path| std::fs::remove_file(path).expect("it exists"));
+    cluster.node(1).start().expect("it starts");
+    for step in steps_of(sections().1) {
+        let command = step.command.replace("/mnt/tier/kastle", &store.path().to_string_lossy());
+        eventually(|| step.difference(&shell(&server, &command.replace("sleep 40", "true"))));
+    }
+    assert!(cluster.node(1).log().contains("uploads to the remote storage are stalled"));
+    assert_eq!(shell(&server, "kastle cluster check > /dev/null; echo $?"), "0\n");
 }

@@ -147,6 +147,9 @@ fn is_of_tiers(mutant: Mutant) -> bool {
             | Mutant::DeposedManifestCounts
             | Mutant::DeletionNotStored
             | Mutant::RemovedWhileNamed
+            | Mutant::MissingManifestTrusted
+            | Mutant::IncompleteListingTrusted
+            | Mutant::LocationUnchecked
     )
 }
 
@@ -160,6 +163,10 @@ fn needs(mutant: Mutant) -> Option<Vec<Kind>> {
         Mutant::MissingLogLeads => Some(vec![Kind::LogsRemoved]),
         // Somebody is deposed while it copies, and does not know.
         Mutant::DeposedManifestCounts => Some(vec![Kind::Pause, Kind::PartitionOne, Kind::StoreFails]),
+        // A new leader gets a listing without the manifests.
+        Mutant::MissingManifestTrusted => Some(vec![Kind::StoreLies, Kind::KillOne]),
+        Mutant::IncompleteListingTrusted => Some(vec![Kind::StoreLies]),
+        Mutant::LocationUnchecked => Some(vec![Kind::StoreMisplaced]),
         _ => None,
     }
 }

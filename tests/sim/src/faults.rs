@@ -115,7 +115,7 @@ impl Nemesis {
         }
         if only.is_none() && cluster.shape.tiered {
             // They are half of what strikes there.
-            let share = kinds.len().div_ceil(2);
+            let share = kinds.len().div_ceil(Kind::OF_STORE.len());
             kinds.extend(Kind::OF_STORE.into_iter().flat_map(|kind| vec![kind; share]));
         }
         Self {

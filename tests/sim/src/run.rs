@@ -15,6 +15,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker::{Stall, StallCause};
 use judge::coverage::Coverage;
 use model::{Mutant, NodeId};
 use net::{Network, VirtualClock};
@@ -48,6 +49,8 @@ const READ_MAX: Duration = Duration::from_secs(120);
 /// How long leaders may take to bring the remote storage in order when all is calm. Where a topic is not tiered any more they
 /// look for latecomers after `file.delete.delay.ms`, a minute.
 const STORE_MAX: Duration = Duration::from_secs(100);
+/// Time for stalled uploads to resume: above the longest backoff, 30 s.
+const RESUME_MAX: Duration = Duration::from_secs(40);
 /// Members of a share group, where there is one.
 const SHARERS: u32 = 4;
 /// Nothing of a run lasts longer than all its bounds together.
@@ -250,6 +253,7 @@ impl Run {
             }
         }
         if whole {
+            self.uploads_resume().await;
             let reading = self.workload.final_phase(READ_MAX).await;
             self.watch.borrow_mut().read(&reading);
             self.becomes_whole(CONVERGE_MAX, "a cluster at rest").await;
@@ -281,6 +285,35 @@ impl Run {
                 return false;
             }
             sleep(Duration::from_millis(100)).await;
+        }
+    }
+
+    /// Waits until no upload is stalled. If a leader cannot tell whether records were deleted on purpose, an operator
+    /// gives them up as the documentation says, and the judges of the records decide whether they could be gone.
+    async fn uploads_resume(&self) {
+        for stall in self.lasting_stalls().await {
+            if let StallCause::Gap(end) = stall.cause {
+                world::trace!("an operator deletes the records of {} below {end}", stall.partition);
+                self.workload.give_up_records(&stall.partition, end).await;
+            }
+        }
+        for stall in self.lasting_stalls().await {
+            let violation = format!("uploads of {} stay stalled: {}", stall.partition, stall.reason);
+            self.watch.borrow_mut().violated(violation);
+        }
+    }
+
+    async fn lasting_stalls(&self) -> Vec<Stall> {
+        let deadline = Instant::now() + RESUME_MAX;
+        loop {
+            let mut stalls = stored::stalls(&self.cluster);
+            stalls.retain(|it| {
+                !self.watch.borrow().is_flipped(it.partition.topic.as_str(), it.partition.partition.get())
+            });
+            if stalls.is_empty() || Instant::now() >= deadline {
+                return stalls;
+            }
+            sleep(Duration::from_millis(500)).await;
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use broker::{Stall, StallCause};
 use judge::stored::{Object, Wish, judge};
 use judge::trimmed;
 use metadata::ConfigResource;
@@ -46,6 +47,22 @@ pub fn violations(cluster: &Cluster, ledger: &Ledger, is_flipped: impl Fn(&str, 
         }
     }
     violations
+}
+
+/// Whether the cluster is bound to its location.
+pub fn is_bound(cluster: &Cluster) -> bool {
+    let Some(picture) = cluster.newest_metadata() else { return false };
+    let configs = picture.image.configs(&ConfigResource::all_brokers());
+    configs.is_some_and(|configs| configs.contains_key(config::alter::LOCATION_ID))
+}
+
+/// The stalled uploads of all nodes, except those that wait for a transaction to end.
+pub fn stalls(cluster: &Cluster) -> Vec<Stall> {
+    let nodes = cluster.machines.values().filter_map(|machine| machine.node());
+    nodes
+        .flat_map(|node| node.stalled_uploads())
+        .filter(|stall| stall.cause != StallCause::Unstable)
+        .collect()
 }
 
 /// Tells up to where the remote storage had records of the topic whose records are deleted, and from when on.

@@ -40,6 +40,8 @@ fn effect(kind: Kind, outcome: &Outcome) -> u64 {
         Kind::VoterLeaves => outcome.effects.leaves,
         Kind::StoreAway => outcome.effects.store.refused,
         Kind::StoreFails => outcome.effects.store.untold.min(outcome.effects.store.late),
+        Kind::StoreLies => outcome.effects.store.lies,
+        Kind::StoreMisplaced => outcome.effects.store.misplaced,
         Kind::RollingRestart => outcome.coverage.of(Event::ControlledShutdown),
     }
 }

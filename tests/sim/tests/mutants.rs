@@ -19,6 +19,8 @@ fn planted_bugs_are_caught() {
         Mutant::UncopiedDeleted,
         Mutant::DeposedManifestCounts,
         Mutant::DeletionNotStored,
+        Mutant::MissingManifestTrusted,
+        Mutant::LocationUnchecked,
     ];
     let campaign = Campaign {
         first: 0,

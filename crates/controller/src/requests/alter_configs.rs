@@ -163,6 +163,7 @@ fn check(
         _ => {
             let node = config::alter::broker_name(name)?;
             config::alter::broker(set, node.is_none())?;
+            config::alter::location_id(had, after)?;
             let known = |id| {
                 view.image.broker(NodeId::new(id)).is_some()
                     || view.image.controller(NodeId::new(id)).is_some()

@@ -326,6 +326,7 @@ impl State {
             let is_leader = matches!(self.replica.role(), Role::Leader(_));
             let log = self.log.as_ref().filter(|_| are_new && (is_leader || !is_tiered));
             self.remote.switch(is_tiered, log.map_or(Offset::ZERO, Log::start));
+            self.remote.note_enabled(self.log.as_ref().filter(|_| are_new).map_or(Offset::ZERO, Log::start));
         }
         self.settings = settings;
     }

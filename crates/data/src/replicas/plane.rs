@@ -23,6 +23,7 @@ use crate::replicas::moves::Moves;
 use crate::replicas::partition::{Key, Outcome, Partition, State};
 use crate::replicas::progress::Progress;
 use crate::replicas::remote::Remotes;
+use crate::replicas::stalls::Stalls;
 use crate::replicas::traffic::Departed;
 use crate::replicas::transactions::Seams;
 use crate::replicas::waiters::Waiter;
@@ -47,6 +48,8 @@ pub struct Plane {
     pub log_work: Arc<LogWork>,
     /// What tiered topics share, if this node has a store for them.
     pub remotes: Option<Arc<Remotes>>,
+    /// Uploads to the remote storage that are stalled.
+    pub stalls: Stalls,
     /// Batches that are watched on their way.
     pub journeys: Arc<Journeys>,
     /// The coordinators, as far as partitions have to do with them.
@@ -97,6 +100,7 @@ impl Plane {
             departed: Departed::default(),
             log_work: Arc::default(),
             remotes,
+            stalls: Stalls::default(),
             applied: watch::Sender::new(Offset::ZERO),
             progress: watch::Sender::default(),
             lent_files: LentFiles::new(log::descriptors::lent_files_max()),

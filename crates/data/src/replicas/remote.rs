@@ -10,15 +10,18 @@
 //! is there, as by any other progress of the partition. So a store that is slow keeps nobody from what is at hand.
 
 mod counts;
+mod folder;
 mod held;
 mod objects;
 mod search;
+mod writes;
 
 use std::collections::BTreeSet;
 use std::io;
 use std::os::fd::RawFd;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
 use config::RemoteConfig;
@@ -28,7 +31,6 @@ use log::transactions::Aborted;
 use model::{ClusterId, LeaderEpoch, Millis, Offset, PartitionIndex, TopicId, TopicPartition};
 use records::batch::Batches;
 use remote::Manifest;
-use remote::names::Generation;
 use store::Store;
 use tokio::sync::Notify;
 
@@ -36,6 +38,7 @@ pub use crate::replicas::remote::counts::{RemoteCounts, RemoteInspection, Standi
 use crate::replicas::remote::held::Lookup;
 pub use crate::replicas::remote::held::{Held, Part, Piece, Want};
 pub use crate::replicas::remote::objects::{Objects, topic_folder};
+pub use crate::replicas::remote::writes::{PendingManifest, Writes};
 
 /// What names a partition on this node.
 type Key = (TopicId, PartitionIndex);
@@ -61,6 +64,8 @@ pub struct Remotes {
     pub copiers: AtomicUsize,
     /// `remote.log.reader.threads`.
     pub readers: AtomicUsize,
+    /// Held while this broker binds the cluster to its location.
+    pub binding: tokio::sync::Mutex<()>,
 }
 
 /// A leader that has read what the store has of its partition, and writes there alone.
@@ -77,8 +82,12 @@ pub struct Remote {
     key: Key,
     shared: Option<Arc<Remotes>>,
     office: Option<Office>,
-    /// The last write that was tried: no name is used twice, whatever became of it.
-    tried: Option<Generation>,
+    /// Writes whose outcome is unknown.
+    pub writes: Writes,
+    /// The local log start offset when this replica saw tiering being enabled.
+    start_when_enabled: Offset,
+    /// The last stable offset that has kept a segment from its upload, and since when.
+    unstable: Option<(Offset, Millis)>,
     /// The topic was tiered before: what the store has of it is to go.
     is_switched_off: bool,
     /// In this epoch all of that went, and it is looked for latecomers then.
@@ -118,12 +127,23 @@ impl Remotes {
             has_poked: Notify::new(),
             copiers: AtomicUsize::new(1),
             readers: AtomicUsize::new(1),
+            binding: tokio::sync::Mutex::default(),
         }
     }
 
     /// What the store has of a partition.
     pub fn objects(&self, topic: TopicId, partition: &TopicPartition) -> Objects {
         Objects::new(self.store.clone(), &self.cluster, topic, partition)
+    }
+
+    /// The folder that holds all objects of this cluster.
+    pub fn cluster_folder(&self) -> String {
+        objects::as_folder(self.cluster.as_str())
+    }
+
+    /// The path of the location marker with `id`.
+    pub fn marker(&self, id: &str) -> String {
+        format!("{}/{}.location", self.cluster_folder(), objects::as_folder(id))
     }
 
     /// A topic was deleted: the store has nothing of it from `due` on, when nobody leads it any more.
@@ -171,9 +191,18 @@ impl Remotes {
 impl Remote {
     /// Of a replica on a node that may have no tiered storage.
     pub fn new(key: Key, shared: Option<Arc<Remotes>>) -> Self {
-        let (office, tried, cleared, fails_until) = (None, None, None, None);
-        let (is_switched_off, start) = (false, Offset::ZERO);
-        Self { key, shared, office, tried, is_switched_off, cleared, start, fails_until }
+        Self {
+            key,
+            shared,
+            office: None,
+            writes: Writes::default(),
+            start_when_enabled: Offset::ZERO,
+            unstable: None,
+            is_switched_off: false,
+            cleared: None,
+            start: Offset::ZERO,
+            fails_until: None,
+        }
     }
 
     /// What the leader of `epoch` knows of the store, once it does.
@@ -188,18 +217,28 @@ impl Remote {
         self.office = Some(office);
     }
 
-    /// The next write of the leader of `epoch`. `found` is the newest that the store has.
-    pub fn next_write(&mut self, epoch: LeaderEpoch, found: Option<Generation>) -> Generation {
-        let last = self.tried.max(found).filter(|last| last.epoch == epoch);
-        let next = last.unwrap_or_else(|| Generation::beginning(epoch)).next();
-        self.tried = Some(next);
-        next
+    /// Records the local log start offset at the moment when tiering is enabled.
+    pub fn note_enabled(&mut self, start: Offset) {
+        self.start_when_enabled = start;
+    }
+
+    /// The local log start offset when this replica saw tiering being enabled; 0 if it did not since its start.
+    pub fn start_when_enabled(&self) -> Offset {
+        self.start_when_enabled
+    }
+
+    /// Records the last stable offset that keeps a due segment from its upload, and returns for how long it has.
+    pub fn note_unstable(&mut self, stable: Option<Offset>, now: Millis) -> Duration {
+        let known = self.unstable.filter(|(offset, _)| Some(*offset) == stable);
+        self.unstable = known.or(stable.map(|offset| (offset, now)));
+        known.map_or(Duration::ZERO, |(_, since)| now.since(since))
     }
 
     /// The topic is tiered from now on, or not any more. Without, its log begins where it does on the disks, and it never
     /// goes back from there: `start` is that, or less where it is not known.
     pub fn switch(&mut self, is_tiered: bool, start: Offset) {
         (self.office, self.cleared, self.is_switched_off) = (None, None, !is_tiered);
+        self.writes.abandon();
         self.start = self.start.max(start);
         self.poke();
     }

@@ -212,8 +212,9 @@ fn look_into_store(
     stored: &Stored,
 ) -> Result<Option<Found>, Unlisted> {
     let manifest = state.office().map(|office| office.manifest.clone());
-    let needs_start = data.timestamp == EARLIEST || reads_batches(data);
-    if needs_start && !state.knows_first_offset() {
+    let is_unsearched = reads_batches(data) && !stored.contains_key(&key);
+    let needs_start = data.timestamp == EARLIEST || is_unsearched;
+    if needs_start && (!state.knows_first_offset() || (is_unsearched && manifest.is_some())) {
         state.remote.poke();
         return Err(unknown_yet(version));
     }

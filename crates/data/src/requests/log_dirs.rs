@@ -10,11 +10,11 @@ use std::sync::Arc;
 
 use auth::{Operation, RequestContext, Resource};
 use model::{ErrorCode, TopicPartition};
-use wire::cordoned;
 use wire::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use wire::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, text, topic};
+use wire::{cordoned, upload_stalls};
 
 use crate::replicas::plane::Plane;
 
@@ -40,6 +40,7 @@ pub async fn handle(
         return DescribeLogDirsResponse::default().with_error_code(code.code());
     }
     let version = asker.version;
+    let stalls = upload_stalls::are_requested(&request).then(|| plane.describe_stalls());
     let wanted: Option<Wanted> = request.topics.map(|topics| {
         let named = topics.into_iter().map(|it| (it.topic.to_string(), it.partitions.into_iter().collect()));
         named.collect()
@@ -57,7 +58,11 @@ pub async fn handle(
         let absent = plane.dirs.absent.iter().map(|dir| failed(dir));
         described.chain(absent).collect()
     };
-    DescribeLogDirsResponse::default().with_results(blocking.run(work).await)
+    let response = DescribeLogDirsResponse::default().with_results(blocking.run(work).await);
+    match stalls {
+        Some(stalls) => upload_stalls::with(response, &stalls),
+        None => response,
+    }
 }
 
 fn held(plane: &Plane, wanted: Option<&Wanted>) -> Vec<Held> {

@@ -9,13 +9,16 @@
 //! A step is the next segment, or the next deletion. Partitions take turns, so many at a time as
 //! `remote.log.manager.copier.thread.pool.size` says, and one that hangs holds up none but itself.
 //!
-//! What is not known to be whole in the store stays on the brokers' disks, however long the store is away.
+//! What is not known to be whole in the store stays on the brokers' disks, however long the store is away. Every
+//! failed step is reported as a stall ([`crate::replicas::stalls`]) until a step of that partition succeeds.
 
 mod bring;
 mod copy;
 pub mod local;
+mod location;
 mod office;
 mod step;
+mod unconfigured;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -31,6 +34,7 @@ use replica::Role;
 use crate::replicas::partition::{Key, Partition, State};
 use crate::replicas::plane::Plane;
 use crate::replicas::remote::{Remotes, Standing};
+use crate::replicas::stalls::{Stall, StallCause};
 use crate::upkeep::remote::office::Trouble;
 use crate::upkeep::remote::step::Step;
 
@@ -49,18 +53,19 @@ struct Rounds {
     working: FuturesUnordered<BoxFuture<'static, (Key, Result<Step, Trouble>)>>,
     /// Partitions whose last step failed, how often in a row, and when they are due again.
     pauses: BTreeMap<Key, (u32, Millis)>,
-    /// The store failed last: that is told once.
-    is_away: bool,
 }
 
 /// Runs until the node stops.
 pub async fn run(plane: Arc<Plane>) {
-    let Some(remotes) = plane.remotes.clone() else { return };
     // Else a topic that was switched off and on again would lose what it has by now, while that is replayed.
     if !plane.completes_metadata().await {
         return;
     }
     let stop = plane.stop.clone();
+    let Some(remotes) = plane.remotes.clone() else {
+        stop.run_until_cancelled(unconfigured::watch(&plane)).await;
+        return;
+    };
     let rounds = Rounds {
         plane: plane.clone(),
         remotes: remotes.clone(),
@@ -69,12 +74,12 @@ pub async fn run(plane: Arc<Plane>) {
         again: BTreeSet::new(),
         working: FuturesUnordered::new(),
         pauses: BTreeMap::new(),
-        is_away: false,
     };
     tokio::select! {
         () = rounds.run() => {}
         () = bring::run(plane.clone(), remotes.clone()) => {}
         () = clear_deleted(&plane, &remotes) => {}
+        () = location::watch(&plane, &remotes) => {}
         () = stop.cancelled() => {}
     }
 }
@@ -142,10 +147,14 @@ impl Rounds {
             let Some(partition) = self.plane.partition(key) else {
                 self.known.remove(&key);
                 self.pauses.remove(&key);
+                self.plane.stalls.clear(key);
                 continue;
             };
             let (plane, remotes) = (self.plane.clone(), self.remotes.clone());
-            self.working.push(Box::pin(async move { (key, step::take(&plane, &remotes, &partition).await) }));
+            let is_retry = self.pauses.contains_key(&key);
+            self.working.push(Box::pin(async move {
+                (key, step::take(&plane, &remotes, &partition, is_retry).await)
+            }));
         }
     }
 
@@ -154,21 +163,25 @@ impl Rounds {
         match done {
             Ok(step) => {
                 self.pauses.remove(&key);
-                if step != Step::Nothing && std::mem::take(&mut self.is_away) {
+                if self.plane.stalls.clear(key) && step != Step::Nothing {
                     tracing::info!(node = %self.plane.options.node, "the remote storage works again");
                 }
                 if self.again.remove(&key) || step == Step::More {
                     self.add(key);
                 }
             }
-            Err(Trouble::Deposed) => drop(self.pauses.remove(&key)),
+            Err(Trouble::Deposed) => {
+                self.pauses.remove(&key);
+                self.plane.stalls.clear(key);
+            }
+            // No request failed, so there is no reason to back off.
+            Err(trouble @ Trouble::Unstable(_)) => self.report(key, &trouble),
             Err(trouble) => self.pause(key, &trouble),
         }
     }
 
     /// The partition is left alone for a while, longer with each failure.
     fn pause(&mut self, key: Key, trouble: &Trouble) {
-        self.remotes.counts.failures.add(1);
         let config = &self.remotes.config;
         let failures = self.pauses.get(&key).map_or(0, |(failures, _)| *failures);
         let pause = config.backoff.saturating_mul(1 << failures.min(20)).min(config.backoff_max);
@@ -179,20 +192,26 @@ impl Rounds {
         partition.peek().remote.fail_until(until);
         // Those who read from it are told.
         partition.waiters.wake();
-        match trouble {
-            Trouble::Store(error) if !std::mem::replace(&mut self.is_away, true) => {
-                tracing::error!(
-                    node = %self.plane.options.node, partition = %partition.name, %error,
-                    "the remote storage cannot be used; records of tiered topics stay on this broker's disks until it can"
-                );
+        // After an ordinary failover the new leader's announcement can arrive before the metadata.
+        if failures > 0 || !matches!(trouble, Trouble::Fenced { .. }) {
+            self.report(key, trouble);
+        }
+    }
+
+    fn report(&self, key: Key, trouble: &Trouble) {
+        let Some((partition, cause)) = self.plane.partition(key).zip(trouble.cause()) else { return };
+        let Some(epoch) = epoch_of(&partition) else { return };
+        let (node, name) = (self.plane.options.node, &partition.name);
+        let stall = Stall { partition: name.clone(), epoch, cause, reason: trouble.to_string() };
+        match (self.plane.stalls.report(key, stall), cause) {
+            (true, StallCause::Storage) => tracing::error!(
+                %node, partition = %name, error = %trouble,
+                "the remote storage cannot be used; records of tiered topics stay on this broker's disks until it can"
+            ),
+            (true, _) => {
+                tracing::error!(%node, partition = %name, error = %trouble, "uploads to the remote storage are stalled");
             }
-            Trouble::Store(error) => {
-                tracing::debug!(partition = %partition.name, %error, "the remote storage failed")
-            }
-            trouble if failures == 0 => {
-                tracing::error!(partition = %partition.name, error = %trouble, "records are not copied to the remote storage");
-            }
-            _ => {}
+            (false, _) => tracing::debug!(partition = %name, error = %trouble, "uploads are still stalled"),
         }
     }
 
@@ -221,7 +240,13 @@ async fn clear_deleted(plane: &Plane, remotes: &Remotes) {
     loop {
         tokio::time::sleep(SWEEP).await;
         for folder in remotes.take_doomed(plane.options.clock.now()) {
-            if let Err(error) = remotes.store.clear(&folder).await {
+            // In a wrong location the deletion would succeed, and never be retried in the right one.
+            let cleared = match location::verify(plane, remotes).await {
+                Ok(()) => remotes.store.clear(&folder).await.map_err(Into::into),
+                unverified => unverified,
+            };
+            if let Err(error) = cleared {
+                plane.stalls.errors.add(1);
                 tracing::warn!(folder, %error, "the remote records of a deleted topic cannot be removed yet");
                 remotes.doom(folder, plane.options.clock.now().after(remotes.config.backoff_max));
             }

@@ -41,6 +41,10 @@ pub(super) fn remote(remote: &RemoteInspection, page: &mut Page<'_>) -> fmt::Res
     ] {
         page.gauge(&format!("{KAFKAS}{name}"), help, number(value))?;
     }
+    let help = "Partitions that this broker leads and cannot upload to the remote storage";
+    page.gauge("kastle_remote_stalled_partitions", help, number(remote.stalled))?;
+    let help = "1 if the last check of the remote storage's location and credentials failed";
+    page.gauge("kastle_remote_location_failing", help, number(u64::from(remote.is_location_failing)))?;
     let help = "Bytes from the remote storage that are in memory for consumers who read on";
     page.gauge("kastle_remote_held_bytes", help, number(remote.held))?;
     let help = "Age of the oldest record that waits for its copy to the remote storage, on the leader";

@@ -16,6 +16,7 @@ use wire::messages::{DescribeConfigsRequest, DescribeLogDirsRequest, ResponseKin
 
 use crate::client::{Cluster, Target, To, answer, converse};
 use crate::cluster::problems::{self, Node, State};
+use crate::cluster::tiering;
 use crate::failure::{Failure, Outcome, say};
 use crate::{configs, output, quorum_describe};
 
@@ -39,13 +40,15 @@ pub fn run(arguments: &Arguments) -> Outcome {
 async fn check(mut cluster: Cluster, arguments: &Arguments) -> Outcome {
     let patience = Duration::from_millis(arguments.timeout_ms);
     let brokers = cluster.registered().await?;
-    let nodes = ask_all(&cluster, brokers, patience).await;
+    let stalls = tiering::problems(&cluster, brokers.clone(), patience);
+    let (nodes, stalls) = tokio::join!(ask_all(&cluster, brokers, patience), stalls);
     let topics = cluster.metadata(None, false).await?.topics;
     let min_isr = min_isr(&mut cluster, &topics).await?;
     let quorum = tokio::time::timeout(patience, quorum_describe::ask(&mut cluster)).await;
     let mut found = problems::of_quorum(quorum.ok().and_then(Result::ok).as_ref());
     found.extend(problems::of_nodes(&nodes));
     found.extend(problems::of_partitions(&topics, &min_isr));
+    found.extend(stalls);
     if arguments.target.json {
         let node = |it: &Node| json!({ "node": it.id, "address": it.address, "state": it.state.to_string() });
         let nodes: Vec<_> = nodes.iter().map(node).collect();

@@ -1,6 +1,9 @@
 //! Tiered topics (KIP-405) through whole nodes: older records are in a store that all of them share, and clients do not
 //! notice.
 
+mod absence;
+mod faulty;
+mod outage;
 mod switched;
 
 use std::path::{Path, PathBuf};

@@ -1,8 +1,8 @@
 //! What the remote storage has of a partition when all is calm: the newest manifest, all that it names, and nothing older.
 //!
 //! - **missing**: the manifest names records that are not there, or not whole: their disks gave them up for it.
-//! - **left**: an object was there when the manifest was written, and it does not name it. Whoever writes a manifest
-//!   removes such, and what it cannot remove is for the next one who writes.
+//! - **left**: an object was there when the manifest was written, and it does not name it. A leader removes such
+//!   objects, or the next write does. Only a few segments may stay whose records the manifest does not cover yet.
 //!
 //! - **kept**: records are there that an administrator deleted, or of a topic that is not tiered any more.
 //!
@@ -13,6 +13,9 @@
 use model::{Millis, Offset};
 use remote::Manifest;
 use remote::names::{Generation, Name};
+
+/// Uploads of later leaders at one offset, beyond which an unnamed segment is a leak.
+const SPARED_MAX: usize = 8;
 
 /// An object in the partition's folder.
 #[derive(Clone, Copy, Debug)]
@@ -65,6 +68,7 @@ pub fn judge(
     if removal_failed.is_none_or(|failed| failed < written.at) {
         let is_older = |object: &&Object<'_>| object.at <= written.at;
         let left = objects.iter().filter(is_older).filter(|object| !is_named(object.name, newest, &manifest));
+        let left = left.filter(|object| !is_spared(object.name, objects, &manifest));
         violations.extend(left.map(|object| format!("left is {}", object.name)));
     }
     let told = |what: String| format!("remote storage: {partition}: beside {newest} {what}");
@@ -84,8 +88,19 @@ fn is_named(name: &str, newest: Generation, manifest: &Manifest) -> bool {
     match name.parse() {
         Ok(Name::Manifest(other)) => other == newest || other == Generation::beginning(newest.epoch),
         Ok(Name::Segment(id)) => manifest.holds(id),
-        Err(_) => false,
+        Err(_) => name == remote::SENTINEL,
     }
+}
+
+/// Whether an unnamed segment may hold records that are nowhere else in the store, and is one of the newest uploads at
+/// its offset.
+fn is_spared(name: &str, objects: &[Object<'_>], manifest: &Manifest) -> bool {
+    let Ok(Name::Segment(id)) = name.parse() else { return false };
+    let end = manifest.end().unwrap_or(manifest.start());
+    let is_passed = manifest.epochs().starts().iter().any(|&(epoch, start)| epoch > id.epoch && start < end);
+    let is_newer = |object: &&Object<'_>| matches!(object.name.parse(), Ok(Name::Segment(other)) if other.base == id.base && other.epoch > id.epoch);
+    let is_covered = id.base < manifest.start() || (id.base < end && is_passed);
+    !is_covered && objects.iter().filter(is_newer).count() <= SPARED_MAX
 }
 
 #[cfg(test)]
@@ -108,7 +123,8 @@ mod tests {
         let mut manifest = Manifest::new(Offset::ZERO);
         let id = SegmentId { base: Offset::ZERO, epoch: LeaderEpoch::new(2), attempt: 7 };
         let (end, newest) = (Offset::new(5), Timestamp::new(0));
-        manifest.add(Segment { id, end, bytes: 20, index_bytes: 4, newest }, &Epochs::default());
+        let epochs = Epochs::new([(id.epoch, Offset::ZERO)]);
+        manifest.add(Segment { id, end, bytes: 20, index_bytes: 4, newest }, &epochs);
         let (text, bytes) = (manifest.encode(), [0; 99]);
         let mut objects = vec![Object { name: NEWEST, at: Millis::new(10), content: text.as_bytes() }];
         let object = |&(name, at, len)| Object { name, at: Millis::new(at), content: &bytes[..len] };
@@ -142,7 +158,9 @@ mod tests {
     fn nothing_older_is_left_beside_it_unless_it_could_not_be_removed() {
         let begun = "0000000002-0000000000.manifest";
         check(&[(SEGMENT, 5, 24), (begun, 1, 0)], None, &[]);
-        let attempt = "00000000000000000000-0000000002-0000000000003.segment";
+        let attempt = "00000000000000000000-0000000001-0000000000003.segment";
+        let uncovered = "00000000000000000005-0000000001-0000000000003.segment";
+        check(&[(SEGMENT, 5, 24), (uncovered, 1, 0), (remote::SENTINEL, 1, 0)], None, &[]);
         for old in ["0000000001-0000000009.manifest", "0000000001-0000000000.manifest", attempt] {
             let objects = [(SEGMENT, 5, 24), (old, 1, 0)];
             let left = format!("left is {old}");

@@ -62,11 +62,15 @@ pub enum Kind {
     StoreAway,
     /// The remote storage is slow, refuses, does what it says it did not, or does it much later: there too.
     StoreFails,
+    /// The remote storage returns empty, truncated and stale listings, and drops writes that it acknowledged.
+    StoreLies,
+    /// One node reaches another folder of the remote storage: a typo, or an unmounted directory.
+    StoreMisplaced,
 }
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Self; 28] = [
+    pub const ALL: [Self; 30] = [
         Self::KillOne,
         Self::KillMajority,
         Self::KillAll,
@@ -95,26 +99,38 @@ impl Kind {
         Self::VoterLeaves,
         Self::StoreAway,
         Self::StoreFails,
+        Self::StoreLies,
+        Self::StoreMisplaced,
     ];
 
     /// Kinds that strike the remote storage.
-    pub const OF_STORE: [Self; 2] = [Self::StoreAway, Self::StoreFails];
+    pub const OF_STORE: [Self; 4] =
+        [Self::StoreAway, Self::StoreFails, Self::StoreLies, Self::StoreMisplaced];
 
     /// Kinds that the run's shape decides on: they are not drawn.
-    const APART: [Self; 5] =
-        [Self::LogsRemoved, Self::SplitFailover, Self::VoterLeaves, Self::StoreAway, Self::StoreFails];
+    const APART: [Self; 7] = [
+        Self::LogsRemoved,
+        Self::SplitFailover,
+        Self::VoterLeaves,
+        Self::StoreAway,
+        Self::StoreFails,
+        Self::StoreLies,
+        Self::StoreMisplaced,
+    ];
 
     /// Kinds by which records may be lost legally, so that a run with them proves less about records.
     const LOSSY: [Self; 2] = [Self::PowerMany, Self::BitFlip];
 
     /// Kinds after which nobody has to do without anybody.
-    pub const BEARABLE: [Self; 6] = [
+    pub const BEARABLE: [Self; 8] = [
         Self::Stall,
         Self::PartitionClients,
         Self::ClockJump,
         Self::ClockDrift,
         Self::StoreAway,
         Self::StoreFails,
+        Self::StoreLies,
+        Self::StoreMisplaced,
     ];
 
     /// Draws the kinds of a run: each with the same chance, lossy ones in few runs.
@@ -164,6 +180,8 @@ impl Kind {
             Self::VoterLeaves => "voter-leaves",
             Self::StoreAway => "store-away",
             Self::StoreFails => "store-fails",
+            Self::StoreLies => "store-lies",
+            Self::StoreMisplaced => "store-misplaced",
         }
     }
 }

@@ -78,6 +78,9 @@ impl Nemesis {
             Kind::PartitionRing | Kind::Delay | Kind::Loss | Kind::Stall | Kind::StoreFails => {
                 Some(Vec::new())
             }
+            Kind::StoreLies => Some(Vec::new()),
+            // The first broker that uploads decides which location is the right one.
+            Kind::StoreMisplaced if !crate::stored::is_bound(&self.cluster) => None,
             Kind::StoreAway if self.rng.bool() => Some(self.running()),
             _ => one(self.one()),
         }
@@ -197,6 +200,11 @@ impl Nemesis {
                 cluster.store.cut_off(&machine.name);
                 String::new()
             }
+            Kind::StoreMisplaced => {
+                cluster.store.set_misplaced(&machine.name, true);
+                String::new()
+            }
+            Kind::StoreLies => return None,
             Kind::PartitionRing | Kind::Delay | Kind::Loss | Kind::Stall | Kind::StoreFails => return None,
         };
         Some(detail)
@@ -317,6 +325,7 @@ impl Nemesis {
             Kind::Delay => self.cluster.network.quality_all(SLOW),
             Kind::Loss => self.cluster.network.quality_all(LOSSY),
             Kind::StoreFails => self.cluster.store.set_unsound(true),
+            Kind::StoreLies => self.cluster.store.set_lying(true),
             Kind::PartitionRing => {
                 let hosts: Vec<String> = self.cluster.shape.nodes().map(Shape::host).collect();
                 if hosts.len() < 4 {
@@ -371,6 +380,7 @@ impl Nemesis {
             }
             Kind::Delay | Kind::Loss => self.cluster.network.reset_quality(),
             Kind::StoreFails => self.cluster.store.set_unsound(false),
+            Kind::StoreLies => self.cluster.store.set_lying(false),
             _ => {}
         }
     }
@@ -396,6 +406,7 @@ impl Nemesis {
             Kind::Pause => self.cluster.resume(node),
             Kind::ClockJump | Kind::ClockDrift => self.cluster.set_clock_right(node),
             Kind::StoreAway => cluster.store.let_in(&machine.name),
+            Kind::StoreMisplaced => cluster.store.set_misplaced(&machine.name, false),
             Kind::DiskSlow => machine.disk.slow(None),
             Kind::DiskFull => machine.disk.set_full(false),
             Kind::DiskReadOnly => machine.disk.set_read_only(false),

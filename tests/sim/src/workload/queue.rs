@@ -398,6 +398,15 @@ impl Workload {
         }
     }
 
+    /// Deletes the records of `partition` below `end`, without telling the judges that they may be gone.
+    pub async fn give_up_records(&self, partition: &model::TopicPartition, end: model::Offset) {
+        let (mut client, recorder) = self.client(&format!("operator-{partition}"));
+        let key = (partition.topic.to_string(), partition.partition.get());
+        client.fresh_partitions(&key.0).await;
+        // The leader acts on it at its next retry, which can be after the request's timeout.
+        trimmed::delete_records(&mut client, &recorder, &key, end.get()).await;
+    }
+
     /// Reads every partition from its beginning to its end, once the faults are healed and the clients
     /// have ended, until all that was acknowledged was seen or `bound` is over.
     pub async fn final_phase(&self, bound: Duration) -> FinalReading {

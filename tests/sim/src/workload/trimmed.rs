@@ -163,28 +163,13 @@ impl Trimmer {
         let some = self.client.rng.i64(1..=TRIMMED_MAX);
         let below = if self.client.rng.u8(..6) == 0 { end } else { end.min(from + some) };
         let id = self.recorder.trimmed(|it, now| it.deletes(now, Offset::new(below)));
-        let is_done = self.ask_to_delete(below).await.is_some();
+        let is_done = delete_records(&mut self.client, &self.recorder, &place(), below).await.is_some();
         trace!("{TOPIC} below {below} is deleted: {is_done}");
         if is_done {
             self.recorder.trimmed(|it, now| it.deleted(now, id));
         } else {
             self.client.distrust();
         }
-    }
-
-    async fn ask_to_delete(&mut self, below: i64) -> Option<()> {
-        let leader = self.client.leader(&place())?;
-        let link = self.client.link_to(leader.node).await.ok()?;
-        let version = link.any_version(ApiKey::DeleteRecords)?;
-        let asked = DeleteRecordsPartition::default().with_partition_index(0).with_offset(below);
-        let asked = DeleteRecordsTopic::default().with_name(topic(TOPIC)).with_partitions(vec![asked]);
-        let request = DeleteRecordsRequest::default().with_timeout_ms(TIMEOUT_MS).with_topics(vec![asked]);
-        let patience = self.client.request_timeout + Duration::from_millis(TIMEOUT_MS as u64);
-        let answer = finish(begin(&link, version, request, patience)).await.ok()?;
-        let ResponseKind::DeleteRecords(answer) = answer else { return None };
-        let told = answer.topics.first()?.partitions.first()?;
-        self.recorder.refused_unless_ok(ErrorCode::from_code(told.error_code));
-        (told.error_code == 0).then_some(())
     }
 
     async fn switch(&mut self, to: Tiering) {
@@ -214,6 +199,27 @@ impl Trimmer {
         trace!("{TOPIC} is to be {to:?}: {code:?}");
         self.recorder.refused_unless_ok(code.unwrap_or(ErrorCode::None));
     }
+}
+
+/// Sends DeleteRecords to the leader of `key`; `None` unless it succeeds.
+pub(super) async fn delete_records(
+    client: &mut Client,
+    recorder: &Recorder,
+    key: &Key,
+    below: i64,
+) -> Option<()> {
+    let leader = client.leader(key)?;
+    let link = client.link_to(leader.node).await.ok()?;
+    let version = link.any_version(ApiKey::DeleteRecords)?;
+    let asked = DeleteRecordsPartition::default().with_partition_index(key.1).with_offset(below);
+    let asked = DeleteRecordsTopic::default().with_name(topic(&key.0)).with_partitions(vec![asked]);
+    let request = DeleteRecordsRequest::default().with_timeout_ms(TIMEOUT_MS).with_topics(vec![asked]);
+    let patience = client.request_timeout + Duration::from_millis(TIMEOUT_MS as u64);
+    let answer = finish(begin(&link, version, request, patience)).await.ok()?;
+    let ResponseKind::DeleteRecords(answer) = answer else { return None };
+    let told = answer.topics.first()?.partitions.first()?;
+    recorder.refused_unless_ok(ErrorCode::from_code(told.error_code));
+    (told.error_code == 0).then_some(())
 }
 
 /// Who reads it.

@@ -4,7 +4,9 @@
 //! gave it up, was deposed or died. So what is kept is what became of each name, and when; and whoever looks sees what
 //! had become of it by the time of his own request, however long he was stopped before he got the answer.
 //!
-//! One thing never happens, for [`Store`] promises that it does not: a listing that lacks what was written before.
+//! It can also break the promises of [`Store`]. A lying store returns empty, truncated and stale listings, omits
+//! manifests, and acknowledges writes that it drops. A misplaced host reaches another folder, as after a typo or with an
+//! unmounted directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -27,6 +29,10 @@ const SLOW_MS: u64 = 2_000;
 const PATIENCE: Duration = Duration::from_secs(5);
 /// What was given up takes place up to so much later.
 const LATE_MS: u64 = 30_000;
+/// A stale listing is up to this old.
+const STALE_MS: u64 = 10_000;
+/// The folder that misplaced hosts reach.
+const ELSEWHERE: &str = "elsewhere/";
 
 /// A store, as whoever injects faults holds it. Clones share it.
 #[derive(Clone)]
@@ -56,14 +62,20 @@ pub struct Counts {
     pub untold: u64,
     /// Those that did after they were given up.
     pub late: u64,
+    /// Wrong listings, and writes that were acknowledged and dropped.
+    pub lies: u64,
+    /// Requests that reached the wrong folder.
+    pub misplaced: u64,
 }
 
 struct State {
     names: BTreeMap<String, Vec<Change>>,
     rng: Rng,
     cut_off: BTreeSet<String>,
+    misplaced: BTreeSet<String>,
     is_unsound: bool,
-    /// By folder, when a removal was answered with an error last.
+    is_lying: bool,
+    /// By folder, when a removal was answered with an error last, or a listing hid what was to be removed.
     failed_removals: BTreeMap<String, Instant>,
     /// Names that were given to two different objects.
     reused: BTreeSet<String>,
@@ -99,7 +111,9 @@ impl SimStore {
             names: BTreeMap::new(),
             rng: Rng::with_seed(seed),
             cut_off: BTreeSet::new(),
+            misplaced: BTreeSet::new(),
             is_unsound: false,
+            is_lying: false,
             failed_removals: BTreeMap::new(),
             reused: BTreeSet::new(),
             counts: Counts::default(),
@@ -126,19 +140,37 @@ impl SimStore {
         self.lock().is_unsound = is_unsound;
     }
 
+    /// Sets whether listings are wrong and writes are dropped.
+    pub fn set_lying(&self, is_lying: bool) {
+        self.lock().is_lying = is_lying;
+    }
+
+    /// Sets whether `host` reaches another folder than the other hosts.
+    pub fn set_misplaced(&self, host: &str, is_misplaced: bool) {
+        let misplaced = &mut self.lock().misplaced;
+        if is_misplaced {
+            misplaced.insert(host.to_owned());
+        } else {
+            misplaced.remove(host);
+        }
+    }
+
     /// Ends every fault. What was given up may still take place.
     pub fn heal(&self) {
         let mut state = self.lock();
         state.cut_off.clear();
-        state.is_unsound = false;
+        state.misplaced.clear();
+        (state.is_unsound, state.is_lying) = (false, false);
     }
 
     /// What is there in the end, by name.
     pub fn objects(&self) -> Vec<Object> {
         let state = self.lock();
-        let last = state.names.iter().filter_map(|(name, changes)| Some((name, changes.last()?)));
-        let there = last.filter_map(|(name, Change { at, content })| {
-            Some(Object { name: name.clone(), at: *at, content: content.clone()? })
+        let names = state.names.iter().filter(|(name, _)| !name.starts_with(ELSEWHERE));
+        let there = names.filter_map(|(name, changes)| {
+            // Writing it again changes nothing.
+            let first = changes.iter().rev().take_while(|change| change.content.is_some()).last()?;
+            Some(Object { name: name.clone(), at: first.at, content: first.content.clone()? })
         });
         there.collect()
     }
@@ -216,6 +248,28 @@ impl State {
         changes.insert(place, Change { at, content });
     }
 
+    /// Lists the objects directly in `folder`.
+    fn list(&mut self, folder: &str, mut at: Instant) -> Vec<String> {
+        let lie = self.is_lying.then(|| self.rng.u8(..10));
+        if lie == Some(0) {
+            at = at.checked_sub(Duration::from_millis(self.rng.u64(1..=STALE_MS))).unwrap_or(at);
+        }
+        let mut names = self.names_in(&format!("{folder}/"), at);
+        names.retain(|name| !name.contains('/'));
+        match lie {
+            Some(0) => {}
+            Some(1) => names.clear(),
+            Some(2) => names.truncate(self.rng.usize(..names.len().max(1))),
+            Some(lie @ 3..=6) => {
+                omit_manifests(&mut names, lie % 2 == 0);
+                self.failed_removals.insert(folder.to_owned(), Instant::now());
+            }
+            _ => return names,
+        }
+        self.counts.lies += 1;
+        names
+    }
+
     /// What `name` held at that time.
     fn content(&self, name: &str, at: Instant) -> Option<&Bytes> {
         let changes = self.names.get(name)?;
@@ -234,6 +288,26 @@ impl State {
     }
 }
 
+/// Omits the manifests of earlier leaders. With `only_newest`, their last one alone if its predecessor is still there,
+/// which then looks like the newest.
+fn omit_manifests(names: &mut Vec<String>, only_newest: bool) {
+    let generation = |name: &str| -> Option<(u32, u32)> {
+        let (epoch, write) = name.strip_suffix(".manifest")?.split_once('-')?;
+        epoch.parse().ok().zip(write.parse().ok())
+    };
+    let mut earlier: Vec<(u32, u32)> = names.iter().filter_map(|name| generation(name)).collect();
+    let Some(&(last_epoch, _)) = earlier.last() else { return };
+    earlier.retain(|(epoch, _)| *epoch < last_epoch);
+    if let [.., before, newest] = earlier[..]
+        && only_newest
+        && newest == (before.0, before.1 + 1)
+        && before.1 > 0
+    {
+        earlier = vec![newest];
+    }
+    names.retain(|name| generation(name).is_none_or(|it| !earlier.contains(&it)));
+}
+
 impl Fate {
     /// Waits for the answer.
     async fn end(self) -> io::Result<()> {
@@ -244,6 +318,14 @@ impl Fate {
 }
 
 impl Reached {
+    /// The name that a request of this host reaches.
+    fn resolve(&self, name: &str) -> String {
+        let mut state = self.store.lock();
+        let is_misplaced = state.misplaced.contains(&self.host);
+        state.counts.misplaced += u64::from(is_misplaced);
+        format!("{}{name}", if is_misplaced { ELSEWHERE } else { "" })
+    }
+
     /// Asks for something that changes nothing; the time at which that took place.
     async fn look(&self) -> io::Result<Instant> {
         let fate = self.store.lock().draw(&self.host);
@@ -252,6 +334,7 @@ impl Reached {
     }
 
     async fn content(&self, name: &str) -> io::Result<Bytes> {
+        let name = &self.resolve(name);
         let at = self.look().await?;
         let mut state = self.store.lock();
         state.counts.reads += 1;
@@ -262,11 +345,13 @@ impl Reached {
 #[async_trait]
 impl Store for Reached {
     async fn put(&self, name: &str, content: Vec<Chunk>) -> io::Result<()> {
-        let content = whole(&content)?;
+        let (name, content) = (&self.resolve(name), whole(&content)?);
         let fate = {
             let mut state = self.store.lock();
             let fate = state.draw(&self.host);
-            if let Some(at) = fate.at {
+            let is_dropped = state.is_lying && state.rng.u8(..8) == 0;
+            state.counts.lies += u64::from(is_dropped);
+            if let Some(at) = fate.at.filter(|_| !is_dropped) {
                 state.counts.puts += 1;
                 state.change(name, at, Some(content));
             }
@@ -289,21 +374,22 @@ impl Store for Reached {
     }
 
     async fn list(&self, folder: &str) -> io::Result<Vec<String>> {
+        let folder = self.resolve(folder);
         let at = self.look().await?;
-        let mut names = self.store.lock().names_in(&format!("{folder}/"), at);
-        names.retain(|name| !name.contains('/'));
-        Ok(names)
+        Ok(self.store.lock().list(&folder, at))
     }
 
     async fn remove(&self, name: &str) -> io::Result<()> {
+        let name = &self.resolve(name);
         let fate = {
             let mut state = self.store.lock();
             let fate = state.draw(&self.host);
             if let Some(at) = fate.at {
                 state.change(name, at, None);
             }
-            if !fate.is_told {
-                let folder = name.rsplit_once('/').map_or("", |(folder, _)| folder);
+            if !fate.is_told || name.starts_with(ELSEWHERE) {
+                let folder =
+                    name.trim_start_matches(ELSEWHERE).rsplit_once('/').map_or("", |(folder, _)| folder);
                 state.failed_removals.insert(folder.to_owned(), Instant::now());
             }
             fate
@@ -312,6 +398,7 @@ impl Store for Reached {
     }
 
     async fn clear(&self, folder: &str) -> io::Result<()> {
+        let folder = self.resolve(folder);
         let fate = {
             let mut state = self.store.lock();
             let fate = state.draw(&self.host);

@@ -14,8 +14,6 @@ pub struct RemoteCounts {
     pub copied: Counter,
     /// Segments that were.
     pub copies: Counter,
-    /// Copies, looks and deletions that failed.
-    pub failures: Counter,
     /// Bytes that were read for consumers.
     pub read: Counter,
     /// Reads.
@@ -66,6 +64,10 @@ pub struct RemoteInspection {
     pub deletions: u64,
     /// Bytes that are held in memory for readers.
     pub held: u64,
+    /// Partitions whose uploads are stalled.
+    pub stalled: u64,
+    /// Whether the last check of the location and the credentials failed.
+    pub is_location_failing: bool,
     /// How things stand.
     pub standing: Standing,
     /// The age of the oldest record that waits for its copy.
@@ -85,7 +87,6 @@ impl RemoteCounts {
         RemoteInspection {
             copied: self.copied.get(),
             copies: self.copies.get(),
-            failures: self.failures.get(),
             read: self.read.get(),
             reads: self.reads.get(),
             read_failures: self.read_failures.get(),
@@ -93,6 +94,7 @@ impl RemoteCounts {
             held: held as u64,
             standing,
             waits: Duration::from_millis(u64::try_from(waits).unwrap_or(0)),
+            ..RemoteInspection::default()
         }
     }
 }

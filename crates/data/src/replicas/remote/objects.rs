@@ -13,8 +13,8 @@ use store::Store;
 /// A partition's folder in the store.
 #[derive(Clone)]
 pub struct Objects {
-    store: Arc<dyn Store>,
-    folder: String,
+    pub(super) store: Arc<dyn Store>,
+    pub(super) folder: String,
 }
 
 /// Where the store has all of a topic. Topics of one name follow one another, and clusters may share a store.
@@ -23,7 +23,7 @@ pub fn topic_folder(cluster: &ClusterId, topic: TopicId, name: &str) -> String {
 }
 
 /// Any text as the name of one folder.
-fn as_folder(text: &str) -> String {
+pub(super) fn as_folder(text: &str) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || [b'-', b'_'].contains(&byte);
     text.bytes()
         .map(|byte| if plain(byte) { char::from(byte).into() } else { format!("%{byte:02X}") })
@@ -108,7 +108,7 @@ impl Objects {
         self.store.remove(&path).await
     }
 
-    fn path(&self, name: &impl ToString) -> String {
+    pub(super) fn path(&self, name: &impl ToString) -> String {
         format!("{}/{}", self.folder, name.to_string())
     }
 }

@@ -4,24 +4,51 @@
 //! write a batch twice once it leads. The store knows them as they were at the end of each copy, and the leader's
 //! log mostly begins at such an end. Elsewhere they stay strangers: a state of another moment would be wrong.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::{StreamExt, stream};
 use model::Offset;
+use tokio::time::{Instant, timeout_at};
 
-use crate::replicas::partition::Partition;
+use crate::replicas::partition::{Key, Partition};
 use crate::replicas::plane::Plane;
 
-/// A store that is slow does not hold up the other partitions.
+/// The fetcher's other partitions wait meanwhile, so all partitions share one deadline.
 const WAIT_MAX: Duration = Duration::from_secs(5);
+/// The same while the remote storage is known to fail.
+const WAIT_WHILE_FAILING_MAX: Duration = Duration::from_millis(500);
+/// Partitions that are read concurrently.
+const READS_MAX: usize = 64;
 
-/// The producers as they were at `end`, if the store knows.
-pub(super) async fn producers(plane: &Plane, partition: &Partition, end: Offset) -> Option<Vec<u8>> {
-    let remotes = plane.remotes.as_ref().filter(|_| partition.peek().settings.topic.remote.is_enabled)?;
-    let objects = remotes.objects(partition.key.0, &partition.name);
-    let read = tokio::time::timeout(WAIT_MAX, objects.producers_at(end)).await;
+/// The producer state of each partition at the given offset, where the remote storage has it.
+pub(super) async fn producers(
+    plane: &Plane,
+    wanted: Vec<(Arc<Partition>, Offset)>,
+) -> BTreeMap<Key, Vec<u8>> {
+    let wait = if plane.stalls.location_error().is_some() { WAIT_WHILE_FAILING_MAX } else { WAIT_MAX };
+    let deadline = Instant::now() + wait;
+    let reads = stream::iter(wanted).map(|(partition, end)| read(plane, partition, end, deadline));
+    let found: Vec<_> = reads.buffer_unordered(READS_MAX).collect().await;
+    found.into_iter().flatten().collect()
+}
+
+async fn read(
+    plane: &Plane,
+    partition: Arc<Partition>,
+    end: Offset,
+    deadline: Instant,
+) -> Option<(Key, Vec<u8>)> {
+    let is_needed = {
+        let state = partition.peek();
+        state.settings.topic.remote.is_enabled && end > Offset::ZERO
+    };
+    let objects = plane.remotes.as_ref().filter(|_| is_needed)?.objects(partition.key.0, &partition.name);
+    let read = timeout_at(deadline, objects.producers_at(end)).await;
     let read = read.unwrap_or_else(|late| Err(late.into()));
     let read = read.inspect_err(|error| {
-        tracing::warn!(partition = %partition.name, %error, "a new replica does not know who wrote before it");
+        tracing::warn!(partition = %partition.name, %error, "cannot restore producer state for a new replica");
     });
-    read.ok().filter(|producers| !producers.is_empty())
+    read.ok().filter(|producers| !producers.is_empty()).map(|producers| (partition.key, producers))
 }

@@ -251,14 +251,16 @@ impl Follow {
         let later = self.plane.options.clock.now().after(self.plane.options.config.replication.fetch_backoff);
         let plane = self.plane.clone();
         let leader = self.lane.id.leader;
+        let at = |offsets: &BTreeMap<(String, i32), Offset>, asked: &Asked| {
+            let name = asked.partition.name.topic.as_str().to_owned();
+            offsets.get(&(name, asked.partition.key.1.get())).copied()
+        };
+        let starts = lost.iter().filter_map(|asked| Some((asked.partition.clone(), at(&earliest, asked)?)));
+        let mut restored = restore::producers(&plane, starts.collect()).await;
         for asked in &lost {
-            let at = |offsets: &BTreeMap<(String, i32), Offset>| {
-                let name = asked.partition.name.topic.as_str().to_owned();
-                offsets.get(&(name, asked.partition.key.1.get())).copied()
-            };
-            let found = match (at(&earliest), at(&latest)) {
+            let found = match (at(&earliest, asked), at(&latest, asked)) {
                 (Some(earliest), Some(latest)) => {
-                    let producers = restore::producers(&plane, &asked.partition, earliest).await;
+                    let producers = restored.remove(&asked.partition.key);
                     let (plane, asked) = (plane.clone(), asked.clone());
                     let work = move || take::relocate(&plane, leader, &asked, earliest..latest, producers);
                     let moved = self.plane.options.blocking.run(work).await;

@@ -3,22 +3,22 @@
 //! What is found here lies before all that only the leader's own log has, so it is the first.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::Arc;
 
 use auth::{Operation, RequestContext, Resource};
 use log::FoundTimestamp;
 use metadata::Image;
 use model::{ErrorCode, Timestamp};
+use tokio::time::Instant;
 use wire::messages::ListOffsetsRequest;
-use wire::messages::list_offsets_request::ListOffsetsPartition;
 
 use super::{NEWEST, reads_batches};
-use crate::replicas::partition::{Key, Partition};
+use crate::replicas::partition::Key;
 use crate::replicas::plane::Plane;
-use crate::replicas::remote::Remotes;
+use crate::replicas::time_search;
 
-/// What the store has of each partition for which it was asked.
+/// The result for each tiered partition. `Ok(None)` means that the local log decides. A partition whose search needs a
+/// manifest that is not loaded yet is absent.
 pub(super) type Stored = BTreeMap<Key, Result<Option<FoundTimestamp>, ErrorCode>>;
 
 /// Looks for whatever `request` wants by time and the store may have.
@@ -28,8 +28,10 @@ pub(super) async fn search(
     asker: &RequestContext,
     request: &ListOffsetsRequest,
 ) -> Stored {
-    let mut stored = Stored::new();
-    let Some(remotes) = &plane.remotes else { return stored };
+    let (mut stored, received) = (Stored::new(), Instant::now());
+    if plane.remotes.is_none() {
+        return stored;
+    }
     for topic in &request.topics {
         let wanted = topic.partitions.iter().filter(|data| reads_batches(data));
         for data in wanted {
@@ -40,46 +42,12 @@ pub(super) async fn search(
             {
                 continue;
             }
-            let searching = search_one(plane, remotes, &partition, data);
-            let found = match tokio::time::timeout(remotes.config.search_max, searching).await {
-                Ok(Ok(found)) => Ok(found),
-                Ok(Err(error)) => {
-                    tracing::warn!(partition = %partition.name, %error, "a search in the remote storage failed");
-                    Err(ErrorCode::KafkaStorageError)
-                }
-                Err(_) => Err(ErrorCode::RequestTimedOut),
-            };
-            stored.insert(partition.key, found);
+            let time = (data.timestamp != NEWEST).then(|| Timestamp::new(data.timestamp));
+            match time_search::find(plane, &partition, time, received).await {
+                Err(ErrorCode::OffsetNotAvailable) => {}
+                found => drop(stored.insert(partition.key, found)),
+            }
         }
     }
     stored
-}
-
-async fn search_one(
-    plane: &Arc<Plane>,
-    remotes: &Remotes,
-    partition: &Arc<Partition>,
-    data: &ListOffsetsPartition,
-) -> io::Result<Option<FoundTimestamp>> {
-    let office = partition.peek().office().cloned();
-    let Some(manifest) = office.map(|office| office.manifest) else { return Ok(None) };
-    let Some(newest) = manifest.segments().iter().map(|segment| segment.newest).max() else {
-        return Ok(None);
-    };
-    let time = if data.timestamp == NEWEST {
-        let here = partition.clone();
-        let newest_here = move || {
-            here.look_ahead(|outline| outline.find(None));
-            here.peek().log.as_mut().map(log::Log::find_newest)
-        };
-        let found =
-            plane.options.blocking.run(newest_here).await.transpose().map_err(io::Error::other)?.flatten();
-        if found.is_some_and(|found| found.timestamp > newest) {
-            return Ok(None);
-        }
-        newest
-    } else {
-        Timestamp::new(data.timestamp)
-    };
-    remotes.objects(partition.key.0, &partition.name).find(&plane.options.blocking, &manifest, time).await
 }

@@ -11,6 +11,7 @@ use model::{ErrorCode, Offset, Timestamp};
 use tokio::time::Instant;
 
 use crate::replicas::partition::State;
+use crate::replicas::time_search;
 use crate::share::partition::{Phase, Serving, SharedPartition, kept};
 use crate::share::settings::Reset;
 use crate::share::states::{ShareState, StateBatch};
@@ -56,9 +57,10 @@ async fn try_load(shared: &Arc<SharedPartition>) -> Result<(SharePartition, i32)
             start
         }
     };
-    let begins = log_start(shared).await?;
     let log = {
         let mut replica = shared.partition.peek();
+        // Local records must not wait for the remote storage. Reads move the group's start once the log's is known.
+        let begins = replica.known_first_offset().unwrap_or(Offset::ZERO);
         let (log, _) = replica.lead_in(Some(shared.epoch)).map_err(|_| ErrorCode::NotLeaderOrFollower)?;
         begins..log.end()
     };
@@ -137,19 +139,12 @@ async fn first_offset(shared: &Arc<SharedPartition>) -> Result<Offset, ErrorCode
 
 /// The first record that is no older, of those that only the store of tiered topics has.
 async fn find_stored(shared: &SharedPartition, time: Timestamp) -> Result<Option<Offset>, ErrorCode> {
-    log_start(shared).await?;
-    let (plane, partition) = (&shared.plane, &shared.partition);
-    let office = {
-        let replica = partition.peek();
-        let local = replica.log.as_ref().map(log::Log::start);
-        replica.office().cloned().filter(|_| Some(replica.first_offset()) < local)
-    };
-    let Some((remotes, office)) = plane.remotes.as_ref().zip(office) else { return Ok(None) };
-    let objects = remotes.objects(partition.key.0, &partition.name);
-    let found = objects.find(&plane.options.blocking, &office.manifest, time).await;
-    let found = found.inspect_err(|error| {
-        tracing::warn!(partition = %partition.name, %error, "a search in the remote storage failed");
-    });
+    let search = || time_search::find(&shared.plane, &shared.partition, Some(time), Instant::now());
+    let mut found = search().await;
+    if matches!(found, Err(ErrorCode::OffsetNotAvailable)) {
+        log_start(shared).await?;
+        found = search().await;
+    }
     Ok(found.map_err(|_| ErrorCode::KafkaStorageError)?.map(|found| found.offset))
 }
 

@@ -1,45 +1,104 @@
-//! A leader's word on what the store has of its partition.
+//! Writes a partition's remote manifest, fenced by leader epoch.
 //!
 //! ```text
-//!   begin                         write
-//!   1. say that it has begun      1. write the manifest
-//!   2. look what there is         2. look for a later leader: the write counts if there is none
-//!   3. read the newest manifest   3. remove what no manifest names
-//!   4. hold it against the log
-//!   5. write its own
+//!   begin                              commit
+//!   1. announce the epoch              1. write the manifest
+//!   2. list the folder                 2. list the folder: committed if there is no later leader
+//!   3. read the newest manifest        3. delete obsolete objects
+//!   4. compare it with the log
+//!   5. commit a manifest
 //! ```
 //!
-//! Two leaders that overlap see each other: either the later one reads what the earlier wrote, or the earlier
-//! one finds that the later has begun, and its write does not count ([`remote::names`]). Nothing is deleted on
-//! any disk, here or there, before a write that says so counts.
+//! Two leaders that overlap see each other: either the later one reads what the earlier wrote, or the earlier one
+//! finds the later one's announcement and does not commit ([`remote::names`]). That relies on complete listings of the
+//! right location, so every listing is checked ([`ManifestWriter::list`]).
+//!
+//! Invariant: nothing is deleted, locally or remotely, before a manifest that allows it is committed.
 
 use std::io;
-use std::sync::Arc;
 
+use futures_util::{StreamExt, TryStreamExt, stream};
 use log::LogError;
 use model::{LeaderEpoch, Mutant, Offset, Timestamp};
-use remote::names::{Generation, Name};
-use remote::{ContentError, Epochs, LocalLog, Manifest};
+use remote::names::{Generation, Name, SegmentId};
+use remote::{ContentError, Epochs, Gap, IncompleteListing, Listing, LocalLog, LogStart, Manifest, RECOVER};
 
 use crate::replicas::partition::{Partition, Refused};
-use crate::replicas::remote::{Objects, Office};
+use crate::replicas::plane::Plane;
+use crate::replicas::remote::{Objects, Office, PendingManifest, Remotes};
+use crate::replicas::stalls::StallCause;
 use crate::upkeep::remote::local;
+use crate::upkeep::remote::location::{self, LocationError};
 
-/// Why a step was not taken.
+/// Failed uploads that cannot be deleted, at which a leader stops uploading.
+const UNDELETED_UPLOADS_MAX: usize = 3;
+/// Segments that a recovery inspects concurrently.
+const INSPECTIONS_MAX: usize = 16;
+
+/// Why a step failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Trouble {
-    /// The store does not do what it should.
+    /// A request to the remote storage failed.
     #[error(transparent)]
     Store(#[from] io::Error),
+    /// The location is not the cluster's.
+    #[error(transparent)]
+    Location(#[from] LocationError),
+    /// A listing cannot be trusted.
+    #[error(transparent)]
+    Listing(#[from] IncompleteListing),
+    /// Records are missing between the manifest and the local log.
+    #[error(
+        "{gap}; nothing was deleted. To rebuild the manifest from the segments, create the object {folder}/{RECOVER}; \
+         to give up the older records, also delete records up to offset {}", .gap.end()
+    )]
+    Gap {
+        /// The missing records.
+        gap: Gap,
+        /// The partition's folder.
+        folder: String,
+    },
+    /// Another leader writes to the folder, and the metadata does not name it.
+    #[error(
+        "{folder}/{found} was written by another leader in epoch {}, and the cluster metadata has epoch {epoch}; stop \
+         any copy of this cluster that uses the same location, then move such manifests out of the folder", .found.epoch
+    )]
+    Fenced {
+        /// The other leader's last write.
+        found: Generation,
+        /// This leader's epoch.
+        epoch: LeaderEpoch,
+        /// The partition's folder.
+        folder: String,
+    },
+    /// A segment is due, but not all of its records are committed and decided.
+    #[error(
+        "the last stable offset stays at {0}; look for an open transaction, or for fewer replicas in the ISR than min.insync.replicas"
+    )]
+    Unstable(Offset),
     /// The log cannot be read.
     #[error(transparent)]
     Log(#[from] LogError),
     /// Records of the log are damaged.
     #[error("{0}; another replica may have them whole: move the partition's leadership there")]
     Records(#[from] ContentError),
-    /// Somebody else leads.
+    /// This broker knows that it no longer leads.
     #[error("another broker leads the partition")]
     Deposed,
+}
+
+impl Trouble {
+    /// The kind of stall that it causes.
+    pub fn cause(&self) -> Option<StallCause> {
+        Some(match self {
+            Self::Store(_) | Self::Location(_) | Self::Listing(_) => StallCause::Storage,
+            Self::Gap { gap, .. } => StallCause::Gap(gap.end()),
+            Self::Fenced { .. } => StallCause::Fenced,
+            Self::Unstable(_) => StallCause::Unstable,
+            Self::Log(_) | Self::Records(_) => StallCause::LocalLog,
+            Self::Deposed => return None,
+        })
+    }
 }
 
 impl From<Refused> for Trouble {
@@ -51,145 +110,253 @@ impl From<Refused> for Trouble {
     }
 }
 
-/// Takes over what earlier leaders left in the store.
-pub async fn begin(
-    partition: &Partition,
-    objects: &Objects,
-    epoch: LeaderEpoch,
-    wall: Timestamp,
-) -> Result<Office, Trouble> {
-    objects.put_manifest(Generation::beginning(epoch), None).await?;
-    let names = objects.list().await?;
-    let manifests = manifests(&names);
-    if manifests.iter().any(|generation| generation.epoch > epoch) {
-        return Err(Trouble::Deposed);
-    }
-    let newest = manifests.into_iter().filter(|generation| !generation.is_beginning()).max();
-    let mut manifest = match newest {
-        Some(newest) => objects.manifest(newest).await?,
-        None => Manifest::new(Offset::ZERO),
-    };
-    hold_against_log(partition, &mut manifest, epoch, wall)?;
-    write(partition, objects, (epoch, newest), manifest).await
+/// The leader of one partition in one epoch.
+pub struct ManifestWriter<'a> {
+    /// The broker.
+    pub plane: &'a Plane,
+    /// Its remote storage.
+    pub remotes: &'a Remotes,
+    /// The partition.
+    pub partition: &'a Partition,
+    /// The partition's folder.
+    pub objects: &'a Objects,
+    /// The leader's epoch.
+    pub epoch: LeaderEpoch,
 }
 
-/// The log counts where it and the store tell different stories: what clients were told last is in it.
-fn hold_against_log(
-    partition: &Partition,
-    manifest: &mut Manifest,
-    epoch: LeaderEpoch,
-    wall: Timestamp,
-) -> Result<(), Trouble> {
-    let mut state = partition.peek();
-    let (log, _) = state.lead_in(Some(epoch))?;
-    let epochs = Epochs::new(log.leader_epochs());
-    let range = (log.start(), log.end());
-    if let Some(at) = manifest.parts_at(&LocalLog { range, epochs: &epochs }) {
-        tracing::error!(
-            partition = %partition.name, %epoch, offset = %at, stored = %manifest.end().unwrap_or(at),
-            "the remote storage has records that this leader lacks, or others; they are kept, and nobody reads them"
-        );
-        manifest.part_from(at);
+impl ManifestWriter<'_> {
+    /// Takes over the manifest of earlier leaders.
+    pub async fn begin(&self) -> Result<Office, Trouble> {
+        let listing = self.announce().await?;
+        let mut found = self.read_newest(&listing).await?;
+        found.iter_mut().try_for_each(|manifest| self.set_divergent_apart(manifest))?;
+        let (start, keep) = (self.log_start()?, local::keep(&self.partition.peek()));
+        let mut manifest = match start.check(found.as_ref(), &listing, &keep, self.plane.options.clock.wall())
+        {
+            Ok(()) => found.unwrap_or_default(),
+            Err(_) if Mutant::MissingManifestTrusted.is_planted() => found.unwrap_or_default(),
+            Err(_) if listing.requests_recovery() => {
+                self.recover(found.unwrap_or_default(), &listing, &start).await?
+            }
+            Err(gap) => return Err(self.gap(gap)),
+        };
+        if manifest.end().is_none_or(|end| end < start.local) {
+            manifest.begin_at(start.local);
+        }
+        self.write(listing.newest(), manifest).await
     }
-    if let Some(end) = manifest.end().filter(|&end| end < range.0) {
-        // Nobody reads those before the gap and then goes on behind it. Where a size is kept, or all of them are old,
-        // retention took records before they were copied, and with them all that the store has.
-        let is_retained =
-            local::keep(&state).bytes.is_some() || local::begins_at(&state, manifest, wall) >= range.0;
-        if !is_retained {
+
+    /// Commits `manifest` as the successor of the newest that was `found`.
+    pub async fn write(&self, found: Option<Generation>, manifest: Manifest) -> Result<Office, Trouble> {
+        let pending = self.partition.peek().remote.writes.prepare(self.epoch, found, manifest);
+        self.commit(pending).await
+    }
+
+    /// Writes a manifest, possibly again, and deletes the objects that it makes obsolete.
+    pub async fn commit(&self, pending: PendingManifest) -> Result<Office, Trouble> {
+        let listing = self.put(&pending).await?;
+        let obsolete = {
+            let state = self.partition.peek();
+            let named = state.remote.office(self.epoch).map(|old| old.manifest.ids()).unwrap_or_default();
+            listing.obsolete_segments(&pending.manifest, |id| {
+                let is_later = id.epoch > self.epoch && Mutant::DeposedManifestCounts.is_planted();
+                named.contains(&id) || state.remote.writes.has_failed(id) || is_later
+            })
+        };
+        // The next commit finds them again.
+        if let Err(error) = self.delete(&listing, pending.generation, obsolete).await {
+            self.plane.stalls.errors.add(1);
+            tracing::warn!(partition = %self.partition.name, %error, "cannot delete obsolete objects in the remote storage");
+        }
+        Ok(Office { epoch: self.epoch, manifest: pending.manifest })
+    }
+
+    /// Deletes all segments of a topic that is no longer tiered. An empty manifest stays, so that a delayed write
+    /// cannot become the newest.
+    pub async fn end(&self) -> Result<(), Trouble> {
+        if self.was_never_tiered().await? {
+            return Ok(());
+        }
+        let listing = self.announce().await?;
+        let start = self.partition.peek().lead_in(Some(self.epoch))?.0.start();
+        if Mutant::RemovedWhileNamed.is_planted() {
+            for id in listing.segments() {
+                self.objects.remove(&Name::Segment(*id)).await?;
+            }
+            return Ok(());
+        }
+        let pending = {
+            let (writes, empty) = (&mut self.partition.peek().remote.writes, Manifest::new(start));
+            let retried = writes.pending(self.epoch).filter(|pending| pending.manifest.ids().is_empty());
+            retried.unwrap_or_else(|| writes.prepare(self.epoch, listing.newest(), empty))
+        };
+        let listing = self.put(&pending).await?;
+        let segments = listing.segments().iter().copied().collect();
+        Ok(self.delete(&listing, pending.generation, segments).await?)
+    }
+
+    /// Checks the location after a failure, and restores the sentinel, which a lifecycle rule may have expired.
+    pub async fn resume(&self) -> Result<(), Trouble> {
+        location::require(self.plane, self.remotes, self.partition).await?;
+        if !self.objects.has_sentinel().await? {
+            self.objects.put_sentinel().await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes failed uploads before the next attempt, so that they do not pile up.
+    pub async fn discard_failed_uploads(&self) -> Result<(), Trouble> {
+        let mut failed = self.partition.peek().remote.writes.unfinished().to_vec();
+        if failed.is_empty() {
+            return Ok(());
+        }
+        let listing = self.list(None).await?;
+        let is_late =
+            |id: &&SegmentId| self.partition.peek().remote.writes.has_failed(**id) && !failed.contains(id);
+        let late: Vec<SegmentId> = listing.segments().iter().filter(is_late).copied().collect();
+        failed.extend(late);
+        let mut errors = Vec::new();
+        for id in failed {
+            match self.objects.remove(&Name::Segment(id)).await {
+                Ok(()) => self.partition.peek().remote.writes.discard(id),
+                Err(error) => errors.push(error),
+            }
+        }
+        errors.into_iter().nth(UNDELETED_UPLOADS_MAX - 1).map_or(Ok(()), |error| Err(error.into()))
+    }
+
+    /// Lists the folder, and checks that the listing is complete, of the cluster's location, and shows no other leader.
+    pub async fn list(&self, written: Option<Name>) -> Result<Listing, Trouble> {
+        let (verified, listing) =
+            tokio::join!(location::verify(self.plane, self.remotes), self.objects.listing());
+        verified?;
+        let listing = listing?;
+        if !Mutant::IncompleteListingTrusted.is_planted() {
+            listing.check(written)?;
+        }
+        let own = self.partition.peek().remote.writes.last().filter(|last| last.epoch == self.epoch);
+        // A copy of this cluster can lead in the same epoch.
+        let is_foreign = |found: &Generation| found.epoch > self.epoch || own.is_some_and(|own| *found > own);
+        match listing.last_write().filter(is_foreign) {
+            Some(found) if !Mutant::DeposedManifestCounts.is_planted() => {
+                Err(Trouble::Fenced { found, epoch: self.epoch, folder: self.objects.folder().to_owned() })
+            }
+            _ => Ok(listing),
+        }
+    }
+
+    async fn announce(&self) -> Result<Listing, Trouble> {
+        location::require(self.plane, self.remotes, self.partition).await?;
+        let announcement = Generation::beginning(self.epoch);
+        tokio::try_join!(self.objects.put_manifest(announcement, None), self.objects.put_sentinel())?;
+        self.list(Some(Name::Manifest(announcement))).await
+    }
+
+    async fn put(&self, pending: &PendingManifest) -> Result<Listing, Trouble> {
+        self.objects.put_manifest(pending.generation, Some(&pending.manifest)).await?;
+        let listing = self.list(Some(Name::Manifest(pending.generation))).await?;
+        self.partition.peek().remote.writes.commit(pending.generation);
+        Ok(listing)
+    }
+
+    /// Manifests go first, so that none remains that names a deleted segment.
+    async fn delete(
+        &self,
+        listing: &Listing,
+        current: Generation,
+        segments: Vec<SegmentId>,
+    ) -> io::Result<()> {
+        let manifests: Vec<_> = listing.obsolete_manifests(current).map(Name::Manifest).collect();
+        for name in manifests.into_iter().chain(segments.into_iter().map(Name::Segment)) {
+            self.objects.remove(&name).await?;
+        }
+        if listing.requests_recovery() {
+            self.objects.remove_recovery_request().await?;
+        }
+        Ok(())
+    }
+
+    /// Topics can have `remote.storage.enable=false` from the start. Nothing is written for them.
+    async fn was_never_tiered(&self) -> Result<bool, Trouble> {
+        let verified = location::verify(self.plane, self.remotes);
+        let (verified, listing, has_sentinel) =
+            tokio::join!(verified, self.objects.listing(), self.objects.has_sentinel());
+        verified?;
+        Ok(listing? == Listing::default() && !has_sentinel?)
+    }
+
+    async fn read_newest(&self, listing: &Listing) -> Result<Option<Manifest>, Trouble> {
+        for successor in listing.successors(self.epoch) {
+            if self.objects.has_manifest(successor).await? {
+                return Err(IncompleteListing(successor.to_string()).into());
+            }
+        }
+        let Some(newest) = listing.newest() else { return Ok(None) };
+        let committed = self.partition.peek().remote.writes.committed();
+        if let Some(committed) = committed.filter(|it| it.epoch == self.epoch && *it > newest) {
+            return Err(IncompleteListing(committed.to_string()).into());
+        }
+        Ok(Some(self.objects.manifest(newest).await?))
+    }
+
+    /// The log wins where it diverges from the manifest, because clients have seen it last.
+    fn set_divergent_apart(&self, manifest: &mut Manifest) -> Result<(), Trouble> {
+        let mut state = self.partition.peek();
+        let known_start = state.remote.start();
+        let (log, leader) = state.lead_in(Some(self.epoch))?;
+        // After lost disks or an unclean election, this leader reuses offsets that an earlier one deleted.
+        manifest.limit_start(leader.epoch_start().max(known_start).max(log.start()));
+        let epochs = Epochs::new(log.leader_epochs());
+        if let Some(at) = manifest.parts_at(&LocalLog { range: (log.start(), log.end()), epochs: &epochs }) {
             tracing::error!(
-                partition = %partition.name, from = %end, to = %range.0,
-                "records are neither in the remote storage nor on this broker's disk; the log begins behind them, and \
-                 older ones are kept, and nobody reads them"
+                partition = %self.partition.name, epoch = %self.epoch, offset = %at, stored = %manifest.end().unwrap_or(at),
+                "the remote storage has records that diverge from this leader's log; they are kept, but not served"
             );
-            manifest.part_from(Offset::ZERO);
+            manifest.part_from(at);
         }
-        manifest.begin_at(range.0);
+        Ok(())
     }
-    if manifest.end().is_none() {
-        manifest.begin_at(range.0);
-    }
-    Ok(())
-}
 
-/// Writes `manifest` down as the leader of `epoch`, behind the newest that was `found`. What the store has beside it
-/// goes.
-pub async fn write(
-    partition: &Partition,
-    objects: &Objects,
-    (epoch, found): (LeaderEpoch, Option<Generation>),
-    manifest: Manifest,
-) -> Result<Office, Trouble> {
-    let generation = partition.peek().remote.next_write(epoch, found);
-    objects.put_manifest(generation, Some(&manifest)).await?;
-    let names = objects.list().await?;
-    let is_deposed = manifests(&names).iter().any(|other| other.epoch > epoch);
-    if is_deposed && !Mutant::DeposedManifestCounts.is_planted() {
-        return Err(Trouble::Deposed);
+    fn log_start(&self) -> Result<LogStart, Trouble> {
+        let mut state = self.partition.peek();
+        let (deleted_below, when_enabled) = (state.remote.start(), state.remote.start_when_enabled());
+        let (log, _) = state.lead_in(Some(self.epoch))?;
+        let local = log.start();
+        let local_bytes = log.closed(local)?.iter().map(|it| it.bytes).sum::<u64>() + log.growing_bytes();
+        // A damaged first batch is reported when it is uploaded.
+        let first = log.find_timestamp(Timestamp::new(0)).ok().flatten();
+        Ok(LogStart {
+            local,
+            deleted_below,
+            when_enabled,
+            local_bytes,
+            first_timestamp: first.map(|it| it.timestamp),
+        })
     }
-    for name in names.iter().filter(|name| is_left(name, generation, &manifest)) {
-        // Whoever writes next finds it again.
-        if let Err(error) = objects.remove(name).await {
-            tracing::debug!(%error, "what is not needed any more stays in the remote storage for now");
-            break;
-        }
-    }
-    Ok(Office { epoch, manifest: Arc::new(manifest) })
-}
 
-/// Leaves no records in the store, and a manifest that says so: whoever leads when the topic is tiered again begins anew.
-pub async fn end(partition: &Partition, objects: &Objects, epoch: LeaderEpoch) -> Result<(), Trouble> {
-    let is_segment = |name: &Name| matches!(name, Name::Segment(_));
-    if is_empty(objects, &objects.list().await?).await? {
-        return Ok(());
+    /// Rebuilds the manifest from the segments, at an operator's request.
+    async fn recover(
+        &self,
+        mut old: Manifest,
+        listing: &Listing,
+        start: &LogStart,
+    ) -> Result<Manifest, Trouble> {
+        old.begin_at(start.deleted_below);
+        let ids: Vec<SegmentId> =
+            listing.segments().iter().copied().filter(|id| id.base < start.local).collect();
+        let inspections = stream::iter(ids).map(|id| self.objects.inspect(id));
+        let found = inspections.buffered(INSPECTIONS_MAX).try_collect().await?;
+        let local_epoch = self.partition.peek().lead_in(Some(self.epoch))?.0.epoch_at(start.local);
+        let mut manifest = old.rebuild(found, start.local, local_epoch).map_err(|gap| self.gap(gap))?;
+        self.set_divergent_apart(&mut manifest)?;
+        tracing::warn!(
+            partition = %self.partition.name, segments = manifest.segments().len(), start = %manifest.start(),
+            "rebuilt the manifest from the segments in the remote storage"
+        );
+        Ok(manifest)
     }
-    objects.put_manifest(Generation::beginning(epoch), None).await?;
-    let names = objects.list().await?;
-    let manifests = manifests(&names);
-    if manifests.iter().any(|generation| generation.epoch > epoch) {
-        return Err(Trouble::Deposed);
-    }
-    let start = partition.peek().lead_in(Some(epoch))?.0.start();
-    if Mutant::RemovedWhileNamed.is_planted() {
-        for name in names.iter().filter(|name| is_segment(name)) {
-            objects.remove(name).await?;
-        }
-        return Ok(());
-    }
-    write(partition, objects, (epoch, manifests.into_iter().max()), Manifest::new(start)).await?;
-    match objects.list().await?.iter().find(|name| is_segment(name)) {
-        Some(left) => Err(io::Error::other(format!("{left:?} cannot be removed")).into()),
-        None => Ok(()),
-    }
-}
 
-/// Whether there are no records, and nothing says that there are.
-async fn is_empty(objects: &Objects, names: &[Name]) -> io::Result<bool> {
-    if names.iter().any(|name| matches!(name, Name::Segment(_))) {
-        return Ok(false);
+    fn gap(&self, gap: Gap) -> Trouble {
+        Trouble::Gap { gap, folder: self.objects.folder().to_owned() }
     }
-    match manifests(names).into_iter().filter(|generation| !generation.is_beginning()).max() {
-        Some(newest) => Ok(objects.manifest(newest).await?.segments().is_empty()),
-        None => Ok(true),
-    }
-}
-
-/// Whether an object is older than the newest manifest, and no part of it. While a leader writes, it copies nothing: what
-/// it has of its own and does not name was given up.
-fn is_left(name: &Name, newest: Generation, manifest: &Manifest) -> bool {
-    match name {
-        Name::Manifest(other) => *other < newest && *other != Generation::beginning(newest.epoch),
-        Name::Segment(id) => {
-            let is_later = id.epoch > newest.epoch && !Mutant::DeposedManifestCounts.is_planted();
-            !is_later && !manifest.holds(*id)
-        }
-    }
-}
-
-fn manifests(names: &[Name]) -> Vec<Generation> {
-    let manifests = names.iter().filter_map(|name| match name {
-        Name::Manifest(generation) => Some(*generation),
-        Name::Segment(_) => None,
-    });
-    manifests.collect()
 }

@@ -2,17 +2,21 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
-use model::{LeaderEpoch, Offset, Timestamp};
-use remote::names::SegmentId;
+use model::{LeaderEpoch, Millis, Offset, Timestamp};
+use remote::names::{Name, SegmentId};
 use remote::{ContentError, CopyRules, Epochs, Manifest};
 
 use crate::replicas::partition::{Partition, State};
 use crate::replicas::plane::Plane;
-use crate::replicas::remote::{Objects, Office, Remotes};
+use crate::replicas::remote::{Office, PendingManifest, Remotes};
 use crate::upkeep::remote::copy::{Piece, copy};
-use crate::upkeep::remote::office::{self, Trouble};
+use crate::upkeep::remote::office::{ManifestWriter, Trouble};
 use crate::upkeep::remote::{epoch_of, local};
+
+/// A last stable offset that holds up an upload for this long is reported: twice the default transaction timeout.
+const UNSTABLE_MAX: Duration = Duration::from_secs(120);
 
 /// What came of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,60 +34,82 @@ enum Next {
     Nothing,
     /// Read what the store has.
     Begin,
+    /// Retry a manifest whose write failed.
+    Commit(PendingManifest),
     /// The log begins there now, and needs no more of the store than what lies behind.
     Delete(Offset),
     Copy(Box<Piece>, Epochs),
 }
 
-/// Takes the next step of `partition`, if this node leads it.
+/// Takes the next step of `partition`, if this node leads it. `is_retry` tells that the last one failed.
 pub async fn take(
     plane: &Arc<Plane>,
     remotes: &Remotes,
     partition: &Arc<Partition>,
+    is_retry: bool,
 ) -> Result<Step, Trouble> {
     let Some(epoch) = epoch_of(partition) else { return Ok(Step::Nothing) };
     let objects = remotes.objects(partition.key.0, &partition.name);
+    let writer = ManifestWriter { plane, remotes, partition, objects: &objects, epoch };
     if !partition.peek().settings.topic.remote.is_enabled {
-        return clear(plane, partition, &objects, epoch).await;
+        return clear(&writer).await;
     }
     let (looking, on) = (plane.clone(), partition.clone());
     let next = plane.options.blocking.run(move || decide(&looking, &on, epoch)).await?;
+    if is_retry && !matches!(next, Next::Nothing | Next::Begin) {
+        writer.resume().await?;
+    }
     let office = match next {
         Next::Nothing => return Ok(Step::Nothing),
-        Next::Begin => office::begin(partition, &objects, epoch, plane.options.clock.wall()).await?,
-        Next::Delete(start) => {
-            let office = current(partition, epoch)?;
-            let mut manifest = Manifest::clone(&office.manifest);
-            let gone = manifest.begin_at(start);
-            let (keep, wall) = (local::keep(&partition.peek()), plane.options.clock.wall());
-            let apart = manifest.drop_apart(|segment| keep.keeps(segment, wall));
-            let office = office::write(partition, &objects, (epoch, None), manifest).await?;
-            remotes.counts.deletions.add((gone.len() + apart.len()) as u64);
-            tracing::info!(partition = %partition.name, segments = gone.len(), %start, "remote retention");
-            office
-        }
-        Next::Copy(piece, epochs) => {
-            let office = current(partition, epoch)?;
-            let segment = copy(&plane.options.blocking, &objects, *piece).await?;
-            plane.throttles.copies.spend(plane.options.clock.now(), segment.bytes as usize);
-            let mut manifest = Manifest::clone(&office.manifest);
-            if manifest.end().is_none() {
-                // The log may begin within a batch.
-                let start = partition.peek().first_offset().max(segment.base());
-                if segment.end <= start {
-                    // It was deleted while it was copied; the next write removes the copy.
-                    return Ok(Step::More);
-                }
-                manifest.begin_at(start);
-            }
-            manifest.add(segment, &epochs);
-            let office = office::write(partition, &objects, (epoch, None), manifest).await?;
-            remotes.counts.copies.add(1);
-            remotes.counts.copied.add(u64::from(segment.bytes));
-            office
-        }
+        Next::Begin => writer.begin().await?,
+        Next::Commit(pending) => writer.commit(pending).await?,
+        Next::Delete(start) => delete(&writer, start).await?,
+        Next::Copy(piece, epochs) => match upload(&writer, *piece, &epochs).await? {
+            Some(manifest) => writer.write(None, manifest).await?,
+            None => return Ok(Step::More),
+        },
     };
     install(plane, partition, office)
+}
+
+async fn delete(writer: &ManifestWriter<'_>, start: Offset) -> Result<Office, Trouble> {
+    let ManifestWriter { plane, remotes, partition, epoch, .. } = *writer;
+    let mut manifest = Manifest::clone(&current(partition, epoch)?.manifest);
+    let gone = manifest.begin_at(start);
+    let (keep, wall) = (local::keep(&partition.peek()), plane.options.clock.wall());
+    let apart = manifest.drop_apart(|segment| keep.keeps(segment, wall));
+    remotes.counts.deletions.add((gone.len() + apart.len()) as u64);
+    tracing::info!(partition = %partition.name, segments = gone.len(), %start, "remote retention");
+    writer.write(None, manifest).await
+}
+
+/// Uploads a segment and returns the manifest that names it, unless its records were deleted meanwhile.
+async fn upload(
+    writer: &ManifestWriter<'_>,
+    piece: Piece,
+    epochs: &Epochs,
+) -> Result<Option<Manifest>, Trouble> {
+    let ManifestWriter { plane, remotes, partition, objects, epoch } = *writer;
+    let mut manifest = Manifest::clone(&current(partition, epoch)?.manifest);
+    writer.discard_failed_uploads().await?;
+    partition.peek().remote.writes.start_upload(piece.id);
+    let segment = copy(&plane.options.blocking, objects, piece).await?;
+    plane.throttles.copies.spend(plane.options.clock.now(), segment.bytes as usize);
+    // The next leader trusts even an uncommitted manifest, so it must not name an upload that was lost or misplaced.
+    writer.list(Some(Name::Segment(segment.id))).await?;
+    if manifest.end().is_none() {
+        // The log may begin within a batch.
+        let start = partition.peek().first_offset().max(segment.base());
+        if segment.end <= start {
+            return Ok(None);
+        }
+        manifest.begin_at(start);
+    }
+    partition.peek().remote.writes.finish_upload(segment.id);
+    manifest.add(segment, epochs);
+    remotes.counts.copies.add(1);
+    remotes.counts.copied.add(u64::from(segment.bytes));
+    Ok(Some(manifest))
 }
 
 /// What the office holds counts from now on: readers and the local log's retention go by it.
@@ -111,6 +137,9 @@ fn decide(plane: &Plane, partition: &Partition, epoch: LeaderEpoch) -> Result<Ne
     let mut state = partition.peek();
     state.lead_in(Some(epoch))?;
     close_old(&mut state, wall)?;
+    if let Some(pending) = state.remote.writes.pending(epoch) {
+        return Ok(Next::Commit(pending));
+    }
     let Some(office) = state.remote.office(epoch).cloned() else {
         let is_begun = local::backlog(&mut state).segments > 0
             || state.first_offset() > Offset::ZERO
@@ -125,7 +154,9 @@ fn decide(plane: &Plane, partition: &Partition, epoch: LeaderEpoch) -> Result<Ne
     if !is_needed || !keeps_apart || state.remote.start() > manifest.start() {
         return Ok(Next::Delete(start));
     }
-    let Some((range, newest)) = next_copy(&mut state, manifest, wall)? else { return Ok(Next::Nothing) };
+    let Some((range, newest)) = next_copy(&mut state, manifest, wall, plane.options.clock.now())? else {
+        return Ok(Next::Nothing);
+    };
     let (log, _) = state.lead_in(Some(epoch))?;
     let extract = log.extract(range.clone())?;
     if let Some(end) = manifest.end().filter(|&end| extract.base < end) {
@@ -152,6 +183,7 @@ fn next_copy(
     state: &mut State,
     manifest: &Manifest,
     wall: Timestamp,
+    now: Millis,
 ) -> Result<Option<(Range<Offset>, Timestamp)>, Trouble> {
     let topic = state.settings.topic.remote.clone();
     if topic.copies_no_more {
@@ -168,9 +200,15 @@ fn next_copy(
         bytes_behind: Some(topic.copy_lag_bytes),
         growing: log.growing_bytes(),
     };
-    let Some(mut range) = manifest.next_copy(&closed, &rules) else { return Ok(None) };
+    let (next, log_start) = (manifest.next_copy(&closed, &rules), log.start());
+    let is_held_up =
+        next.is_none() && manifest.next_copy(&closed, &CopyRules { stable: log.end(), ..rules }).is_some();
+    if state.remote.note_unstable(is_held_up.then_some(rules.stable), now) > UNSTABLE_MAX {
+        return Err(Trouble::Unstable(rules.stable));
+    }
+    let Some(mut range) = next else { return Ok(None) };
     // What lies below the log's start is deleted, and not copied.
-    range.start = range.start.max(log.start()).max(manifest.start());
+    range.start = range.start.max(log_start).max(manifest.start());
     let newest =
         closed.iter().find(|segment| segment.end == range.end).map_or(wall, |segment| segment.newest);
     Ok((range.start < range.end).then_some((range, newest)))
@@ -178,12 +216,8 @@ fn next_copy(
 
 /// The topic is not tiered any more, and shall have no records in the store: removes them, and once more what was under
 /// way then.
-async fn clear(
-    plane: &Plane,
-    partition: &Partition,
-    objects: &Objects,
-    epoch: LeaderEpoch,
-) -> Result<Step, Trouble> {
+async fn clear(writer: &ManifestWriter<'_>) -> Result<Step, Trouble> {
+    let ManifestWriter { plane, partition, epoch, .. } = *writer;
     let now = plane.options.clock.now();
     let (due, delay) = {
         let state = partition.peek();
@@ -191,7 +225,7 @@ async fn clear(
         (due, state.settings.topic.file_delete_delay)
     };
     let Some((_, is_first)) = due else { return Ok(Step::Nothing) };
-    office::end(partition, objects, epoch).await?;
+    writer.end().await?;
     let again = is_first.then(|| now.after(delay));
     partition.write().remote.clear(epoch, again);
     partition.waiters.wake();

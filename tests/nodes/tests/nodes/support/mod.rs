@@ -55,6 +55,8 @@ pub struct Cluster {
     disks: BTreeMap<i32, MemDisk>,
     /// A disk that every machine has mounted.
     pub shared: MemDisk,
+    /// Replaces the configured remote storage of the nodes that start from now on.
+    pub store: Option<Arc<dyn store::Store>>,
     /// What breaks invariants of every node.
     pub planted: Planted,
     nodes: BTreeMap<i32, Node>,
@@ -100,6 +102,7 @@ impl Cluster {
             size,
             disks: BTreeMap::new(),
             shared: MemDisk::new(),
+            store: None,
             planted: Planted::default(),
             nodes: BTreeMap::new(),
             dead: Vec::new(),
@@ -142,7 +145,7 @@ impl Cluster {
             boot: Some(format!("after {} power cuts", self.power_cuts.get(&id).copied().unwrap_or_default())),
             blocking: Blocking::Inline,
             authorizer: self.authorizer.clone(),
-            store: None,
+            store: self.store.clone(),
             threads: Threads::none(),
         };
         let node = Node::start(options).await.map_err(|error| error.to_string())?;

@@ -1,0 +1,107 @@
+//! Rebuilds a manifest from the segments in a partition's folder.
+//!
+//! The chain is built backward from the local log, so that it has the local log's history: leader epochs never
+//! decrease along it. A chain that would strand older segments behind a hole is rejected.
+
+use model::{LeaderEpoch, Offset};
+
+use crate::gap::Gap;
+use crate::manifest::{Epochs, Manifest, Segment};
+
+/// A segment as its own object describes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Recovered {
+    /// Its entry for the manifest.
+    pub segment: Segment,
+    /// The leader epochs of its records.
+    pub epochs: Epochs,
+}
+
+impl Manifest {
+    /// Chains `found` from the local log's start, which has `local_epoch`, back to the start of `self` at most.
+    pub fn rebuild(
+        &self,
+        mut found: Vec<Recovered>,
+        local: Offset,
+        local_epoch: Option<LeaderEpoch>,
+    ) -> Result<Self, Gap> {
+        found.retain(|it| it.segment.end > self.start);
+        found.sort_by_key(|it| it.segment.end);
+        let (mut chain, mut overlapping) = (Vec::<Recovered>::new(), Vec::new());
+        let (mut cursor, mut epoch) = (local, local_epoch);
+        while cursor > self.start {
+            overlapping.extend(found.drain(found.partition_point(|it| it.segment.end < cursor)..));
+            overlapping.retain(|it| it.segment.base() < cursor);
+            let last = Offset::new(cursor.get() - 1);
+            let fitting = overlapping.iter().filter(|it| epoch.is_none() || it.epochs.at(last) <= epoch);
+            let Some(next) = fitting.max_by_key(|it| (it.segment.id.epoch, it.segment.id.attempt)) else {
+                break;
+            };
+            // The last one is not truncated: the local log may start within a batch.
+            let end = if chain.is_empty() { next.segment.end } else { cursor };
+            (cursor, epoch) = (next.segment.base(), next.epochs.at(next.segment.base()));
+            chain.push(Recovered { segment: Segment { end, ..next.segment }, epochs: next.epochs.clone() });
+        }
+        if cursor > self.start && (chain.is_empty() || !found.is_empty() || !overlapping.is_empty()) {
+            let from = found.last().map_or(self.start, |it| it.segment.end);
+            return Err(Gap::NoSegment { from, to: cursor });
+        }
+        let mut rebuilt = Self::new(self.start.max(cursor));
+        for Recovered { segment, epochs } in chain.into_iter().rev() {
+            let within = epochs.starts().iter().copied().filter(|&(_, start)| start < segment.end);
+            rebuilt.add(segment, &Epochs::new(within));
+        }
+        let named = rebuilt.ids();
+        rebuilt.apart = self.apart.iter().filter(|it| !named.contains(&it.id)).copied().collect();
+        Ok(rebuilt)
+    }
+
+    /// The segments that have records below `offset`, as a manifest.
+    pub fn below(&self, offset: Offset) -> Self {
+        let count = self.segments.partition_point(|segment| self.start.max(segment.base()) < offset);
+        Self { segments: self.segments[..count].to_vec(), ..Self::new(self.start) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::{LeaderEpoch, Offset};
+
+    use super::Recovered;
+    use crate::manifest::tests::{manifest, show};
+    use crate::manifest::{Epochs, Manifest};
+
+    /// Rebuilds from segments given as (offsets, epoch), for a local log that starts at offset 30 in epoch 3.
+    fn check(start: i64, found: &[(&str, i32)], expected: &str) {
+        let recovered = |&(range, epoch): &(&str, i32)| {
+            let mut segment = manifest(range, &[]).segments()[0];
+            segment.id.epoch = LeaderEpoch::new(epoch);
+            Recovered { segment, epochs: Epochs::new([(segment.id.epoch, segment.base())]) }
+        };
+        let found = found.iter().map(recovered).collect();
+        let rebuilt =
+            Manifest::new(Offset::new(start)).rebuild(found, Offset::new(30), Some(LeaderEpoch::new(3)));
+        let shown = rebuilt.map(|it| format!("from {}: {}", it.start(), show(it.segments())));
+        assert_eq!(shown.unwrap_or_else(|gap| gap.to_string()), expected);
+    }
+
+    #[test]
+    fn overlapping_uploads_of_several_leaders_become_one_chain() {
+        check(0, &[("0..10", 1), ("10..20", 1), ("10..25", 2), ("20..35", 3)], "from 0: 0..10 10..20 20..35");
+        check(0, &[("10..20", 1), ("20..30", 1)], "from 10: 10..20 20..30");
+    }
+
+    #[test]
+    fn deleted_records_do_not_return() {
+        check(15, &[("0..10", 1), ("10..20", 1), ("20..30", 1)], "from 15: 10..20 20..30");
+        check(30, &[("0..10", 1)], "from 30: ");
+    }
+
+    #[test]
+    fn a_hole_or_a_foreign_history_is_reported() {
+        let hole = "no segment has the records from offset 10 up to offset 20";
+        check(0, &[("0..10", 1), ("20..30", 1)], hole);
+        check(0, &[("0..10", 1), ("10..20", 9), ("20..30", 1)], hole);
+        check(0, &[], "no segment has the records from offset 0 up to offset 30");
+    }
+}

@@ -1,0 +1,164 @@
+//! A cluster whose remote storage fails on demand, and helpers to inspect it.
+
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use log::Disk;
+use log::disk::write_atomically;
+use net::{Blocking, Chunk};
+use store::{Directory, Store};
+use wire::messages::{DescribeLogDirsRequest, ResponseKind, WireUuid};
+use wire::upload_stalls;
+
+use super::{TIERED, stored};
+use crate::support::mounted::MOUNT;
+use crate::support::records::{check_led, create_on, leader};
+use crate::support::{Client, Cluster};
+
+/// Long enough for several retries at the longest backoff.
+pub const RETRIES: Duration = Duration::from_secs(100);
+
+#[derive(Clone, Copy, Debug, Default)]
+pub enum Fault {
+    #[default]
+    None,
+    /// Listings have only the names that this accepts.
+    Lists(fn(&str) -> bool),
+    /// Writes of names with this suffix succeed, and return an error.
+    WritesFail(&'static str),
+    /// Writes of names with this suffix return success, and are dropped.
+    WritesVanish(&'static str),
+    /// No request returns.
+    Hangs,
+}
+
+pub struct FaultyStore {
+    inner: Directory,
+    fault: Mutex<Fault>,
+}
+
+impl FaultyStore {
+    pub fn set(&self, fault: Fault) {
+        *self.fault.lock().expect("no panic") = fault;
+    }
+
+    async fn fault(&self) -> Fault {
+        loop {
+            let fault = *self.fault.lock().expect("no panic");
+            if !matches!(fault, Fault::Hangs) {
+                return fault;
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+}
+
+#[async_trait]
+impl Store for FaultyStore {
+    async fn put(&self, name: &str, content: Vec<Chunk>) -> io::Result<()> {
+        match self.fault().await {
+            Fault::WritesVanish(suffix) if name.ends_with(suffix) => Ok(()),
+            Fault::WritesFail(suffix) if name.ends_with(suffix) => {
+                self.inner.put(name, content).await.and(Err(io::Error::other("the response was lost")))
+            }
+            _ => self.inner.put(name, content).await,
+        }
+    }
+
+    async fn read(&self, name: &str, range: Range<u64>) -> io::Result<Bytes> {
+        self.fault().await;
+        self.inner.read(name, range).await
+    }
+
+    async fn read_all(&self, name: &str) -> io::Result<Bytes> {
+        self.fault().await;
+        self.inner.read_all(name).await
+    }
+
+    async fn list(&self, folder: &str) -> io::Result<Vec<String>> {
+        let fault = self.fault().await;
+        let mut names = self.inner.list(folder).await?;
+        if let Fault::Lists(accepts) = fault {
+            names.retain(|name| accepts(name));
+        }
+        Ok(names)
+    }
+
+    async fn remove(&self, name: &str) -> io::Result<()> {
+        self.fault().await;
+        self.inner.remove(name).await
+    }
+
+    async fn clear(&self, folder: &str) -> io::Result<()> {
+        self.fault().await;
+        self.inner.clear(folder).await
+    }
+}
+
+/// Starts three nodes, of which 2 and 3 use the returned store and have the topic `t`. Also returns a client of node 1.
+pub async fn start(configs: &[(&str, &str)]) -> (Cluster, Arc<FaultyStore>, Client, WireUuid) {
+    let mut cluster = Cluster::start_configured(1, 3, TIERED).await;
+    let inner = Directory::new(Arc::new(cluster.shared.clone()), Blocking::Inline, PathBuf::from(MOUNT));
+    let store = Arc::new(FaultyStore { inner, fault: Mutex::default() });
+    cluster.store = Some(store.clone());
+    for node in [2, 3] {
+        restart(&mut cluster, node).await;
+    }
+    let client = cluster.client(1).await;
+    create_on(&client, "t", &[2, 3], configs).await;
+    check_led(&client, "t", "2 [2, 3]").await;
+    let (_, id) = leader(&client, "t").await;
+    (cluster, store, client, id)
+}
+
+pub async fn restart(cluster: &mut Cluster, node: i32) {
+    cluster.stop(node).await;
+    cluster.boot(node).await;
+    cluster.ready(node).await;
+}
+
+/// Kills node 2, and returns a client of node 3 once it leads.
+pub async fn fail_over(cluster: &mut Cluster, client: &Client) -> Client {
+    cluster.kill(2);
+    check_led(client, "t", "3 [3]").await;
+    cluster.client(3).await
+}
+
+/// The stalls that `kastle cluster check` would get from a broker.
+pub async fn stalls(client: &Client) -> String {
+    let request = upload_stalls::request(DescribeLogDirsRequest::default().with_topics(Some(Vec::new())));
+    let ResponseKind::DescribeLogDirs(response) = client.ask(4, request).await else { panic!("no response") };
+    upload_stalls::of(&response).join("\n")
+}
+
+/// Checks that `node` reports one stalled partition for `reason`, in the response and in the metrics.
+pub async fn check_stalled(cluster: &Cluster, node: i32, reason: &str) {
+    let metrics = || cluster.node(node).log_work().remote.expect("it has metrics");
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    let before = metrics().failures;
+    tokio::time::sleep(Duration::from_secs(31)).await;
+    let reported = stalls(&cluster.client(node).await).await;
+    assert!(reported.contains("uploads of t-0 are stalled") && reported.contains(reason), "{reported}");
+    assert!(metrics().stalled == 1 && metrics().failures > before, "{:?}", metrics());
+}
+
+/// The paths in the remote storage that end with `suffix`.
+pub fn objects(cluster: &Cluster, suffix: &str) -> Vec<PathBuf> {
+    stored(cluster).into_iter().filter(|path| path.ends_with(suffix)).map(PathBuf::from).collect()
+}
+
+pub fn remove_all(cluster: &Cluster, suffix: &str) {
+    objects(cluster, suffix).iter().for_each(|path| cluster.shared.remove_file(path).expect("it exists"));
+}
+
+/// Creates an empty object in the partition's folder.
+pub fn touch(cluster: &Cluster, name: &str) -> PathBuf {
+    let path = objects(cluster, "/end-of-listing")[0].with_file_name(name);
+    write_atomically(&cluster.shared, Path::new(&path), b"").expect("there is space");
+    path
+}

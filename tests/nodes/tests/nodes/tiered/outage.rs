@@ -1,0 +1,72 @@
+//! Reads of local records while the remote storage hangs.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::faulty::{Fault, fail_over, restart, start};
+use super::{CONFIGS, EARLIEST_LOCAL, LATEST, check_local, read, share, write};
+use crate::share_groups::join;
+use crate::support::content::read_committed_within;
+use crate::support::groups::Group;
+use crate::support::records::{check_led, configure, offset_at};
+use crate::support::{formatted, run};
+
+const MAX_TIMESTAMP: i64 = -3;
+const APPEND_TIME: (&str, &str) = ("message.timestamp.type", "LogAppendTime");
+/// The wall clock when a test cluster starts.
+const WALL_AT_START: i64 = 1_700_000_000_000;
+
+#[test]
+fn a_new_leader_serves_its_local_records_to_every_kind_of_consumer() {
+    run(async {
+        let begun = Instant::now();
+        let (mut cluster, store, client, id) =
+            start(&[CONFIGS[0], CONFIGS[1], CONFIGS[2], APPEND_TIME]).await;
+        let second = cluster.client(2).await;
+        write(&second, 0..40).await;
+        check_local(&second, 30).await;
+        configure(&client, 32, "recent", "share.auto.offset.reset", "by_duration:PT60S").await;
+        store.set(Fault::Hangs);
+        sleep(Duration::from_secs(100)).await;
+        let time =
+            WALL_AT_START + i64::try_from(begun.elapsed().as_millis()).expect("a test is short") - 1_000;
+        write(&second, 40..49).await;
+        sleep(Duration::from_secs(1)).await;
+        write(&second, 49..50).await;
+        let third = fail_over(&mut cluster, &client).await;
+        let local = offset_at(&third, "t", EARLIEST_LOCAL).await;
+        assert!((30..40).contains(&local), "{local}");
+        read(&third, id, local, 50).await;
+        assert_eq!(read_committed_within(&third, id, 40, 500).await.records.len(), 10);
+        for (asked, expected) in [(LATEST, 50), (time, 40), (MAX_TIMESTAMP, 49), (WALL_AT_START, -1)] {
+            assert_eq!(offset_at(&third, "t", asked).await, expected, "{asked}");
+        }
+        join(&cluster, &Group::new("recent"), &[0]).await;
+        share(&third, id, "recent", 40, 50).await;
+        // A follower with an empty disk copies the local log.
+        cluster.insert(2, formatted(2));
+        cluster.boot(2).await;
+        sleep(Duration::from_secs(10)).await;
+        check_led(&client, "t", "3 [2, 3]").await;
+        // A broker starts, leads and loads a share group's state.
+        restart(&mut cluster, 3).await;
+        check_led(&client, "t", "2 [2, 3]").await;
+        share(&cluster.client(2).await, id, "recent", 40, 50).await;
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_search_by_time_does_not_read_uploaded_segments_that_are_still_local() {
+    run(async {
+        let (cluster, store, _, _) = start(&[CONFIGS[0], CONFIGS[1], APPEND_TIME]).await;
+        let second = cluster.client(2).await;
+        write(&second, 0..40).await;
+        sleep(Duration::from_secs(5)).await;
+        assert_eq!(offset_at(&second, "t", super::LATEST_TIERED).await, 38);
+        store.set(Fault::Hangs);
+        assert_eq!(offset_at(&second, "t", WALL_AT_START).await, 0);
+        cluster.stop_all().await;
+    });
+}
