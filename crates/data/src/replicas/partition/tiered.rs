@@ -57,7 +57,9 @@ impl State {
     /// Where the newest epoch not above `epoch` ends, of those that only the store has records of.
     pub fn stored_epoch_end(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         let manifest = &self.office()?.manifest;
-        manifest.epochs().end_of(epoch, manifest.end()?)
+        // During an outage, retention deletes records beyond the manifest's end. Consumers may have read those.
+        let local = self.log.as_ref().map_or(Offset::ZERO, log::Log::start);
+        manifest.epochs().end_of(epoch, manifest.end()?.max(local))
     }
 
     /// Reads for a consumer, wherever the records are.

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use wire::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use wire::messages::{BrokerId, OffsetForLeaderEpochRequest, ResponseKind, topic};
 
 use super::faulty::{Fault, fail_over, restart, start};
 use super::{CONFIGS, EARLIEST_LOCAL, LATEST, check_local, read, share, write};
@@ -67,6 +69,34 @@ fn a_search_by_time_does_not_read_uploaded_segments_that_are_still_local() {
         assert_eq!(offset_at(&second, "t", super::LATEST_TIERED).await, 38);
         store.set(Fault::Hangs);
         assert_eq!(offset_at(&second, "t", WALL_AT_START).await, 0);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn an_epoch_does_not_end_before_records_that_retention_deleted_before_their_upload() {
+    run(async {
+        let (mut cluster, store, client, _) = start(&CONFIGS).await;
+        let second = cluster.client(2).await;
+        write(&second, 0..20).await;
+        check_local(&second, 12).await;
+        store.set(Fault::WritesFail(".segment"));
+        write(&second, 20..40).await;
+        let third = fail_over(&mut cluster, &client).await;
+        sleep(Duration::from_secs(1)).await;
+        store.set(Fault::Hangs);
+        write(&third, 40..80).await;
+        configure(&client, 2, "t", "retention.bytes", "1500").await;
+        check_local(&third, 45).await;
+        let partition =
+            OffsetForLeaderPartition::default().with_current_leader_epoch(-1).with_leader_epoch(0);
+        let asked = OffsetForLeaderTopic::default().with_topic(topic("t")).with_partitions(vec![partition]);
+        let request =
+            OffsetForLeaderEpochRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![asked]);
+        let ResponseKind::OffsetForLeaderEpoch(response) = third.ask(4, request).await else {
+            panic!("no response")
+        };
+        assert!(response.topics[0].partitions[0].end_offset >= 40, "{response:?}");
         cluster.stop_all().await;
     });
 }
