@@ -50,6 +50,22 @@ groups:
           summary: No controller is active; topics and leaders cannot change
           remedy: Start the controllers that are down. A majority of them has to reach each other.
 
+      - alert: KastleVoterNotInSync
+        expr: min by (replica) (kastle_quorum_voter_in_sync{job="kastle"}) == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Controller {{ $labels.replica }} is down, lags behind the metadata log or has lost its disk"
+          remedy: Run `kastle cluster check`, which names the cause and the fix.
+
+      - alert: KastleQuorumAtRisk
+        expr: min(kastle_quorum_spare_voters{job="kastle"}) <= 0 and min(kastle_quorum_voter_in_sync{job="kastle"}) == 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: The metadata quorum loses its majority if one more controller fails
+          remedy: Do not stop a controller. Repair the voters that `kastle cluster check` names.
+
       - alert: KafkaOfflinePartitions
         expr: max(kafka_controller_kafkacontroller_offlinepartitionscount{job="kastle"}) > 0
         for: 1m

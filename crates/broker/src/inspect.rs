@@ -17,7 +17,7 @@ use data::{JourneyEvent, LogWorkInspection, PartitionInspection, SharesInspectio
 use membership::{Registration, VersionedImage};
 use metrics::Times;
 use model::{NodeId, Offset, PartitionIndex, TopicId, TopicPartition};
-use quorum::QuorumInspection;
+use quorum::{QuorumDescription, QuorumInspection, Voters};
 
 use crate::client_metrics::{ClientMetrics, PushesInspection};
 use crate::node::Node;
@@ -205,14 +205,19 @@ impl Node {
         self.context().broker.as_ref().map(|broker| broker.data.unstable()).unwrap_or_default()
     }
 
-    /// How many records of the metadata log each replica lacks, as far as this node leads it.
-    pub async fn quorum_lag(&self) -> Vec<(NodeId, i64)> {
-        let Some(controller) = &self.context().controller else { return Vec::new() };
-        let Ok(described) = controller.quorum.describe().await else { return Vec::new() };
-        let all = || described.voters.iter().chain(&described.observers);
-        let end = all().find(|it| it.id == described.leader).and_then(|leader| leader.log_end);
-        let lag = |of: Offset| end.map_or(0, |end| end.since(of).max(0));
-        all().map(|it| (it.id, lag(it.log_end.unwrap_or(Offset::ZERO)))).collect()
+    /// The voters and observers of the metadata log, if this node leads it.
+    pub async fn describe_quorum(&self) -> Option<QuorumDescription> {
+        self.context().controller.as_ref()?.quorum.describe().await.ok()
+    }
+
+    /// Why the metadata quorum cannot do without this node now, if it cannot. Asks the other voters.
+    pub async fn quorum_restart_risk(&self) -> Option<String> {
+        self.context().controller.as_ref()?.quorum.restart_risk().await
+    }
+
+    /// The latest committed set of voters that this controller knows, and its index in the Raft log.
+    pub fn committed_voters(&self) -> Option<(u64, Voters)> {
+        self.context().controller.as_ref()?.quorum.committed_voters()
     }
 
     /// Whole batches of a partition's log on this node, committed or not, from the one that holds `from`

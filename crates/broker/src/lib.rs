@@ -33,4 +33,5 @@ pub use data::{Journey, JourneyEvent, Receiver, Stage, Written};
 pub use inspect::{CommittedOffset, GroupsInspection, Inspection, News, ReplicationInspection};
 pub use membership::{Registration, VersionedImage};
 pub use node::{Failure, Node, NodeOptions, StartError};
+pub use quorum::{QuorumDescription, VoterHealth};
 pub use server::RequestInspection;

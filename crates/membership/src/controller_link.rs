@@ -131,6 +131,14 @@ impl ControllerLink {
         }
     }
 
+    /// Returns once this node is the active controller.
+    pub async fn until_here(&self) {
+        let mut location = self.inner.location.clone();
+        if location.wait_for(|now| *now == ControllerLocation::Here).await.is_err() {
+            std::future::pending().await
+        }
+    }
+
     /// Asks the active controller, whoever that is or becomes, until `deadline`.
     pub async fn request(
         &self,
@@ -204,6 +212,7 @@ impl ControllerLink {
     ) -> Result<ResponseKind, LinkError> {
         match self.location() {
             ControllerLocation::Vacant => Err(LinkError::Vacant),
+            ControllerLocation::Here if is_for_quorum(request) => Err(LinkError::NotController),
             ControllerLocation::Here => {
                 let local = self.inner.local.as_ref().ok_or(LinkError::NotController)?;
                 let api = api_of(request)?;
@@ -255,6 +264,12 @@ async fn replaced(mut location: watch::Receiver<ControllerLocation>, asked: Cont
         std::future::pending().await
     }
     tokio::time::sleep(REPLACED_GRACE).await;
+}
+
+/// Whether the quorum handles the request, and not the controller loop.
+fn is_for_quorum(request: &RequestKind) -> bool {
+    use RequestKind::{AddRaftVoter, DescribeQuorum, RemoveRaftVoter, UpdateRaftVoter};
+    matches!(request, AddRaftVoter(_) | RemoveRaftVoter(_) | UpdateRaftVoter(_) | DescribeQuorum(_))
 }
 
 fn api_of(request: &RequestKind) -> Result<ApiKey, LinkError> {

@@ -18,6 +18,16 @@ pub enum Mutant {
     WipedVoterVotes,
     /// A voter whose disk is new counts as the one that the voters name.
     ReplacedDiskVotes,
+    /// A voter change is acknowledged before it is committed.
+    VoterChangeAckedEarly,
+    /// A leader decides on a voter change without confirming that it still leads.
+    StaleLeaderChangesVoters,
+    /// A voter that rejects the leader's requests is described as in sync.
+    RejectingVoterInSync,
+    /// The address that a voter announces is not used.
+    AnnouncedAddressIgnored,
+    /// The leader advises replacing a voter that was an observer before.
+    HealthyVoterBlamed,
     /// A leader that restarts goes on leading its old term.
     LeaderRestored,
     /// A log that an installed snapshot made obsolete is not cleared.
@@ -88,12 +98,17 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 38] = [
+    pub const ALL: [Self; 43] = [
         Self::PartitionSyncSkipped,
         Self::QuorumSyncSkipped,
         Self::VoteNotPersisted,
         Self::WipedVoterVotes,
         Self::ReplacedDiskVotes,
+        Self::VoterChangeAckedEarly,
+        Self::StaleLeaderChangesVoters,
+        Self::RejectingVoterInSync,
+        Self::AnnouncedAddressIgnored,
+        Self::HealthyVoterBlamed,
         Self::LeaderRestored,
         Self::LastPurgedDropped,
         Self::SnapshotIncomplete,

@@ -21,11 +21,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use broker::{
-    CommittedOffset, GroupsInspection, Inspection, LogWorkInspection, PushesInspection,
+    CommittedOffset, GroupsInspection, Inspection, LogWorkInspection, PushesInspection, QuorumDescription,
     ReplicationInspection, RequestInspection, SharesInspection, TrafficByTopic,
 };
 use metrics::Times;
-use model::{NodeId, TopicPartition};
+use model::TopicPartition;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::encoding::text::encode;
@@ -48,7 +48,7 @@ pub(crate) struct Scrape {
     /// `metrics.max.series`.
     pub(crate) series_max: usize,
     pub(crate) seen: Arc<Mutex<Inspection>>,
-    pub(crate) quorum_lag: Vec<(NodeId, i64)>,
+    pub(crate) quorum: Option<QuorumDescription>,
     pub(crate) requests: Vec<RequestInspection>,
     pub(crate) recent: Arc<Mutex<Recent>>,
     pub(crate) connections: BTreeMap<String, usize>,
@@ -106,7 +106,7 @@ impl Scrape {
         let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         let recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
         page.gauge("kastle_serving", "1 while the node serves its clients", i64::from(self.is_serving))?;
-        cluster::quorum(&seen, &self.quorum_lag, &mut page)?;
+        cluster::quorum(&seen, self.quorum.as_ref(), &mut page)?;
         if seen.quorum.log.is_some() {
             cluster::controller(&seen, self.replication.unclean_elections, &mut page)?;
         }

@@ -89,7 +89,7 @@ impl Pages {
             "/readyz" if purpose.is_some_and(|purpose| purpose != "restart") => {
                 Page::refusal(StatusCode::BAD_REQUEST, "the only value of `for` is `restart`")
             }
-            "/readyz" if purpose.is_some() => Page::verdict("it can be stopped", health::risk(&self.look())),
+            "/readyz" if purpose.is_some() => Page::verdict("it can be stopped", self.restart_risk().await),
             "/readyz" => {
                 let obstacle = health::obstacle(&self.look(), self.node.is_serving());
                 let ended = || health::ended(&self.node.certificate_ends(), SystemTime::now());
@@ -97,6 +97,15 @@ impl Pages {
             }
             "/metrics" => self.metrics().await,
             _ => Page::refusal(StatusCode::NOT_FOUND, "there is no such page"),
+        }
+    }
+
+    /// The risk of stopping the node now: to its partitions, or else to the metadata quorum.
+    async fn restart_risk(&self) -> Option<String> {
+        let of_partitions = health::risk(&self.look());
+        match of_partitions {
+            Some(risk) => Some(risk),
+            None => self.node.quorum_restart_risk().await,
         }
     }
 
@@ -135,7 +144,7 @@ impl Pages {
             series_max: self.node.config().metrics_series_max,
             groups: self.node.groups().await,
             shares: self.node.shares(),
-            quorum_lag: self.node.quorum_lag().await,
+            quorum: self.node.describe_quorum().await,
             dirs: self.dirs().await,
             process: process::look(),
             seen: self.seen.clone(),

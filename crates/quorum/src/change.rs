@@ -54,6 +54,11 @@ pub enum VoterError {
     /// The leader is new, or the last change is.
     #[error("the last change of the voters, or the leader's first record, is not committed yet; try again")]
     Unsettled,
+    /// The leader cannot confirm that it still leads, so its set of voters may be stale.
+    #[error(
+        "the leader of the metadata quorum cannot reach a majority of the voters; start those that are down"
+    )]
+    Unconfirmed,
     /// `controller.quorum.voters` says who votes.
     #[error(
         "the voters of this cluster are static (kraft.version is 0); have them live in the metadata log first: \
@@ -61,9 +66,7 @@ pub enum VoterError {
     )]
     Static,
     /// One with that id votes.
-    #[error(
-        "node {node} votes already, with directory {directory}; where its disk is new, remove that voter first"
-    )]
+    #[error("node {node} votes already, with directory {directory}")]
     Duplicate {
         /// The node.
         node: NodeId,
@@ -111,8 +114,8 @@ pub enum VoterError {
     /// It was not committed in time, and may be later.
     #[error("the change was not committed in time; it may be yet: describe the quorum before trying again")]
     TimedOut,
-    /// The quorum of this node has stopped, or refuses.
-    #[error("the metadata quorum refuses: {0}")]
+    /// The quorum of this node has stopped, before or after it appended the change.
+    #[error("{0}; the change may be committed yet: describe the quorum before trying again")]
     Raft(String),
 }
 
@@ -130,8 +133,9 @@ impl VoterError {
             | Self::Unsettled
             | Self::NotReady { .. }
             | Self::Behind { .. }
+            | Self::Unconfirmed
+            | Self::Raft(_)
             | Self::TimedOut => ErrorCode::RequestTimedOut,
-            Self::Raft(_) => ErrorCode::UnknownServerError,
         }
     }
 }
@@ -143,8 +147,15 @@ pub(crate) struct Situation {
     pub(crate) voters: Voters,
     /// That entry is committed, and one of the leader's own epoch.
     pub(crate) is_settled: bool,
-    /// Who was heard lately, the leader among them.
+    /// The voters that acknowledged the leader after the request arrived, and the leader.
     pub(crate) alive: BTreeSet<NodeId>,
+}
+
+impl Situation {
+    /// Whether a majority has confirmed the leader, so that no other leader has changed the voters.
+    pub(crate) fn is_confirmed(&self) -> bool {
+        self.alive.len() > self.voters.0.len() / 2
+    }
 }
 
 /// Who votes after `change`. A new voter counts as alive: whoever adds it asks it.

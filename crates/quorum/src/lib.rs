@@ -35,7 +35,7 @@ mod transport;
 mod voters;
 
 pub use change::{VoterChange, VoterError};
-pub use describe::{QuorumDescription, ReplicaState};
+pub use describe::{QuorumDescription, ReplicaState, VoterHealth};
 pub use errors::{APPEND_BYTES_MAX, APPEND_RECORDS_MAX, AppendError, OpenError, ReadError, Stopped};
 pub use inspect::{Ballot, QuorumInspection, RaftLogInspection};
 pub use machine::{CommittedBatch, LoadedSnapshot, StateMachine};

@@ -9,7 +9,7 @@ use model::{ClusterId, DirectoryId, Mutant, NodeId};
 pub use net::Blocking;
 use net::{Clock, Faults, Network};
 
-use crate::voters::Voters;
+use crate::voters::{Endpoint, Voters};
 
 /// Everything a voter is opened with.
 #[derive(Clone)]
@@ -28,6 +28,8 @@ pub struct QuorumOptions {
     pub bootstrap: Vec<(String, u16)>,
     /// The controller listener's name: which of a voter's endpoints is dialled.
     pub listener: String,
+    /// This controller's advertised address on that listener, which it announces after a move.
+    pub address: Option<Endpoint>,
     /// Where files live.
     pub disk: Arc<dyn Disk>,
     /// How peers are reached.

@@ -8,7 +8,6 @@ use bytes::Bytes;
 use model::{ClusterId, DirectoryId, LeaderEpoch, Mutant, NodeId, Timestamp};
 use net::{Clock, ConnectError, ConnectOptions, Connection, Network, Repeated};
 use proto::quorum::Route;
-use tokio::time::Instant;
 
 use crate::contact::Contact;
 use crate::voters::{Endpoint, Voter, Voters};
@@ -42,10 +41,12 @@ pub(crate) struct Peers {
 struct State {
     /// As the log has it.
     voters: Voters,
+    /// Addresses that voters announced and the log does not have yet.
+    announced: BTreeMap<NodeId, Endpoint>,
     /// The leader that is proved dead, by the epoch in which it led.
     dead_leader: Option<LeaderEpoch>,
-    /// When each peer last answered: for people, and to reckon with.
-    heard: BTreeMap<NodeId, (Timestamp, Instant)>,
+    /// When each peer last responded, even if with a rejection.
+    heard: BTreeMap<NodeId, Timestamp>,
     /// Why requests are refused, by peers and here: the same reason comes many times a second.
     refusals: BTreeMap<String, Repeated>,
 }
@@ -74,14 +75,11 @@ pub(crate) enum RouteError {
     Cluster { mine: ClusterId, theirs: String },
     #[error("this is node {mine}, the request is for node {theirs}; check the addresses of the voters")]
     Node { mine: NodeId, theirs: NodeId },
-    #[error(
-        "node {node} has directory {mine}, the voters say {theirs}: its disk was replaced; have the new one take \
-         its place by `kastle quorum replace {node}`"
-    )]
+    // Either side may have missed a voter change, so these two advise nothing; the leader does.
+    #[error("the request is for directory {theirs} of node {node}, which runs on directory {mine}")]
     MyDirectory { node: NodeId, mine: DirectoryId, theirs: DirectoryId },
     #[error(
-        "node {node} asks from directory {theirs}, the voters say {known}: its disk was replaced; have the new one \
-         take its place by `kastle quorum replace {node}`"
+        "node {node} sends from directory {theirs}, but the recipient knows it as a voter with directory {known}"
     )]
     TheirDirectory { node: NodeId, known: DirectoryId, theirs: DirectoryId },
     #[error("node {0} asks under this node's own id: two processes are configured as node {0}")]
@@ -118,7 +116,15 @@ impl Peers {
 
     /// The log says who votes.
     pub(crate) fn set_voters(&self, voters: Voters) {
-        self.lock().voters = voters;
+        let state = &mut *self.lock();
+        let before = &state.voters.0;
+        state.announced.retain(|id, _| before.get(id).is_none_or(|known| voters.0.get(id) == Some(known)));
+        state.voters = voters;
+    }
+
+    /// Dials `node` at `endpoint` until its entry in the log changes.
+    pub(crate) fn note_announced(&self, node: NodeId, endpoint: Endpoint) {
+        self.lock().announced.insert(node, endpoint);
     }
 
     pub(crate) fn voters(&self) -> Voters {
@@ -128,16 +134,11 @@ impl Peers {
     /// Notes that `node` answered.
     pub(crate) fn note_heard(&self, node: NodeId) {
         let now = self.clock.wall();
-        self.lock().heard.insert(node, (now, Instant::now()));
+        self.lock().heard.insert(node, now);
     }
 
     pub(crate) fn last_heard(&self, node: NodeId) -> Option<Timestamp> {
-        self.lock().heard.get(&node).map(|(at, _)| *at)
-    }
-
-    /// Whether `node` answered within `span`.
-    pub(crate) fn is_heard(&self, node: NodeId, span: Duration) -> bool {
-        self.lock().heard.get(&node).is_some_and(|(_, at)| at.elapsed() <= span)
+        self.lock().heard.get(&node).copied()
     }
 
     /// A request was refused for `reason`. How often that happened since it was last told, where it is to be told.
@@ -161,10 +162,13 @@ impl Peers {
         dead.is_some_and(|dead| dead < epoch && epoch.get() - dead.get() <= SUCCESSIONS_MAX)
     }
 
-    /// Where `node` listens, by the log or else by the config. One that is not in either yet is `known` to whoever
-    /// dials it.
-    fn endpoint(&self, node: NodeId, known: Option<&Voter>) -> Option<Endpoint> {
+    /// Where `node` listens: as it announced, else by the log, else by the config. One that is in none of them yet is
+    /// `known` to the caller.
+    pub(crate) fn endpoint(&self, node: NodeId, known: Option<&Voter>) -> Option<Endpoint> {
         let state = self.lock();
+        if let Some(announced) = state.announced.get(&node) {
+            return Some(announced.clone());
+        }
         let configured = self.configured.as_ref().and_then(|voters| voters.0.get(&node));
         let all = [state.voters.0.get(&node), configured, known];
         all.into_iter().flatten().find_map(|voter| voter.endpoint(&self.listener)).cloned()
@@ -299,8 +303,8 @@ mod tests {
         );
         check(&node(1, 501, 7), 1, &node(2, 502, 7), "this is node 2, the request is for node 1");
         check(&node(2, 502, 7), 2, &node(2, 502, 7), "two processes are configured as node 2");
-        check(&node(1, 999, 7), 2, &node(2, 502, 7), "its disk was replaced; have the new one");
-        check(&node(1, 501, 7), 2, &node(2, 999, 7), "node 2 has directory");
+        check(&node(1, 999, 7), 2, &node(2, 502, 7), "node 1 sends from directory");
+        check(&node(1, 501, 7), 2, &node(2, 999, 7), "of node 2, which runs on directory");
         assert!(node(2, 502, 7).check(None).is_err());
     }
 }

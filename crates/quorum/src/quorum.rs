@@ -3,6 +3,7 @@
 //! The quorum itself runs on one thread (`quorum::driver`); the handle may be used from
 //! any. Every wait has a deadline: a quorum without a majority answers, late but surely.
 
+mod announce;
 mod change;
 mod describe;
 mod driver;
@@ -11,6 +12,7 @@ mod observe;
 mod open;
 mod read;
 mod regain;
+mod restart;
 mod succeed;
 #[cfg(test)]
 mod tests;
@@ -36,6 +38,7 @@ use crate::errors::{APPEND_BYTES_MAX, APPEND_RECORDS_MAX, AppendError, OpenError
 use crate::level::Level;
 use crate::machine::StateMachine;
 use crate::options::QuorumOptions;
+use crate::peers::Peers;
 use crate::raft::types::{Proposal, voters_of};
 use crate::snapshot::Directory;
 use crate::snapshot_id::SnapshotId;
@@ -64,7 +67,8 @@ struct Shared {
     level: Arc<Level>,
     standing: Arc<Standing>,
     clock: Arc<dyn Clock>,
-    observers: Observers,
+    observers: Arc<Observers>,
+    peers: Arc<Peers>,
     append_timeout: Duration,
     election_timeout: Duration,
     /// With a leader elsewhere: one that brings the log here, and one that is asked for it.
@@ -205,6 +209,12 @@ impl Quorum {
     /// Who votes, as this node's log has it.
     pub fn voters(&self) -> Voters {
         voters_of(self.shared.metrics.borrow_watched().membership_config.membership())
+    }
+
+    /// The latest committed set of voters that this node knows, and its index in the Raft log.
+    pub fn committed_voters(&self) -> Option<(u64, Voters)> {
+        let committed = self.shared.metrics.borrow_watched().committed_membership_config.clone();
+        Some((committed.log_id().as_ref()?.index(), voters_of(committed.membership())))
     }
 
     /// Changes who votes, within `within`; only the leader can. Returns once that is committed, or, unless `waits`,

@@ -124,6 +124,11 @@ impl Store {
         (state.log.map.start_offset(), state.log.map.end_offset())
     }
 
+    /// Whether the first batch on disk has Raft index 0.
+    pub(crate) fn is_numbered_from_zero(&self) -> bool {
+        self.lock().log.map.first_index() == 0
+    }
+
     /// Why nothing is written any more, and where.
     pub(crate) fn failure(&self) -> Option<String> {
         self.lock().poisoned.as_ref().map(|reason| failure_in(&self.shared.dir, reason))

@@ -17,7 +17,7 @@ use wire::api::quorum as keys;
 use wire::header::RequestHeader;
 use wire::messages::{
     ApiKey, BrokerId, FetchRequest, FetchResponse, FetchSnapshotRequest, FetchSnapshotResponse, RequestKind,
-    ResponseKind, fetch_response, fetch_snapshot_response,
+    ResponseKind, fetch_response, fetch_snapshot_response, from_wire_uuid,
 };
 
 use crate::errors::OpenError;
@@ -76,6 +76,10 @@ pub(crate) struct Node {
     pub(crate) is_dynamic: bool,
     /// How often its disk was replaced by one with an id of its own.
     pub(crate) generation: u128,
+    /// Its host name, `n1` for node 1 unless it has moved.
+    pub(crate) host: String,
+    /// The hosts in `controller.quorum.bootstrap.servers`.
+    pub(crate) bootstrap: Vec<String>,
 }
 
 /// What runs while the node is up.
@@ -89,7 +93,19 @@ impl Node {
     pub(crate) fn new(id: i32, voters: &str, network: &PipeNetwork) -> Self {
         let voters = Voters::parse_static(voters, "CONTROLLER").expect("written by the test");
         let (disk, network, tuning) = (MemDisk::new(), network.clone(), Tuning::default());
-        Self { id, voters, disk, network, tuning, starts: 0, is_dynamic: false, generation: 0 }
+        let (host, bootstrap) = (format!("n{id}"), (1..=3).map(|id| format!("n{id}")).collect());
+        Self {
+            id,
+            voters,
+            disk,
+            network,
+            tuning,
+            starts: 0,
+            is_dynamic: false,
+            generation: 0,
+            host,
+            bootstrap,
+        }
     }
 
     /// A new disk in place of the old one, formatted with the same command.
@@ -117,7 +133,7 @@ impl Node {
 
     /// The node as voters know one of them.
     pub(crate) fn as_voter(&self) -> (NodeId, Voter) {
-        let (listener, host) = ("CONTROLLER".to_owned(), format!("n{}", self.id));
+        let (listener, host) = ("CONTROLLER".to_owned(), self.host.clone());
         let endpoint = Endpoint { listener, host, port: 9093 };
         (NodeId::new(self.id), Voter { directory: self.directory(), endpoints: vec![endpoint] })
     }
@@ -133,10 +149,11 @@ impl Node {
             } else {
                 VoterSource::Static(self.voters.clone())
             },
-            bootstrap: (1..=3).map(|id| (format!("n{id}"), 9093)).collect(),
+            bootstrap: self.bootstrap.iter().map(|host| (host.clone(), 9093)).collect(),
+            address: self.as_voter().1.endpoints.pop(),
             listener: "CONTROLLER".to_owned(),
             disk: Arc::new(self.disk.clone()),
-            network: Arc::new(self.network.host(&format!("n{}", self.id))),
+            network: Arc::new(self.network.host(&self.host)),
             clock: Arc::new(SystemClock::new()),
             seed: self.id as u64 * 1000 + self.starts,
             blocking: Blocking::Inline,
@@ -153,7 +170,7 @@ impl Node {
         self.starts += 1;
         let toy = Toy::default();
         let quorum = Quorum::open(self.options(), toy.clone()).await?;
-        let host = self.network.host(&format!("n{}", self.id));
+        let host = self.network.host(&self.host);
         let serving = tokio::task::spawn_local(serve(host, quorum.clone()));
         Ok(Running { quorum, toy, serving })
     }
@@ -166,7 +183,7 @@ impl Node {
 
     /// The process dies; its disk is the caller's.
     pub(crate) async fn end(&self, running: Running) {
-        self.network.kill(&format!("n{}", self.id));
+        self.network.kill(&self.host);
         running.serving.abort();
         running.quorum.shutdown().await;
     }
@@ -222,7 +239,10 @@ async fn fetch(quorum: &Quorum, request: &FetchRequest) -> ResponseKind {
         last_fetched_epoch: LeaderEpoch::from_wire(asked.last_fetched_epoch),
         current_leader_epoch: LeaderEpoch::from_wire(asked.current_leader_epoch),
         bytes_max: 1_000,
-        replica: Some((NodeId::new(request.replica_state.replica_id.0), Uuid::from_u128(9))),
+        replica: Some((
+            NodeId::new(request.replica_state.replica_id.0),
+            from_wire_uuid(asked.replica_directory_id),
+        )),
     };
     let mut read = quorum.read(&from);
     if matches!(&read, Ok(read) if read.outcome == ReadOutcome::Batches(Bytes::new())) {

@@ -8,6 +8,7 @@
 //! only makes and answers bodies. Every request says who asks whom, in which cluster
 //! and from which directory; one that is not meant for this node is refused.
 
+mod announced;
 mod client;
 mod convert;
 mod receive;

@@ -1,7 +1,8 @@
 //! `kastle quorum describe`: the metadata quorum's leader, and how far each replica has come.
 
 use clap::Args;
-use model::METADATA_TOPIC;
+use model::{LeaderEpoch, METADATA_TOPIC, NodeId, Offset, Timestamp};
+use quorum::{QuorumDescription, VoterHealth};
 use serde_json::{Value, json};
 use wire::messages::describe_quorum_request::{PartitionData as AskedPartition, TopicData as AskedTopic};
 use wire::messages::describe_quorum_response::{Node, PartitionData, ReplicaState};
@@ -10,9 +11,6 @@ use wire::messages::{DescribeQuorumRequest, from_wire_uuid, topic};
 use crate::client::{Cluster, Target, To, answer, check, converse, unexpected};
 use crate::failure::{Outcome, say};
 use crate::output;
-
-/// Voters are heard several times a second and observers every half; what is longer is worth telling.
-const SILENT_MS: i64 = 5_000;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -62,36 +60,52 @@ fn lag(quorum: &PartitionData, state: &ReplicaState) -> i64 {
     leader.map_or(0, |leader| (leader.log_end_offset - state.log_end_offset).max(0))
 }
 
-/// For how long the leader has not heard a replica, where that is long: one that is dead lacks nothing as long as
-/// nothing is written.
-fn silence(quorum: &PartitionData, state: &ReplicaState) -> Option<String> {
-    let leader = quorum.current_voters.iter().find(|voter| voter.replica_id == quorum.leader_id);
-    // The leader hears itself now.
-    let now = leader.map_or(state.last_fetch_timestamp, |leader| leader.last_fetch_timestamp);
-    let silent = now - state.last_fetch_timestamp;
-    if state.last_fetch_timestamp < 0 {
-        return Some("never heard".to_owned());
+/// The response in the quorum's own terms, which define the health of a voter.
+pub fn description(quorum: &PartitionData) -> QuorumDescription {
+    QuorumDescription {
+        leader: NodeId::new(quorum.leader_id.0),
+        epoch: LeaderEpoch::new(quorum.leader_epoch),
+        high_watermark: Offset::new(quorum.high_watermark),
+        voters: quorum.current_voters.iter().map(replica_state).collect(),
+        observers: quorum.observers.iter().map(replica_state).collect(),
     }
-    (silent > SILENT_MS).then(|| format!("silent for {} s", silent / 1_000))
 }
 
-/// How it stands with a replica.
-fn state(quorum: &PartitionData, state: &ReplicaState) -> String {
-    let known = if lag(quorum, state) == 0 { "caught up" } else { "behind" };
-    silence(quorum, state).unwrap_or_else(|| known.to_owned())
+fn replica_state(state: &ReplicaState) -> quorum::ReplicaState {
+    let time = |millis: i64| (millis >= 0).then(|| Timestamp::new(millis));
+    quorum::ReplicaState {
+        id: NodeId::new(state.replica_id.0),
+        directory: from_wire_uuid(state.replica_directory_id),
+        log_end: Offset::from_wire(state.log_end_offset),
+        last_fetch: time(state.last_fetch_timestamp),
+        last_caught_up: time(state.last_caught_up_timestamp),
+    }
 }
 
-/// The voters that were not heard lately, and for how long.
-pub fn silent_voters(quorum: &PartitionData) -> impl Iterator<Item = (i32, String)> {
-    let voters = quorum.current_voters.iter();
-    voters.filter_map(|voter| Some((voter.replica_id.0, silence(quorum, voter)?)))
+/// For how long the leader has not heard a replica.
+pub fn silence(quorum: &QuorumDescription, state: &quorum::ReplicaState) -> String {
+    let seconds = state.last_fetch.map(|at| quorum.millis_since(at) / 1_000);
+    seconds.map_or_else(|| "never heard".to_owned(), |seconds| format!("silent for {seconds} s"))
+}
+
+/// The state of a replica. One that is dead lacks nothing as long as nothing is written, so its lag comes last.
+fn state(quorum: &QuorumDescription, replica: &ReplicaState, lag: i64) -> String {
+    let replica = replica_state(replica);
+    if quorum.voters.contains(&replica) && matches!(quorum.health(&replica), VoterHealth::NewDirectory(_)) {
+        "disk lost".to_owned()
+    } else if !quorum.is_recent(replica.last_fetch) {
+        silence(quorum, &replica)
+    } else {
+        if lag == 0 { "caught up" } else { "behind" }.to_owned()
+    }
 }
 
 fn to_json(quorum: &PartitionData) -> Value {
+    let described = description(quorum);
     let one = |(role, replica): (&'static str, &ReplicaState)| {
         json!({
             "node": replica.replica_id.0, "directory": from_wire_uuid(replica.replica_directory_id).to_string(),
-            "role": role, "state": state(quorum, replica), "logEndOffset": replica.log_end_offset,
+            "role": role, "state": state(&described, replica, lag(quorum, replica)), "logEndOffset": replica.log_end_offset,
             "lag": lag(quorum, replica), "lastFetchTimestamp": replica.last_fetch_timestamp,
             "lastCaughtUpTimestamp": replica.last_caught_up_timestamp,
         })
@@ -105,6 +119,7 @@ fn to_json(quorum: &PartitionData) -> Value {
 fn show(quorum: &PartitionData) -> Outcome {
     let (leader, epoch, watermark) = (quorum.leader_id.0, quorum.leader_epoch, quorum.high_watermark);
     say(format_args!("leader {leader}  epoch {epoch}  high watermark {watermark}"))?;
+    let described = description(quorum);
     let row = |(role, replica): (&'static str, &ReplicaState)| {
         vec![
             replica.replica_id.0.to_string(),
@@ -112,7 +127,7 @@ fn show(quorum: &PartitionData) -> Outcome {
             role.to_owned(),
             replica.log_end_offset.to_string(),
             lag(quorum, replica).to_string(),
-            state(quorum, replica),
+            state(&described, replica, lag(quorum, replica)),
             replica.last_caught_up_timestamp.to_string(),
         ]
     };

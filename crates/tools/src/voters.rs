@@ -9,6 +9,8 @@ pub mod replace;
 
 use std::time::Duration;
 
+use model::{ErrorCode, Timestamp};
+use quorum::VoterHealth;
 use serde_json::json;
 use tokio::time::Instant;
 use wire::messages::describe_quorum_response::{Node, PartitionData, ReplicaState};
@@ -48,11 +50,19 @@ impl Quorum {
         self.partition.current_voters.iter().find(|state| state.replica_id.0 == node)
     }
 
-    /// The node of that id that follows and does not vote. One whose disk was replaced is remembered for a while: the
-    /// later one counts.
+    /// The health of the voter of that id.
+    fn health(&self, node: i32) -> Option<VoterHealth> {
+        let quorum = quorum_describe::description(&self.partition);
+        quorum.voters.iter().find(|voter| voter.id.get() == node).map(|voter| quorum.health(voter))
+    }
+
+    /// The node of that id that follows and does not vote. A leader remembers observers for minutes after they have
+    /// stopped, and an older release also remembers their former disks.
     fn observer(&self, node: i32) -> Option<&ReplicaState> {
         let named = self.partition.observers.iter().filter(|state| state.replica_id.0 == node);
-        named.max_by_key(|state| state.last_fetch_timestamp)
+        let quorum = quorum_describe::description(&self.partition);
+        let latest = named.max_by_key(|state| state.last_fetch_timestamp);
+        latest.filter(|state| quorum.is_recent(Some(Timestamp::new(state.last_fetch_timestamp))))
     }
 
     /// What makes the observer of that id a voter.
@@ -86,14 +96,17 @@ impl Quorum {
     }
 }
 
-/// A controller that was started is known after this long.
-const SHOWS_WITHIN: Duration = Duration::from_secs(3);
+/// A controller that was started is known after this long, and one that was stopped is no longer in sync.
+const SHOWS_WITHIN: Duration = Duration::from_secs(6);
 /// For how long the leader may wait for a new voter to catch up.
 const CHANGE_MAX_MS: i32 = 20_000;
 
 async fn add(cluster: &mut Cluster, request: AddRaftVoterRequest) -> Outcome {
-    let node = request.voter_id;
+    let (node, directory) = (request.voter_id, request.voter_directory_id);
     let response = answer!(AddRaftVoter, cluster.ask(To::Any, request).await?);
+    if response.error_code == ErrorCode::DuplicateVoter.code() && votes(cluster, node, directory).await? {
+        return Ok(());
+    }
     check(&format!("add controller {node}"), response.error_code, response.error_message.as_deref())
 }
 
@@ -101,7 +114,17 @@ async fn remove(cluster: &mut Cluster, node: i32, directory: WireUuid) -> Outcom
     let request = RemoveRaftVoterRequest::default().with_cluster_id(None);
     let request = request.with_voter_id(node).with_voter_directory_id(directory);
     let response = answer!(RemoveRaftVoter, cluster.ask(To::Any, request).await?);
+    if response.error_code == ErrorCode::VoterNotFound.code() && !votes(cluster, node, directory).await? {
+        return Ok(());
+    }
     check(&format!("remove controller {node}"), response.error_code, response.error_message.as_deref())
+}
+
+/// Whether that voter exists now. A request is sent again after an election, and the new leader rejects it if the
+/// first attempt was committed; the command has succeeded then.
+async fn votes(cluster: &mut Cluster, node: i32, directory: WireUuid) -> Outcome<bool> {
+    let quorum = Quorum::ask(cluster).await?;
+    Ok(quorum.voter(node).is_some_and(|voter| voter.replica_directory_id == directory))
 }
 
 /// Says what was done, and who votes now.
@@ -129,10 +152,13 @@ mod tests {
     fn a_new_voter_is_described_by_what_the_cluster_knows() {
         let listener = Listener::default().with_name(text("C")).with_host(text("n4")).with_port(9093);
         let node = |id| Node::default().with_node_id(BrokerId(id)).with_listeners(vec![listener.clone()]);
-        let observers = vec![replica(4, 40, 1), replica(4, 41, 2), replica(5, 50, 2)];
-        let voters = vec![replica(1, 10, 2)];
+        let observers =
+            vec![replica(4, 40, 8_000), replica(4, 41, 9_000), replica(5, 50, 9_000), replica(1, 11, 1_000)];
+        let voters = vec![replica(1, 10, 9_000)];
         let partition = PartitionData::default().with_current_voters(voters).with_observers(observers);
-        let quorum = Quorum { partition, nodes: vec![node(1), node(4)] };
+        let quorum =
+            Quorum { partition: partition.with_leader_id(BrokerId(1)), nodes: vec![node(1), node(4)] };
+        assert!(quorum.addition(1).is_err(), "a former disk of a voter must not replace it");
         let request = quorum.addition(4).expect("it follows");
         assert_eq!(request.voter_directory_id, WireUuid::from_u128(41), "the disk that it has now");
         assert_eq!(request.listeners[0].port, 9093);

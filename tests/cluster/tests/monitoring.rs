@@ -174,6 +174,28 @@ fn pages_tell_of_replicas_groups_and_what_keeps_a_node_from_serving() -> Result<
     Ok(())
 }
 
+#[test]
+fn a_voter_that_the_majority_needs_cannot_be_stopped() -> Result<()> {
+    let mut cluster = Cluster::start(Shape::of(3))?;
+    let first = pages(cluster.node(1))?;
+    let can_stop = || Ok(Some(get(&first, "/readyz?for=restart")?).filter(|it| it.0 != 200).map(|it| it.1));
+    until("ready for a restart", can_stop)?;
+    until_sum(&cluster, "kastle_quorum_spare_voters", 1)?;
+    cluster.node(3).kill()?;
+    let (status, why) = get(&first, "/readyz?for=restart")?;
+    assert!(status == 503 && why.contains("the metadata quorum would lose its majority"), "{why}");
+    let down = r#"kastle_quorum_voter_in_sync{replica="3"} 0"#;
+    until(down, || {
+        let mut metrics = String::new();
+        for node in [1, 2] {
+            metrics += &get(&pages(cluster.node(node))?, "/metrics")?.1;
+        }
+        Ok((!metrics.contains(down) || !metrics.contains("kastle_quorum_spare_voters 0")).then_some(metrics))
+    })?;
+    cluster.node(3).start()?;
+    until("ready for a restart again", can_stop)
+}
+
 /// The first value of a line that begins like this, on any node.
 fn value(cluster: &Cluster, line: &str) -> Result<Option<f64>> {
     for node in cluster.brokers() {
@@ -390,6 +412,8 @@ fn prometheus_reads_the_pages_for_each_panel_and_its_alerts_come_and_go() -> Res
     cluster.node(3).kill()?;
     for alert in [
         "KastleNodeDown",
+        "KastleVoterNotInSync",
+        "KastleQuorumAtRisk",
         "KafkaOfflinePartitions",
         "KafkaUnderReplicatedPartitions",
         "KafkaUnderMinIsrPartitions",

@@ -45,6 +45,35 @@ fn kafkas_tool_adds_and_removes_controllers_from_either_listener() -> Result<()>
 }
 
 #[test]
+fn a_new_disk_and_a_new_address_are_described_to_both_tools() -> Result<()> {
+    let mut shell = Shell::new()?;
+    shell.format(1, "--standalone")?;
+    for node in [2, 3] {
+        shell.format(node, "--no-initial-controllers")?;
+        shell.carry_out(&format!("kastle quorum add {node}"))?;
+    }
+    shell.carry_out("kill -9 %3")?;
+    shell.carry_out("rm -r data3")?;
+    shell.format(3, "--no-initial-controllers")?;
+    let problems = shell.carry_out("kastle cluster check").expect_err("a voter is lost").to_string();
+    assert!(problems.contains("run `kastle quorum replace 3`"), "{problems}");
+    if let Some(kafka) = Kafka::find()? {
+        let status = ["--bootstrap-server", &shell.address("19092"), "describe", "--status"];
+        kafka.check(QUORUM, &status, &["LeaderId:"])?;
+    }
+    shell.carry_out("kastle quorum replace 3")?;
+    shell.carry_out("kill %2")?;
+    let listener = format!("CONTROLLER://{}", shell.address("29093"));
+    let moved = format!("CONTROLLER://localhost:{}", cluster::free_port()?);
+    fs::write(shell.config(2), fs::read_to_string(shell.config(2))?.replace(&listener, &moved))?;
+    // This returns once the node serves.
+    shell.carry_out("kastle start node2.properties &")?;
+    let described = shell.carry_out("kastle quorum describe")?;
+    assert!(!described.contains("observer") && !described.contains("disk lost"), "{described}");
+    Ok(())
+}
+
+#[test]
 fn kafkas_tool_lets_static_voters_change() -> Result<()> {
     let Some(kafka) = Kafka::find()? else { return Ok(()) };
     let mut shell = Shell::new()?;

@@ -42,6 +42,7 @@ fn options(dir: &Path, directory: Uuid) -> QuorumOptions {
         voters: VoterSource::Formatted,
         bootstrap: Vec::new(),
         listener: "CONTROLLER".to_owned(),
+        address: None,
         disk: Arc::new(RealDisk),
         network: Arc::new(TcpNetwork),
         clock: Arc::new(SystemClock::new()),

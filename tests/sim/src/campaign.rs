@@ -124,7 +124,9 @@ pub fn hunt(mutants: &[Mutant], campaign: &Campaign, caught: impl Fn(&Caught)) -
         let faults = campaign.options.faults.clone().or_else(|| needs(mutant));
         let shares = campaign.options.shares || is_of_shares(mutant);
         let tiered = campaign.options.tiered || is_of_tiers(mutant);
-        let options = RunOptions { mutant: Some(mutant), faults, shares, tiered, ..campaign.options.clone() };
+        let is_idle = campaign.options.is_idle || is_of_voters(mutant);
+        let options =
+            RunOptions { mutant: Some(mutant), faults, shares, tiered, is_idle, ..campaign.options.clone() };
         let report = Campaign { options, stop_at_failure: true, ..campaign.clone() }.run(|_| ());
         let by = report.failures.into_iter().next();
         let found = Caught { mutant, seeds: report.seeds, by };
@@ -132,6 +134,11 @@ pub fn hunt(mutants: &[Mutant], campaign: &Campaign, caught: impl Fn(&Caught)) -
         found
     });
     hunts.collect()
+}
+
+/// Whether the operator's voter changes show it, without any client.
+fn is_of_voters(mutant: Mutant) -> bool {
+    matches!(needs(mutant).as_deref(), Some([Kind::VoterChanges | Kind::VoterMoves]))
 }
 
 /// Whether only a share group can show it.
@@ -160,6 +167,11 @@ fn needs(mutant: Mutant) -> Option<Vec<Kind>> {
         Mutant::ChecksumUnchecked => Some(vec![Kind::BitFlip, Kind::DiskLost]),
         // Only where voters live in the log do they know each other's directories.
         Mutant::ReplacedDiskVotes => Some(vec![Kind::DiskLost, Kind::VoterLeaves]),
+        Mutant::VoterChangeAckedEarly
+        | Mutant::StaleLeaderChangesVoters
+        | Mutant::RejectingVoterInSync
+        | Mutant::HealthyVoterBlamed => Some(vec![Kind::VoterChanges]),
+        Mutant::AnnouncedAddressIgnored => Some(vec![Kind::VoterMoves]),
         Mutant::MissingLogLeads => Some(vec![Kind::LogsRemoved]),
         // Somebody is deposed while it copies, and does not know.
         Mutant::DeposedManifestCounts => Some(vec![Kind::Pause, Kind::PartitionOne, Kind::StoreFails]),

@@ -23,7 +23,7 @@ use world::disk::{SimDisk, Torn};
 use world::network::SimNetwork;
 use world::{Process, SimClock, SimStore, trace};
 
-use crate::shape::Shape;
+use crate::shape::{CONTROLLER_PORTS, Shape};
 
 /// Where every machine keeps its logs.
 pub const DATA_DIR: &str = "/data";
@@ -73,6 +73,8 @@ pub struct Machine {
     boots: Cell<u32>,
     /// How many of its disk's syncs had failed when the last process began.
     failed_before: Cell<u64>,
+    /// How often its controller listener has moved.
+    moves: Cell<u64>,
 }
 
 /// How a machine stands.
@@ -110,6 +112,7 @@ impl Cluster {
                 powered: Cell::new(true),
                 boots: Cell::new(1),
                 failed_before: Cell::new(0),
+                moves: Cell::new(0),
             };
             (id, machine)
         });
@@ -144,7 +147,7 @@ impl Cluster {
         self.starts.set(self.starts.get() + 1);
         machine.failed_before.set(machine.disk.counts().failed_syncs);
         let options = NodeOptions {
-            config: self.shape.config(id),
+            config: self.shape.config(id, machine.controller_port()),
             disk: Arc::new(machine.disk.process()),
             network: Arc::new(self.network.host(&machine.name)),
             clock: Arc::new(machine.clock.clone()),
@@ -279,6 +282,7 @@ impl Cluster {
             let refusal = machine.refusal().unwrap_or_default();
             lacking.push(format!("node {} does not serve ({:?}) {refusal}", machine.id, machine.standing()));
         }
+        lacking.extend(self.missing_voters());
         let Some(picture) = self.newest_metadata() else { return lacking };
         for topic in picture.image.topics() {
             for (index, partition) in topic.partitions() {
@@ -294,6 +298,19 @@ impl Cluster {
             }
         }
         lacking
+    }
+
+    /// The controllers that the metadata log does not list as voters with their current directories and addresses.
+    fn missing_voters(&self) -> Vec<String> {
+        let known = self.machines.values().filter_map(|machine| machine.node()?.committed_voters());
+        let newest = known.max_by_key(|(index, _)| *index).filter(|_| self.shape.is_dynamic);
+        let Some((_, voters)) = newest else { return Vec::new() };
+        let is_listed = |machine: &Machine| {
+            let voter = voters.0.get(&machine.id).filter(|voter| voter.directory == machine.directory());
+            voter.is_some_and(|voter| voter.endpoints.iter().all(|at| at.port == machine.controller_port()))
+        };
+        let missing = self.shape.voters().filter(|id| !is_listed(self.machine(*id)));
+        missing.map(|id| format!("node {id} is not among the voters {voters} as it runs")).collect()
     }
 
     /// Whether `id` is in sync in every partition that it is a replica of, as far as anybody knows.
@@ -373,6 +390,21 @@ impl Machine {
     /// The id of its metadata directory.
     pub fn directory(&self) -> DirectoryId {
         directory_of(self.id, self.disk.counts().replaced)
+    }
+
+    /// Moves its controller listener to the other port, from the next boot on.
+    pub fn move_controller(&self) {
+        self.moves.set(self.moves.get() + 1);
+    }
+
+    /// How often its controller listener has moved.
+    pub fn moves(&self) -> u64 {
+        self.moves.get()
+    }
+
+    /// The port of its controller listener.
+    pub fn controller_port(&self) -> u16 {
+        CONTROLLER_PORTS[usize::from(self.moves.get() % 2 == 1)]
     }
 
     /// Why its node gave up, if it did.

@@ -8,6 +8,7 @@
 pub mod kind;
 mod split;
 mod strike;
+mod voters;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -85,6 +86,8 @@ pub struct Nemesis {
     failing: BTreeSet<NodeId>,
     /// Bits have flipped somewhere, and stay so.
     flipped: bool,
+    /// When the removal of a voter was last requested.
+    removal_sent: Option<Instant>,
 }
 
 /// What an episode struck, to be healed at its end.
@@ -105,7 +108,9 @@ impl Nemesis {
     ) -> Self {
         let mut kinds = only.map_or_else(|| Kind::draw(&mut rng), <[Kind]>::to_vec);
         if only.is_none() && cluster.shape.is_dynamic {
-            kinds.push(Kind::VoterLeaves);
+            // They are about half of what strikes there.
+            let share = kinds.len().div_ceil(Kind::OF_VOTERS.len());
+            kinds.extend(Kind::OF_VOTERS.into_iter().flat_map(|kind| vec![kind; share]));
         }
         if only.is_none() && cluster.shape.removes_logs {
             kinds.push(Kind::LogsRemoved);
@@ -127,6 +132,7 @@ impl Nemesis {
             deficient: BTreeSet::new(),
             failing: BTreeSet::new(),
             flipped: false,
+            removal_sent: None,
         }
     }
 

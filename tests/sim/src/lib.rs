@@ -4,6 +4,7 @@
 pub mod campaign;
 pub mod cluster;
 pub mod faults;
+pub mod logs;
 pub mod observe;
 mod panics;
 pub mod run;

@@ -36,6 +36,9 @@ struct Args {
     /// Tiered topics in each run, not only in one of fifteen.
     #[arg(long)]
     tiered: bool,
+    /// Run no clients, so that nothing but the faults writes metadata.
+    #[arg(long)]
+    idle: bool,
     /// Plant this bug, by its name in `model::Mutant`, or `all` of them in turn, and count the seeds
     /// until it is caught.
     #[arg(long)]
@@ -53,7 +56,6 @@ const WHOLE_FROM: u64 = 100;
 
 fn main() -> ExitCode {
     let args = Args::parse();
-    init_log();
     match act(&args) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
@@ -61,14 +63,6 @@ fn main() -> ExitCode {
             eprintln!("error: {error}");
             ExitCode::from(2)
         }
-    }
-}
-
-/// The nodes' own logs, where `KASTLE_LOG` asks for them.
-fn init_log() {
-    if let Ok(filter) = std::env::var("KASTLE_LOG") {
-        let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
-        log.without_time().with_ansi(false).init();
     }
 }
 
@@ -100,6 +94,7 @@ fn campaign(args: &Args) -> Result<Campaign, String> {
             faults,
             shares: args.shares,
             tiered: args.tiered,
+            is_idle: args.idle,
             is_traced: args.trace,
             ..RunOptions::default()
         },
@@ -142,7 +137,8 @@ fn run_seeds(campaign: &Campaign, trace: bool) -> bool {
         report.took.as_secs_f64(),
     );
     // A short run, or one with chosen faults, is not meant to cover everything.
-    let is_whole = report.seeds >= WHOLE_FROM && campaign.options.faults.is_none();
+    let is_whole =
+        report.seeds >= WHOLE_FROM && campaign.options.faults.is_none() && !campaign.options.is_idle;
     let short = match report.coverage.require(&minimums(report.seeds)) {
         Err(short) if is_whole => short,
         _ => Vec::new(),

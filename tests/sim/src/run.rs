@@ -27,8 +27,9 @@ use world::network::{self, SimNetwork};
 use world::store;
 use world::trace;
 
-use crate::cluster::{Cluster, Standing};
+use crate::cluster::{Cluster, Machine, Standing};
 use crate::faults::{FaultLog, Kind, Nemesis};
+use crate::logs;
 use crate::panics;
 use crate::shape::Shape;
 use crate::stored;
@@ -67,6 +68,8 @@ pub struct RunOptions {
     pub shares: bool,
     /// Whether each run has tiered topics; else few have.
     pub tiered: bool,
+    /// Whether no client runs, so that nothing but the faults writes metadata.
+    pub is_idle: bool,
     /// Whether what happens is written down, line by line.
     pub is_traced: bool,
     /// The bug that is planted.
@@ -80,6 +83,7 @@ impl Default for RunOptions {
             faults: None,
             shares: false,
             tiered: false,
+            is_idle: false,
             is_traced: false,
             mutant: None,
         }
@@ -116,6 +120,10 @@ pub struct Effects {
     pub stalls: u64,
     /// How often a voter was to leave the others.
     pub leaves: u64,
+    /// Voter changes that were acknowledged to the operator.
+    pub voter_changes: u64,
+    /// How often a controller listener moved to another port.
+    pub moves: u64,
     /// Of requests to the remote storage.
     pub store: store::Counts,
 }
@@ -143,6 +151,9 @@ impl Outcome {
 pub fn run(seed: u64, options: &RunOptions) -> Outcome {
     Mutant::plant(options.mutant);
     panics::collect();
+    logs::install();
+    // A run that ended without a verdict has left its advice.
+    logs::take_advice();
     let mut bytes = [0; 32];
     bytes[..8].copy_from_slice(&seed.to_be_bytes());
     let mut builder = Builder::new_current_thread();
@@ -174,6 +185,7 @@ pub fn run(seed: u64, options: &RunOptions) -> Outcome {
 struct Run {
     seed: u64,
     length: Duration,
+    is_idle: bool,
     begun: Instant,
     cluster: Rc<Cluster>,
     watch: Rc<RefCell<Watch>>,
@@ -187,7 +199,7 @@ impl Run {
         let mut rng = fastrand::Rng::with_seed(seed);
         let begun = Instant::now();
         let mut shape = Shape::draw(seed, &mut rng);
-        shape.is_dynamic |= options.faults.as_ref().is_some_and(|faults| faults.contains(&Kind::VoterLeaves));
+        shape.is_dynamic |= options.faults.iter().flatten().any(|kind| Kind::OF_VOTERS.contains(kind));
         shape.splits |= options.faults.as_ref().is_some_and(|faults| faults.contains(&Kind::SplitFailover));
         shape.shares |= options.shares;
         let is_of_store = |kind: &Kind| Kind::OF_STORE.contains(kind);
@@ -222,7 +234,17 @@ impl Run {
             work.topics.push(TopicPlan::forgetting());
         }
         let workload = Workload::new(work, surroundings, rng.u64(..));
-        Self { seed, length: options.length, begun, cluster, watch, nemesis, faults, workload }
+        Self {
+            seed,
+            length: options.length,
+            is_idle: options.is_idle,
+            begun,
+            cluster,
+            watch,
+            nemesis,
+            faults,
+            workload,
+        }
     }
 
     async fn drive(mut self) -> Outcome {
@@ -240,7 +262,7 @@ impl Run {
     /// Everything between the boot and the verdict.
     async fn harm(&mut self) {
         let stop = Stop::new();
-        let clients = self.workload.start(&stop);
+        let clients = if self.is_idle { Vec::new() } else { self.workload.start(&stop) };
         sleep(CALM).await;
         self.nemesis.run(Instant::now() + self.length).await;
         let whole = self.becomes_whole(CONVERGE_MAX, "a healed cluster").await;
@@ -252,7 +274,7 @@ impl Run {
                 Err(_) => self.watch.borrow_mut().violated("a client does not end".to_owned()),
             }
         }
-        if whole {
+        if whole && !self.is_idle {
             self.uploads_resume().await;
             let reading = self.workload.final_phase(READ_MAX).await;
             self.watch.borrow_mut().read(&reading);
@@ -360,6 +382,8 @@ impl Run {
             clock_error_ms: self.cluster.clock_error_ms(),
             stalls: self.faults.borrow().count(Kind::Stall),
             leaves: self.faults.borrow().count(Kind::VoterLeaves),
+            voter_changes: watch.voter_changes(),
+            moves: self.cluster.machines.values().map(Machine::moves).sum(),
             store: self.cluster.store.counts(),
         };
         let Verdict { violations, coverage } = verdict;

@@ -27,6 +27,8 @@ const REMOVES_EVERY: (u64, u64) = (13, 11);
 const SPLITS_EVERY: (u64, u64) = (14, 7);
 /// A metadata batch holds one or two partition changes.
 const SPLITTING: &str = "internal.metadata.max.batch.size.in.bytes=80\n";
+/// The ports between which a controller listener moves; it starts on the first.
+pub const CONTROLLER_PORTS: [u16; 2] = [9093, 9094];
 /// `log.cleaner.delete.retention.ms` where logs are compacted.
 pub const TOMBSTONE_RETENTION: Duration = Duration::from_secs(2);
 /// Files are begun and cleaned every few records, and tombstones are gone soon after.
@@ -131,13 +133,14 @@ impl Shape {
     }
 
     /// A node's configuration.
-    pub fn config(&self, id: NodeId) -> NodeConfig {
+    pub fn config(&self, id: NodeId, controller_port: u16) -> NodeConfig {
         let host = Self::host(id);
         let voters: Vec<String> =
             self.voters().map(|voter| format!("{voter}@{}:9093", Self::host(voter))).collect();
         let voters = match self.is_dynamic {
             true => {
-                let servers: Vec<&str> = voters.iter().filter_map(|it| Some(it.split_once('@')?.1)).collect();
+                let at = |port| self.voters().map(move |voter| format!("{}:{port}", Self::host(voter)));
+                let servers: Vec<String> = CONTROLLER_PORTS.into_iter().flat_map(at).collect();
                 let joins = id.get() <= self.voters;
                 format!(
                     "controller.quorum.bootstrap.servers={}\ncontroller.quorum.auto.join.enable={joins}",
@@ -147,7 +150,7 @@ impl Shape {
             false => format!("controller.quorum.voters={}", voters.join(",")),
         };
         let (roles, listeners) = if id.get() <= self.voters {
-            ("broker,controller", format!("PLAINTEXT://{host}:9092,CONTROLLER://{host}:9093"))
+            ("broker,controller", format!("PLAINTEXT://{host}:9092,CONTROLLER://{host}:{controller_port}"))
         } else {
             ("broker", format!("PLAINTEXT://{host}:9092"))
         };

@@ -9,12 +9,14 @@ use judge::coverage::{Coverage, Event, needless};
 use judge::invariants::{Invariants, Restart};
 use judge::promise::{FaultsSeen, Harm, Harmed, Promise, Span};
 use judge::view::{Key, NodeView, Part};
+use judge::voters::{Claim, VoterHistory, VoterKey};
 use model::{Millis, NodeId, Offset, TopicName, TopicPartition};
 use tokio::time::Instant;
 use world::trace;
 
 use crate::cluster::Cluster;
 use crate::faults::{FaultLog, Kind};
+use crate::logs;
 use crate::observe::{LogsOf, Observer};
 use crate::shape::Shape;
 use crate::verdict;
@@ -39,6 +41,8 @@ pub struct Watch {
     keys: BTreeMap<String, Key>,
     /// What befell disks.
     seen: FaultsSeen,
+    /// Kept where the voters are in the metadata log.
+    voters: Option<VoterHistory>,
     violations: Vec<String>,
     /// What every node held when the first rule was broken.
     picture: Vec<NodeView>,
@@ -66,6 +70,7 @@ impl Watch {
             heard: 0,
             keys: BTreeMap::new(),
             seen: FaultsSeen { voters: shape.voters().collect(), ..FaultsSeen::default() },
+            voters: shape.is_dynamic.then(VoterHistory::default),
             violations: Vec::new(),
             picture: Vec::new(),
             steps: (begun, 0),
@@ -89,6 +94,11 @@ impl Watch {
             }
             return;
         };
+        if let Some(history) = &mut self.voters
+            && let Some((index, voters)) = node.committed_voters()
+        {
+            history.committed(at, index, || voters.0.iter().map(|(id, it)| (*id, it.directory)).collect());
+        }
         let observer = self.observers.entry(id).or_insert_with(|| Observer::new(id, node));
         if let Some(view) = observer.look(node) {
             trace_view(view);
@@ -138,6 +148,25 @@ impl Watch {
             Harm::PowerLost | Harm::SyncFailed | Harm::LogsLost => {}
         }
         self.measure();
+    }
+
+    /// A controller's metadata directory is destroyed.
+    pub fn lost_directory(&mut self, disk: VoterKey) {
+        let now = self.now();
+        self.voters.iter_mut().for_each(|history| history.lost(now, disk));
+    }
+
+    /// The cluster has responded with `claim` to a request that was `sent` then.
+    pub fn claimed(&mut self, sent: Instant, claim: Claim) {
+        let (sent, now) = (Millis::default().after(sent - self.begun), self.now());
+        if let Some(history) = &mut self.voters {
+            history.claimed(sent, now, claim);
+        }
+    }
+
+    /// The number of voter changes that were acknowledged.
+    pub fn voter_changes(&self) -> u64 {
+        self.voters.as_ref().map_or(0, VoterHistory::acknowledged)
     }
 
     /// A node is in sync again wherever it is a replica. Flipped bits stay flipped.
@@ -229,6 +258,13 @@ impl Watch {
         let mut violations: Vec<String> =
             self.invariants.violations().iter().map(ToString::to_string).collect();
         violations.append(&mut self.violations);
+        if let Some(history) = &mut self.voters {
+            for (at, node) in logs::take_advice() {
+                let at = Millis::default().after(at - self.begun);
+                history.claimed(at, at, Claim::Replace(node));
+            }
+            violations.extend(history.judge());
+        }
         {
             let history = self.history.lock().expect("no holder of this lock panics");
             violations.extend(verdict::of_clients(&history, self.seen.clone(), faults));

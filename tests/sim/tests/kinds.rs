@@ -38,6 +38,8 @@ fn effect(kind: Kind, outcome: &Outcome) -> u64 {
         Kind::LogsRemoved => of_disks(outcome, |disk| disk.removed),
         Kind::SplitFailover => of_disks(outcome, |disk| disk.process_crashes).saturating_sub(1),
         Kind::VoterLeaves => outcome.effects.leaves,
+        Kind::VoterChanges => outcome.effects.voter_changes,
+        Kind::VoterMoves => outcome.effects.moves,
         Kind::StoreAway => outcome.effects.store.refused,
         Kind::StoreFails => outcome.effects.store.untold.min(outcome.effects.store.late),
         Kind::StoreLies => outcome.effects.store.lies,

@@ -10,6 +10,11 @@ use model::Mutant;
 fn planted_bugs_are_caught() {
     let mutants = [
         Mutant::VoteNotPersisted,
+        Mutant::VoterChangeAckedEarly,
+        Mutant::StaleLeaderChangesVoters,
+        Mutant::RejectingVoterInSync,
+        Mutant::AnnouncedAddressIgnored,
+        Mutant::HealthyVoterBlamed,
         Mutant::AckedBeforeWatermark,
         Mutant::MinIsrIgnored,
         Mutant::IsrCountedBeforeCommitted,

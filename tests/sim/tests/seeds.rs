@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use kastle_sim::campaign::{Campaign, Report, minimums};
+use kastle_sim::faults::Kind;
 use kastle_sim::run::{RunOptions, run};
 
 /// Seeds that failed once, each for another reason, with what they found. They run in full. When clients
@@ -100,6 +101,12 @@ fn share_groups_hold_in_forty_seeds() {
 #[test]
 fn tiered_topics_hold_in_twenty_seeds() {
     check(3_000_000, 20, RunOptions { tiered: true, ..RunOptions::default() });
+}
+
+#[test]
+fn voter_changes_in_an_idle_cluster_hold_in_twenty_seeds() {
+    let faults = Some(vec![Kind::VoterChanges, Kind::VoterMoves, Kind::KillOne]);
+    check(4_000_000, 20, RunOptions { faults, is_idle: true, ..RunOptions::default() });
 }
 
 #[test]

@@ -116,10 +116,7 @@ struct Ran {
 /// Runs the workload on a cluster for 20 virtual seconds; node `killed` is cut off after 6, dies
 /// after 7 and is back after 12.
 fn check(seed: u64, options: Options, killed: Option<i32>) -> Ran {
-    let _ = tracing_subscriber::fmt()
-        .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
-        .with_test_writer()
-        .try_init();
+    kastle_sim::logs::install();
     let mut builder = tokio::runtime::Builder::new_current_thread();
     builder.enable_time().start_paused(true).rng_seed(RngSeed::from_bytes(&seed.to_be_bytes()));
     let runtime = builder.build().expect("a runtime");

@@ -1,9 +1,9 @@
 //! DescribeQuorum: the voters and observers of the metadata log, as its leader sees them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use auth::{Operation, RequestContext, Resource};
-use membership::ControllerLocation;
 use metadata::Image;
 use model::{ErrorCode, METADATA_TOPIC, Timestamp};
 use quorum::{QuorumDescription, ReplicaState};
@@ -27,12 +27,8 @@ pub async fn at_broker(
     asker: RequestContext,
     request: DescribeQuorumRequest,
 ) -> ResponseKind {
-    match context.controllers.location() {
-        ControllerLocation::Here => handle(context, asker, request).await.into(),
-        ControllerLocation::At { .. } | ControllerLocation::Vacant => {
-            forward::handle(context, asker, request.into()).await
-        }
-    }
+    let local = || async { answer(&context, &asker, &request).await.map(Into::into) };
+    forward::to_quorum_leader(&context, &asker, &request.clone().into(), local).await
 }
 
 /// Answers as leader; anyone else says who that is not: NOT_LEADER_OR_FOLLOWER.
@@ -41,30 +37,34 @@ pub async fn handle(
     asker: RequestContext,
     request: DescribeQuorumRequest,
 ) -> DescribeQuorumResponse {
+    answer(&context, &asker, &request).await.unwrap_or_else(|| {
+        partition(
+            PartitionData::default()
+                .with_error_code(ErrorCode::NotLeaderOrFollower.code())
+                .with_leader_id(BrokerId(context.active_controller().map_or(-1, |node| node.get()))),
+        )
+    })
+}
+
+/// The response, or `None` if the request is valid and this node does not lead.
+pub async fn answer(
+    context: &Context,
+    asker: &RequestContext,
+    request: &DescribeQuorumRequest,
+) -> Option<DescribeQuorumResponse> {
     if let Err(code) = asker.check(Operation::Describe, Resource::CLUSTER) {
-        return DescribeQuorumResponse::default().with_error_code(code.code());
+        return Some(DescribeQuorumResponse::default().with_error_code(code.code()));
     }
-    let version = asker.version;
     let is_metadata = |name: &str, partition: i32| name == METADATA_TOPIC && partition == 0;
     let asked_right = request.topics.iter().all(|asked| {
         asked.partitions.iter().all(|part| is_metadata(&asked.topic_name, part.partition_index))
     });
     if !asked_right || request.topics.len() != 1 {
         let code = ErrorCode::UnknownTopicOrPartition.code();
-        return DescribeQuorumResponse::default().with_error_code(code);
+        return Some(DescribeQuorumResponse::default().with_error_code(code));
     }
-    let description = match &context.controller {
-        Some(controller) => controller.quorum.describe().await.ok(),
-        None => None,
-    };
-    match description {
-        Some(description) => describe(&description, &context.published.get().image, version),
-        None => partition(
-            PartitionData::default()
-                .with_error_code(ErrorCode::NotLeaderOrFollower.code())
-                .with_leader_id(BrokerId(context.active_controller().map_or(-1, |node| node.get()))),
-        ),
-    }
+    let description = context.controller.as_ref()?.quorum.describe().await.ok()?;
+    Some(describe(&description, &context.published.get().image, asker.version))
 }
 
 fn describe(description: &QuorumDescription, image: &Image, version: i16) -> DescribeQuorumResponse {
@@ -96,10 +96,10 @@ fn replica(state: &ReplicaState, has_directory: bool) -> WireReplica {
 }
 
 fn nodes(description: &QuorumDescription, image: &Image) -> Vec<Node> {
-    let registered = |state: &ReplicaState| image.controllers().find(|controller| controller.id == state.id);
-    // Controllers that wait to be added are among the observers; whoever adds one needs its addresses.
-    let all = description.voters.iter().chain(&description.observers);
-    let described = all.filter_map(registered).map(|controller| {
+    // Controllers that wait to be added are among the observers, and adding one takes its addresses. A node on a new
+    // disk is both a voter and an observer, and must be listed once: Java's client makes a map of the nodes.
+    let ids: BTreeSet<_> = description.voters.iter().chain(&description.observers).map(|it| it.id).collect();
+    let described = image.controllers().filter(|controller| ids.contains(&controller.id)).map(|controller| {
         let listener = |endpoint: &metadata::Endpoint| {
             Listener::default()
                 .with_name(text(&endpoint.name))

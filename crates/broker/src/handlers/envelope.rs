@@ -45,7 +45,10 @@ pub async fn handle(
     };
     let response = match *asked {
         wire::messages::RequestKind::DescribeQuorum(request) => {
-            describe_quorum::handle(context.clone(), client, request).await.into()
+            match describe_quorum::answer(&context, &client, &request).await {
+                Some(response) => response.into(),
+                None => return refused(ErrorCode::NotController),
+            }
         }
         changed if voters::are_asked(&changed) => match voters::answer(&context, &client, &changed).await {
             Some(response) => response,

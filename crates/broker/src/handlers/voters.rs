@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::{Operation, RequestContext, Resource};
-use membership::ControllerLocation;
 use model::{DirectoryId, ErrorCode, NodeId, Uuid};
 use quorum::{Endpoint, Quorum, Voter, VoterChange, VoterError};
 use wire::messages::update_raft_voter_response::CurrentLeader;
@@ -22,8 +21,6 @@ use crate::handlers::forward;
 
 /// The longest that a change may take: Kafka's tools give a request up after 30 s, and should hear why.
 const CHANGE_MAX: Duration = Duration::from_secs(20);
-/// Before the leader is asked again that is not ready yet.
-const PAUSE: Duration = Duration::from_millis(25);
 /// The feature that says whether voters live in the log.
 pub const KRAFT_VERSION: &str = "kraft.version";
 /// What it has to be for voters to change.
@@ -44,13 +41,7 @@ pub fn are_asked(request: &RequestKind) -> bool {
 
 /// Asked at a broker: answered here if the leader is in this process, else there.
 pub async fn at_broker(context: Arc<Context>, asker: RequestContext, request: RequestKind) -> ResponseKind {
-    while context.controllers.location() == ControllerLocation::Here {
-        if let Some(answer) = answer(&context, &asker, &request).await {
-            return answer;
-        }
-        tokio::time::sleep(PAUSE).await;
-    }
-    forward::handle(context, asker, request).await
+    forward::to_quorum_leader(&context, &asker, &request, || answer(&context, &asker, &request)).await
 }
 
 /// Asked at a controller, which may not be the active one.
@@ -247,6 +238,14 @@ async fn update_features(
     }
     match quorum.settle_voters(false, CHANGE_MAX).await {
         Ok(()) => Some(answer),
+        Err(VoterError::NotLeader { .. }) => None,
+        // The upgrade may be in the log, so the client must not be told that it failed.
+        Err(error @ (VoterError::TimedOut | VoterError::Raft(_))) => Some(wire::errors::refuse(
+            &request.clone().into(),
+            asker.version,
+            error.code(),
+            Some(&error.to_string()),
+        )),
         Err(error) => refuse(error.to_string()),
     }
 }

@@ -1,13 +1,14 @@
 //! The cluster as this node knows it: the metadata quorum, and what its controllers count.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
-use broker::Inspection;
-use model::NodeId;
+use broker::{Inspection, QuorumDescription, VoterHealth};
+use model::Offset;
 
 use crate::metrics::page::{Page, number};
 
-pub(super) fn quorum(seen: &Inspection, lag: &[(NodeId, i64)], page: &mut Page<'_>) -> fmt::Result {
+pub(super) fn quorum(seen: &Inspection, led: Option<&QuorumDescription>, page: &mut Page<'_>) -> fmt::Result {
     let status = &seen.quorum.status;
     let leader = status.leader.map_or(-1, |leader| i64::from(leader.get()));
     page.gauge(
@@ -17,11 +18,33 @@ pub(super) fn quorum(seen: &Inspection, lag: &[(NodeId, i64)], page: &mut Page<'
     )?;
     page.gauge("kastle_quorum_epoch", "The epoch of the metadata quorum", i64::from(status.epoch.get()))?;
     page.gauge("kastle_metadata_log_end_offset", "The end of the metadata log here", status.log_end.get())?;
-    let samples = lag.iter().map(|(node, lag)| ([node.get().into()], *lag));
-    let help = "Records of the metadata log that a replica lacks, on the leader";
-    page.gauges("kastle_quorum_lag_records", help, ["replica"], samples)?;
+    if let Some(quorum) = led {
+        replicas(quorum, page)?;
+    }
     let applied = seen.metadata.end.get();
     page.gauge("kastle_metadata_applied_offset", "The end of the metadata that is in force here", applied)
+}
+
+/// The state of the voters and observers, which only the leader knows.
+fn replicas(quorum: &QuorumDescription, page: &mut Page<'_>) -> fmt::Result {
+    // A node on a new disk is an observer and a voter. A series must be unique, so the voter replaces the observer.
+    let all = quorum.observers.iter().chain(&quorum.voters);
+    let ends: BTreeMap<_, _> = all.map(|it| (it.id, it.log_end.unwrap_or(Offset::ZERO))).collect();
+    let end = ends.get(&quorum.leader).copied().unwrap_or(Offset::ZERO);
+    let samples = ends.iter().map(|(node, of)| ([node.get().into()], end.since(*of).max(0)));
+    let help = "Records of the metadata log that a replica lacks, on the leader";
+    page.gauges("kastle_quorum_lag_records", help, ["replica"], samples)?;
+    let is_in_sync = |voter| i64::from(quorum.health(voter) == VoterHealth::InSync);
+    let samples = quorum.voters.iter().map(|voter| ([voter.id.get().into()], is_in_sync(voter)));
+    let help =
+        "1 for a voter that is in sync, 0 for one that is down, lags or has lost its disk, on the leader";
+    page.gauges("kastle_quorum_voter_in_sync", help, ["replica"], samples)?;
+    let help = "Voters that can still fail before the metadata quorum loses its majority, on the leader";
+    page.gauge(
+        "kastle_quorum_spare_voters",
+        help,
+        number(quorum.voters_in_sync()) - number(quorum.majority()),
+    )
 }
 
 /// What every controller knows of the cluster.

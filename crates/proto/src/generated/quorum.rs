@@ -53,6 +53,19 @@ pub struct VoteRequest {
     /// The leader asked for this election, so its lease does not count.
     #[prost(bool, tag = "5")]
     pub leadership_transfer: bool,
+    /// Makes the request an announcement of the sender's address, which any controller of the cluster accepts.
+    #[prost(message, optional, tag = "12")]
+    pub announced: ::core::option::Option<Address>,
+}
+/// The address of a controller listener.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Address {
+    #[prost(string, tag = "1")]
+    pub listener: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub host: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub port: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VoteResponse {
@@ -74,6 +87,9 @@ pub struct VoteResponse {
     /// one before it is there too while the newest may not be committed. None where voters are static, who never change.
     #[prost(bytes = "vec", repeated, tag = "7")]
     pub voters: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
+    /// The voter does not lead, and no leader has replicated to it lately.
+    #[prost(bool, tag = "12")]
+    pub is_leaderless: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendRequest {

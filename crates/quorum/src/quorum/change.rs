@@ -1,13 +1,16 @@
 //! Changing who votes, by the leader: asks the new voter, has the change decided, and commits it.
 //!
 //! One change at a time; whoever carries one out holds the turn until it is committed or given up.
+//!
+//! Every decision, a rejection too, rests on acknowledgements that arrived after the request. A deposed leader would
+//! otherwise respond from a stale set of voters, and a voter that has just failed would count toward the majority.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use model::{DirectoryId, NodeId};
+use model::{DirectoryId, Mutant, NodeId};
 use openraft::ChangeMembers;
 use openraft::async_runtime::{AsyncRuntime, WatchReceiver};
 use openraft::entry::RaftPayload;
@@ -17,18 +20,25 @@ use openraft::raft::Precondition;
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time::Instant;
 
+use super::describe::{Observers, since_acked};
+use crate::applier::Applied;
 use crate::change::{Situation, VoterChange, VoterError, decide};
 use crate::peers::Peers;
 use crate::raft::runtime::Runtime;
-use crate::raft::types::{LogId, Payload, Types, VoterId, membership_of, voters_of};
+use crate::raft::types::{LogId, Payload, Types, VoterId, epoch_of, membership_of, voters_of};
 use crate::status::QuorumStatus;
 use crate::transport::{PeerFactory, Raft};
 use crate::voters::{Voter, Voters};
 
 /// Between two questions to a new voter, how far it has come.
 const ASK_EVERY: Duration = Duration::from_millis(50);
-/// So many election timeouts may a voter have been silent and count as alive: it is heard several times in each.
-const SILENT_TIMEOUTS_MAX: u32 = 2;
+/// Election timeouts that a decision waits for acknowledgements; a voter sends several in each.
+const CONFIRM_TIMEOUTS_MAX: u32 = 2;
+/// Between two checks for those acknowledgements.
+const CONFIRM_EVERY: Duration = Duration::from_millis(5);
+/// Why a controller cannot vote that read a log taken over from Kafka from offset 0, as older releases let it.
+const MISNUMBERED: &str = "its copy of the metadata log has other Raft indexes than the leader's; stop it, delete \
+                           __cluster_metadata-0 in its metadata log directory, and start it again";
 
 /// Carries changes out. Clones share the turn.
 #[derive(Clone)]
@@ -36,7 +46,9 @@ pub(super) struct Changer {
     pub(super) raft: Raft,
     pub(super) peers: Arc<Peers>,
     pub(super) status: watch::Receiver<QuorumStatus>,
+    pub(super) applied: watch::Receiver<Applied>,
     pub(super) election_timeout: Duration,
+    pub(super) observers: Arc<Observers>,
     /// Held while a change is under way.
     pub(super) turn: Arc<Mutex<()>>,
 }
@@ -45,8 +57,6 @@ pub(super) struct Changer {
 struct Basis {
     situation: Situation,
     entry: Option<LogId>,
-    /// What is committed by now.
-    committed: Option<LogId>,
 }
 
 impl Changer {
@@ -60,25 +70,42 @@ impl Changer {
         let deadline = Instant::now() + within;
         self.check_leading()?;
         let turn = self.turn.clone().try_lock_owned().map_err(|_| VoterError::Busy)?;
-        let mut basis = self.basis().await?;
-        let mut voters = decide(&basis.situation, &change)?;
+        let (mut voters, mut basis) = self.decide_confirmed(&change).await?;
         // One that moved is asked at its new address: where nobody reaches it, it would be lost.
         if let VoterChange::Add { node, voter } | VoterChange::Move { node, voter } = &change
             && *node != self.peers.node
         {
-            let caught_up =
-                tokio::time::timeout_at(deadline, self.until_caught_up(*node, voter, basis.committed));
+            let caught_up = tokio::time::timeout_at(deadline, self.until_caught_up(*node, voter));
             caught_up.await.unwrap_or(Err(VoterError::Behind { node: *node }))?;
-            basis = self.basis().await?;
-            voters = decide(&basis.situation, &change)?;
+            (voters, basis) = self.decide_confirmed(&change).await?;
         }
         tracing::info!(node = %self.peers.node, ?change, %voters, "changing the voters of the metadata quorum");
         let moves = matches!(change, VoterChange::Move { .. });
         let committed = Runtime::spawn(self.append(voters, basis.entry, moves, turn));
-        if !waits {
+        if !waits || Mutant::VoterChangeAckedEarly.is_planted() {
             return Ok(());
         }
         wait_until(deadline, committed).await
+    }
+
+    /// Decides on `change` as soon as enough voters have acknowledged this leader, or have had the time to.
+    async fn decide_confirmed(&self, change: &VoterChange) -> Result<(Voters, Basis), VoterError> {
+        let since = Instant::now();
+        drop(self.raft.trigger().heartbeat().await);
+        loop {
+            self.check_leading()?;
+            let basis = self.basis(since).await?;
+            let decided =
+                match basis.situation.is_confirmed() || Mutant::StaleLeaderChangesVoters.is_planted() {
+                    true => decide(&basis.situation, change),
+                    false => Err(VoterError::Unconfirmed),
+                };
+            let may_pass = matches!(decided, Err(VoterError::Unconfirmed | VoterError::NoMajority { .. }));
+            if !may_pass || since.elapsed() >= self.election_timeout * CONFIRM_TIMEOUTS_MAX {
+                return decided.map(|voters| (voters, basis));
+            }
+            tokio::time::sleep(CONFIRM_EVERY).await;
+        }
     }
 
     /// Has static voters live in the log from now on (`kraft.version` 1): with the directory that each of them
@@ -86,7 +113,7 @@ impl Changer {
     pub(super) async fn settle_in_log(self, is_test: bool, within: Duration) -> Result<(), VoterError> {
         self.check_leading()?;
         let turn = self.turn.clone().try_lock_owned().map_err(|_| VoterError::Busy)?;
-        let basis = self.basis().await?;
+        let basis = self.basis(Instant::now()).await?;
         if !basis.situation.is_settled {
             return Err(VoterError::Unsettled);
         }
@@ -132,7 +159,7 @@ impl Changer {
         }
     }
 
-    async fn basis(&self) -> Result<Basis, VoterError> {
+    async fn basis(&self, since: Instant) -> Result<Basis, VoterError> {
         let known = self.raft.with_raft_state(|state| {
             let membership = &state.membership_state;
             let is_committed = membership.committed().log_id() == membership.effective().log_id();
@@ -141,39 +168,43 @@ impl Changer {
         });
         let known = known.await.map_err(|error| VoterError::Raft(error.to_string()))?;
         let (voters, entry, is_settled) = known;
-        let committed = self.raft.metrics().borrow_watched().local_committed;
-        let alive = self.alive(&voters);
-        Ok(Basis { situation: Situation { voters, is_settled, alive }, entry, committed })
+        let alive = self.alive(&voters, since);
+        Ok(Basis { situation: Situation { voters, is_settled, alive }, entry })
     }
 
-    /// The voters that answered lately, and this one.
-    fn alive(&self, voters: &Voters) -> BTreeSet<NodeId> {
-        let silence_max = self.election_timeout * SILENT_TIMEOUTS_MAX;
-        let is_alive = |id: &NodeId| *id == self.peers.node || self.peers.is_heard(*id, silence_max);
+    /// This node if it votes, and the voters that acknowledged a request sent at or after `since`.
+    fn alive(&self, voters: &Voters, since: Instant) -> BTreeSet<NodeId> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let is_alive = |id: &NodeId| {
+            *id == self.peers.node || since_acked(&metrics, *id).is_some_and(|age| age <= since.elapsed())
+        };
         voters.0.keys().copied().filter(is_alive).collect()
     }
 
     /// Returns once `node` has what was committed, and got there so fast that it keeps up.
-    async fn until_caught_up(
-        &self,
-        node: NodeId,
-        voter: &Voter,
-        mut target: Option<LogId>,
-    ) -> Result<(), VoterError> {
+    async fn until_caught_up(&self, node: NodeId, voter: &Voter) -> Result<(), VoterError> {
         let mut peer = PeerFactory(self.peers.clone()).at(node, voter);
         loop {
-            let begun = Instant::now();
+            let (begun, Applied { last: target, end_offset, .. }) =
+                (Instant::now(), self.applied.borrow().clone());
             loop {
+                self.check_leading()?;
+                let has_fetched = self.observers.log_end(node, voter.directory, begun) >= Some(end_offset);
                 let survey = peer.survey().await.map_err(|reason| VoterError::NotReady { node, reason })?;
                 if survey.answer.last >= target {
                     break;
+                }
+                if has_fetched
+                    && survey.answer.last.map(|last| epoch_of(&last)) == target.map(|it| epoch_of(&it))
+                {
+                    return Err(VoterError::NotReady { node, reason: MISNUMBERED.to_owned() });
                 }
                 tokio::time::sleep(ASK_EVERY).await;
             }
             if begun.elapsed() < self.election_timeout {
                 return Ok(());
             }
-            target = self.basis().await?.committed;
         }
     }
 

@@ -1,52 +1,139 @@
-//! Who reads the log and how far each reader is.
+//! Tracks, on the leader, how far each voter and observer of the metadata log is.
+//!
+//! A voter counts as heard only when it acknowledges a request of this leader. A rejection does not count: a node on
+//! a new disk, or another node at the voter's address, responds to every request and replicates nothing.
+//!
+//! Times are monotonic, and become wall-clock times only in a description, so a clock that jumps changes no verdict.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
+use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
 
-use model::{DirectoryId, NodeId, Offset, Timestamp};
+use model::{DirectoryId, LeaderEpoch, NodeId, Offset};
+use openraft::async_runtime::Instant as _;
+use openraft::metrics::RaftMetrics;
+use tokio::time::Instant;
 
-use crate::describe::ReplicaState;
+use crate::raft::types::{Types, VoterId};
 
 /// An observer that was not heard for so long is no longer described; Kafka's own span.
-const SESSION_MS: i64 = 300_000;
+const SESSION: Duration = Duration::from_secs(300);
 /// Observers remembered; one that comes on top of them is not described.
 const OBSERVERS_MAX: usize = 10_000;
 
-/// Those who fetch and do not vote.
+/// The nodes that fetch the log, each with the directory of its latest fetch.
 #[derive(Default)]
-pub(super) struct Observers(Mutex<BTreeMap<(NodeId, DirectoryId), ReplicaState>>);
+pub(super) struct Observers(Mutex<BTreeMap<NodeId, Fetcher>>);
+
+#[derive(Clone, Copy)]
+pub(super) struct Fetcher {
+    pub(super) directory: DirectoryId,
+    epoch: LeaderEpoch,
+    pub(super) log_end: Offset,
+    /// Its first fetch from this directory in this epoch.
+    pub(super) first_fetch: Instant,
+    pub(super) last_fetch: Instant,
+    pub(super) last_caught_up: Option<Instant>,
+}
 
 impl Observers {
-    /// `replica` has everything below `offset`.
+    /// Notes that `replica` has everything below `offset`.
     pub(super) fn note(
         &self,
-        replica: (NodeId, DirectoryId),
+        (id, directory): (NodeId, DirectoryId),
+        epoch: LeaderEpoch,
         offset: Offset,
         high_watermark: Offset,
-        now: Timestamp,
     ) {
-        let mut known = self.0.lock().expect("no holder of this lock panics");
-        if known.len() >= OBSERVERS_MAX && !known.contains_key(&replica) {
-            known.retain(|_, state| is_recent(state, now));
+        let mut known = self.lock();
+        if known.len() >= OBSERVERS_MAX && !known.contains_key(&id) {
+            known.retain(|_, fetcher| fetcher.is_current(epoch));
             if known.len() >= OBSERVERS_MAX {
                 return;
             }
         }
-        let (id, directory) = replica;
-        let (log_end, last_fetch) = (Some(offset), Some(now));
-        let before = known.get(&replica).and_then(|state| state.last_caught_up);
-        let last_caught_up = if offset >= high_watermark { Some(now) } else { before };
-        known.insert(replica, ReplicaState { id, directory, log_end, last_fetch, last_caught_up });
+        let now = Instant::now();
+        let before = known.get(&id).filter(|it| it.directory == directory && it.epoch == epoch);
+        let first_fetch = before.map_or(now, |it| it.first_fetch);
+        let last_caught_up =
+            if offset >= high_watermark { Some(now) } else { before.and_then(|it| it.last_caught_up) };
+        let (log_end, last_fetch) = (offset, now);
+        known.insert(id, Fetcher { directory, epoch, log_end, first_fetch, last_fetch, last_caught_up });
     }
 
-    /// Those heard of late, by id.
-    pub(super) fn recent(&self, now: Timestamp) -> Vec<ReplicaState> {
-        let mut known = self.0.lock().expect("no holder of this lock panics");
-        known.retain(|_, state| is_recent(state, now));
-        known.values().copied().collect()
+    /// The log end of `id`, if it has fetched from `directory` after `since`.
+    pub(super) fn log_end(&self, id: NodeId, directory: DirectoryId, since: Instant) -> Option<Offset> {
+        let fetcher = self.lock().get(&id).copied()?;
+        (fetcher.directory == directory && fetcher.last_fetch > since).then_some(fetcher.log_end)
+    }
+
+    pub(super) fn current(&self, epoch: LeaderEpoch) -> BTreeMap<NodeId, Fetcher> {
+        let mut known = self.lock();
+        known.retain(|_, fetcher| fetcher.is_current(epoch));
+        known.clone()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Fetcher>> {
+        self.0.lock().expect("no holder of this lock panics")
     }
 }
 
-fn is_recent(state: &ReplicaState, now: Timestamp) -> bool {
-    state.last_fetch.is_some_and(|last| now.get() - last.get() <= SESSION_MS)
+impl Fetcher {
+    fn is_current(&self, epoch: LeaderEpoch) -> bool {
+        self.epoch >= epoch && self.last_fetch.elapsed() <= SESSION
+    }
+}
+
+/// When a voter last had every committed entry. Under constant writes a distant voter never has the latest one, so it
+/// is credited with the time at which the entry that it has reached was the latest.
+#[derive(Default)]
+pub(super) struct CatchUp {
+    pub(super) last: Option<Instant>,
+    /// An index that it lacked, and when that index was the latest.
+    goal: Option<(Option<u64>, Instant)>,
+}
+
+impl CatchUp {
+    pub(super) fn note(&mut self, matched: Option<u64>, committed: Option<u64>, acked: Instant) {
+        if matched >= committed {
+            *self = Self { last: Some(acked), goal: None };
+            return;
+        }
+        if let Some((_, at)) = self.goal.take_if(|(index, _)| matched >= *index) {
+            self.last = Some(at.min(acked));
+        }
+        self.goal.get_or_insert((committed, Instant::now()));
+    }
+}
+
+/// The time since this leader sent the latest request that `node` acknowledged.
+pub(super) fn since_acked(metrics: &RaftMetrics<Types>, node: NodeId) -> Option<Duration> {
+    let sent = (*metrics.heartbeat.as_ref()?.get(&VoterId::from(node))?)?;
+    Some(sent.into_inner().elapsed())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::time::{Instant, advance};
+
+    use super::CatchUp;
+
+    /// The age of the last catch-up after a minute in which one entry is committed each second.
+    async fn check(matched: impl Fn(u64) -> u64) -> Duration {
+        let mut voter = CatchUp::default();
+        for committed in 10..70 {
+            advance(Duration::from_secs(1)).await;
+            voter.note(Some(matched(committed)), Some(committed), Instant::now());
+        }
+        voter.last.expect("it was caught up once").elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_voter_that_trails_constant_writes_keeps_up_and_a_stuck_one_does_not() {
+        assert_eq!(check(|committed| committed).await, Duration::ZERO);
+        assert_eq!(check(|committed| committed - 1).await, Duration::from_secs(1));
+        assert_eq!(check(|_| 10).await, Duration::from_secs(59));
+    }
 }

@@ -3,12 +3,13 @@
 //! It runs on the quorum's thread beside openraft's own tasks and never waits for the
 //! disk or a peer: whatever takes time is a task of its own.
 
-use std::collections::BTreeMap;
+mod report;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::{LeaderEpoch, NodeId, Offset, Timestamp};
+use model::{LeaderEpoch, NodeId, Offset};
 use net::faults::caught;
 use openraft::ServerState;
 use openraft::async_runtime::{AsyncRuntime, WatchReceiver};
@@ -16,6 +17,7 @@ use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 use openraft::metrics::RaftMetrics;
 use openraft::raft::ClientWriteResult;
+use report::Progress;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::Shared;
@@ -23,11 +25,11 @@ use super::change::Changer;
 use super::succeed::Successor;
 use crate::applier::Applied;
 use crate::change::{VoterChange, VoterError};
-use crate::describe::{QuorumDescription, ReplicaState};
+use crate::describe::QuorumDescription;
 use crate::errors::{AppendError, ReadError};
 use crate::peers::Peers;
 use crate::raft::runtime::Runtime;
-use crate::raft::types::{CommittedLeaderId, LogId, Proposal, Term, Types, VoterId, epoch_of, voters_of};
+use crate::raft::types::{CommittedLeaderId, Proposal, Term, Types, VoterId, epoch_of};
 use crate::snapshot::Schedule;
 use crate::status::QuorumStatus;
 use crate::transport::{Led, Raft, Server};
@@ -71,8 +73,8 @@ pub(super) struct Driver {
     pub(super) led: watch::Sender<Led>,
     pub(super) election_timeout: Duration,
     pub(super) snapshots: Schedule,
-    /// When each voter last had everything.
-    pub(super) caught_up: BTreeMap<NodeId, Timestamp>,
+    /// The voters' progress, while this node leads.
+    pub(super) progress: Option<Progress>,
     /// The epoch that this node led and gave away. It may lead it for a while yet, or for ever where
     /// nobody hears that it is free, but openraft takes no more records in it.
     pub(super) resigned: Option<LeaderEpoch>,
@@ -242,21 +244,6 @@ impl Driver {
         alive
     }
 
-    fn note_progress(&mut self, metrics: &Metrics) {
-        let Some(replication) = &metrics.replication else {
-            self.caught_up.clear();
-            return;
-        };
-        for (id, matched) in replication {
-            let index = matched.as_ref().map(|matched| matched.index());
-            let heard = self.peers.last_heard(id.node());
-            // Where nothing is written, one that is dead would have everything for ever.
-            if let Some(heard) = heard.filter(|_| index >= metrics.last_applied.as_ref().map(LogId::index)) {
-                self.caught_up.insert(id.node(), heard);
-            }
-        }
-    }
-
     async fn snapshot_when_due(&mut self) {
         let (bytes, end) = {
             let applied = self.applied.borrow();
@@ -311,42 +298,6 @@ impl Driver {
             drop(tokio::time::timeout(timeout, led_by_another).await);
             let _ = done.send(());
         }));
-    }
-
-    fn describe(&self) -> Result<QuorumDescription, ReadError> {
-        let status = self.status.borrow().clone();
-        let metrics = self.raft.metrics().borrow_watched().clone();
-        let node = self.shared.node;
-        let Some(replication) = metrics.replication.as_ref().filter(|_| status.leader == Some(node)) else {
-            return Err(ReadError::NotLeader { leader: status.leader, epoch: status.epoch });
-        };
-        let now = self.shared.clock.wall();
-        let voters = voters_of(metrics.membership_config.membership());
-        let describe = |id: NodeId| {
-            let directory = voters.0.get(&id).map(|voter| voter.directory).unwrap_or_default();
-            if id == node {
-                let (log_end, now) = (Some(status.log_end), Some(now));
-                return ReplicaState { id, directory, log_end, last_fetch: now, last_caught_up: now };
-            }
-            let matched = replication.get(&VoterId::from(id)).and_then(Option::as_ref);
-            let log_end = matched.and_then(|matched| self.shared.store.end_of(matched.index()));
-            let last_fetch = self.peers.last_heard(id);
-            ReplicaState {
-                id,
-                directory,
-                log_end,
-                last_fetch,
-                last_caught_up: self.caught_up.get(&id).copied(),
-            }
-        };
-        let is_observer = |state: &ReplicaState| !voters.include(state.id, state.directory);
-        Ok(QuorumDescription {
-            leader: node,
-            epoch: status.epoch,
-            high_watermark: status.high_watermark,
-            voters: voters.0.keys().copied().map(describe).collect(),
-            observers: self.shared.observers.recent(now).into_iter().filter(is_observer).collect(),
-        })
     }
 }
 

@@ -126,7 +126,7 @@ impl Observing {
         high_watermark: Offset,
     ) -> Result<(), String> {
         if bytes.is_empty() {
-            return Ok(());
+            return self.note_idle_leader(previous, high_watermark).await;
         }
         let vote = self.leader()?;
         let first = previous.as_ref().map_or(0, |previous| previous.index() + 1);
@@ -143,6 +143,27 @@ impl Observing {
                 vote.leader_id().term
             )),
         }
+    }
+
+    /// Passes on who leads and what is committed when there are no new records: after a restart Raft knows neither.
+    /// It does so only when that is news. An append renews the leader's lease, and a leader that has lost its majority
+    /// still serves fetches.
+    async fn note_idle_leader(&self, previous: Option<LogId>, high_watermark: Offset) -> Result<(), String> {
+        let Ok(vote) = self.leader() else { return Ok(()) };
+        let end = previous.and_then(|previous| self.store.end_of(previous.index()));
+        let committed = previous.filter(|_| end.is_some_and(|end| end <= high_watermark));
+        let is_news = {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            metrics.vote != vote || metrics.local_committed < committed
+        };
+        if is_news {
+            let entries = Vec::new();
+            let request =
+                AppendEntriesRequest { vote, prev_log_id: previous, entries, leader_commit: committed };
+            self.raft.append_entries(request).await.map_err(|error| error.to_string())?;
+        }
+        Ok(())
     }
 
     /// The log here ends with what never was committed, or belongs to another cluster.

@@ -1,6 +1,5 @@
 //! Starting a quorum: directory, snapshots, log, openraft, and the first voters.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -10,6 +9,7 @@ use openraft::base::BoxFuture;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
+use super::announce::Announcer;
 use super::change::Changer;
 use super::driver::{Command, Driver};
 use super::observe::Observing;
@@ -96,6 +96,8 @@ impl Opened {
         let (led, leader) = watch::channel(None);
         let (observing, changer) = (self.observing(), self.changer(watched.clone()));
         let contacts = [self.peers.contact.clone(), observing.way.contact.clone()];
+        let stopped = CancellationToken::new();
+        self.announce_until(stopped.clone());
         let Self { options, directory, store, peers, level, applied, raft, standing, .. } = self;
         let shared = Arc::new(Shared {
             node: options.node,
@@ -105,16 +107,24 @@ impl Opened {
             level,
             standing: standing.clone(),
             clock: options.clock.clone(),
-            observers: Default::default(),
+            observers: changer.observers.clone(),
+            peers: peers.clone(),
             append_timeout: options.tuning.append_timeout,
             election_timeout: options.tuning.election_timeout,
             contacts,
             metrics: raft.metrics(),
-            stopped: CancellationToken::new(),
+            stopped,
         });
         let receiving = Receiving::new(directory);
+        let election_timeout = options.tuning.election_timeout;
         let driver = Driver {
-            server: Server { raft: raft.clone(), peers: peers.clone(), receiving, standing },
+            server: Server {
+                raft: raft.clone(),
+                peers: peers.clone(),
+                receiving,
+                standing,
+                election_timeout,
+            },
             raft,
             peers: peers.clone(),
             changer,
@@ -122,9 +132,9 @@ impl Opened {
             applied,
             status,
             led,
-            election_timeout: options.tuning.election_timeout,
+            election_timeout,
             snapshots: Schedule::new(&options.tuning),
-            caught_up: BTreeMap::new(),
+            progress: None,
             resigned: None,
             snapshot_asked_at: None,
         };
@@ -139,6 +149,18 @@ impl Opened {
         runtime::spawn_local(async move { stopped.run_until_cancelled(observing.run()).await });
         drop(Runtime::spawn(driver.run(received)));
         Quorum { commands, status: watched, shared }
+    }
+
+    fn announce_until(&self, stopped: CancellationToken) {
+        let Some(address) = self.options.address.clone() else { return };
+        let announcer = Announcer {
+            raft: self.raft.clone(),
+            peers: self.peers.clone(),
+            election_timeout: self.options.tuning.election_timeout,
+            address,
+            bootstrap: self.options.bootstrap.clone(),
+        };
+        runtime::spawn_local(async move { stopped.run_until_cancelled(announcer.run()).await });
     }
 
     fn observing(&self) -> Observing {
@@ -160,7 +182,9 @@ impl Opened {
             raft: self.raft.clone(),
             peers: self.peers.clone(),
             status,
+            applied: self.applied.clone(),
             election_timeout: self.options.tuning.election_timeout,
+            observers: Arc::default(),
             turn: Arc::default(),
         }
     }

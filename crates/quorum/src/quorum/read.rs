@@ -71,12 +71,13 @@ impl Quorum {
     pub fn read(&self, from: &ReadFrom) -> Result<Read, ReadError> {
         let status = self.status.borrow().clone();
         self.check_leading(&status, from.current_leader_epoch)?;
-        let found = self.shared.store.read(
-            from.offset,
-            from.last_fetched_epoch,
-            status.high_watermark,
-            from.bytes_max,
-        );
+        let store = &self.shared.store;
+        // A controller numbers the batches that it reads from offset 0. In a log that was taken over from Kafka
+        // they have other Raft indexes, which only a snapshot conveys.
+        let found = match from.offset == Offset::ZERO && !store.is_numbered_from_zero() {
+            true => Ok(LogRead::BelowStart),
+            false => store.read(from.offset, from.last_fetched_epoch, status.high_watermark, from.bytes_max),
+        };
         let outcome = match found.map_err(|error| ReadError::Io(error.to_string()))? {
             LogRead::Batches(bytes) => ReadOutcome::Batches(bytes),
             LogRead::Diverging { epoch, end_offset } => ReadOutcome::Diverging { epoch, end_offset },
@@ -86,8 +87,7 @@ impl Quorum {
             }
         };
         if let (Some(replica), ReadOutcome::Batches(_)) = (from.replica, &outcome) {
-            let now = self.shared.clock.wall();
-            self.shared.observers.note(replica, from.offset, status.high_watermark, now);
+            self.shared.observers.note(replica, status.epoch, from.offset, status.high_watermark);
         }
         let (log_start, _) = self.shared.store.bounds();
         let (leader, epoch, high_watermark) = (self.shared.node, status.epoch, status.high_watermark);

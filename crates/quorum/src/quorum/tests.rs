@@ -1,5 +1,6 @@
 //! Quorums of one and three: what survives which fault.
 
+mod health;
 mod lost_disks;
 mod voters;
 

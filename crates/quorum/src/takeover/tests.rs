@@ -1,18 +1,21 @@
 //! Quorums that go on where another's log ended, or begin with a state.
 
 use std::path::Path;
+use std::time::Duration;
 
 use log::Disk;
 use log::disk::{MemDisk, OpenMode};
 use model::{LeaderEpoch, Offset, Timestamp};
 use proto::control::{ControlRecord, LeaderChangeMessage, LeaderChangeVoter};
 use proto::metadata::MetadataRecord;
+use proto::quorum as messages;
 
 use super::{Beginning, StoppedLog, read_stopped, write_beginning};
+use crate::change::{VoterChange, VoterError};
 use crate::level::Level;
 use crate::options::Tuning;
 use crate::store::{Stamp, encode_control, encode_records};
-use crate::testbed::{THREE, Trio, number, record, run};
+use crate::testbed::{Node, THREE, Trio, number, record, run};
 use crate::voters::{Voter, Voters};
 
 const DIR: &str = "/data";
@@ -104,6 +107,78 @@ fn three_voters_go_on_behind_the_latest_log_wherever_their_own_ended() {
         trio.check_equal(&[1, 2, 3, 4, 5, 6, 7]);
         let went_on = read(&trio.nodes[0].disk);
         assert_eq!((went_on.end, went_on.voters), (last.next(), Some(ids(THREE))));
+    });
+}
+
+/// The first node goes on with Kafka's log as the only voter; the second is formatted to join it.
+fn taken_over_by_one() -> Trio {
+    let mut trio = Trio::formatted(Tuning::default(), false);
+    trio.nodes.iter_mut().for_each(Node::join_anew);
+    trio.nodes[0].disk = kafkas(&[(1, &[1, 2]), (3, &[3, 4, 5])]);
+    let log = read(&trio.nodes[0].disk);
+    let records: Vec<MetadataRecord> = log.records.iter().map(|(_, record)| record.clone()).collect();
+    let voters = &Voters([trio.nodes[0].as_voter()].into());
+    let beginning =
+        Beginning { epoch: log.epoch, end: log.end, timestamp: log.timestamp, voters, records: &records };
+    write_beginning(&trio.nodes[0].disk, Path::new(DIR), &beginning).expect("there is room");
+    trio
+}
+
+async fn add_second(trio: &Trio) -> Result<(), VoterError> {
+    let (node, voter) = trio.nodes[1].as_voter();
+    let leader = &trio.running[0].as_ref().expect("it is up").quorum;
+    leader.change_voters(VoterChange::Add { node, voter }, true, Duration::from_secs(10)).await
+}
+
+#[test]
+fn a_controller_is_added_while_the_log_still_begins_with_kafkas_batches() {
+    run(async {
+        let mut trio = taken_over_by_one();
+        trio.revive(0).await;
+        trio.revive(1).await;
+        trio.append(6).await;
+        add_second(&trio).await.expect("it catches up");
+        for at in 0..2 {
+            trio.kill(at).await;
+            trio.revive(at).await;
+        }
+        let last = trio.append(7).await;
+        trio.settle(last).await;
+        trio.check_equal(&[1, 2, 3, 4, 5, 6, 7]);
+    });
+}
+
+#[test]
+fn a_controller_that_read_kafkas_batches_from_offset_zero_is_told_to_delete_its_log() {
+    run(async {
+        let mut trio = taken_over_by_one();
+        trio.revive(0).await;
+        trio.append(6).await;
+        let network = trio.nodes[1].network.clone();
+        network.cut("n2");
+        trio.revive(1).await;
+        // An older leader served these batches to a fetch at offset 0; here they arrive as its append.
+        let (leader, second) = (&trio.running[0], &trio.running[1]);
+        let (leader, second) = (&leader.as_ref().expect("up").quorum, &second.as_ref().expect("up").quorum);
+        let status = leader.current();
+        let route = messages::Route {
+            cluster_id: trio.nodes[0].options().cluster.as_str().into(),
+            from_node: 1,
+            to_node: 2,
+            ..Default::default()
+        };
+        let append = messages::AppendRequest {
+            route: Some(route),
+            vote: Some(messages::Vote { epoch: status.epoch.get(), node: 1, elected: true }),
+            batches: leader.read_log(Offset::ZERO, status.high_watermark, 1 << 20).expect("memory"),
+            ..Default::default()
+        };
+        let body = prost::Message::encode_to_vec(&append).into();
+        second.handle_rpc(wire::api::quorum::APPEND_ENTRIES, body).await.expect("it runs");
+        network.heal("n2");
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        let rejected = add_second(&trio).await.expect_err("its indexes differ").to_string();
+        assert!(rejected.contains("delete __cluster_metadata-0"), "{rejected}");
     });
 }
 

@@ -76,7 +76,13 @@ pub(crate) struct Peer {
 
 impl Peer {
     async fn connected(&mut self) -> Result<Arc<Connection>, RpcError> {
-        if let Some(connection) = self.connection.as_ref().filter(|connection| !connection.is_closed()) {
+        // After a move another node may listen at the old address, and keep the connection open.
+        let address = self.peers.endpoint(self.target, Some(&self.voter)).filter(|_| !self.is_new);
+        let is_current = |open: &&Arc<Connection>| {
+            !open.is_closed()
+                && address.as_ref().is_none_or(|at| open.peer() == format!("{}:{}", at.host, at.port))
+        };
+        if let Some(connection) = self.connection.as_ref().filter(is_current) {
             return Ok(connection.clone());
         }
         let dialled = match self.is_new {
@@ -106,6 +112,7 @@ impl Peer {
             pre_vote,
             // The lease protects a living leader. This one is dead.
             leadership_transfer: request.leadership_transfer || self.peers.follows_dead_leader(epoch),
+            announced: None,
         };
         let response: wire_messages::VoteResponse = self.ask(keys::VOTE, &message).await?;
         refused(&self.peers, self.target, response.refusal)?;
@@ -124,6 +131,8 @@ pub(crate) struct Survey {
     pub(crate) directory: Option<DirectoryId>,
     /// Who votes, the newest set last; nobody where the voters are static.
     pub(crate) voters: Vec<Voters>,
+    /// It does not lead, and no leader has replicated to it lately.
+    pub(crate) is_leaderless: bool,
 }
 
 impl Peer {
@@ -149,7 +158,8 @@ impl Peer {
         let answer = answer_of(self.target, &response).map_err(|error| error.to_string())?;
         let directory = response.directory.try_into().ok().map(Uuid::from_bytes);
         let voters = response.voters.iter().map(|set| voters_of_record(set)).collect::<Result<_, _>>();
-        Ok(Survey { answer, directory, voters: voters.map_err(|error| error.to_string())? })
+        let voters = voters.map_err(|error| error.to_string())?;
+        Ok(Survey { answer, directory, voters, is_leaderless: response.is_leaderless })
     }
 }
 

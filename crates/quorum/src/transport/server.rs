@@ -4,9 +4,12 @@
 //! says why. Nothing here panics on what a peer sends.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use model::NodeId;
+use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest};
 use prost::Message;
 use proto::quorum as messages;
@@ -31,6 +34,7 @@ pub(crate) struct Server {
     pub(crate) peers: Arc<Peers>,
     pub(crate) receiving: Receiving,
     pub(crate) standing: Arc<Standing>,
+    pub(crate) election_timeout: Duration,
 }
 
 /// Why a request was not carried out.
@@ -92,6 +96,11 @@ impl Server {
 
     async fn vote(&self, body: Bytes) -> Result<messages::VoteResponse, ServeError> {
         let message = decode::<messages::VoteRequest>(body)?;
+        if let Some(address) = message.announced {
+            let voters = voters_of(self.raft.metrics().borrow_watched().membership_config.membership());
+            super::announced::accept(&voters, &self.peers, message.route.unwrap_or_default(), address).await;
+            return Ok(messages::VoteResponse::default());
+        }
         // A question that asks for nothing may come from one that the voters do not mean any more.
         let asks_for_nothing = message.pre_vote && message.vote.as_ref().is_some_and(|vote| vote.epoch == 0);
         if asks_for_nothing {
@@ -117,7 +126,13 @@ impl Server {
             catching_up: !self.standing.is_whole(),
             directory: self.peers.directory.as_bytes().to_vec(),
             voters,
+            is_leaderless: self.is_leaderless(),
         })
+    }
+
+    fn is_leaderless(&self) -> bool {
+        let leads = self.raft.metrics().borrow_watched().state == ServerState::Leader;
+        !leads && !self.peers.contact.is_within(self.election_timeout)
     }
 
     /// Who votes, the newest set last, with the one before it as long as that may count: as the log has them.

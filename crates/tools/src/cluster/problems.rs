@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use model::ErrorCode;
+use quorum::{QuorumDescription, ReplicaState, VoterHealth};
 use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use wire::messages::describe_quorum_response::PartitionData;
 use wire::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
@@ -59,10 +60,39 @@ pub(super) fn of_quorum(quorum: Option<&PartitionData>) -> Vec<String> {
                 .to_owned(),
         ];
     };
-    let silent = quorum_describe::silent_voters(quorum);
-    silent
-        .map(|(node, state)| format!("controller {node} is {state}: look at its log, or start it"))
-        .collect()
+    let quorum = quorum_describe::description(quorum);
+    let mut problems: Vec<String> =
+        quorum.voters.iter().filter_map(|voter| of_voter(&quorum, voter)).collect();
+    let (in_sync, all) = (quorum.voters_in_sync(), quorum.voters.len());
+    let count = format!("voters in sync: {in_sync} of {all}");
+    if in_sync < quorum.majority() {
+        problems
+            .push(format!("the metadata quorum has no majority ({count}): topics and leaders cannot change"));
+    } else if in_sync == quorum.majority() && in_sync < all {
+        problems.push(format!(
+            "the metadata quorum cannot lose another voter ({count}): do not stop a controller"
+        ));
+    }
+    problems
+}
+
+fn of_voter(quorum: &QuorumDescription, voter: &ReplicaState) -> Option<String> {
+    let problem = match quorum.health(voter) {
+        VoterHealth::InSync => return None,
+        VoterHealth::NewDirectory(_) => {
+            format!("runs on a new disk and cannot vote: run `kastle quorum replace {}`", voter.id)
+        }
+        VoterHealth::Unresponsive => {
+            format!("is {}: look at its log, or start it", quorum_describe::silence(quorum, voter))
+        }
+        VoterHealth::Lagging => {
+            format!(
+                "lags {} records behind the metadata log: check its disk and its network",
+                quorum.lag(voter)
+            )
+        }
+    };
+    Some(format!("controller {} {problem}", voter.id))
 }
 
 pub(super) fn of_nodes(nodes: &[Node]) -> Vec<String> {
@@ -127,10 +157,44 @@ fn line(mut names: Vec<String>, what: &str) -> String {
 mod tests {
     use std::collections::BTreeMap;
 
+    use wire::messages::describe_quorum_response::{PartitionData, ReplicaState};
     use wire::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-    use wire::messages::{BrokerId, topic};
+    use wire::messages::{BrokerId, WireUuid, topic};
 
-    use super::of_partitions;
+    use super::{of_partitions, of_quorum};
+
+    /// Voters 1, 2, ... with their log ends and the seconds since they were heard, and the id of a node on a new disk.
+    fn check_quorum(voters: &[(i64, i64)], new_disk: Option<i32>, problems: &[&str]) {
+        let replica = |id: i32, directory: u128, end: i64, silent: i64| {
+            let state = ReplicaState::default().with_replica_id(BrokerId(id)).with_log_end_offset(end);
+            let state = state.with_replica_directory_id(WireUuid::from_u128(directory));
+            state.with_last_fetch_timestamp(100_000 - 1_000 * silent).with_last_caught_up_timestamp(1)
+        };
+        let voters = (1..).zip(voters).map(|(id, &(end, silent))| replica(id, 7, end, silent));
+        let quorum = PartitionData::default()
+            .with_leader_id(BrokerId(1))
+            .with_high_watermark(50)
+            .with_current_voters(voters.collect())
+            .with_observers(new_disk.iter().map(|id| replica(*id, 8, 50, 0)).collect());
+        let found = of_quorum(Some(&quorum));
+        assert_eq!(found.len(), problems.len(), "{found:?}");
+        for (found, part) in found.iter().zip(problems) {
+            assert!(found.contains(part), "{found}");
+        }
+    }
+
+    #[test]
+    fn a_voter_that_is_down_lags_or_lost_its_disk_is_a_problem() {
+        const WELL: (i64, i64) = (50, 0);
+        let at_risk = "cannot lose another voter (voters in sync: 2 of 3)";
+        check_quorum(&[WELL], None, &[]);
+        check_quorum(&[WELL; 3], Some(4), &[]);
+        check_quorum(&[WELL; 3], Some(3), &["`kastle quorum replace 3`", at_risk]);
+        check_quorum(&[WELL, (50, 9), WELL], None, &["controller 2 is silent for 9 s", at_risk]);
+        check_quorum(&[WELL, (20, 0), WELL], None, &["controller 2 lags 30 records", at_risk]);
+        check_quorum(&[WELL, (50, 9), (50, 9)], None, &["controller 2", "controller 3", "has no majority"]);
+        check_quorum(&[WELL, WELL, WELL, WELL, (50, 9)], None, &["controller 5"]);
+    }
 
     /// `leader replicas isr` of each partition of a topic with `min.insync.replicas=2`.
     fn check(partitions: &[(i32, i32, i32)], problems: &[&str]) {

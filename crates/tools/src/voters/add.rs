@@ -1,6 +1,7 @@
 //! `kastle quorum add`: one more controller votes.
 
 use clap::Args;
+use quorum::VoterHealth;
 
 use crate::client::{Target, converse};
 use crate::failure::{Failure, Outcome};
@@ -18,14 +19,15 @@ pub fn run(arguments: &Arguments) -> Outcome {
     let (node, as_json) = (arguments.node, arguments.target.json);
     converse(&arguments.target, |mut cluster| async move {
         let quorum = Quorum::ask_with(&mut cluster, node).await?;
-        if let Some(voter) = quorum.voter(node) {
-            let is_new =
-                quorum.observer(node).is_some_and(|it| it.replica_directory_id != voter.replica_directory_id);
-            let advice = match is_new {
-                true => {
+        if let Some(health) = quorum.health(node) {
+            let advice = match health {
+                VoterHealth::NewDirectory(_) => {
                     format!("its disk is new: `kastle quorum replace {node}` has the new one take its place")
                 }
-                false => "there is nothing to do".to_owned(),
+                VoterHealth::InSync => "there is nothing to do".to_owned(),
+                VoterHealth::Unresponsive | VoterHealth::Lagging => {
+                    "it is not in sync: see `kastle cluster check`".to_owned()
+                }
             };
             return Err(Failure::refused(format!(
                 "cannot add controller {node}: it votes already; {advice}"

@@ -2,10 +2,10 @@
 
 use clap::Args;
 use model::ErrorCode;
+use quorum::VoterHealth;
 
 use crate::client::{Target, To, answer, check, converse};
 use crate::failure::{Failure, Outcome};
-use crate::quorum_describe::silent_voters;
 use crate::voters::{Quorum, remove, tell};
 
 #[derive(Args)]
@@ -30,7 +30,7 @@ pub fn run(arguments: &Arguments) -> Outcome {
         let directory = voter.replica_directory_id;
         remove(&mut cluster, node, directory).await?;
         // Its registration would hold back features that it does not have.
-        if silent_voters(&quorum.partition).any(|(silent, _)| silent == node) {
+        if quorum.health(node) == Some(VoterHealth::Unresponsive) {
             let request = wire::unregister::controller(node);
             let response = answer!(UnregisterBroker, cluster.ask(To::Any, request).await?);
             let is_unknown =

@@ -1,6 +1,7 @@
 //! `kastle quorum replace`: a controller whose disk is new takes its own place among the voters.
 
 use clap::Args;
+use quorum::VoterHealth;
 
 use crate::client::{Target, converse};
 use crate::failure::{Failure, Outcome};
@@ -18,18 +19,17 @@ pub fn run(arguments: &Arguments) -> Outcome {
     let (node, as_json) = (arguments.node, arguments.target.json);
     converse(&arguments.target, |mut cluster| async move {
         let quorum = Quorum::ask_with(&mut cluster, node).await?;
+        if matches!(quorum.health(node), Some(VoterHealth::InSync | VoterHealth::Lagging)) {
+            return Err(Failure::refused(format!(
+                "cannot replace controller {node}: it votes with the disk that it has; there is nothing to do"
+            )));
+        }
         // Before anything is taken away.
         let request = quorum.addition(node)?;
         let directory = request.voter_directory_id;
-        match quorum.voter(node) {
-            Some(voter) if voter.replica_directory_id == directory => {
-                return Err(Failure::refused(format!(
-                    "cannot replace controller {node}: it votes with the disk that it has; there is nothing to do"
-                )));
-            }
-            Some(voter) => remove(&mut cluster, node, voter.replica_directory_id).await?,
-            // A command before this one came no further.
-            None => {}
+        // Without a voter, an earlier run of this command has removed it.
+        if let Some(voter) = quorum.voter(node) {
+            remove(&mut cluster, node, voter.replica_directory_id).await?;
         }
         add(&mut cluster, request).await?;
         let mut voters: Vec<i32> = quorum.partition.current_voters.iter().map(|it| it.replica_id.0).collect();

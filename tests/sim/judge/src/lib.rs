@@ -16,3 +16,4 @@ pub mod stored;
 pub mod transactions;
 pub mod trimmed;
 pub mod view;
+pub mod voters;

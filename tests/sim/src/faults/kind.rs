@@ -58,6 +58,10 @@ pub enum Kind {
     SplitFailover,
     /// A voter is removed, and joins again by itself: in runs whose voters live in the metadata log.
     VoterLeaves,
+    /// An operator removes, adds and replaces voters while leaders fail: there too.
+    VoterChanges,
+    /// One voter, several or all restart with their controller listeners at other addresses: there too.
+    VoterMoves,
     /// One node, or every one, is cut off from the remote storage: in runs with tiered topics.
     StoreAway,
     /// The remote storage is slow, refuses, does what it says it did not, or does it much later: there too.
@@ -70,7 +74,7 @@ pub enum Kind {
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Self; 30] = [
+    pub const ALL: [Self; 32] = [
         Self::KillOne,
         Self::KillMajority,
         Self::KillAll,
@@ -97,6 +101,8 @@ impl Kind {
         Self::LogsRemoved,
         Self::SplitFailover,
         Self::VoterLeaves,
+        Self::VoterChanges,
+        Self::VoterMoves,
         Self::StoreAway,
         Self::StoreFails,
         Self::StoreLies,
@@ -107,11 +113,16 @@ impl Kind {
     pub const OF_STORE: [Self; 4] =
         [Self::StoreAway, Self::StoreFails, Self::StoreLies, Self::StoreMisplaced];
 
+    /// Kinds that need the voters in the metadata log.
+    pub const OF_VOTERS: [Self; 3] = [Self::VoterLeaves, Self::VoterChanges, Self::VoterMoves];
+
     /// Kinds that the run's shape decides on: they are not drawn.
-    const APART: [Self; 7] = [
+    const APART: [Self; 9] = [
         Self::LogsRemoved,
         Self::SplitFailover,
         Self::VoterLeaves,
+        Self::VoterChanges,
+        Self::VoterMoves,
         Self::StoreAway,
         Self::StoreFails,
         Self::StoreLies,
@@ -178,6 +189,8 @@ impl Kind {
             Self::LogsRemoved => "logs-removed",
             Self::SplitFailover => "split-failover",
             Self::VoterLeaves => "voter-leaves",
+            Self::VoterChanges => "voter-changes",
+            Self::VoterMoves => "voter-moves",
             Self::StoreAway => "store-away",
             Self::StoreFails => "store-fails",
             Self::StoreLies => "store-lies",

@@ -4,10 +4,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use judge::promise::Harm;
+use judge::voters::Change;
 use model::{ErrorCode, METADATA_TOPIC, NodeId, PartitionIndex, TopicName, TopicPartition};
-use net::{ConnectOptions, Connection};
 use tokio::time::{Instant, sleep};
-use wire::messages::{RemoveRaftVoterRequest, ResponseKind, to_wire_uuid};
 use world::disk::Torn;
 use world::network::LinkQuality;
 
@@ -26,8 +25,6 @@ const LOSSY: LinkQuality =
     LinkQuality { latency_min: Duration::from_millis(0), latency_max: Duration::from_millis(5), loss: 0.1 };
 /// An hour.
 const HOUR_MS: i64 = 3_600_000;
-/// An operator waits no longer for a change of the voters.
-const CHANGE_MAX: Duration = Duration::from_secs(5);
 /// How long a stall lasts at most.
 const STALL_MAX_MS: u64 = 1_000;
 
@@ -58,13 +55,18 @@ impl Nemesis {
         match kind {
             Kind::KillMajority => Some(self.majority()),
             Kind::KillAll => Some(self.running()),
-            Kind::PowerOne | Kind::SyncFails | Kind::DiskLost | Kind::LogsRemoved | Kind::VoterLeaves => {
+            Kind::PowerOne
+            | Kind::SyncFails
+            | Kind::DiskLost
+            | Kind::LogsRemoved
+            | Kind::VoterLeaves
+            | Kind::VoterChanges => {
                 self.forgive();
                 // A second one before the first has its records back may lose what was acknowledged.
                 if !self.deficient.is_empty() || self.flipped {
                     return None;
                 }
-                let votes = matches!(kind, Kind::DiskLost | Kind::VoterLeaves);
+                let votes = matches!(kind, Kind::DiskLost | Kind::VoterLeaves | Kind::VoterChanges);
                 one(if votes { self.one_voter() } else { self.one() })
             }
             Kind::PowerMany => {
@@ -74,6 +76,7 @@ impl Nemesis {
                 running.truncate(count);
                 Some(running)
             }
+            Kind::VoterMoves => one(self.one_voter()),
             Kind::RollingRestart => Some(self.running()),
             Kind::PartitionRing | Kind::Delay | Kind::Loss | Kind::Stall | Kind::StoreFails => {
                 Some(Vec::new())
@@ -87,7 +90,7 @@ impl Nemesis {
     }
 
     /// From now on, until it is in sync everywhere, `node` may lack what it was given.
-    fn harms(&mut self, node: NodeId, harm: Harm, partition: Option<TopicPartition>) {
+    pub(super) fn harms(&mut self, node: NodeId, harm: Harm, partition: Option<TopicPartition>) {
         self.forgive();
         self.deficient.insert(node);
         self.flipped |= harm == Harm::BitsFlipped;
@@ -196,6 +199,8 @@ impl Nemesis {
             Kind::LogsRemoved => self.remove_logs(node).await,
             Kind::SplitFailover => self.interrupt_decisions(node).await,
             Kind::VoterLeaves => self.remove_voter(node).await?,
+            Kind::VoterChanges => self.change_voters(node).await,
+            Kind::VoterMoves => self.move_voters(node).await,
             Kind::StoreAway => {
                 cluster.store.cut_off(&machine.name);
                 String::new()
@@ -252,7 +257,12 @@ impl Nemesis {
         let away = others;
         self.cut_between(&away, true, true);
         sleep(Duration::from_millis(self.rng.u64(500..4_000))).await;
+        if !self.may_lose_disk() {
+            cluster.network.heal_links();
+            return "not now, since a voter is missing".to_owned();
+        }
         self.harms(lost, Harm::DiskLost, None);
+        self.watch.borrow_mut().lost_directory(self.key(lost));
         cluster.lose_disk(lost);
         let down: Vec<NodeId> = witnesses
             .into_iter()
@@ -300,23 +310,9 @@ impl Nemesis {
     /// Has the others take `node`'s vote away. Until it has it again no other voter may lose its disk: a majority of
     /// those who are left might go with it.
     async fn remove_voter(&mut self, node: NodeId) -> Option<String> {
-        let request = RemoveRaftVoterRequest::default()
-            .with_cluster_id(None)
-            .with_voter_id(node.get())
-            .with_voter_directory_id(to_wire_uuid(self.cluster.machine(node).directory()));
-        let running = self.running();
-        let asked = Shape::host(self.rng.choice(running)?);
-        self.deficient.insert(node);
-        let network = self.cluster.network.host("operator");
-        let options = ConnectOptions { connect_timeout: CHANGE_MAX, ..ConnectOptions::default() };
-        let connection = Connection::connect(&network, &asked, 9092, &options).await.ok()?;
-        match connection.send(0, request, CHANGE_MAX).await {
-            Ok(ResponseKind::RemoveRaftVoter(answer)) => {
-                Some(ErrorCode::from_code(answer.error_code).name().to_owned())
-            }
-            Ok(other) => Some(format!("{other:?}")),
-            Err(error) => Some(error.to_string()),
-        }
+        let (change, broker) = (Change::Remove(self.key(node)), self.one()?);
+        self.note_removal(change);
+        Some(self.request(broker, change).await.map_or("no response", ErrorCode::name).to_owned())
     }
 
     /// Strikes what all nodes share.
@@ -350,7 +346,7 @@ impl Nemesis {
     }
 
     /// Cuts what goes out of `nodes` to all others, and what comes in.
-    fn cut_between(&self, nodes: &[NodeId], out: bool, into: bool) {
+    pub(super) fn cut_between(&self, nodes: &[NodeId], out: bool, into: bool) {
         for &node in nodes {
             let host = Shape::host(node);
             for other in self.cluster.shape.nodes().filter(|other| !nodes.contains(other)).map(Shape::host) {

@@ -2,7 +2,9 @@
 
 use membership::{Readers, Replay};
 use model::DirectoryId;
-use quorum::{ControllerSource, Observer, ObserverOptions, Quorum, QuorumOptions, QuorumStatus, VoterSource};
+use quorum::{
+    ControllerSource, Endpoint, Observer, ObserverOptions, Quorum, QuorumOptions, QuorumStatus, VoterSource,
+};
 use tokio::sync::watch;
 
 use crate::node::start::Starting;
@@ -40,6 +42,9 @@ impl Starting {
 
     pub(super) fn quorum_options(&mut self) -> QuorumOptions {
         let voters = parts::voters(&self.config);
+        let listener = parts::controller_listener(&self.config);
+        let advertised = parts::advertised(&self.config.advertised_controllers, &self.addresses);
+        let address = advertised.into_iter().find(|it| it.listener == listener);
         QuorumOptions {
             node: self.config.node_id,
             directory: self.metadata_directory(),
@@ -47,7 +52,8 @@ impl Starting {
             log_dir: self.config.metadata_log_dir.clone(),
             voters: if voters.0.is_empty() { VoterSource::Formatted } else { VoterSource::Static(voters) },
             bootstrap: self.config.quorum.seeds(),
-            listener: parts::controller_listener(&self.config),
+            listener,
+            address: address.map(|it| Endpoint { listener: it.listener, host: it.host, port: it.port }),
             disk: self.options.disk.clone(),
             network: self.to_controllers.clone(),
             clock: self.options.clock.clone(),

@@ -17,7 +17,7 @@ const LONG: Duration = Duration::from_secs(10);
 
 impl Trio {
     /// Three controllers: the first alone votes, the others wait to be added.
-    async fn one_votes(tuning: Tuning) -> Self {
+    pub(super) async fn one_votes(tuning: Tuning) -> Self {
         let mut trio = Self::formatted(tuning, false);
         for node in &mut trio.nodes {
             node.join_anew();
@@ -32,24 +32,24 @@ impl Trio {
     }
 
     /// All three vote, one after the other.
-    async fn all_vote(tuning: Tuning) -> Self {
+    pub(super) async fn all_vote(tuning: Tuning) -> Self {
         let trio = Self::one_votes(tuning).await;
         trio.add(1).await.expect("the second votes");
         trio.add(2).await.expect("the third votes");
         trio
     }
 
-    async fn change(&self, change: VoterChange) -> Result<(), VoterError> {
+    pub(super) async fn change(&self, change: VoterChange) -> Result<(), VoterError> {
         let (leader, _) = self.leader().await;
         self.running[leader].as_ref().expect("it leads").quorum.change_voters(change, true, LONG).await
     }
 
-    async fn add(&self, at: usize) -> Result<(), VoterError> {
+    pub(super) async fn add(&self, at: usize) -> Result<(), VoterError> {
         let (node, voter) = self.nodes[at].as_voter();
         self.change(VoterChange::Add { node, voter }).await
     }
 
-    async fn remove(&self, at: usize) -> Result<(), VoterError> {
+    pub(super) async fn remove(&self, at: usize) -> Result<(), VoterError> {
         let (node, voter) = self.nodes[at].as_voter();
         self.change(VoterChange::Remove { node, directory: voter.directory }).await
     }

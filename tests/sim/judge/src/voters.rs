@@ -1,0 +1,204 @@
+//! Judges voter changes and what the cluster reports about its voters.
+//!
+//! - **untrue response**: a response to AddRaftVoter or RemoveRaftVoter contradicts every set of voters that was
+//!   committed between the request and the response. A timeout claims nothing.
+//! - **duplicate node**: DescribeQuorum lists a node's addresses twice.
+//! - **lost voter replicates**: DescribeQuorum shows a voter as replicating long after its disk was lost.
+//! - **unsafe restart**: a voter may be stopped although the running voters are no majority without it.
+//! - **healthy voter blamed**: a log line advises replacing a voter that runs on the directory it votes with.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::{DirectoryId, ErrorCode, Millis, NodeId};
+
+/// The maximum age of a leader's view: its lease, and a request in flight.
+const VIEW_AGE_MAX_MS: u64 = 2_000;
+
+/// A node and its metadata directory.
+pub type VoterKey = (NodeId, DirectoryId);
+/// The voters at one time.
+pub type VoterSet = BTreeSet<VoterKey>;
+
+/// A request that changes the voters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// AddRaftVoter.
+    Add(VoterKey),
+    /// RemoveRaftVoter.
+    Remove(VoterKey),
+}
+
+/// Something that the cluster has claimed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Claim {
+    /// The response to a change.
+    Response(Change, ErrorCode),
+    /// The response to DescribeQuorum.
+    Description {
+        /// The nodes whose addresses it lists.
+        nodes: Vec<NodeId>,
+        /// The voters that it shows as replicating at this moment.
+        replicating: VoterSet,
+    },
+    /// The readiness check allows stopping a voter.
+    MayStop {
+        /// The voter.
+        voter: VoterKey,
+        /// The controllers that were running.
+        running: VoterSet,
+    },
+    /// A log line advises replacing this voter.
+    Replace(NodeId),
+}
+
+/// The committed voters over time, and the claims made about them.
+#[derive(Clone, Debug, Default)]
+pub struct VoterHistory {
+    /// By Raft index: when a node first knew the set to be committed.
+    committed: BTreeMap<u64, (Millis, VoterSet)>,
+    lost: BTreeMap<VoterKey, Millis>,
+    /// Each with the times of its request and its response.
+    claims: Vec<(Millis, Millis, Claim)>,
+}
+
+impl VoterHistory {
+    /// A node knows that the set at `index` is committed.
+    pub fn committed(&mut self, at: Millis, index: u64, voters: impl FnOnce() -> VoterSet) {
+        self.committed.entry(index).or_insert_with(|| (at, voters()));
+    }
+
+    /// A disk was destroyed.
+    pub fn lost(&mut self, at: Millis, disk: VoterKey) {
+        self.lost.insert(disk, at);
+    }
+
+    /// The cluster made a claim between `from` and `until`.
+    pub fn claimed(&mut self, from: Millis, until: Millis, claim: Claim) {
+        self.claims.push((from, until, claim));
+    }
+
+    /// The number of changes that were acknowledged.
+    pub fn acknowledged(&self) -> u64 {
+        self.claims.iter().filter(|(.., claim)| matches!(claim, Claim::Response(_, ErrorCode::None))).count()
+            as u64
+    }
+
+    /// The claims that were not true.
+    pub fn judge(&self) -> Vec<String> {
+        let violation = |(from, until, claim): &(Millis, Millis, Claim)| {
+            let (from, until) = (from.get(), until.get());
+            let rule = self.broken_rule(from, until, claim)?;
+            let sets: Vec<_> = self.during(from, until).collect();
+            Some(format!("voters: {rule}: {claim:?} between {from} and {until} ms, with the voters {sets:?}"))
+        };
+        self.claims.iter().filter_map(violation).collect()
+    }
+
+    fn broken_rule(&self, from: u64, until: u64, claim: &Claim) -> Option<&'static str> {
+        let view_from = from.saturating_sub(VIEW_AGE_MAX_MS);
+        let is_lost = |disk: &VoterKey, by: u64| self.lost.get(disk).is_some_and(|at| at.get() <= by);
+        match claim {
+            Claim::Response(change, code) => {
+                let is_true = self.during(from, until).any(|voters| is_true_of(voters, *change, *code));
+                (!is_true).then_some("untrue response")
+            }
+            Claim::Description { nodes, .. } if nodes.iter().collect::<BTreeSet<_>>().len() < nodes.len() => {
+                Some("duplicate node")
+            }
+            Claim::Description { replicating, .. } => {
+                replicating.iter().any(|voter| is_lost(voter, view_from)).then_some("lost voter replicates")
+            }
+            Claim::MayStop { voter, running } => {
+                let is_needed = |voters: &VoterSet| {
+                    let others = voters.intersection(running).filter(|other| *other != voter);
+                    voters.contains(voter) && others.count() <= voters.len() / 2
+                };
+                self.during(view_from, until).all(is_needed).then_some("unsafe restart")
+            }
+            Claim::Replace(node) => {
+                let is_healthy =
+                    |voters: &VoterSet| voters.iter().any(|it| it.0 == *node && !is_lost(it, until));
+                self.during(from, until).all(is_healthy).then_some("healthy voter blamed")
+            }
+        }
+    }
+
+    /// The sets that were the latest committed one at some time in the span.
+    fn during(&self, from: u64, until: u64) -> impl Iterator<Item = &VoterSet> {
+        let ends = self.committed.values().skip(1).map(|(at, _)| at.get()).chain([u64::MAX]);
+        let spans = self.committed.values().zip(ends);
+        spans.filter(move |((at, _), end)| at.get() <= until && *end >= from).map(|((_, voters), _)| voters)
+    }
+}
+
+fn is_true_of(voters: &VoterSet, change: Change, code: ErrorCode) -> bool {
+    match (change, code) {
+        (_, ErrorCode::RequestTimedOut | ErrorCode::NotController) => true,
+        (Change::Add(voter), ErrorCode::None) => voters.contains(&voter),
+        (Change::Add((node, _)), ErrorCode::DuplicateVoter) => voters.iter().any(|voter| voter.0 == node),
+        (Change::Remove(voter), ErrorCode::None) => !voters.contains(&voter),
+        // Kafka has the same code for the last voter.
+        (Change::Remove(voter), ErrorCode::VoterNotFound) => !voters.contains(&voter) || voters.len() == 1,
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::{ErrorCode, Millis, NodeId, Uuid};
+
+    use super::{Change, Claim, VoterHistory, VoterKey, VoterSet};
+
+    /// 31 is node 3 on its directory 1.
+    fn key(number: u8) -> VoterKey {
+        (NodeId::new(i32::from(number / 10)), Uuid::from_u128(number.into()))
+    }
+
+    fn set(numbers: &[u8]) -> VoterSet {
+        numbers.iter().copied().map(key).collect()
+    }
+
+    /// Node 3 loses its disk at 10 s, is removed at 20 s, and is added with a new disk at 30 s.
+    fn check((from, until): (u64, u64), claim: Claim, rule: Option<&str>) {
+        let at = |seconds: u64| Millis::new(seconds * 1_000);
+        let mut history = VoterHistory::default();
+        history.committed(at(0), 0, || set(&[10, 20, 30]));
+        history.lost(at(10), key(30));
+        history.committed(at(20), 5, || set(&[10, 20]));
+        history.committed(at(30), 9, || set(&[10, 20, 31]));
+        history.claimed(at(from), at(until), claim);
+        let found = history.judge();
+        assert_eq!(found.first().and_then(|line| line.split(": ").nth(1)), rule, "{found:?}");
+    }
+
+    #[test]
+    fn a_response_must_be_true_at_some_time_during_its_request() {
+        let untrue = Some("untrue response");
+        let (add, remove) = (Change::Add(key(31)), Change::Remove(key(30)));
+        check((19, 21), Claim::Response(remove, ErrorCode::None), None);
+        check((18, 19), Claim::Response(remove, ErrorCode::None), untrue);
+        check((18, 19), Claim::Response(remove, ErrorCode::VoterNotFound), untrue);
+        check((18, 19), Claim::Response(add, ErrorCode::DuplicateVoter), None);
+        check((21, 29), Claim::Response(add, ErrorCode::DuplicateVoter), untrue);
+        check((21, 29), Claim::Response(add, ErrorCode::None), untrue);
+        check((21, 29), Claim::Response(add, ErrorCode::RequestTimedOut), None);
+        check((21, 31), Claim::Response(add, ErrorCode::UnknownServerError), untrue);
+    }
+
+    #[test]
+    fn reports_about_a_lost_disk_must_be_true() {
+        let described = |nodes: &[u8]| Claim::Description {
+            nodes: nodes.iter().map(|it| key(*it).0).collect(),
+            replicating: set(&[10, 30]),
+        };
+        check((11, 11), described(&[10, 30]), None);
+        check((11, 11), described(&[30, 31]), Some("duplicate node"));
+        check((15, 15), described(&[10, 30]), Some("lost voter replicates"));
+        let may_stop = Claim::MayStop { voter: key(20), running: set(&[10, 20, 31]) };
+        check((15, 15), may_stop.clone(), Some("unsafe restart"));
+        check((35, 35), may_stop, None);
+        check((5, 5), Claim::Replace(key(30).0), Some("healthy voter blamed"));
+        check((15, 15), Claim::Replace(key(30).0), None);
+        check((35, 35), Claim::Replace(key(30).0), Some("healthy voter blamed"));
+    }
+}

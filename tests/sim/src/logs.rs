@@ -1,0 +1,58 @@
+//! The nodes' log lines: printed where `KASTLE_LOG` asks for them, and searched for advice that a judge checks.
+
+use std::cell::RefCell;
+use std::fmt;
+use std::sync::Once;
+
+use model::NodeId;
+use tokio::time::Instant;
+use tracing::field::Field;
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::{Context, SubscriberExt};
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer};
+
+/// The command that a log line names when it advises replacing a voter; the node id follows.
+const REPLACE: &str = "kastle quorum replace ";
+
+thread_local! {
+    static ADVICE: RefCell<Vec<(Instant, NodeId)>> = const { RefCell::new(Vec::new()) };
+}
+
+static INSTALL: Once = Once::new();
+
+/// Installs the subscriber of this process, once.
+pub fn install() {
+    INSTALL.call_once(|| {
+        let printed = std::env::var("KASTLE_LOG").ok().map(|filter| {
+            let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+            lines.without_time().with_ansi(false).with_filter(EnvFilter::new(filter))
+        });
+        // openraft repeats the reasons that the quorum has logged already.
+        let searched = Targets::new().with_default(Level::WARN).with_target("openraft", Level::ERROR);
+        tracing_subscriber::registry().with(AdviceLayer.with_filter(searched)).with(printed).init();
+    });
+}
+
+/// Takes the voters that log lines on this thread have advised replacing, each with the time of its line.
+pub(crate) fn take_advice() -> Vec<(Instant, NodeId)> {
+    ADVICE.take()
+}
+
+struct AdviceLayer;
+
+impl<S: Subscriber> Layer<S> for AdviceLayer {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        event.record(&mut |_: &Field, value: &dyn fmt::Debug| {
+            if let Some(node) = advised(&format!("{value:?}")) {
+                ADVICE.with_borrow_mut(|advice| advice.push((Instant::now(), node)));
+            }
+        });
+    }
+}
+
+fn advised(text: &str) -> Option<NodeId> {
+    let (_, rest) = text.split_once(REPLACE)?;
+    rest.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok().map(NodeId::new)
+}
