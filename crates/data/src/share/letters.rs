@@ -6,6 +6,9 @@
 //!
 //! A queue that does not take them is asked a few times. After that they are given up for good: the group would else
 //! stand still.
+//!
+//! A failure that concerns one record affects only that record. If it is too large, it is written without its copied
+//! parts, as in Kafka; if it is invalid, it is skipped and reported.
 
 mod envelope;
 mod queue;
@@ -25,6 +28,7 @@ use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::{CreateTopicsRequest, ProduceRequest, ResponseKind, text, topic};
 
 use crate::options::DataOptions;
+use crate::share::letters::envelope::{Letter, encode};
 pub use crate::share::letters::envelope::{Letters, Originals};
 pub use crate::share::letters::queue::name;
 use crate::share::letters::queue::{ENABLED, Queue, Undeliverable};
@@ -38,6 +42,16 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The last version that names topics.
 const PRODUCE_VERSION: i16 = 12;
 const CREATE_TOPICS_VERSION: i16 = 7;
+
+/// The result of one write to a dead-letter queue.
+pub enum Progress {
+    /// This many records were written.
+    Written(usize),
+    /// The copy of the source record at this offset is too large, and is retried with a part left out.
+    Shrunk(Offset),
+    /// The topic rejected the letter of the source record at this offset.
+    Rejected(Offset, Undeliverable),
+}
 
 /// Brings dead letters to their queues.
 pub struct Post {
@@ -63,15 +77,15 @@ impl Post {
         }
     }
 
-    /// Has the queue of `group` take `letters`, with what `originals` finds where the group wants copies. `taken` hears of
-    /// each batch how many records it had. An error says why the rest did not get there.
+    /// Writes `letters` to the queue of `group`, with what `originals` finds where the group wants copies. `report` gets the
+    /// result of each batch and of each rejected record. An error concerns the topic, and says why the rest was not written.
     pub async fn deliver(
         &self,
         group: &str,
         source: PartitionIndex,
         mut letters: Letters,
         originals: impl Fn(Range<Offset>) -> BoxFuture<'static, Originals>,
-        taken: impl Fn(usize),
+        report: impl Fn(Progress),
     ) -> Result<(), Undeliverable> {
         let mut known = Originals::default();
         while let Some(next) = letters.next().cloned() {
@@ -79,10 +93,8 @@ impl Post {
             if queue.copies && !known.range.contains(&next.start) {
                 known = originals(next).await;
             }
-            let originals = queue.copies.then_some(&known);
-            let (batch, count) = letters.seal(self.clock.wall(), queue.batch_bytes_max, originals);
-            self.send(group, source, batch).await?;
-            taken(count);
+            let batch = letters.take(queue.batch_bytes_max, queue.copies.then_some(&known));
+            self.write(group, source, batch, &report).await?;
         }
         Ok(())
     }
@@ -91,12 +103,43 @@ impl Post {
         Queue::of(&self.published.get().image, self.node, &self.config.file, group)
     }
 
-    async fn send(&self, group: &str, source: PartitionIndex, batch: Vec<u8>) -> Result<(), Undeliverable> {
-        let batch = bytes::Bytes::from(batch);
+    /// Writes one batch. A topic rejects a batch as a whole, so it is halved until the invalid records are alone.
+    async fn write(
+        &self,
+        group: &str,
+        source: PartitionIndex,
+        batch: Vec<Letter>,
+        report: &impl Fn(Progress),
+    ) -> Result<(), Undeliverable> {
+        // The last one is written next.
+        let mut pending = vec![batch];
+        while let Some(mut batch) = pending.pop() {
+            let error = match self.send(group, source, &batch).await {
+                Ok(()) => {
+                    report(Progress::Written(batch.len()));
+                    continue;
+                }
+                Err(error) if error.is_about_records() => error,
+                Err(error) => return Err(error),
+            };
+            if batch.len() > 1 {
+                let second = batch.split_off(batch.len() / 2);
+                pending.extend([second, batch]);
+            } else if error.is_too_large() && batch[0].shrink() {
+                report(Progress::Shrunk(batch[0].offset));
+                pending.push(batch);
+            } else {
+                report(Progress::Rejected(batch[0].offset, error));
+            }
+        }
+        Ok(())
+    }
+
+    async fn send(&self, group: &str, source: PartitionIndex, batch: &[Letter]) -> Result<(), Undeliverable> {
         let mut pause = PAUSE;
         for _ in 1..ATTEMPTS {
-            match self.try_send(group, source, batch.clone()).await {
-                Err(error) if error.is_passing() => {
+            match self.try_send(group, source, batch).await {
+                Err(error) if error.is_passing() && !error.is_about_records() => {
                     tracing::debug!(node = %self.node, group, %error, "dead letters are sent again");
                     sleep(pause).await;
                     pause *= 2;
@@ -111,7 +154,7 @@ impl Post {
         &self,
         group: &str,
         source: PartitionIndex,
-        batch: bytes::Bytes,
+        batch: &[Letter],
     ) -> Result<(), Undeliverable> {
         let queue = self.queue(group)?;
         let refused = |code| Undeliverable::Refused { topic: queue.topic.clone(), code };
@@ -121,6 +164,12 @@ impl Post {
         };
         let (index, leader) =
             queue.partition(&versioned.image, source).ok_or(refused(ErrorCode::LeaderNotAvailable))?;
+        // Each attempt has its own timestamp: an earlier one may be older than `message.timestamp.before.max.ms` by now.
+        let batch = bytes::Bytes::from(encode(batch, self.clock.wall()));
+        // Not left to the leader, which closes the connection on a request above `socket.request.max.bytes`.
+        if batch.len() > queue.batch_bytes_max {
+            return Err(refused(ErrorCode::MessageTooLarge));
+        }
         let data = PartitionProduceData::default().with_index(index.get()).with_records(Some(batch));
         let data = TopicProduceData::default().with_name(topic(&queue.topic)).with_partition_data(vec![data]);
         let request = ProduceRequest::default()

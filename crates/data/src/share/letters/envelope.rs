@@ -5,10 +5,12 @@ use std::ops::Range;
 
 use delivery::{Cause, Dead};
 use model::{LeaderEpoch, Offset, Timestamp, TopicPartition};
-use records::batch::{BatchBuilder, Batches, NewRecord};
+use records::batch::{BatchBuilder, Batches, HEADER_BYTES, NewRecord};
 
-/// A header's name, its lengths and the record's own numbers take no more.
+/// An upper bound of a record's lengths, attributes and deltas.
 const OVERHEAD_BYTES: usize = 24;
+/// An upper bound of a header's two lengths.
+const HEADER_OVERHEAD_BYTES: usize = 10;
 
 /// A record as its producer wrote it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -72,47 +74,79 @@ impl Letters {
         self.dead.last().map(|dead| &dead.range)
     }
 
-    /// The next batch, of `bytes_max` at most unless one record alone is larger, and how many records it has. They are
-    /// the queue's from then on. Records beyond `originals` wait, where there are any.
-    pub fn seal(
-        &mut self,
-        now: Timestamp,
-        bytes_max: usize,
-        originals: Option<&Originals>,
-    ) -> (Vec<u8>, usize) {
-        let mut builder = BatchBuilder::new(Offset::ZERO, LeaderEpoch::new(0));
-        let (mut count, nothing) = (0, Original::default());
+    /// Takes the records of the next batch, of `bytes_max` at most unless one record alone is larger. Records beyond
+    /// `originals` wait, where there are any.
+    pub fn take(&mut self, bytes_max: usize, originals: Option<&Originals>) -> Vec<Letter> {
+        let (mut letters, mut bytes) = (Vec::new(), HEADER_BYTES);
         while let Some(dead) = self.dead.last_mut() {
             let offset = dead.range.start;
-            if count > 0 && originals.is_some_and(|it| !it.range.contains(&offset)) {
+            if !letters.is_empty() && originals.is_some_and(|it| !it.range.contains(&offset)) {
                 break;
             }
-            let original = originals.and_then(|it| it.records.get(&offset)).unwrap_or(&nothing);
-            let told = told(&self.group, &self.source, offset, dead);
-            let told: Vec<(&[u8], Option<&[u8]>)> =
-                told.iter().map(|(name, value)| (name.as_bytes(), Some(value.as_bytes()))).collect();
-            let own = original.headers.iter().map(|(name, value)| (&name[..], value.as_deref()));
-            let own = own.filter(|(name, _)| !told.iter().any(|(told, _)| told == name));
-            let headers: Vec<(&[u8], Option<&[u8]>)> = own.chain(told.iter().copied()).collect();
-            let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
-            let (key, value) = (original.key.as_deref(), original.value.as_deref());
-            let of_headers: usize =
-                headers.iter().map(|(name, value)| name.len() + len(*value) + OVERHEAD_BYTES).sum();
-            let size = len(key) + len(value) + of_headers + OVERHEAD_BYTES;
-            if count > 0 && builder.size_bytes() + size > bytes_max {
+            let original = originals.and_then(|it| it.records.get(&offset)).cloned().unwrap_or_default();
+            let letter = Letter { offset, original, context: told(&self.group, &self.source, offset, dead) };
+            bytes += letter.bytes_max();
+            if !letters.is_empty() && bytes > bytes_max {
                 break;
             }
-            builder.push(&NewRecord { timestamp: now, key, value, headers: &headers });
-            count += 1;
+            letters.push(letter);
             dead.range.start = offset.next();
             if dead.range.start >= dead.range.end {
                 self.dead.pop();
             }
         }
-        let mut bytes = Vec::new();
-        builder.finish(&mut bytes).expect("no codec");
-        (bytes, count)
+        letters
     }
+}
+
+/// One record for a dead-letter queue.
+#[derive(Clone, Debug)]
+pub struct Letter {
+    /// The offset of the source record.
+    pub offset: Offset,
+    original: Original,
+    /// The `__dlq.errors.*` headers.
+    context: [(&'static str, String); 6],
+}
+
+impl Letter {
+    /// Drops a part of the copied record: first its headers, which Kafka never copies, then its key and value. The key goes
+    /// with the value, or the letter would be a tombstone. False if only the context headers are left.
+    pub fn shrink(&mut self) -> bool {
+        if !self.original.headers.is_empty() {
+            self.original.headers.clear();
+            return true;
+        }
+        std::mem::take(&mut self.original) != Original::default()
+    }
+
+    fn headers(&self) -> Vec<(&[u8], Option<&[u8]>)> {
+        let context = self.context.iter().map(|(name, value)| (name.as_bytes(), Some(value.as_bytes())));
+        let own = self.original.headers.iter().map(|(name, value)| (&name[..], value.as_deref()));
+        let own = own.filter(|(name, _)| !self.context.iter().any(|(ours, _)| ours.as_bytes() == *name));
+        own.chain(context).collect()
+    }
+
+    /// An upper bound of its size in a batch.
+    fn bytes_max(&self) -> usize {
+        let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+        let headers =
+            self.headers().into_iter().map(|(name, value)| name.len() + len(value) + HEADER_OVERHEAD_BYTES);
+        let Original { key, value, .. } = &self.original;
+        len(key.as_deref()) + len(value.as_deref()) + headers.sum::<usize>() + OVERHEAD_BYTES
+    }
+}
+
+/// Encodes letters as one record batch with the timestamp `now`.
+pub fn encode(letters: &[Letter], now: Timestamp) -> Vec<u8> {
+    let mut builder = BatchBuilder::new(Offset::ZERO, LeaderEpoch::new(0));
+    for letter in letters {
+        let (key, value) = (letter.original.key.as_deref(), letter.original.value.as_deref());
+        builder.push(&NewRecord { timestamp: now, key, value, headers: &letter.headers() });
+    }
+    let mut bytes = Vec::new();
+    builder.finish(&mut bytes).expect("no codec");
+    bytes
 }
 
 /// Where a record came from, in Kafka's headers.
@@ -137,7 +171,7 @@ mod tests {
     use model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicName, TopicPartition};
     use records::batch::{BatchBuilder, Batches, NewRecord};
 
-    use super::{Letters, Originals};
+    use super::{Letters, Originals, encode};
 
     fn dead(start: i64, end: i64) -> Dead {
         Dead { range: Offset::new(start)..Offset::new(end), deliveries: 2, cause: Cause::Rejected }
@@ -148,11 +182,17 @@ mod tests {
         Letters::new("g", &TopicPartition { topic, partition: PartitionIndex::new(3) }, dead)
     }
 
+    /// The next batch and its number of records.
+    fn seal(letters: &mut Letters, bytes_max: usize, originals: Option<&Originals>) -> (Vec<u8>, usize) {
+        let taken = letters.take(bytes_max, originals);
+        (encode(&taken, Timestamp::new(7)), taken.len())
+    }
+
     /// The batches that a queue gets: `OFFSET=VALUE` for each record.
     fn sealed(mut letters: Letters, bytes_max: usize, originals: Option<&Originals>) -> Vec<String> {
         let mut batches = Vec::new();
         while letters.next().is_some() {
-            let (bytes, count) = letters.seal(Timestamp::new(7), bytes_max, originals);
+            let (bytes, count) = seal(&mut letters, bytes_max, originals);
             let batch = Batches::new(&bytes).next().expect("one").expect("whole");
             let records = batch.records(1 << 20).expect("plain");
             let each = records.iter().map(|record| {
@@ -172,7 +212,7 @@ mod tests {
 
     #[test]
     fn a_letter_says_where_the_record_came_from() {
-        let (bytes, _) = letters(vec![dead(5, 6)]).seal(Timestamp::new(7), 1 << 20, None);
+        let (bytes, _) = seal(&mut letters(vec![dead(5, 6)]), 1 << 20, None);
         let batch = Batches::new(&bytes).next().expect("one").expect("whole");
         let records = batch.records(1 << 20).expect("plain");
         let record = records.iter().next().expect("one").expect("whole");
@@ -216,7 +256,7 @@ mod tests {
         let read = Originals::read(wanted.clone(), &bytes, 1 << 20);
         assert_eq!(read.range, Offset::new(5)..Offset::new(7));
         let mut all = letters(vec![dead(5, 9)]);
-        let (batch, count) = all.seal(Timestamp::new(7), 1 << 20, Some(&read));
+        let (batch, count) = seal(&mut all, 1 << 20, Some(&read));
         assert_eq!(
             (count, all.next()),
             (2, Some(&(Offset::new(7)..Offset::new(9)))),

@@ -58,6 +58,21 @@ impl Undeliverable {
     pub fn is_passing(&self) -> bool {
         matches!(self, Self::Refused { code, .. } if code.is_retriable())
     }
+
+    /// Whether the batch was rejected for its size.
+    pub fn is_too_large(&self) -> bool {
+        matches!(self, Self::Refused { code: ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge, .. })
+    }
+
+    /// Whether the batch was rejected for its content, so that the topic may accept other records.
+    pub fn is_about_records(&self) -> bool {
+        use ErrorCode as E;
+        self.is_too_large()
+            || matches!(
+                self,
+                Self::Refused { code: E::InvalidRecord | E::InvalidTimestamp | E::CorruptMessage, .. }
+            )
+    }
 }
 
 /// A group's queue.

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use model::Offset;
 use tokio::time::{Instant, timeout_at};
 
-use crate::share::letters::{Letters, Originals};
+use crate::share::letters::{Letters, Originals, Progress};
 use crate::share::partition::{Phase, READ_BYTES_MAX, SharedPartition};
 use crate::share::tally::Deed;
 
@@ -38,8 +38,8 @@ async fn bury(shared: &Arc<SharedPartition>, dead: Vec<Dead>) {
     let (group, name) = (&shared.key.group, &shared.partition.name);
     let letters = Letters::new(group, name, dead);
     let originals = |range| -> BoxFuture<'static, Originals> { Box::pin(originals(shared.clone(), range)) };
-    let taken = |count| shared.tally.add(Deed::Buried, i64::try_from(count).unwrap_or(i64::MAX));
-    let told = shared.outside.post.deliver(group, name.partition, letters, originals, taken).await;
+    let report = |progress| report(shared, progress);
+    let told = shared.outside.post.deliver(group, name.partition, letters, originals, report).await;
     if let Err(error) = told {
         shared.tally.add(Deed::BurialsFailed, 1);
         tracing::error!(group, partition = %name, %error, "records were given up, and no dead-letter queue has them");
@@ -54,6 +54,21 @@ async fn bury(shared: &Arc<SharedPartition>, dead: Vec<Dead>) {
     shared.go_on();
     // The group may have come further.
     shared.waiters.wake();
+}
+
+/// Counts and logs the result of one write.
+fn report(shared: &SharedPartition, progress: Progress) {
+    let (group, partition) = (&shared.key.group, &shared.partition.name);
+    match progress {
+        Progress::Written(count) => shared.tally.add(Deed::Buried, i64::try_from(count).unwrap_or(i64::MAX)),
+        Progress::Shrunk(offset) => {
+            tracing::warn!(group, %partition, %offset, "a record is too large for the dead-letter topic and is not copied in full; raise max.message.bytes there");
+        }
+        Progress::Rejected(offset, error) => {
+            shared.tally.add(Deed::BurialsFailed, 1);
+            tracing::error!(group, %partition, %offset, %error, "the dead-letter topic rejected a record; it is archived without a dead letter");
+        }
+    }
 }
 
 /// What there is of records that were given up. The store of tiered topics may take a while to bring them.
