@@ -30,7 +30,7 @@ use tokio::sync::Notify;
 
 use crate::replicas::plane::Plane;
 use crate::share::letters::Post;
-use crate::share::partition::{Outside, SharedPartition};
+use crate::share::partition::{Outside, SharedPartition, Written};
 use crate::share::sessions::{Reader, Sessions, Wanted};
 use crate::share::states::{ShareKey, ShareStates};
 use crate::share::tally::{SharesInspection, Tallies};
@@ -70,6 +70,10 @@ impl Shares {
         partitions: Vec<Wanted>,
         most: usize,
     ) -> Result<(), ErrorCode> {
+        // The member may reconnect before the next tick notices that its last connection has ended.
+        if self.sessions.is_disconnected(reader) {
+            self.release(reader);
+        }
         let opened = self.sessions.open(reader, line, partitions, most);
         opened.inspect_err(|_| self.sessions_refused.add(1))?;
         self.awake.notify_one();
@@ -109,23 +113,21 @@ impl Shares {
         self.partitions().get(&key).cloned()
     }
 
-    /// Ends a member's session, and gives others what it has. False if there was none.
-    pub fn close(&self, reader: &Reader) -> bool {
-        let had_one = self.sessions.close(reader);
-        if had_one {
-            self.depart(reader);
-        }
-        had_one
+    /// Ends a member's session and releases its records. Returns the writes of their delivery counts.
+    pub fn close(&self, reader: &Reader) -> Vec<Written> {
+        if self.sessions.close(reader) { self.depart(reader) } else { Vec::new() }
     }
 
-    fn depart(&self, reader: &Reader) {
-        let is_last = !self.sessions.has_group(&reader.group);
-        for shared in self.of_group(&reader.group) {
-            shared.release(&reader.member);
-            if is_last {
-                shared.leave();
-            }
+    fn depart(&self, reader: &Reader) -> Vec<Written> {
+        let writes = self.release(reader);
+        if !self.sessions.has_group(&reader.group) {
+            self.of_group(&reader.group).iter().for_each(SharedPartition::leave);
         }
+        writes
+    }
+
+    fn release(&self, reader: &Reader) -> Vec<Written> {
+        self.of_group(&reader.group).iter().filter_map(|shared| shared.release(&reader.member)).collect()
     }
 
     /// What groups do here.

@@ -8,8 +8,8 @@
 //!   available ------------> acquired ------------------> acknowledged
 //!       ^                   |  |  |  rejected, or out of deliveries
 //!       +-------------------+  |  +--------------------> archived
-//!       released, too late     |                             (by way of a dead-letter queue, if there is one)
-//!                              +--> none of it before it is kept
+//!       released, timed out,   |                             (by way of a dead-letter queue, if there is one)
+//!       session ended          +--> none of it before it is kept
 //! ```
 //!
 //! It never touches a log, a coordinator or a clock. What is to be kept it gives out as a

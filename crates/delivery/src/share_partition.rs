@@ -61,6 +61,10 @@ pub struct SharePartition {
     first_expiry: Option<Millis>,
     /// Changes that nobody waits for, to go with the next ones.
     unsaid: Vec<Range<Offset>>,
+    /// The part of `unsaid` that the write in flight carries; it is queued again if that write fails.
+    writing: Vec<Range<Offset>>,
+    /// When `unsaid` is written again after a failed write.
+    retry_at: Option<Millis>,
     /// There is a change to be kept.
     has_news: bool,
     /// The number of the next change.
@@ -108,50 +112,63 @@ impl SharePartition {
 
     /// When [`SharePartition::expire`] has something to do.
     pub fn next_expiry(&self) -> Option<Millis> {
-        self.first_expiry
+        self.first_expiry.into_iter().chain(self.retry_at).min()
     }
 
-    /// Takes back what was acquired for too long; true if it was any.
+    /// Takes back what was acquired for too long, and retries a failed write. True if it did either.
     pub fn expire(&mut self, now: Millis, limits: &Limits) -> bool {
+        let retries = self.retry_at.take_if(|at| *at <= now).is_some();
+        self.has_news |= retries;
         if self.first_expiry.is_none_or(|first| now < first) {
-            return false;
+            return retries;
         }
-        let late = |past: &Past| matches!(&past.state, State::Acquired(lock) if lock.until <= now);
-        let parts = self.runs.all().filter(|(_, past)| late(past));
+        let count = self.unlock(|lock| lock.until <= now, limits);
+        self.counts.timed_out += count;
+        retries || count > 0
+    }
+
+    /// Releases the records of a member whose share session has ended. Returns the round that persists their delivery
+    /// counts, or `None` if the member had no records.
+    ///
+    /// The delivery counts, as in Kafka: the record may be the reason why the consumer is gone.
+    pub fn release(&mut self, by: &str, limits: &Limits) -> Option<Round> {
+        let is_own = |lock: &Lock| *lock.by == *by || Mutant::SharedRecordsConfused.is_planted();
+        if Mutant::ShareDeliveryUncounted.is_planted() {
+            self.runs.change(self.start()..self.end(), |past| {
+                let is_own = matches!(&past.state, State::Acquired(lock) if is_own(lock));
+                is_own.then(|| Past { deliveries: past.deliveries - 1, ..past.clone() })
+            });
+        }
+        (self.unlock(is_own, limits) > 0).then_some(self.round)
+    }
+
+    /// Releases all acquired records, because the group has no share session left.
+    pub fn release_all(&mut self, limits: &Limits) {
+        self.unlock(|_| true, limits);
+    }
+
+    /// Ends the matching locks and queues the new states to be persisted. Returns the number of records.
+    fn unlock(&mut self, matches: impl Fn(&Lock) -> bool, limits: &Limits) -> i64 {
+        let is_due = |past: &Past| matches!(&past.state, State::Acquired(lock) if matches(lock));
+        let parts = self.runs.all().filter(|(_, past)| is_due(past));
         let parts: Vec<_> = parts.map(|(range, past)| (range, past.deliveries)).collect();
-        for (part, deliveries) in &parts {
-            self.counts.timed_out += part.end.since(part.start);
-            self.counts.used_up += limits.used_up(part, *deliveries);
+        let mut count = 0;
+        for (part, deliveries) in parts {
+            count += part.end.since(part.start);
+            self.counts.used_up += limits.used_up(&part, deliveries);
             self.runs.change(part.clone(), |past| Some(given_back(past.deliveries, limits)));
             self.has_dead |= limits.has_dead_letters;
             self.available_from = self.available_from.min(part.start);
+            self.unsaid.push(part);
         }
         let locks = self.runs.all().filter_map(|(_, past)| match &past.state {
             State::Acquired(lock) => Some(lock.until),
             _ => None,
         });
         self.first_expiry = locks.min();
-        self.has_news |= !parts.is_empty();
-        let any = !parts.is_empty();
-        self.unsaid.extend(parts.into_iter().map(|(part, _)| part));
+        self.has_news |= count > 0;
         self.advance();
-        any
-    }
-
-    /// A member has gone: what it has not spoken of counts as never delivered. True if it had any.
-    pub fn release(&mut self, by: &str) -> bool {
-        let is_own = |lock: &Lock| *lock.by == *by || Mutant::SharedRecordsConfused.is_planted();
-        let owned = |past: &Past| matches!(&past.state, State::Acquired(lock) if is_own(lock));
-        let parts: Vec<_> = self.runs.all().filter(|(_, past)| owned(past)).map(|(range, _)| range).collect();
-        for part in &parts {
-            let undelivered = |past: &Past| {
-                Some(Past { state: State::Available, deliveries: past.deliveries.saturating_sub(1).max(0) })
-            };
-            self.runs.change(part.clone(), undelivered);
-            self.available_from = self.available_from.min(part.start);
-        }
-        self.advance();
-        !parts.is_empty()
+        count
     }
 
     /// The log begins later now: what was before is gone for everybody.
@@ -181,6 +198,10 @@ impl SharePartition {
         assert!(
             first.is_none_or(|(_, past)| !past.state.is_final()),
             "the start rests before a final record"
+        );
+        assert!(
+            self.unsaid.is_empty() || self.has_news || self.retry_at.is_some(),
+            "a delivery count is never persisted"
         );
         #[cfg(test)]
         self.check_all();

@@ -80,6 +80,10 @@ pub enum Mutant {
     ShareStateAnsweredEarly,
     /// Who leaves a share group gives back what others have, too.
     SharedRecordsConfused,
+    /// The end of a share session takes back the delivery count of the records that it had acquired.
+    ShareDeliveryUncounted,
+    /// A share group starts a partition that was added to its topic at `share.auto.offset.reset`.
+    ShareAddedPartitionSkipped,
     /// A tiered topic's records leave the disks before they are in the remote storage.
     UncopiedDeleted,
     /// What a deposed leader writes in the remote storage counts.
@@ -98,7 +102,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 43] = [
+    pub const ALL: [Self; 45] = [
         Self::PartitionSyncSkipped,
         Self::QuorumSyncSkipped,
         Self::VoteNotPersisted,
@@ -135,6 +139,8 @@ impl Mutant {
         Self::DeletionsForgotten,
         Self::ShareStateAnsweredEarly,
         Self::SharedRecordsConfused,
+        Self::ShareDeliveryUncounted,
+        Self::ShareAddedPartitionSkipped,
         Self::UncopiedDeleted,
         Self::DeposedManifestCounts,
         Self::DeletionNotStored,

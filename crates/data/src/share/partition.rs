@@ -68,8 +68,11 @@ pub enum Look {
     Failed(ErrorCode),
 }
 
+/// Completes with the result of a write to the share coordinator.
+pub type Written = oneshot::Receiver<Result<(), ErrorCode>>;
+
 /// What comes of what a member said: at once, or when it is kept.
-pub type Outcome = Result<Option<oneshot::Receiver<Result<(), ErrorCode>>>, Unheard>;
+pub type Outcome = Result<Option<Written>, Unheard>;
 
 /// Why nothing was heard of what a member said.
 #[derive(Debug, thiserror::Error)]
@@ -157,6 +160,12 @@ impl Serving {
     fn new(records: SharePartition, state_epoch: i32) -> Box<Self> {
         let waiting = BTreeMap::new();
         Box::new(Self { records, state_epoch, waiting, is_leaving: false, read_bytes: READ_BYTES_MIN })
+    }
+
+    fn wait_for(&mut self, round: Round) -> Written {
+        let (sender, written) = oneshot::channel();
+        self.waiting.entry(round).or_default().push(sender);
+        written
     }
 }
 
@@ -376,36 +385,43 @@ impl SharedPartition {
             let renewed = now.after(settings.lock);
             let round = serving.records.acknowledge(now, by, said, renewed, &settings.limits)?;
             self.tally.hear(said);
-            round.map(|round| {
-                let (told, waiting) = oneshot::channel();
-                serving.waiting.entry(round).or_default().push(told);
-                waiting
-            })
+            round.map(|round| serving.wait_for(round))
         };
         self.go_on();
         Ok(waiting)
     }
 
-    /// A member has gone, and what it has is somebody else's.
-    pub fn release(&self, member: &str) {
-        let had_any = match &mut *self.phase() {
-            Phase::Serving(serving) => serving.records.release(member),
-            _ => false,
-        };
-        if had_any {
-            self.waiters.wake();
-        }
+    /// Releases the records of a member whose share session has ended. The receiver, if it had any, completes when their
+    /// delivery counts are written.
+    pub fn release(self: &Arc<Self>, member: &str) -> Option<Written> {
+        let limits = self.settings().limits;
+        let written = match &mut *self.phase() {
+            Phase::Serving(serving) => {
+                serving.records.release(member, &limits).map(|it| serving.wait_for(it))
+            }
+            _ => None,
+        }?;
+        self.go_on();
+        self.waiters.wake();
+        Some(written)
     }
 
     /// The last member has gone: whoever comes next asks the coordinator, where the group may have been set back.
-    pub fn leave(&self) {
-        let mut phase = self.phase();
-        match &mut *phase {
-            Phase::Serving(serving) => serving.is_leaving = true,
-            Phase::Loading => *phase = Phase::Left,
-            Phase::Left | Phase::Failed(_) => {}
+    pub fn leave(self: &Arc<Self>) {
+        let limits = self.settings().limits;
+        {
+            let mut phase = self.phase();
+            match &mut *phase {
+                Phase::Serving(serving) => {
+                    serving.is_leaving = true;
+                    serving.records.release_all(&limits);
+                }
+                Phase::Loading => *phase = Phase::Left,
+                Phase::Left | Phase::Failed(_) => {}
+            }
+            phase.end_if_done();
         }
-        phase.end_if_done();
+        self.go_on();
     }
 
     /// Takes back what members have had for too long. False when it is over.

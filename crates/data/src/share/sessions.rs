@@ -90,6 +90,11 @@ impl Sessions {
         self.lock().contains_key(reader)
     }
 
+    /// Whether the member has a session whose connection has ended.
+    pub fn is_disconnected(&self, reader: &Reader) -> bool {
+        self.lock().get(reader).is_some_and(|session| session.line.strong_count() == 0)
+    }
+
     /// Whether any member of the group has one.
     pub fn has_group(&self, group: &str) -> bool {
         let first = Reader { group: group.to_owned(), member: Arc::from("") };

@@ -7,13 +7,20 @@
 //!
 //! Who has acquired what is never kept. So a record that is lost with its leader, delivered
 //! and not spoken of, is delivered again.
+//!
+//! A failed write of acknowledgements is reported to the consumer. No consumer repeats the other changes (expired locks,
+//! ended sessions), so they are written again until the coordinator has them.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use model::{Millis, Offset};
 
 use super::{Counts, Limits, SharePartition};
 use crate::runs::{Fate, Past, Runs, State};
+
+/// Backoff after a failed write, so that a coordinator which fails at once is not retried in a tight loop.
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Counts the changes of a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,6 +77,8 @@ impl SharePartition {
             available_from: start,
             first_expiry: None,
             unsaid: Vec::new(),
+            writing: Vec::new(),
+            retry_at: None,
             has_news: false,
             round: Round::default(),
             is_keeping: false,
@@ -83,7 +92,8 @@ impl SharePartition {
     /// Whether all is kept that members said, and no dead-letter queue is to have anything.
     pub fn is_settled(&self) -> bool {
         let is_on_its_way = |past: &Past| matches!(past.state, State::Dead(_) | State::Leaving(_));
-        !self.is_keeping && !self.has_news && !self.runs.all().any(|(_, past)| is_on_its_way(past))
+        let is_persisted = !self.is_keeping && !self.has_news && self.unsaid.is_empty();
+        is_persisted && !self.runs.all().any(|(_, past)| is_on_its_way(past))
     }
 
     /// The next change to be kept, if there is one and none is on its way. Tell [`SharePartition::kept`] how it went.
@@ -110,6 +120,7 @@ impl SharePartition {
             _ => None,
         });
         (self.has_news, self.is_keeping) = (false, true);
+        (self.writing, self.retry_at) = (unsaid, None);
         self.round.0 += 1;
         self.check();
         Some(change)
@@ -119,6 +130,11 @@ impl SharePartition {
     pub fn kept(&mut self, now: Millis, is_kept: bool, limits: &Limits) {
         assert!(self.is_keeping, "nothing was on its way");
         self.is_keeping = false;
+        let written = std::mem::take(&mut self.writing);
+        if !is_kept && !written.is_empty() {
+            self.unsaid.extend(written);
+            self.retry_at = Some(now.after(RETRY_BACKOFF));
+        }
         let on_their_way = self.runs.all().filter_map(|(range, past)| match &past.state {
             State::Keeping(fate, lock) => Some((range, *fate, lock.clone())),
             _ => None,

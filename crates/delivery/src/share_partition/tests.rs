@@ -159,7 +159,8 @@ impl Situation {
                 let read = self.read().expect("the group has room");
                 self.partition.is_enough(&pick, &read, &self.limits).to_string()
             }
-            [by, "leaves"] => self.partition.release(by).to_string(),
+            [by, "leaves"] => self.partition.release(by, &self.limits).is_some().to_string(),
+            ["settled"] => self.partition.is_settled().to_string(),
             [by, "takes", count] => self.acquire(by, count.parse().expect("a count"), false),
             [by, "limits", count] => self.acquire(by, count.parse().expect("a count"), true),
             [by, "says", said] => self.say(by, said),
@@ -302,7 +303,7 @@ fn a_lock_ends_unless_its_holder_asks_for_more_time() {
 }
 
 #[test]
-fn what_a_member_leaves_behind_was_never_delivered() {
+fn a_delivery_counts_when_the_session_ends() {
     check(
         "0-10",
         "
@@ -310,8 +311,55 @@ fn what_a_member_leaves_behind_was_never_delivered() {
         a says accept 0-5 -> to be kept
         a leaves -> true
         a leaves -> false
-        runs -> 0-5:saidx1 5-10:freex0
-        b takes 10 -> 5-10x1
+        runs -> 0-5:saidx1 5-10:freex1
+        change -> from 0, 5 final, 0-5:donex1, 5-10:freex1
+        b takes 10 -> 5-10x2
+        ",
+    );
+}
+
+#[test]
+fn a_record_that_crashes_its_consumer_is_archived_without_its_neighbors() {
+    check(
+        "0-4",
+        "
+        dead-letters
+        a takes 4 -> 0-4x1
+        a leaves -> true
+        a takes 4 -> 0-4x2
+        a leaves -> true
+        a takes 4 -> 0-4x3
+        a leaves -> true
+        a takes 4 -> 0-2x4
+        a leaves -> true
+        a takes 4 -> 0-1x5
+        a says accept 0-1 -> to be kept
+        a takes 4 -> 1-2x5
+        a leaves -> true
+        change -> from 0, 1 final, 0-1:donex5, 1-2:deadx5, 2-4:freex3
+        kept
+        dead -> 1-2x5 UsedUp
+        a takes 4 -> 2-3x4
+        ",
+    );
+}
+
+#[test]
+fn a_delivery_count_is_written_again_after_a_failed_write() {
+    check(
+        "0-10",
+        "
+        a takes 10 -> 0-10x1
+        a leaves -> true
+        change -> from 0, 0-10:freex1
+        lost
+        settled -> false
+        change -> none
+        later 1 -> true
+        change -> from 0, 0-10:freex1
+        kept
+        settled -> true
+        later 1 -> false
         ",
     );
 }

@@ -58,11 +58,10 @@ pub async fn handle(
             answers.push(speaker.say((topic.topic_id, partition.partition_index), batches));
         }
     }
-    if request.share_session_epoch == FINAL {
-        shares.close(&reader);
-    }
+    let releases = if request.share_session_epoch == FINAL { shares.close(&reader) } else { Vec::new() };
     Answer::Later(Box::pin(async move {
         let told = join_all(answers.into_iter().map(said::Answer::wait)).await;
+        join_all(releases).await;
         Reply::message(respond(&versioned.image, &asker, told, settings.lock))
     }))
 }

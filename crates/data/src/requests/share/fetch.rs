@@ -64,9 +64,7 @@ pub async fn handle(
     };
     let answers = say(&speaker, &mut request);
     let is_final = request.share_session_epoch == FINAL;
-    if is_final {
-        shares.close(&reader);
-    }
+    let releases = if is_final { shares.close(&reader) } else { Vec::new() };
     let wanted = if is_final || manner.renews { Vec::new() } else { wanted };
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(WAIT_MAX);
     let is_strict = manner.acquire_mode == RECORD_LIMIT;
@@ -75,6 +73,7 @@ pub async fn handle(
     let deadline = Instant::now() + wait;
     Answer::Later(Box::pin(async move {
         let told = join_all(answers.into_iter().map(said::Answer::wait)).await;
+        join_all(releases).await;
         Reply::message(poll(plan, deadline).await.respond(told))
     }))
 }

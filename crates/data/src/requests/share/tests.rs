@@ -285,6 +285,9 @@ impl Situation {
                 self.members.remove(member);
                 return told;
             }
+            [member, "ends", "session"] => {
+                return ask(data, self.member(member).peer.clone(), fetch_request(member, -1)).await;
+            }
             [member, "hangs", "up"] => drop(self.members.remove(member)),
             _ => panic!("no step: {step}"),
         }
@@ -316,7 +319,7 @@ fn members_share_a_partition_and_what_one_accepts_nobody_gets_again() {
         b fetches -> 3-5x2
         a says accept 3-5 -> INVALID_RECORD_STATE
         b closes ->
-        a fetches -> 3-5x2
+        a fetches -> 3-5x3
         a closes ->
         a says accept 0-1 -> INVALID_SHARE_SESSION_EPOCH
         ",
@@ -374,7 +377,65 @@ fn a_member_that_hangs_up_leaves_its_records_to_the_others_at_once() {
         a fetches -> 0-2x1
         b waits
         a hangs up
-        b hears -> 0-2x1
+        b hears -> 0-2x2
+        ",
+    );
+}
+
+#[test]
+fn delivery_counts_survive_a_closed_session_a_dropped_connection_and_a_leader_change() {
+    check(
+        "
+        produce 1
+        a fetches -> 0-1x1
+        a closes ->
+        coordinator has -> from 0: 0:0x1
+        a fetches -> 0-1x2
+        a hangs up
+        later 1
+        leader again
+        b fetches -> 0-1x3
+        b hangs up
+        b fetches -> 0-1x4
+        b hangs up
+        later 1
+        c fetches -> 0-1x5
+        c hangs up
+        later 1
+        coordinator has -> from 1:
+        d fetches ->
+        ",
+    );
+}
+
+#[test]
+fn a_delivery_count_survives_a_failed_write_after_the_last_member_has_left() {
+    check(
+        "
+        produce 1
+        a fetches -> 0-1x1
+        coordinator NOT_COORDINATOR
+        a closes ->
+        b fetches -> 0-1x2
+        coordinator NOT_COORDINATOR
+        b says accept 0-1 -> COORDINATOR_NOT_AVAILABLE
+        b closes ->
+        c fetches -> 0-1x3
+        ",
+    );
+}
+
+#[test]
+fn a_waiting_fetch_acquires_nothing_after_its_session_is_closed() {
+    check(
+        "
+        produce 1
+        a fetches -> 0-1x1
+        b fetches ->
+        a waits
+        a ends session ->
+        a hears ->
+        b fetches -> 0-1x2
         ",
     );
 }

@@ -88,6 +88,10 @@ fn settle(
     let mut phase = shared.phase();
     let Phase::Serving(serving) = &mut *phase else { return None };
     serving.records.kept(now, kept.is_ok(), &limits);
+    if serving.is_leaving {
+        // A failed write returns records to members that have no session any more.
+        serving.records.release_all(&limits);
+    }
     let told = kept.map_err(of_member);
     for waiting in serving.waiting.remove(&change.round).into_iter().flatten() {
         shared.partition.traffic.add(Flow::ShareAcknowledgeFailed, told.is_err().into());

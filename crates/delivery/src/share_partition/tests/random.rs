@@ -194,7 +194,7 @@ impl World {
                 self.partition.expire(self.now, &LIMITS);
             }
             94..97 => {
-                self.partition.release(&name(member));
+                self.partition.release(&name(member), &LIMITS);
                 self.held.retain(|_, (by, _)| *by != member);
             }
             _ => {

@@ -139,7 +139,8 @@ impl Plan {
 
     /// Looks at every partition, and takes what there is; before the last look only where it is enough.
     pub fn look(&mut self, is_last: bool) -> Step {
-        if self.has_news {
+        // A fetch that outlives its session would use up a delivery of records that no consumer processes.
+        if self.has_news || !self.shares.sessions.has(&self.reader) {
             return Step::Done;
         }
         if !is_last && self.bytes_min > 1 {
