@@ -41,6 +41,8 @@ pub struct Call {
     pub caller: Caller,
     /// Who asks.
     pub client: Client,
+    /// Whether the client is known not to use the heartbeat interval as the timeout of its heartbeats, as librdkafka does.
+    pub tolerates_short_interval: bool,
     /// A fresh random number, should a member need an id.
     pub chance: Uuid,
     /// What is asked.

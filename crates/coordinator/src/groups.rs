@@ -44,14 +44,15 @@
 //!   looks once a delay whether somebody came, so it waits twice as long for members that start together.
 //! - A member of a KIP-848 group is asked to heartbeat after a second (large groups: 0.2 ms a member) or half of the
 //!   interval while something is to come for it, and so is the first one for 5 s, whom others are likely to follow.
+//!   A client that may use the interval as a request timeout must have shown a fast round trip first.
 //! - It is told what it is to have until it says that it has it: the first answer may be lost. Kafka tells once.
 //! - A group that was divided among one member may be divided again after a fifth of the interval, once nobody has
 //!   joined for a twentieth of it.
 //! - A member of a share group is asked to heartbeat so soon too, and its first partitions need not wait for the interval
 //!   between two divisions. A state that did not begin is asked for again in a raised epoch: a beginning that comes late is
 //!   refused, where Kafka's would have the group read all again.
-//! - A member of a streams group is asked to heartbeat so soon too, and told again what it does not say it has. A topology
-//!   that names a subtopology twice is refused as invalid, where Kafka fails with an unknown error.
+//! - A member of a streams group is asked to heartbeat so soon too, unless source topics are missing, and told again what
+//!   it does not say it has. A topology that names a subtopology twice is refused as invalid, where Kafka fails with an unknown error.
 //! - An empty group whose next member holds a fresh id is not deleted under it.
 //! - When a topic is deleted, what was committed for the next one of its name meanwhile stays. A deletion that fell into
 //!   a change of leaders is made up for.

@@ -53,6 +53,8 @@ pub struct Group {
     current: OrdMap<Id, Arc<Current>>,
     /// Static members by their instance.
     instances: OrdMap<String, Id>,
+    /// The members that have an endpoint for interactive queries.
+    with_endpoint: OrdSet<Id>,
     /// Who has each task, or still has to give it up.
     holders: OrdSet<(TaskId, Role, Id)>,
 }
@@ -93,6 +95,11 @@ impl Group {
     /// Its members, by id.
     pub fn members(&self) -> impl ExactSizeIterator<Item = (&Id, &Arc<Member>)> {
         self.members.iter()
+    }
+
+    /// The members that have an endpoint for interactive queries, by id.
+    pub(crate) fn members_with_endpoint(&self) -> impl Iterator<Item = (&Id, &Arc<Member>)> {
+        self.with_endpoint.iter().filter_map(|id| self.members.get_key_value(id))
     }
 
     /// A member.

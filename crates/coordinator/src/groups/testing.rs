@@ -337,7 +337,9 @@ impl Life {
         self.waiting.insert(token, (client.to_owned(), version, api));
         let client = Client { id: text(client), host: text("/h") };
         let chance = Uuid::from_u128(self.chances);
-        let call = Call { caller: Caller { token, version }, client, chance, request };
+        let tolerates_short_interval = !client.id.starts_with("rdkafka");
+        let call =
+            Call { caller: Caller { token, version }, client, tolerates_short_interval, chance, request };
         let records = self.shard.handle(self.now(), &call).expect("a request of ours");
         self.append(records);
     }

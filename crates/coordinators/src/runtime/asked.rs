@@ -115,5 +115,8 @@ pub fn call(asker: &RequestContext, chance: Uuid, request: RequestKind) -> Call 
         // Java's words for an address without a name.
         host: text(&format!("/{}", asker.peer.host())),
     };
-    Call { caller: Caller { token: shell::NO_TOKEN, version: asker.version }, client, chance, request }
+    // librdkafka has a different name in each binding, so the other clients are listed: Java and franz-go.
+    let tolerates_short_interval = matches!(asker.peer.line.software().0, "apache-kafka-java" | "kgo");
+    let caller = Caller { token: shell::NO_TOKEN, version: asker.version };
+    Call { caller, client, tolerates_short_interval, chance, request }
 }

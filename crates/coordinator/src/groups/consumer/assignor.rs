@@ -3,6 +3,7 @@
 //! Each is a function of what members read and had: every partition of a topic that somebody reads goes to exactly one
 //! member that reads it. Racks are no part of it, as in Kafka since 3.8: they only call for a new division.
 
+mod incremental;
 mod range;
 #[cfg(test)]
 mod tests;
@@ -11,6 +12,7 @@ mod uniform;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+pub use incremental::Baseline;
 use model::TopicId;
 
 use crate::groups::consumer::{Id, Parts};
@@ -18,7 +20,8 @@ use crate::groups::consumer::{Id, Parts};
 /// The assignors there are, by name.
 pub const KNOWN: [&str; 2] = [UNIFORM, RANGE];
 const UNIFORM: &str = "uniform";
-const RANGE: &str = "range";
+/// The name of the range assignor.
+pub const RANGE: &str = "range";
 
 /// The topics that members read: shared by those that read the same.
 pub type Topics = Arc<BTreeSet<TopicId>>;

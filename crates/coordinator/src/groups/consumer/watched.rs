@@ -9,6 +9,7 @@ use model::{Millis, Timestamp};
 
 use crate::groups::alarm::Alarm;
 use crate::groups::cause::Causes;
+use crate::groups::consumer::assignor::Baseline;
 use crate::groups::consumer::{Group, Id};
 
 /// The alarms of one member, and whether it heard.
@@ -24,6 +25,10 @@ pub(crate) struct Alarms {
     pub sync: Alarm,
     /// It was told what it is to have, and has not said yet that it has it.
     pub is_unheard: bool,
+    /// When a heartbeat last changed its epoch.
+    pub epoch_changed_at: Option<Millis>,
+    /// It has confirmed a new epoch so quickly that a shortened heartbeat interval leaves time for a round trip.
+    pub is_responsive: bool,
 }
 
 /// A group, and who watches its members.
@@ -38,6 +43,8 @@ pub struct Watched {
     pub(crate) looked_up: Option<(u64, Millis)>,
     /// Why its epoch was raised lately.
     pub(crate) causes: Causes,
+    /// The group after its last assignment, if the next one can be incremental.
+    pub(crate) baseline: Option<Arc<Baseline>>,
 }
 
 impl Watched {

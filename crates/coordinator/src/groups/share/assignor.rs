@@ -34,14 +34,17 @@ pub fn assign(readers: &BTreeMap<Id, Reader>, assignable: &Parts) -> BTreeMap<Id
         let own = topics.iter().filter_map(|topic| Some((topic, assignable.get(topic)?)));
         own.flat_map(|(&topic, own)| own.iter().map(move |&partition| (topic, partition))).collect()
     };
-    let read: BTreeSet<TopicId> = readers.values().flat_map(|reader| reader.topics.iter().copied()).collect();
     if read_the_same {
-        let topics: Vec<TopicId> = read.into_iter().collect();
+        let topics: Vec<TopicId> =
+            readers.values().take(1).flat_map(|it| it.topics.iter().copied()).collect();
         share_out(&places(&topics), readers.iter().collect(), &mut parts);
     } else {
-        for topic in read {
-            let own = readers.iter().filter(|(_, reader)| reader.topics.contains(&topic));
-            share_out(&places(&[topic]), own.collect(), &mut parts);
+        let mut by_topic: BTreeMap<TopicId, Vec<(&Id, &Reader)>> = BTreeMap::new();
+        for (id, reader) in readers {
+            reader.topics.iter().for_each(|&topic| by_topic.entry(topic).or_default().push((id, reader)));
+        }
+        for (topic, own) in by_topic {
+            share_out(&places(&[topic]), own, &mut parts);
         }
     }
     parts

@@ -25,6 +25,8 @@ pub struct Watched {
     pub(crate) asked: Parts,
     /// Not before: it did not begin a state.
     pub(crate) asks_at: Millis,
+    /// Each subscribed partition has a state or is in `asked`, so a heartbeat need not look for missing ones.
+    pub(crate) has_asked_for_all: bool,
     /// Nothing has begun since the group was divided last.
     pub(crate) is_divided: bool,
 }

@@ -109,10 +109,17 @@ impl Process<'_> {
     fn load(&self) -> f64 {
         self.given as f64 / self.members.len() as f64
     }
+
+    /// The load as a sort key: the bits of floats that are not negative have the same order as the floats.
+    fn rank(&self) -> u64 {
+        self.load().to_bits()
+    }
 }
 
 struct Division<'a> {
     processes: BTreeMap<&'a str, Process<'a>>,
+    /// The processes by [`Process::rank`], so that no task has to look at all of them.
+    by_load: BTreeSet<(u64, &'a str)>,
     process_of: BTreeMap<&'a Id, &'a str>,
     /// Who ran each task, and who has something of its state: the best copy first.
     ran: BTreeMap<&'a TaskId, &'a Id>,
@@ -129,6 +136,7 @@ impl<'a> Division<'a> {
     fn new(members: &'a BTreeMap<Id, Candidate>, active: usize, all: usize) -> Self {
         let mut division = Self {
             processes: BTreeMap::new(),
+            by_load: BTreeSet::new(),
             process_of: BTreeMap::new(),
             ran: BTreeMap::new(),
             copies: BTreeMap::new(),
@@ -153,6 +161,7 @@ impl<'a> Division<'a> {
                 copies.entry(task).or_default().push((true, offset(task), id));
             }
         }
+        division.by_load = division.processes.iter().map(|(&name, process)| (process.rank(), name)).collect();
         division.copies = copies
             .into_iter()
             .map(|(task, mut ranked)| {
@@ -172,11 +181,14 @@ impl<'a> Division<'a> {
     }
 
     fn give(&mut self, member: &Id, task: TaskId, role: Role) {
-        let process = self.processes.get_mut(self.process_of[member]).expect("each member is of a process");
+        let name = self.process_of[member];
+        let process = self.processes.get_mut(name).expect("each member is of a process");
         let count = process.members.get_mut(member).expect("it is one of its members");
         *count += 1;
         let has = *count;
+        self.by_load.remove(&(process.rank(), name));
         process.given += 1;
+        self.by_load.insert((process.rank(), name));
         process.tasks.insert(task.clone());
         self.parts.get_mut(member).expect("each member has a part").of_mut(role).insert(task);
         if role == Role::Active {
@@ -230,8 +242,8 @@ impl<'a> Division<'a> {
 
     /// The member with least to do, of the process with least.
     fn least_loaded(&self, may: impl Fn(&Process<'a>) -> bool) -> Option<Id> {
-        let processes = self.processes.values().filter(|process| may(process));
-        let least = processes.min_by(|one, other| one.load().total_cmp(&other.load()))?;
+        let least =
+            self.by_load.iter().map(|(_, name)| &self.processes[name]).find(|process| may(process))?;
         least.members.iter().min_by_key(|(_, count)| **count).map(|(id, _)| Id::clone(id))
     }
 

@@ -39,6 +39,11 @@ impl Group {
         if let Some(instance) = value.as_ref().and_then(|value| value.instance_id.as_ref()) {
             self.instances.insert(instance.clone(), id.clone());
         }
+        if value.as_ref().is_some_and(|value| value.user_endpoint.is_some()) {
+            self.with_endpoint.insert(id.clone());
+        } else {
+            self.with_endpoint.remove(&id);
+        }
         put(&mut self.members, id, value);
     }
 

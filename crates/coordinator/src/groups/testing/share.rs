@@ -5,7 +5,7 @@
 //!   > a share NONE epoch=2 [t0,t1]
 //!   errands                    what the share coordinator is to do
 //!   > begin@2 t0,t1            or begin@2 t0=5, or end t0
-//!   done | done FENCED_STATE_EPOCH     it has, or all of it came to that
+//!   done | done FENCED_STATE_EPOCH     it has, or all of it came to that; `done partly` fails the last partition
 //!   describe-share | share-offsets | alter t-0=5 | forget-offsets t
 //! ```
 
@@ -124,9 +124,15 @@ impl Life {
     /// It has, or not.
     pub fn do_errands(&mut self, code: Option<&str>) {
         let known = [ErrorCode::CoordinatorNotAvailable, ErrorCode::FencedStateEpoch];
-        let code = code.map(|name| *known.iter().find(|code| code.to_string() == name).expect("a code"));
+        let is_partial = code == Some("partly");
+        let code = code
+            .filter(|_| !is_partial)
+            .map(|name| *known.iter().find(|code| code.to_string() == name).expect("a code"));
         for errand in std::mem::take(&mut self.errands) {
-            let codes = vec![code.unwrap_or(ErrorCode::None); errand.places.len()];
+            let mut codes = vec![code.unwrap_or(ErrorCode::None); errand.places.len()];
+            if let Some(last) = codes.last_mut().filter(|_| is_partial) {
+                *last = ErrorCode::CoordinatorNotAvailable;
+            }
             self.shard.hear(self.now(), errand, codes);
         }
         self.pass(0);

@@ -233,7 +233,7 @@ fn topics_that_grow_are_read_on_and_those_that_go_are_forgotten() {
         share a
         > a share NONE epoch=4 [t0]
         errands
-        > begin@4 t1
+        > begin@4 t1=0
         done
         pass 1000
         share a
@@ -245,6 +245,75 @@ fn topics_that_grow_are_read_on_and_those_that_go_are_forgotten() {
         pass 0
         share-offsets
         > - begun NONE []
+        ",
+    );
+}
+
+#[test]
+fn an_added_partition_starts_at_zero_also_after_a_failure_a_failover_or_a_time_without_members() {
+    check(
+        "
+        topics t:1
+        share a
+        > a share NONE epoch=2 []
+        topics t:2
+        share a
+        > a share NONE epoch=3
+        errands
+        > begin@2 t0
+        > begin@3 t1=0
+        done
+        share a leave
+        > a share NONE epoch=-1
+        topics t:4
+        share a
+        > a share NONE epoch=5 [t0,t1]
+        errands
+        > begin@5 t2=0,t3=0
+        done partly
+        reload
+        share a
+        > a share NONE epoch=5
+        errands
+        > begin@6 t3=0
+        ",
+    );
+}
+
+#[test]
+fn a_partly_failed_first_initialization_does_not_replay_a_partition() {
+    check(
+        "
+        topics t:2
+        share a
+        > a share NONE epoch=2 []
+        done partly
+        reload
+        share a
+        > a share NONE epoch=3
+        errands
+        > begin@3 t0,t1
+        ",
+    );
+}
+
+/// As in Kafka 4.4.0, which knows a topic by its id.
+#[test]
+fn a_recreated_topic_starts_at_the_reset_policy() {
+    check(
+        "
+        topics t:1
+        share a
+        > a share NONE epoch=2 []
+        done
+        remake t
+        share a
+        > a share NONE epoch=3
+        errands
+        > begin@3 t'0
+        done
+        share a
+        > a share NONE epoch=4 [t'0]
         ",
     );
 }

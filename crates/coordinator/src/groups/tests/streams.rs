@@ -6,9 +6,10 @@
 use std::time::Duration;
 
 use model::Bounded;
+use wire::messages::ResponseKind;
 
 use crate::groups::settings::{Settings, StreamsSettings};
-use crate::groups::testing::{check, check_with};
+use crate::groups::testing::{Life, check, check_with};
 
 /// Groups that are divided at once, with so many copies of each state.
 fn at_once(standby_replicas: u32) -> Settings {
@@ -483,4 +484,27 @@ fn without_the_feature_or_the_protocol_there_are_no_streams_groups() {
         > - group UNSUPPORTED_VERSION
         ",
     );
+}
+
+/// Kafka Streams shuts down when source topics are missing for two heartbeat intervals.
+#[test]
+fn the_heartbeat_interval_is_not_shortened_while_source_topics_are_missing() {
+    let mut life = Life::new(Settings::default());
+    let (usual, soon) = (5_000, 1_000);
+    for (topics, line, expected) in [
+        ("u:1", "stream a reads=s:t,+c", usual),
+        ("u:1", "stream b reads=s:t,+c", usual),
+        // Only the changelog topic is missing, and the client has no timeout for it.
+        ("t:1", "stream a", soon),
+        ("t:1 c:1", "stream a", soon),
+        // The source topic is deleted during a rebalance.
+        ("c:1", "stream a", usual),
+    ] {
+        life.run(&format!("topics {topics}"));
+        life.run(line);
+        let Some((_, ResponseKind::StreamsGroupHeartbeat(response))) = life.answers.last() else {
+            panic!("no response to {line}")
+        };
+        assert_eq!(response.heartbeat_interval_ms, expected, "{line} with {topics}");
+    }
 }

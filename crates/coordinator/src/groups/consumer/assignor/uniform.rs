@@ -14,7 +14,7 @@ use crate::groups::consumer::assignor::{Parts, Task};
 /// chains of topics that share readers; those take a round a link.
 const ROUNDS_MAX: usize = 32;
 
-type Place = (TopicId, i32);
+pub type Place = (TopicId, i32);
 
 pub fn assign(task: &Task) -> BTreeMap<Id, Parts> {
     if task.readers.is_empty() {
@@ -41,7 +41,7 @@ fn kept(task: &Task) -> (BTreeMap<&Id, BTreeSet<Place>>, BTreeSet<Place>) {
     (kept, free)
 }
 
-fn to_parts(own: BTreeSet<Place>) -> Parts {
+pub fn to_parts(own: BTreeSet<Place>) -> Parts {
     let mut parts = Parts::new();
     for (topic, partition) in own {
         parts.entry(topic).or_default().insert(partition);

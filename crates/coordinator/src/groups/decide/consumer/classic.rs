@@ -91,7 +91,7 @@ fn join_as(
     let has_changed = heartbeat::write_member(turn, id, &mut watched, member, &updated)?;
     watched.group = turn.consumer_group(id);
     if !downgrades {
-        target::divide(turn, id, raised_at);
+        target::divide(turn, id, &mut watched, raised_at);
     }
     if !(downgrades && has_changed) {
         let claim = said.claim(turn.cluster);

@@ -126,7 +126,9 @@ fn beat(
     advance(turn, &id, &mut watched, &member, &updated, request.topic_partitions.as_deref())?;
     watch::hear(turn, &id, &mut watched, &member);
     let current = watched.group.current(&member);
-    let response = answer(turn, &id, &member, &current);
+    let may_shorten = call.tolerates_short_interval
+        || watch::note_round_trip(turn, &id, &mut watched, &member, request.member_epoch, &before);
+    let response = answer(turn, &id, &member, &current, may_shorten);
     let tells = tells(&mut watched, &member, request, &before, &current);
     turn.put_consumer(&id, watched);
     Ok(response.with_assignment(tells.then(|| assignment(&current.assigned))))
@@ -241,7 +243,7 @@ pub(crate) fn advance(
 ) -> Result<(), Refusal> {
     let raised_at = watched.raised_at();
     let has_changed = write_member(turn, id, watched, member, updated)?;
-    target::divide(turn, id, raised_at);
+    target::divide(turn, id, watched, raised_at);
     step(turn, id, watched, member, has_changed, claim)
 }
 
@@ -315,8 +317,14 @@ pub(crate) fn step(
     Ok(())
 }
 
-fn answer(turn: &Turn<'_>, id: &str, member: &str, current: &Current) -> ConsumerGroupHeartbeatResponse {
-    let interval = watch::heartbeat_interval(turn, id, current).as_millis();
+fn answer(
+    turn: &Turn<'_>,
+    id: &str,
+    member: &str,
+    current: &Current,
+    may_shorten: bool,
+) -> ConsumerGroupHeartbeatResponse {
+    let interval = watch::heartbeat_interval(turn, id, current, may_shorten).as_millis();
     ConsumerGroupHeartbeatResponse::default()
         .with_error_code(ErrorCode::None.code())
         .with_member_id(Some(text(member)))

@@ -79,7 +79,7 @@ pub(crate) fn fence(
         watched.alarms.remove(member);
     }
     drop_unused_expressions(turn, id);
-    let seen = watched.seen == Some(turn.cluster.version());
+    let seen = watched.seen.replace(turn.cluster.version()) == Some(turn.cluster.version());
     if target::raise(turn, id, &watched.group, seen).is_err() {
         // The epochs are used up: nobody joins any more, and who leaves need not be counted.
     }

@@ -8,9 +8,9 @@ use model::{Bounded, Timestamp, TopicId};
 use proto::offsets::{ConsumerGroupMetadataValue, ConsumerGroupTargetAssignmentMetadataValue};
 
 use crate::groups::cluster::Cluster;
-use crate::groups::consumer::assignor::{self, Reader, Task};
+use crate::groups::consumer::assignor::{self, Baseline, Reader, Task};
 use crate::groups::consumer::member::{Parts, parts_value};
-use crate::groups::consumer::{Group, Id, Member, hash};
+use crate::groups::consumer::{Group, Id, Member, Watched, hash};
 use crate::groups::entry::{ConsumerEntry, Entry};
 use crate::groups::refusal::Refusal;
 use crate::groups::turn::Turn;
@@ -67,7 +67,12 @@ pub(crate) fn have_topics_changed(turn: &Turn<'_>, group: &Group) -> bool {
 
 /// Divides anew when the group epoch calls for it, and the last division is long enough ago (KIP-1263). Before this
 /// turn the epoch was raised at `raised_at`.
-pub(crate) fn divide(turn: &mut Turn<'_>, id: &Arc<str>, raised_at: Option<Timestamp>) {
+pub(crate) fn divide(
+    turn: &mut Turn<'_>,
+    id: &Arc<str>,
+    watched: &mut Watched,
+    raised_at: Option<Timestamp>,
+) {
     let group = turn.consumer_group(id);
     if group.epoch() <= group.target_epoch() || !is_time(turn, id, &group, raised_at) {
         return;
@@ -76,12 +81,22 @@ pub(crate) fn divide(turn: &mut Turn<'_>, id: &Arc<str>, raised_at: Option<Times
     let known = preferred.filter(|name| assignor::KNOWN.contains(name));
     let default = turn.settings.consumer.assignors.first().map(String::as_str);
     let name = known.or(default).unwrap_or_default().to_owned();
-    let parts = assignor::assign(&name, &task(turn.cluster, &group));
-    for (member, own) in parts {
-        if group.target_of(&member).is_none_or(|had| **had != own) {
-            write_part(turn, id, &member, &own);
+    let (cluster, is_uniform) = (turn.cluster, name != assignor::RANGE);
+    let partitions = partition_counts(cluster, &group);
+    let mut write = |parts: BTreeMap<Id, Parts>| {
+        for (member, own) in parts {
+            if group.target_of(&member).is_none_or(|had| **had != own) {
+                write_part(turn, id, &member, &own);
+            }
         }
-    }
+        turn.consumer_group(id)
+    };
+    let baseline = watched.baseline.take().filter(|_| is_uniform).map(Arc::unwrap_or_clone);
+    let baseline = baseline.and_then(|it| it.assign(&group, &partitions, &mut write)).or_else(|| {
+        let assigned = write(assignor::assign(&name, &task(cluster, &group, partitions.clone())));
+        is_uniform.then(|| Baseline::new(&assigned, partitions))?
+    });
+    watched.baseline = baseline.map(Arc::new);
     write_epoch(turn, id, turn.now.time);
 }
 
@@ -122,11 +137,13 @@ pub(crate) fn group_duration(turn: &Turn<'_>, id: &str, key: &str, for_all: Boun
     for_all.or_own(own.map(Duration::from_millis))
 }
 
-fn task(cluster: &dyn Cluster, group: &Group) -> Task {
-    let mut partitions: BTreeMap<TopicId, i32> = BTreeMap::new();
-    for topic in group.topics().into_iter().filter_map(|name| cluster.topic(name)) {
-        partitions.insert(topic.id, topic.partitions);
-    }
+/// The number of partitions of each subscribed topic.
+fn partition_counts(cluster: &dyn Cluster, group: &Group) -> BTreeMap<TopicId, i32> {
+    let topics = group.topics().into_iter().filter_map(|name| cluster.topic(name));
+    topics.map(|topic| (topic.id, topic.partitions)).collect()
+}
+
+fn task(cluster: &dyn Cluster, group: &Group, partitions: BTreeMap<TopicId, i32>) -> Task {
     // Members that read the same share one set: the thousandth is not looked up again.
     let mut sets: BTreeMap<(&[String], &str), assignor::Topics> = BTreeMap::new();
     let mut readers: BTreeMap<Id, Reader> = BTreeMap::new();

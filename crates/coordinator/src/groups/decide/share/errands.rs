@@ -26,7 +26,7 @@ pub(crate) fn hear(turn: &mut Turn<'_>) -> Option<(Deletion, ErrorCode)> {
     let Errand { group: id, deed, places, waits } = errand;
     let of: BTreeMap<(TopicId, i32), ErrorCode> = places.iter().copied().zip(codes).collect();
     match deed {
-        Deed::Begin { .. } => note_begun(turn, &id, &of),
+        Deed::Begin { .. } => note_begun(turn, &id, &of, &waits),
         Deed::End => note_ended(turn, &id, &of),
     }
     if let Ok(Some(mut watched)) = turn.share(&id) {
@@ -34,7 +34,7 @@ pub(crate) fn hear(turn: &mut Turn<'_>) -> Option<(Deletion, ErrorCode)> {
         if matches!(deed, Deed::Begin { .. }) && of.values().any(|code| code.is_error()) {
             watched.asks_at = turn.now.clock.after(states::PAUSE);
         }
-        watched.is_divided = false;
+        (watched.is_divided, watched.has_asked_for_all) = (false, false);
         turn.put_share(&id, watched);
     }
     match waits {
@@ -54,12 +54,20 @@ pub(crate) fn hear(turn: &mut Turn<'_>) -> Option<(Deletion, ErrorCode)> {
 }
 
 /// What has begun can be read. Of a group that was deleted meanwhile nothing is written any more.
-fn note_begun(turn: &mut Turn<'_>, id: &Arc<str>, of: &BTreeMap<(TopicId, i32), ErrorCode>) {
+fn note_begun(turn: &mut Turn<'_>, id: &Arc<str>, of: &BTreeMap<(TopicId, i32), ErrorCode>, waits: &Waits) {
     let mut begun = Parts::new();
     for ((topic, partition), _) in of.iter().filter(|(_, code)| !code.is_error()) {
         begun.entry(*topic).or_default().insert(*partition);
     }
-    change(turn, id, |states| states.note_begun(&begun));
+    change(turn, id, |states| {
+        // A topic's first partitions are initialized together or not at all. Otherwise the retry would take the failed
+        // ones for added partitions, and deliver their whole history.
+        if *waits == Waits::Nobody {
+            let codes = topics(of);
+            begun.retain(|topic, _| states.begun.contains_key(topic) || !codes[topic].is_error());
+        }
+        states.note_begun(&begun);
+    });
 }
 
 /// Topics all of whose states have ended are forgotten; the others can be asked for again.

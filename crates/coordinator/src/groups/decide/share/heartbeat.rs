@@ -174,15 +174,15 @@ fn write_member(
     if known.as_deref() != Some(updated) {
         turn.write(Entry::Share(id.clone(), ShareEntry::Member(member.to_string(), Some(updated.clone()))));
     }
+    let is_unchanged = target::note_topics(turn, id, watched, renamed);
     let missing = states::missing(turn, id, watched);
-    let seen = watched.seen.replace(turn.cluster.version()) == Some(turn.cluster.version());
     let reason = if known.is_none() {
         "a member joined"
     } else if renamed {
         "a member reads other topics"
     } else if missing.were_asked_for {
         "the share coordinator is asked for partitions again"
-    } else if !seen && target::have_topics_changed(turn, &turn.share_group(id)) {
+    } else if !is_unchanged && target::have_topics_changed(turn, &turn.share_group(id)) {
         "topics or their partitions changed"
     } else if target::is_behind(turn, id, watched) {
         "partitions can be read now"
@@ -192,7 +192,7 @@ fn write_member(
     let because = because_of(member, (&updated.client_id, &updated.client_host), reason);
     let epoch = watched.group.epoch();
     turn.note_cause(id, &mut watched.causes, epoch, &because);
-    target::raise(turn, id)?;
+    target::raise(turn, id, is_unchanged)?;
     Ok(missing)
 }
 

@@ -59,7 +59,8 @@ fn take_out(turn: &mut Turn<'_>, id: &Arc<str>, mut watched: Watched, member: &I
     for entry in entries {
         turn.write(Entry::Share(id.clone(), entry));
     }
-    if target::raise(turn, id).is_err() {
+    let is_unchanged = target::note_topics(turn, id, &mut watched, true);
+    if target::raise(turn, id, is_unchanged).is_err() {
         // The epochs are used up: nobody joins any more, and who leaves need not be counted.
     }
     if turn.share_group(id).is_empty() {

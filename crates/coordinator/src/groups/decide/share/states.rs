@@ -3,10 +3,15 @@
 //! A beginning makes a state new: one that came late, after the group has read on, would have it read all again. So a
 //! partition that may have been asked for before is asked for again in a higher group epoch alone, and only while nothing
 //! is on its way for it: the share coordinator refuses what is older than the state it has.
+//!
+//! A group starts a topic at `share.auto.offset.reset`, and a partition that is added to that topic later at offset 0, as
+//! in Kafka: producers may write to it before the group has seen it. A recreated topic has a new id, so it is a new topic.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+
+use model::{Mutant, Offset, TopicId};
 
 use crate::groups::entry::{Entry, ShareEntry};
 use crate::groups::share::Watched;
@@ -25,12 +30,13 @@ pub(crate) struct Missing {
     pub were_asked_for: bool,
 }
 
-/// What is missing of the topics that members name.
-pub(crate) fn missing(turn: &Turn<'_>, id: &str, watched: &Watched) -> Missing {
+/// Finds the subscribed partitions without a state. The caller must pass them to [`begin`].
+pub(crate) fn missing(turn: &Turn<'_>, id: &str, watched: &mut Watched) -> Missing {
     let mut missing = Missing::default();
-    if turn.now.clock < watched.asks_at {
+    if watched.has_asked_for_all || turn.now.clock < watched.asks_at {
         return missing;
     }
+    watched.has_asked_for_all = true;
     let group = turn.share_group(id);
     let states = group.states();
     for name in group.topics() {
@@ -54,7 +60,8 @@ pub(crate) fn begin(turn: &mut Turn<'_>, id: &Arc<str>, watched: &mut Watched, m
         return;
     }
     let group = turn.share_group(id);
-    let mut states = States::clone(&group.states());
+    let known = group.states();
+    let mut states = States::clone(&known);
     states.begin(&missing.places);
     write(turn, id, &states);
     let topics = missing.places.iter();
@@ -62,8 +69,17 @@ pub(crate) fn begin(turn: &mut Turn<'_>, id: &Arc<str>, watched: &mut Watched, m
         .flat_map(|(&topic, of)| of.partitions.iter().map(move |&partition| (topic, partition)))
         .collect();
     watched.ask(&places);
-    let deed = Deed::Begin { state_epoch: group.epoch(), offsets: vec![None; places.len()] };
+    let offsets = places.iter().map(|&(topic, partition)| start_offset(&known, topic, partition)).collect();
+    let deed = Deed::Begin { state_epoch: group.epoch(), offsets };
     turn.errands.push(Errand { group: id.clone(), deed, places, waits: Waits::Nobody });
+}
+
+/// The start offset of a partition that has no state yet; `None` leaves it to `share.auto.offset.reset`.
+fn start_offset(states: &States, topic: TopicId, partition: i32) -> Option<Offset> {
+    // A retry of a topic's first initialization adds no partition.
+    let is_added = states.begun.contains_key(&topic)
+        || (states.beginning.contains_key(&topic) && !states.is_beginning(topic, partition));
+    (is_added && !Mutant::ShareAddedPartitionSkipped.is_planted()).then_some(Offset::ZERO)
 }
 
 /// Writes what the share coordinator keeps, or is asked to.

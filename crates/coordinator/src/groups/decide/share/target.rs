@@ -22,11 +22,27 @@ use crate::groups::refusal::Refusal;
 use crate::groups::share::{Current, Group, Watched, assignor};
 use crate::groups::turn::Turn;
 
+/// Whether the cluster metadata and the set of subscribed topics are the same as before this turn. If so, no work per
+/// partition is needed.
+pub(crate) fn note_topics(
+    turn: &Turn<'_>,
+    id: &str,
+    watched: &mut Watched,
+    subscription_changed: bool,
+) -> bool {
+    let version = turn.cluster.version();
+    let is_unchanged = watched.seen.replace(version) == Some(version)
+        && (!subscription_changed || watched.group.topics().eq(turn.share_group(id).topics()));
+    watched.has_asked_for_all &= is_unchanged;
+    is_unchanged
+}
+
 /// Raises the group epoch: something changed that its target depends on.
-pub(crate) fn raise(turn: &mut Turn<'_>, id: &Arc<str>) -> Result<(), Refusal> {
+pub(crate) fn raise(turn: &mut Turn<'_>, id: &Arc<str>, has_same_topics: bool) -> Result<(), Refusal> {
     let group = turn.share_group(id);
     let epoch = group.epoch().checked_add(1).ok_or(Refusal::TooManyEpochs)?;
-    let metadata_hash = hash::of_topics(turn.cluster, group.topics());
+    let metadata_hash =
+        if has_same_topics { group.metadata_hash() } else { hash::of_topics(turn.cluster, group.topics()) };
     let value = ShareGroupMetadataValue { epoch, metadata_hash };
     turn.write(Entry::Share(id.clone(), ShareEntry::Group(Some(value))));
     Ok(())
@@ -69,7 +85,7 @@ fn assignable(turn: &Turn<'_>, group: &Group) -> Parts {
 /// Divides anew when the group epoch calls for it, and the last division is long enough ago (KIP-1263).
 pub(crate) fn divide(turn: &mut Turn<'_>, id: &Arc<str>, watched: &mut Watched) {
     let group = turn.share_group(id);
-    if group.epoch() <= group.target_epoch() || !is_time(turn, id, &group) {
+    if group.epoch() <= group.target_epoch() || !is_time(turn, id, &group, watched) {
         return;
     }
     // Members that read the same share one set: the two hundredth is not looked up again.
@@ -100,11 +116,13 @@ pub(crate) fn write_epoch(turn: &mut Turn<'_>, id: &Arc<str>, assignment_timesta
     turn.write(Entry::Share(id.clone(), ShareEntry::Target(Some(value))));
 }
 
-fn is_time(turn: &Turn<'_>, id: &str, group: &Group) -> bool {
+fn is_time(turn: &Turn<'_>, id: &str, group: &Group, watched: &Watched) -> bool {
     let interval = turn.settings.share.assignment_interval;
     let interval = group_duration(turn, id, "share.assignment.interval.ms", interval);
-    // A division that gave nobody anything, as the first one does, need not be spared.
-    let gave_nothing = group.targets().all(|parts| parts.is_empty());
+    // An empty assignment, as the first one is, may be replaced at once. In a larger group that needs a newly initialized
+    // state, or each join of a group that waits for its topic would cost an assignment.
+    let may_differ = !watched.is_divided || group.members().len() == 1;
+    let gave_nothing = may_differ && group.targets().all(|parts| parts.is_empty());
     gave_nothing || group.target_at() == Timestamp::default() || age(turn, group.target_at()) >= interval
 }
 

@@ -14,7 +14,7 @@ use crate::groups::turn::Turn;
 pub(crate) fn all(turn: &Turn<'_>, id: &str, configured: &Configured) -> Vec<EndpointToPartitions> {
     let group = turn.streams_group(id);
     let Some(topology) = group.topology().filter(|_| !configured.tasks.is_empty()) else { return Vec::new() };
-    let told = group.members().filter_map(|(id, member)| {
+    let told = group.members_with_endpoint().filter_map(|(id, member)| {
         let endpoint = member.user_endpoint.as_ref()?;
         let assigned = &group.current(id).assigned;
         Some(EndpointToPartitions {

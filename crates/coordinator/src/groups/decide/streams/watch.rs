@@ -13,6 +13,7 @@ use crate::groups::decide::consumer::target::group_duration;
 use crate::groups::decide::consumer::watch::soon;
 use crate::groups::decide::streams::{leave, target};
 use crate::groups::streams::member::{Current, State};
+use crate::groups::streams::topics::Status;
 use crate::groups::streams::{Group, Watched};
 use crate::groups::turn::Turn;
 
@@ -28,9 +29,16 @@ pub(crate) fn hear(turn: &mut Turn<'_>, id: &Arc<str>, watched: &mut Watched, me
 
 /// After how many milliseconds a member that stands at `current` is asked to beat again: soon while something is to come
 /// for it. It hears of that in no other way.
+///
+/// The interval is never shortened while source topics are missing: Kafka Streams waits for them for two of the intervals
+/// that come with that status, and then shuts down.
 pub(crate) fn heartbeat_interval_ms(turn: &Turn<'_>, id: &str, watched: &Watched, current: &Current) -> i32 {
     let interval = turn.settings.streams.heartbeat_interval;
     let interval = group_duration(turn, id, "streams.heartbeat.interval.ms", interval);
+    let trouble = watched.configured.as_ref().and_then(|configured| configured.trouble.as_ref());
+    if trouble.is_some_and(|trouble| trouble.status == Status::MissingSourceTopics) {
+        return millis(interval);
+    }
     let group = turn.streams_group(id);
     let is_ready = watched.configured.as_ref().is_some_and(|configured| configured.trouble.is_none());
     let target = group.target_epoch();
