@@ -143,7 +143,13 @@ fn is_of_voters(mutant: Mutant) -> bool {
 
 /// Whether only a share group can show it.
 fn is_of_shares(mutant: Mutant) -> bool {
-    matches!(mutant, Mutant::ShareStateAnsweredEarly | Mutant::SharedRecordsConfused)
+    matches!(
+        mutant,
+        Mutant::ShareStateAnsweredEarly
+            | Mutant::SharedRecordsConfused
+            | Mutant::ShareDeliveryUncounted
+            | Mutant::ShareAddedPartitionSkipped
+    )
 }
 
 /// Whether only tiered topics can show it.

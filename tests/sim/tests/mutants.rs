@@ -21,6 +21,8 @@ fn planted_bugs_are_caught() {
         Mutant::SequenceUnchecked,
         Mutant::MissingLogLeads,
         Mutant::SharedRecordsConfused,
+        Mutant::ShareDeliveryUncounted,
+        Mutant::ShareAddedPartitionSkipped,
         Mutant::UncopiedDeleted,
         Mutant::DeposedManifestCounts,
         Mutant::DeletionNotStored,

@@ -26,6 +26,7 @@ mod records;
 mod replication;
 mod security;
 mod sessions;
+mod share_delivery;
 mod share_groups;
 mod share_states;
 mod stores;

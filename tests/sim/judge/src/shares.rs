@@ -4,6 +4,8 @@
 //!   often.
 //! - **again**: a record comes to who asked for it after somebody had been told that it is done with.
 //! - **two hands**: a leader gives away what it knows somebody to have.
+//! - **uncounted**: a leader delivers a record again without a higher delivery count.
+//! - **skipped**: a record in a partition that was added to a topic of the group is never delivered.
 //! - **other**: what comes is not what lies there in the log, or cannot be read.
 //! - **unburied**: the dead-letter topic never gets what was rejected while all was at rest.
 //!
@@ -112,6 +114,8 @@ pub struct ShareHistory {
     rests: Option<Moment>,
     /// What the dead-letter topic has.
     letters: BTreeSet<(TopicPartition, i64)>,
+    /// Records that were written to added partitions before the group saw those.
+    added: BTreeSet<(TopicPartition, i64)>,
 }
 
 impl ShareHistory {
@@ -196,6 +200,11 @@ impl ShareHistory {
     /// All faults are healed: what is given up from now on gets to the dead-letter topic.
     pub fn rests(&mut self, at: Millis) {
         self.rests = Some(self.moment(at));
+    }
+
+    /// A record was acknowledged in an added partition that the group has not seen yet.
+    pub fn wrote_to_added(&mut self, partition: TopicPartition, offset: i64) {
+        self.added.insert((partition, offset));
     }
 
     /// The dead-letter topic has a record.

@@ -20,6 +20,7 @@ use crate::workload::coordinator::{Coordinated, Coordinator};
 use crate::workload::queue::Stop;
 use crate::workload::record::{Recorder, partition};
 
+mod added;
 mod asks;
 mod letters;
 
@@ -97,7 +98,7 @@ impl Member {
 
     /// Takes part until told to stop.
     pub async fn run(mut self, stop: Stop) {
-        while !stop.is_set() && !self.set_up().await {
+        while !stop.is_set() && !self.set_up("earliest").await {
             sleep(RETRY).await;
         }
         while !stop.is_set() {
@@ -133,10 +134,22 @@ impl Member {
     pub async fn finish(mut self, within: Duration) -> BTreeSet<Key> {
         self.is_last = true;
         self.recorder.shares(|it, now| it.rests(now));
-        let until = Instant::now() + within;
         let lasting = self.board.lock().expect("no holder of this lock panics").lasting();
-        let mut restless: BTreeSet<Key> =
-            lasting.into_iter().filter(|(topic, _)| TOPICS.contains(&topic.as_str())).collect();
+        let keys = lasting.into_iter().filter(|(topic, _)| TOPICS.contains(&topic.as_str())).collect();
+        let mut restless = self.drain(keys, within).await;
+        if restless.is_empty()
+            && let Some(added) = self.add_partition().await
+        {
+            restless = self.drain([added].into(), within).await;
+        }
+        self.leave().await;
+        letters::read(&mut self.client, &self.recorder).await;
+        restless
+    }
+
+    /// Reads until these partitions are quiet. Returns those that were not in time.
+    async fn drain(&mut self, mut restless: BTreeSet<Key>, within: Duration) -> BTreeSet<Key> {
+        let until = Instant::now() + within;
         let mut quiet: BTreeMap<Key, Instant> = BTreeMap::new();
         while !restless.is_empty() && Instant::now() < until {
             if self.life.is_none() && !self.join().await {
@@ -152,8 +165,6 @@ impl Member {
                 }
             }
         }
-        self.leave().await;
-        letters::read(&mut self.client, &self.recorder).await;
         restless
     }
 

@@ -50,7 +50,15 @@ pub(super) fn judge(
         losses.entry(partition).or_insert_with(|| [promise.losses(partition), of_states.clone()].concat());
     }
     let case = Case { history, losses, log, deliveries, words };
-    let rules = [Case::lost, Case::again, Case::two_hands, Case::other, Case::unburied];
+    let rules = [
+        Case::lost,
+        Case::again,
+        Case::two_hands,
+        Case::uncounted,
+        Case::skipped,
+        Case::other,
+        Case::unburied,
+    ];
     rules.iter().flat_map(|rule| rule(&case).into_iter().take(VIOLATIONS_MAX)).collect()
 }
 
@@ -182,12 +190,54 @@ impl<'a> Case<'a> {
         let is_between = |at: Moment| first.sent < at && at < until;
         let has_spoken =
             at(&self.words, place).iter().any(|word| word.session == first.session && is_between(word.sent));
-        let led = self.history.led.get(&(session.node, place.0.to_string()));
-        let led_on = led.is_some_and(|led| !led.iter().any(|(at, _)| is_between(*at)));
+        let led_on = self.has_one_leader(place.0, first, other);
         // A clock is too fast by half at most.
         let is_in_time = until.at() < first.sent.at().after(LOCK / 2);
         let is_alive = session.alive.is_some_and(|alive| until < alive);
-        self.session(other).node == session.node && is_alive && is_in_time && led_on && !has_spoken
+        is_alive && is_in_time && led_on && !has_spoken
+    }
+
+    /// Whether one node handled both requests, with no restart and no change of its leadership in between.
+    fn has_one_leader(&self, partition: &TopicPartition, first: &Ask, other: &Ask) -> bool {
+        let (node, Some(until)) = (self.session(first).node, other.answered) else { return false };
+        let led = self.history.led.get(&(node, partition.to_string()));
+        self.session(other).node == node
+            && led.is_some_and(|led| !led.iter().any(|(at, _)| first.sent < *at && *at < until))
+    }
+
+    /// A new leader does not know the last delivery of a record that was acquired, as in Kafka; the same leader does.
+    fn uncounted(&self) -> Vec<String> {
+        let mut violations = Vec::new();
+        for (place, deliveries) in self.deliveries.iter().filter(|(place, _)| self.is_whole(place.0)) {
+            for pair in deliveries.windows(2).filter(|pair| pair[1].count <= pair[0].count) {
+                let (first, other) = (self.ask(pair[0]), self.ask(pair[1]));
+                let is_later = first.answered.is_some_and(|got| got < other.sent);
+                if is_later && self.has_one_leader(place.0, first, other) {
+                    violations.push(format!(
+                        "shares: uncounted on {}: offset {} has delivery count {} at {} ms, after {}",
+                        place.0,
+                        place.1,
+                        pair[1].count,
+                        other.sent.at().get(),
+                        pair[0].count
+                    ));
+                }
+            }
+        }
+        violations
+    }
+
+    fn skipped(&self) -> Vec<String> {
+        let is_due =
+            |partition: &TopicPartition| self.history.read.contains(partition) && self.is_whole(partition);
+        let added = self.history.added.iter().filter(|(partition, _)| is_due(partition));
+        let skipped =
+            added.filter(|(partition, offset)| !self.deliveries.contains_key(&(partition, *offset)));
+        skipped
+            .map(|(partition, offset)| {
+                format!("shares: skipped on {partition}: offset {offset} of the added partition is never delivered")
+            })
+            .collect()
     }
 
     fn unburied(&self) -> Vec<String> {

@@ -22,7 +22,7 @@ struct Member {
 
 /// Partition t-0, which node 1 leads, and members that have their sessions there. A step takes ten milliseconds:
 /// `a asks`, `a gets OFFSET COUNT`, `a lives`, `a accepts|releases|rejects OFFSET`, `a hears ok|refused`, `led`, `replaced`, `later MS`,
-/// `rests`, `buried OFFSET`, `end`. The log holds 100 at offset 0, 101 at offset 1.
+/// `rests`, `buried OFFSET`, `added OFFSET`, `end`. The log holds 100 at offset 0, 101 at offset 1.
 fn history(text: &str) -> ShareHistory {
     let (mut history, mut now) = (ShareHistory::default(), Millis::new(0));
     let mut members: BTreeMap<String, Member> = BTreeMap::new();
@@ -36,6 +36,7 @@ fn history(text: &str) -> ShareHistory {
             "replaced" => history.leads(now, NodeId::new(2), "t-0", Some(LeaderEpoch::new(3))),
             "rests" => history.rests(now),
             "buried" => history.buried(partition("t"), number(1)),
+            "added" => history.wrote_to_added(partition("t"), number(1)),
             "later" => now = Millis::new(now.get() + number(1).unsigned_abs()),
             "end" => history.read_to_the_end(partition("t")),
             name => {
@@ -135,6 +136,22 @@ fn a_record_is_in_one_hand_at_a_time() {
     check("a asks; a gets 0 1; a releases 0; b asks; b gets 0 2; a lives", &[]);
     check("a asks; a gets 0 1; later 3000; b asks; b gets 0 2; a lives", &[]);
     check("a asks; a gets 0 1; led; b asks; b gets 0 2; a lives", &[]);
+}
+
+#[test]
+fn a_leader_counts_every_delivery() {
+    check("a asks; a gets 0 1; b asks; b gets 0 1", &["uncounted"]);
+    check("a asks; a gets 0 1; b asks; b gets 0 2", &[]);
+    check("a asks; a gets 0 1; led; b asks; b gets 0 1", &[]);
+    check("a asks; b asks; a gets 0 2; b gets 0 1", &[]);
+}
+
+#[test]
+fn a_record_in_an_added_partition_is_delivered() {
+    let rest = "a asks; a gets 0 5; a asks; a gets 1 5";
+    check(&format!("{rest}; added 2; end"), &["skipped"]);
+    check(&format!("{rest}; added 2; a asks; a gets 2 1; end"), &[]);
+    check(&format!("{rest}; added 2"), &[]);
 }
 
 #[test]

@@ -48,11 +48,10 @@ fn member(life: &Life) -> Option<StrBytes> {
 }
 
 impl Member {
-    /// Has the group begin where logs do, so that what was written before it came is in its range, and name its
-    /// dead-letter topic.
-    pub(super) async fn set_up(&mut self) -> bool {
+    /// Sets the group's offset reset policy and its dead-letter topic.
+    pub(super) async fn set_up(&mut self, reset: &str) -> bool {
         let configs =
-            [("share.auto.offset.reset", "earliest"), ("errors.deadletterqueue.topic.name", letters::TOPIC)];
+            [("share.auto.offset.reset", reset), ("errors.deadletterqueue.topic.name", letters::TOPIC)];
         let configs = configs.map(|(name, value)| {
             AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)))
         });

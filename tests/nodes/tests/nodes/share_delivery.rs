@@ -1,0 +1,186 @@
+//! Delivery to share groups through a whole node: added partitions, and records that a dead-letter topic rejects.
+
+use std::time::Duration;
+
+use model::{ErrorCode, LeaderEpoch, Offset, Timestamp};
+use records::batch::{BatchBuilder, Batches, NewRecord};
+use wire::messages::create_partitions_request::CreatePartitionsTopic;
+use wire::messages::fetch_request::{FetchPartition, FetchTopic};
+use wire::messages::{
+    Bytes, CreatePartitionsRequest, FetchRequest, GroupId, ResponseKind, ShareFetchRequest, WireUuid,
+    share_fetch_request as share, text, topic,
+};
+
+use crate::share_groups::join;
+use crate::support::groups::Group;
+use crate::support::records::{batch, configure, create, leader, produce, produce_request};
+use crate::support::{Client, Cluster, run};
+
+const ONE_NODE: &str = "offsets.topic.num.partitions=1\noffsets.topic.replication.factor=1\n\
+    share.coordinator.state.topic.num.partitions=1\nshare.coordinator.state.topic.replication.factor=1\n\
+    share.coordinator.state.topic.min.isr=1\n";
+/// The config resource type of groups.
+const GROUP: i8 = 32;
+const REJECT: i8 = 3;
+const TRIES: usize = 100;
+
+/// A ShareFetch of one partition that rejects the offsets `rejected`. Returns the first and last offsets acquired.
+async fn share_fetch(
+    client: &Client,
+    (id, index): (WireUuid, i32),
+    epoch: i32,
+    rejected: Option<(i64, i64)>,
+) -> Vec<(i64, i64)> {
+    let rejected = rejected.map(|(first, last)| {
+        let batch = share::AcknowledgementBatch::default().with_first_offset(first).with_last_offset(last);
+        batch.with_acknowledge_types(vec![REJECT])
+    });
+    let partition = share::FetchPartition::default()
+        .with_partition_index(index)
+        .with_acknowledgement_batches(rejected.into_iter().collect());
+    let request = ShareFetchRequest::default()
+        .with_group_id(Some(GroupId(text("g"))))
+        .with_member_id(Some(text("m")))
+        .with_share_session_epoch(epoch)
+        .with_max_wait_ms(30_000)
+        .with_min_bytes(1)
+        .with_max_bytes(1 << 20)
+        .with_max_records(100)
+        .with_batch_size(100)
+        .with_topics(vec![share::FetchTopic::default().with_topic_id(id).with_partitions(vec![partition])]);
+    let ResponseKind::ShareFetch(response) = client.ask(1, request).await else { panic!("no ShareFetch") };
+    let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+    partitions.flat_map(|it| &it.acquired_records).map(|it| (it.first_offset, it.last_offset)).collect()
+}
+
+#[test]
+fn records_in_an_added_partition_are_delivered() {
+    run(async {
+        let cluster = Cluster::start_configured(1, 1, ONE_NODE).await;
+        let (client, group) = (cluster.client(1).await, Group::new("g"));
+        create(&client, "t", 1, 1, &[]).await;
+        let (_, id) = leader(&client, "t").await;
+        join(&cluster, &group, &[0]).await;
+        let grown =
+            CreatePartitionsTopic::default().with_name(topic("t")).with_count(2).with_assignments(None);
+        client
+            .ask(3, CreatePartitionsRequest::default().with_topics(vec![grown]).with_timeout_ms(10_000))
+            .await;
+        let mut request = produce_request("t", -1, batch(&["a", "b"], None));
+        request.topic_data[0].partition_data[0].index = 1;
+        for _ in 0..TRIES {
+            match client.ask(12, request.clone()).await {
+                ResponseKind::Produce(it) if it.responses[0].partition_responses[0].error_code == 0 => break,
+                _ => tokio::time::sleep(Duration::from_millis(100)).await,
+            }
+        }
+        join(&cluster, &group, &[0, 1]).await;
+        assert_eq!(share_fetch(&client, (id, 1), 0, None).await, [(0, 1)]);
+        cluster.stop_all().await;
+    });
+}
+
+/// A source record: whether it has a key, the size of its value, and the size of its header.
+type Source = (bool, usize, usize);
+const SMALL: Source = (true, 1, 1);
+
+fn encode(sources: &[Source]) -> Bytes {
+    let mut builder = BatchBuilder::new(Offset::ZERO, LeaderEpoch::new(0));
+    for &(has_key, value, header) in sources {
+        let (value, header) = (vec![b'v'; value], vec![b'h'; header]);
+        builder.push(&NewRecord {
+            timestamp: Timestamp::new(1_700_000_000_000),
+            key: has_key.then_some(&b"k"[..]),
+            value: Some(&value),
+            headers: &[(&b"h"[..], Some(&header[..]))],
+        });
+    }
+    let mut bytes = Vec::new();
+    builder.finish(&mut bytes).expect("no codec");
+    bytes.into()
+}
+
+/// All batches of partition 0. One Fetch ends with its segment.
+async fn read_log(client: &Client, id: WireUuid) -> Vec<u8> {
+    let mut log = Vec::new();
+    loop {
+        let next = Batches::new(&log).last().map_or(0, |it| it.expect("whole").header.next_offset().get());
+        let data = FetchPartition::default().with_current_leader_epoch(-1).with_partition_max_bytes(1 << 20);
+        let data =
+            FetchTopic::default().with_topic_id(id).with_partitions(vec![data.with_fetch_offset(next)]);
+        let request =
+            FetchRequest::default().with_max_bytes(1 << 20).with_session_epoch(-1).with_topics(vec![data]);
+        let ResponseKind::Fetch(response) = client.ask(16, request).await else { panic!("no Fetch") };
+        match response.responses[0].partitions[0].records.as_deref() {
+            None | Some([]) => return log,
+            Some(bytes) => log.extend_from_slice(bytes),
+        }
+    }
+}
+
+/// The dead letters as `OFFSET:PARTS`, where the parts are the copied key, value and header.
+async fn dead_letters(client: &Client, id: WireUuid) -> String {
+    let (log, mut letters) = (read_log(client, id).await, Vec::new());
+    for batch in Batches::new(&log) {
+        let batch = batch.expect("whole");
+        for record in batch.records(1 << 20).expect("plain").iter().map(|it| it.expect("whole")) {
+            let header =
+                |name: &[u8]| record.headers.clone().find(|it| it.key == name).and_then(|it| it.value);
+            let offset = String::from_utf8_lossy(header(b"__dlq.errors.offset").expect("an offset"));
+            let parts = [("k", record.key), ("v", record.value), ("h", header(b"h"))];
+            let parts: String = parts.into_iter().filter_map(|(name, part)| part.map(|_| name)).collect();
+            letters.push(format!("{offset}:{parts}"));
+        }
+    }
+    letters.join(" ")
+}
+
+/// Rejects all `sources` in one request, with a dead-letter topic that has `config`.
+fn check_dead_letters(config: (&str, &str), sources: &[Source], expected: &str) {
+    run(async {
+        let cluster = Cluster::start_configured(1, 1, ONE_NODE).await;
+        let client = cluster.client(1).await;
+        configure(&client, GROUP, "g", "share.auto.offset.reset", "earliest").await;
+        create(&client, "dlq.t", 1, 1, &[("errors.deadletterqueue.group.enable", "true"), config]).await;
+        configure(&client, GROUP, "g", "errors.deadletterqueue.topic.name", "dlq.t").await;
+        configure(&client, GROUP, "g", "errors.deadletterqueue.copy.record.enable", "true").await;
+        create(&client, "t", 1, 1, &[]).await;
+        let ((_, id), (_, dlq)) = (leader(&client, "t").await, leader(&client, "dlq.t").await);
+        assert_eq!(produce(&client, "t", -1, encode(sources)).await, Ok::<_, ErrorCode>(0));
+        join(&cluster, &Group::new("g"), &[0]).await;
+        let all = (0, i64::try_from(sources.len()).expect("few") - 1);
+        assert_eq!(share_fetch(&client, (id, 0), 0, None).await, [all]);
+        share_fetch(&client, (id, 0), -1, Some(all)).await;
+        for _ in 0..TRIES {
+            if dead_letters(&client, dlq).await == expected {
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        assert_eq!(dead_letters(&client, dlq).await, expected);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_record_too_large_for_the_dead_letter_topic_is_written_without_what_does_not_fit() {
+    let sources = [SMALL, (true, 5_000, 1), SMALL, (true, 1, 5_000), SMALL];
+    check_dead_letters(("max.message.bytes", "2000"), &sources, "0:kvh 1: 2:kvh 3:kv 4:kvh");
+}
+
+#[test]
+fn a_batch_larger_than_a_segment_of_the_dead_letter_topic_is_split() {
+    let sources = [(true, 1_200, 1), (true, 1_200, 1), (true, 5_000, 1), SMALL];
+    check_dead_letters(("internal.segment.bytes", "2048"), &sources, "0:kvh 1:kvh 2: 3:kvh");
+}
+
+#[test]
+fn a_compacted_dead_letter_topic_loses_only_the_records_without_a_key() {
+    let sources = [(false, 1, 1), SMALL, SMALL, (false, 1, 1), SMALL];
+    check_dead_letters(("cleanup.policy", "compact"), &sources, "1:kvh 2:kvh 4:kvh");
+}
+
+#[test]
+fn an_old_source_record_does_not_make_its_dead_letter_too_old() {
+    check_dead_letters(("message.timestamp.before.max.ms", "60000"), &[SMALL, SMALL], "0:kvh 1:kvh");
+}
