@@ -3,6 +3,7 @@
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::fmt;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use model::ErrorCode;
 use wire::api::{ApiKey, ListenerKind};
@@ -43,6 +44,7 @@ pub struct Peer {
 pub struct Line {
     /// What speaks at the other end, once it has said so.
     software: OnceLock<Box<Software>>,
+    round_trip: OnceLock<Duration>,
 }
 
 /// A client's program, as it calls itself (KIP-511).
@@ -77,6 +79,19 @@ impl Line {
             let software = || Box::new(Software { name: name.to_owned(), version: version.to_owned() });
             self.software.get_or_init(software);
         }
+    }
+
+    /// Notes the time between a request and the last traffic before it. A client waits for the ApiVersions response, so the
+    /// first pause after that is an upper bound of its round trip.
+    pub fn note_pause(&self, pause: Duration) {
+        if self.software.get().is_some() {
+            self.round_trip.get_or_init(|| pause);
+        }
+    }
+
+    /// An upper bound of the round-trip time; `None` if the client has not named its software in ApiVersions.
+    pub fn round_trip(&self) -> Option<Duration> {
+        self.round_trip.get().copied()
     }
 
     /// Name and version of what speaks at the other end.
@@ -192,6 +207,17 @@ mod tests {
         line.introduce("librdkafka", "2.12.1");
         line.introduce("other", "1");
         assert_eq!(line.software(), ("librdkafka", "2.12.1"));
+    }
+
+    #[test]
+    fn the_round_trip_is_the_first_pause_after_api_versions() {
+        let (line, millis) = (Line::default(), std::time::Duration::from_millis);
+        line.note_pause(millis(1));
+        assert_eq!(line.round_trip(), None);
+        line.introduce("librdkafka", "2.12.1");
+        line.note_pause(millis(600));
+        line.note_pause(millis(2));
+        assert_eq!(line.round_trip(), Some(millis(600)));
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! What comes in and what goes out: requests with who sent them, and answers with whom they are for.
 
+use std::time::Duration;
+
 use model::{Millis, Timestamp, Uuid};
 use wire::messages::{RequestKind, ResponseKind, StrBytes};
 
@@ -41,8 +43,8 @@ pub struct Call {
     pub caller: Caller,
     /// Who asks.
     pub client: Client,
-    /// Whether the client is known not to use the heartbeat interval as the timeout of its heartbeats, as librdkafka does.
-    pub tolerates_short_interval: bool,
+    /// An upper bound of the round-trip time of its connection, where that was measured.
+    pub round_trip: Option<Duration>,
     /// A fresh random number, should a member need an id.
     pub chance: Uuid,
     /// What is asked.

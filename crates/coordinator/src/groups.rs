@@ -44,7 +44,7 @@
 //!   looks once a delay whether somebody came, so it waits twice as long for members that start together.
 //! - A member of a KIP-848 group is asked to heartbeat after a second (large groups: 0.2 ms a member) or half of the
 //!   interval while something is to come for it, and so is the first one for 5 s, whom others are likely to follow.
-//!   A client that may use the interval as a request timeout must have shown a fast round trip first.
+//!   Not if its round trip takes more than half of that: librdkafka uses the interval as a request timeout.
 //! - It is told what it is to have until it says that it has it: the first answer may be lost. Kafka tells once.
 //! - A group that was divided among one member may be divided again after a fifth of the interval, once nobody has
 //!   joined for a twentieth of it.

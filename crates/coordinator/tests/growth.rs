@@ -165,13 +165,8 @@ impl Group {
 
     fn send(&mut self, member: usize, epoch: i32) {
         let (caller, request) = (Caller { token: Token(1), version: 1 }, self.kind.heartbeat(member, epoch));
-        let call = Call {
-            caller,
-            client: Client::default(),
-            tolerates_short_interval: false,
-            chance: Uuid::from_u128(1),
-            request,
-        };
+        let call =
+            Call { caller, client: Client::default(), round_trip: None, chance: Uuid::from_u128(1), request };
         let records = self.shard.handle(self.now, &call).expect("a heartbeat");
         self.append(&records);
         let (code, epoch) = match self.shard.replies().remove(0).response {

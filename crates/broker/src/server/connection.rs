@@ -313,6 +313,7 @@ impl Connection {
     /// One request's first stage. What few connections do is boxed, which makes the task of each a third smaller.
     async fn take(&mut self, frame: Bytes) -> Result<(), Ended> {
         let now = Instant::now();
+        self.peer.line.note_pause(now.duration_since(self.last_active));
         self.last_active = now;
         let bytes = frame.len();
         if !matches!(self.standing, Standing::Unasked) && self.concerns_login(&frame)? {

@@ -337,9 +337,8 @@ impl Life {
         self.waiting.insert(token, (client.to_owned(), version, api));
         let client = Client { id: text(client), host: text("/h") };
         let chance = Uuid::from_u128(self.chances);
-        let tolerates_short_interval = !client.id.starts_with("rdkafka");
-        let call =
-            Call { caller: Caller { token, version }, client, tolerates_short_interval, chance, request };
+        let round_trip = consumer::round_trip(&client.id);
+        let call = Call { caller: Caller { token, version }, client, round_trip, chance, request };
         let records = self.shard.handle(self.now(), &call).expect("a request of ours");
         self.append(records);
     }

@@ -119,13 +119,7 @@ impl Life {
         self.tokens += 1;
         let caller = Caller { token: Token(self.tokens), version: 1 };
         self.waiting.insert(caller.token, whom.to_owned());
-        let call = Call {
-            caller,
-            client: Client::default(),
-            tolerates_short_interval: true,
-            chance: Uuid::ZERO,
-            request,
-        };
+        let call = Call { caller, client: Client::default(), round_trip: None, chance: Uuid::ZERO, request };
         self.take(|shard, now| shard.handle(now, &call).expect("a share coordinator's"));
     }
 

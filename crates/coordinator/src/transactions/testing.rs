@@ -234,13 +234,8 @@ impl Life {
         let token = Token(self.tokens);
         self.waiting.insert(token, (client.to_owned(), version));
         let caller = Caller { token, version };
-        let call = Call {
-            caller,
-            client: Client::default(),
-            tolerates_short_interval: true,
-            chance: Uuid::from_u128(1),
-            request,
-        };
+        let call =
+            Call { caller, client: Client::default(), round_trip: None, chance: Uuid::from_u128(1), request };
         let records = self.shard.handle(self.now(), &call).expect("a request of ours");
         self.append(records);
         self.tick();

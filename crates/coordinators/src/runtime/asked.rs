@@ -115,8 +115,6 @@ pub fn call(asker: &RequestContext, chance: Uuid, request: RequestKind) -> Call 
         // Java's words for an address without a name.
         host: text(&format!("/{}", asker.peer.host())),
     };
-    // librdkafka has a different name in each binding, so the other clients are listed: Java and franz-go.
-    let tolerates_short_interval = matches!(asker.peer.line.software().0, "apache-kafka-java" | "kgo");
     let caller = Caller { token: shell::NO_TOKEN, version: asker.version };
-    Call { caller, client, tolerates_short_interval, chance, request }
+    Call { caller, client, round_trip: asker.peer.line.round_trip(), chance, request }
 }

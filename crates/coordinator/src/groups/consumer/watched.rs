@@ -25,10 +25,6 @@ pub(crate) struct Alarms {
     pub sync: Alarm,
     /// It was told what it is to have, and has not said yet that it has it.
     pub is_unheard: bool,
-    /// When a heartbeat last changed its epoch.
-    pub epoch_changed_at: Option<Millis>,
-    /// It has confirmed a new epoch so quickly that a shortened heartbeat interval leaves time for a round trip.
-    pub is_responsive: bool,
 }
 
 /// A group, and who watches its members.

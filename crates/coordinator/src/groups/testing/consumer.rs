@@ -13,6 +13,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use model::{ErrorCode, TopicId, Uuid};
 use wire::messages::consumer_group_describe_response::{Assignment, DescribedGroup};
@@ -90,6 +91,11 @@ impl Cluster for Topics {
     fn group_text(&self, _: &str, key: &str) -> Option<&str> {
         self.configs.get(key).map(String::as_str)
     }
+}
+
+/// A client named `rtt600` has a round trip of 600 ms.
+pub fn round_trip(client: &str) -> Option<Duration> {
+    client.strip_prefix("rtt")?.parse().ok().map(Duration::from_millis)
 }
 
 /// A topic's id: its name, so that a test can tell it again.

@@ -161,23 +161,12 @@ fn a_member_is_asked_to_come_again_soon_while_something_is_to_come_for_it() {
 
 /// librdkafka uses the interval as the timeout of its heartbeats.
 #[test]
-fn the_interval_of_librdkafka_is_shortened_only_after_a_fast_round_trip() {
+fn the_interval_of_a_distant_member_is_not_shortened() {
     let mut life = Life::new(settings());
-    let (usual, soon) = (5_000, 1_000);
     life.run("topics t:4");
     life.run("hb a");
-    // Both wait for partitions that `a` never revokes.
-    for (millis, line, expected) in [
-        (0, "hb rdkafka-far", usual),
-        (501, "hb rdkafka-far own", usual),
-        // Two heartbeats in a row are no round trip: the first one may have been delayed.
-        (0, "hb rdkafka-far own", usual),
-        (0, "hb rdkafka-near", usual),
-        (500, "hb rdkafka-near own", soon),
-        (1_000, "hb rdkafka-near own", soon),
-        (0, "hb rdkafka-near epoch=0", usual),
-    ] {
-        life.pass(millis);
+    // All wait for partitions that `a` never revokes.
+    for (line, expected) in [("hb rtt500", 1_000), ("hb rtt501", 5_000), ("hb rtt1200", 5_000)] {
         life.run(line);
         assert_eq!(told_interval(&life), expected, "{line}");
     }

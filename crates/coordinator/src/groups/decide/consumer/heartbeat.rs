@@ -126,9 +126,7 @@ fn beat(
     advance(turn, &id, &mut watched, &member, &updated, request.topic_partitions.as_deref())?;
     watch::hear(turn, &id, &mut watched, &member);
     let current = watched.group.current(&member);
-    let may_shorten = call.tolerates_short_interval
-        || watch::note_round_trip(turn, &id, &mut watched, &member, request.member_epoch, &before);
-    let response = answer(turn, &id, &member, &current, may_shorten);
+    let response = answer(turn, call, &id, &member, &current);
     let tells = tells(&mut watched, &member, request, &before, &current);
     turn.put_consumer(&id, watched);
     Ok(response.with_assignment(tells.then(|| assignment(&current.assigned))))
@@ -319,12 +317,12 @@ pub(crate) fn step(
 
 fn answer(
     turn: &Turn<'_>,
+    call: &Call,
     id: &str,
     member: &str,
     current: &Current,
-    may_shorten: bool,
 ) -> ConsumerGroupHeartbeatResponse {
-    let interval = watch::heartbeat_interval(turn, id, current, may_shorten).as_millis();
+    let interval = watch::heartbeat_interval(turn, id, current, call.round_trip).as_millis();
     ConsumerGroupHeartbeatResponse::default()
         .with_error_code(ErrorCode::None.code())
         .with_member_id(Some(text(member)))

@@ -18,7 +18,7 @@ use crate::groups::turn::Turn;
 /// While a group changes, its members are asked to heartbeat after as long, or half of the usual interval where that is
 /// shorter.
 const INTERVAL_WHILE_CHANGING: Duration = Duration::from_secs(1);
-/// A shortened interval must hold this many of the member's round trips.
+/// A shortened interval must hold this many round trips of the member's connection.
 const ROUND_TRIPS_PER_INTERVAL: u32 = 2;
 /// Large groups are asked less often: all members together take a small part of a processor.
 const PER_MEMBER_WHILE_CHANGING: Duration = Duration::from_micros(200);
@@ -43,60 +43,27 @@ fn session_timeout(turn: &Turn<'_>, id: &str) -> Duration {
     target::group_duration(turn, id, "consumer.session.timeout.ms", turn.settings.consumer.session_timeout)
 }
 
-/// Measures a member's round trip: from the heartbeat that gave it an epoch to the first one that carries that epoch.
-/// Returns whether the member has ever been fast enough for a shortened interval.
-///
-/// librdkafka uses the interval as the timeout of its heartbeats. With a shorter one than its round trip it would never get
-/// another response, and so never learn a longer interval.
-pub(crate) fn note_round_trip(
-    turn: &Turn<'_>,
-    id: &str,
-    watched: &mut Watched,
-    member: &Id,
-    sent_epoch: i32,
-    before: &Current,
-) -> bool {
-    let known = watched.alarms.get(member).copied().unwrap_or_default();
-    let (mut alarms, now) = (known, turn.now.clock);
-    if sent_epoch == 0 {
-        alarms.is_responsive = false;
-    } else if let Some(at) = alarms.epoch_changed_at.take_if(|_| sent_epoch == before.epoch) {
-        let short = soon(usual_interval(turn, id), watched.group.members.len());
-        alarms.is_responsive |= now.since(at) <= short / ROUND_TRIPS_PER_INTERVAL;
-    }
-    if !alarms.is_responsive && (sent_epoch == 0 || watched.group.current(member).epoch != before.epoch) {
-        alarms.epoch_changed_at = Some(now);
-    }
-    if alarms != known {
-        watched.alarms.insert(member.clone(), alarms);
-    }
-    alarms.is_responsive
-}
-
-fn usual_interval(turn: &Turn<'_>, id: &str) -> Duration {
-    let interval = turn.settings.consumer.heartbeat_interval;
-    target::group_duration(turn, id, "consumer.heartbeat.interval.ms", interval)
-}
-
 /// When a member that stands at `current` is asked to heartbeat again: soon while something is to come for it, or it is
 /// the first one and others are likely to follow. It hears of that in no other way.
+///
+/// librdkafka uses the interval as the timeout of its heartbeats. With one below its round trip it would never get another
+/// response, and so never learn a longer interval. A distant member therefore keeps the usual one.
 pub(crate) fn heartbeat_interval(
     turn: &Turn<'_>,
     id: &str,
     current: &Current,
-    may_shorten: bool,
+    round_trip: Option<Duration>,
 ) -> Duration {
-    let interval = usual_interval(turn, id);
-    if !may_shorten {
-        return interval;
-    }
+    let interval = turn.settings.consumer.heartbeat_interval;
+    let interval = target::group_duration(turn, id, "consumer.heartbeat.interval.ms", interval);
     let group = turn.consumer_group(id);
     let target = group.target_epoch();
     let is_settled = group.epoch() == target && current.is_reconciled_to(target);
     if is_settled && !(group.targets() == 1 && target::age(turn, group.target_at()) < FOLLOWED_WITHIN) {
         return interval;
     }
-    soon(interval, group.members.len())
+    let short = soon(interval, group.members.len());
+    if round_trip.is_some_and(|it| it > short / ROUND_TRIPS_PER_INTERVAL) { interval } else { short }
 }
 
 /// The interval of a group that changes.

@@ -224,13 +224,8 @@ impl Life {
         };
         let producer = producer_of(&request).map(|(id, _)| id);
         let caller = Caller { token: Token(1), version: if producer.is_some() { 5 } else { 9 } };
-        let call = Call {
-            caller,
-            client: Client::default(),
-            tolerates_short_interval: true,
-            chance: Uuid::from_u128(1),
-            request,
-        };
+        let call =
+            Call { caller, client: Client::default(), round_trip: None, chance: Uuid::from_u128(1), request };
         let records = self.shard.handle(self.now(), &call).expect("a request of ours");
         self.append(producer, records);
     }
