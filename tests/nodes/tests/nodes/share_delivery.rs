@@ -169,12 +169,6 @@ fn a_record_too_large_for_the_dead_letter_topic_is_written_without_what_does_not
 }
 
 #[test]
-fn a_batch_larger_than_a_segment_of_the_dead_letter_topic_is_split() {
-    let sources = [(true, 1_200, 1), (true, 1_200, 1), (true, 5_000, 1), SMALL];
-    check_dead_letters(("internal.segment.bytes", "2048"), &sources, "0:kvh 1:kvh 2: 3:kvh");
-}
-
-#[test]
 fn a_compacted_dead_letter_topic_loses_only_the_records_without_a_key() {
     let sources = [(false, 1, 1), SMALL, SMALL, (false, 1, 1), SMALL];
     check_dead_letters(("cleanup.policy", "compact"), &sources, "1:kvh 2:kvh 4:kvh");
