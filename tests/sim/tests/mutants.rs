@@ -2,7 +2,10 @@
 //!
 //! `cargo run --release -p kastle-sim -- --mutant all --seeds 500` plants every one.
 
+use std::time::Duration;
+
 use kastle_sim::campaign::{Campaign, hunt};
+use kastle_sim::faults::Kind;
 use kastle_sim::run::RunOptions;
 use model::Mutant;
 
@@ -43,4 +46,17 @@ fn planted_bugs_are_caught() {
         .map(|caught| caught.mutant)
         .collect();
     assert!(survivors.is_empty(), "survived 60 seeds: {survivors:?}");
+}
+
+/// Few seeds split decisions by themselves, so this one names its fault.
+#[test]
+fn a_registration_before_its_cleanup_is_caught() {
+    let options = RunOptions {
+        length: Duration::from_secs(20),
+        faults: Some(vec![Kind::SplitFailover]),
+        ..RunOptions::default()
+    };
+    let campaign = Campaign { first: 0, count: 30, options, threads: 1, stop_at_failure: true };
+    let caught = hunt(&[Mutant::RegisteredBeforeCleanup], &campaign, |_| ());
+    assert!(caught[0].by.is_some(), "it survived 30 seeds");
 }
