@@ -112,10 +112,10 @@ pub enum StartError {
     #[error("this node cannot log in at others by GSSAPI: {0}")]
     KerberosToOthers(kerberos::KerberosError),
     /// The bucket of tiered topics.
-    #[error("cannot speak TLS to the remote storage: {source}")]
+    #[error("cannot configure the remote storage: {source}")]
     RemoteStorage {
-        /// What is missing.
-        source: tls::TlsError,
+        /// The invalid setting.
+        source: store::OpenError,
     },
     /// This node cannot secure connections to others.
     #[error("cannot speak TLS to other nodes: {source}")]

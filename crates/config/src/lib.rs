@@ -61,7 +61,10 @@ pub use problem::{ConfigErrors, Problem};
 pub use properties::{Entry, Place, Properties, SyntaxError, escape_value};
 pub use quorum::{QuorumConfig, QuorumVoter};
 pub use quota::QuotaConfig;
-pub use remote::{BucketConfig, RemoteConfig, RemoteTopicConfig, StoreLocation, settle as settle_remote};
+pub use remote::{
+    AzureConfig, BucketConfig, BucketService, RemoteConfig, RemoteTopicConfig, S3Config, StoreLocation,
+    settle as settle_remote,
+};
 pub use roles::Roles;
 pub use security::{
     AccessConfig, Approach, ClientAuth, KerberosConfig, KerberosKeys, KerberosLogin, Login, Protection,

@@ -2,24 +2,18 @@
 //!
 //! Kafka names a Java class for the store and passes keys of its own to it. Here one key names the store.
 
-use std::collections::BTreeMap;
+mod bucket;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::properties::{Place, Properties};
+use crate::properties::Properties;
 use crate::reader::Reader;
+pub use crate::remote::bucket::{AzureConfig, BucketConfig, BucketService, S3Config};
 use crate::roles::Roles;
-use crate::security::{Secret, TlsConfig, tls_of_endpoint};
 
 const ENABLED: &str = "remote.log.storage.system.enable";
 const LOCATION: &str = "remote.log.storage.location";
-const ENDPOINT: &str = "remote.log.storage.s3.endpoint";
-const REGION: &str = "remote.log.storage.s3.region";
-const KEY_ID: &str = "remote.log.storage.s3.access.key.id";
-const SECRET: &str = "remote.log.storage.s3.secret.access.key";
-/// What all that speaks to a bucket reads from its environment, and the keys that say the same.
-const VARIABLES: [(&str, &str); 3] =
-    [("AWS_REGION", REGION), ("AWS_ACCESS_KEY_ID", KEY_ID), ("AWS_SECRET_ACCESS_KEY", SECRET)];
 const MANAGER: &str = "remote.log.storage.manager.class.name";
 
 /// `remote.log.*` of a node that has tiered storage.
@@ -48,25 +42,6 @@ pub enum StoreLocation {
     Bucket(Box<BucketConfig>),
 }
 
-/// `remote.log.storage.s3.*`, and the bucket.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BucketConfig {
-    /// A URL, without a slash at its end.
-    pub endpoint: String,
-    /// Its region.
-    pub region: String,
-    /// Its name.
-    pub bucket: String,
-    /// What all names in it begin with: nothing, or a folder and its slash.
-    pub prefix: String,
-    /// The public name of the key.
-    pub key_id: String,
-    /// The key.
-    pub secret: Secret,
-    /// Whom this machine trusts; `None` over plain HTTP.
-    pub tls: Option<TlsConfig>,
-}
-
 /// What a topic asks of tiered storage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RemoteTopicConfig {
@@ -89,14 +64,8 @@ pub struct RemoteTopicConfig {
 
 /// Adds what the environment says of a bucket where the file says nothing.
 pub fn settle(properties: &mut Properties, variable: impl Fn(&str) -> Option<String>) {
-    if !properties.get(LOCATION).is_some_and(|entry| entry.value.trim().starts_with("s3://")) {
-        return;
-    }
-    for (name, key) in VARIABLES {
-        let said = variable(name).filter(|value| !value.trim().is_empty());
-        if let Some(value) = said.filter(|_| properties.get(key).is_none()) {
-            properties.add(key, &value, Place::Environment(name));
-        }
+    if let Some(location) = properties.get(LOCATION).map(|entry| entry.value.trim().to_owned()) {
+        bucket::settle(properties, &location, variable);
     }
 }
 
@@ -113,7 +82,8 @@ pub(crate) fn read(reader: &mut Reader<'_>, roles: Roles) -> Option<RemoteConfig
         reader.problem(MANAGER, expected, advice);
     } else if location.is_none() {
         let expected = format!(
-            "tiered storage needs {LOCATION}, the full path of a directory that all brokers share or s3://BUCKET/PREFIX"
+            "tiered storage needs {LOCATION}, the full path of a directory that all brokers share, \
+             s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"
         );
         reader.clash(&[LOCATION, ENABLED], expected, format!("name one, or set {ENABLED} to false"));
     }
@@ -129,31 +99,9 @@ pub(crate) fn read(reader: &mut Reader<'_>, roles: Roles) -> Option<RemoteConfig
 
 fn read_location(reader: &mut Reader<'_>) -> Option<StoreLocation> {
     let text = reader.text(LOCATION)?;
-    let Some(place) = text.strip_prefix("s3://") else {
-        return Some(PathBuf::from(text)).filter(|path| path.is_absolute()).map(StoreLocation::Directory);
-    };
-    let (bucket, folder) = place.split_once('/').unwrap_or((place, ""));
-    let folder = folder.trim_matches('/');
-    let region = reader.text(REGION).unwrap_or_default();
-    let endpoint = reader.text(ENDPOINT).unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
-    if !["http://", "https://"].iter().any(|scheme| endpoint.starts_with(scheme)) {
-        reader.problem(ENDPOINT, "it must be a URL", "write for example http://minio:9000");
+    if text.starts_with('/') {
+        return Some(StoreLocation::Directory(PathBuf::from(text)));
     }
-    for (key, variable) in [(KEY_ID, "AWS_ACCESS_KEY_ID"), (SECRET, "AWS_SECRET_ACCESS_KEY")] {
-        if reader.text(key).is_none() {
-            let expected = format!("a bucket needs {key}");
-            reader.clash(&[key, LOCATION], expected, format!("set it, or {variable} in the environment"));
-        }
-    }
-    let tls = endpoint.starts_with("https://").then(|| tls_of_endpoint(&BTreeMap::new()));
-    let bucket = BucketConfig {
-        endpoint: endpoint.trim_end_matches('/').to_owned(),
-        region,
-        bucket: bucket.to_owned(),
-        prefix: if folder.is_empty() { String::new() } else { format!("{folder}/") },
-        key_id: reader.text(KEY_ID).unwrap_or_default(),
-        secret: Secret::new(reader.text(SECRET).unwrap_or_default()),
-        tls,
-    };
-    (!bucket.bucket.is_empty()).then_some(StoreLocation::Bucket(Box::new(bucket)))
+    let (scheme, place) = text.split_once("://")?;
+    bucket::read(reader, scheme, place).map(|bucket| StoreLocation::Bucket(Box::new(bucket)))
 }

@@ -188,8 +188,17 @@ fn protection_that_is_not_there_is_refused_and_not_dropped() {
     check("config.providers=env", "does not read values through config providers");
     check("remote.log.storage.system.enable=true", "tiered storage needs remote.log.storage.location");
     check(
-        "remote.log.storage.system.enable=true\nremote.log.storage.location=s3://b/tier",
-        "a bucket needs remote.log.storage.s3.access.key.id",
+        "remote.log.storage.system.enable=true\nremote.log.storage.location=s3://b/tier\n\
+         remote.log.storage.s3.secret.access.key=s",
+        "an access key needs remote.log.storage.s3.access.key.id",
+    );
+    check(
+        "remote.log.storage.system.enable=true\nremote.log.storage.location=az://c/tier",
+        "an az:// location needs remote.log.storage.azure.account.name",
+    );
+    check(
+        "remote.log.storage.system.enable=true\nremote.log.storage.location=ftp://b/tier",
+        "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX",
     );
     check(
         "remote.log.storage.system.enable=true\nremote.log.storage.manager.class.name=com.example.Store",

@@ -203,7 +203,7 @@ impl Data {
     /// What was done for the logs since the node's start.
     pub fn log_work(&self) -> LogWorkInspection {
         let wall = self.plane.options.clock.wall();
-        let inspect = |remotes: &Arc<Remotes>| remotes.counts.inspect(wall, remotes.held.bytes());
+        let inspect = |remotes: &Arc<Remotes>| remotes.counts.inspect(wall, remotes.cache.bytes());
         let failures = self.plane.stalls.errors.get();
         // A broker without tiered storage reports too, once it has led a tiered partition.
         let remote =

@@ -11,9 +11,7 @@ use std::time::Duration;
 use httparse::{EMPTY_HEADER, Header, Response, Status, parse_chunk_size};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::answer::Chunk;
-use crate::blocking::Blocking;
-use crate::seams::{Network, ReadHalf};
+use crate::seams::Network;
 
 /// A longer answer is refused.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
@@ -52,19 +50,6 @@ pub struct Load<'a> {
     pub headers: &'a [(String, String)],
     /// What follows them.
     pub body: &'a [u8],
-}
-
-/// A request of any kind.
-#[derive(Clone, Copy)]
-pub struct Call<'a> {
-    /// `GET`, `PUT` and the like.
-    pub method: &'a str,
-    /// Names and values of headers; none has a line end.
-    pub headers: &'a [(String, String)],
-    /// What follows them.
-    pub body: &'a [Chunk],
-    /// A longer answer is refused.
-    pub bytes_max: usize,
 }
 
 /// An answer, whatever it says.
@@ -106,11 +91,6 @@ impl Url {
         let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };
         Some(Self { is_secure, host: host.to_owned(), port, authority: authority.to_owned(), path })
     }
-
-    /// Host and port as written, which the `Host` header repeats.
-    pub fn authority(&self) -> &str {
-        &self.authority
-    }
 }
 
 impl fmt::Display for Url {
@@ -133,23 +113,6 @@ pub async fn bring(network: &dyn Network, url: &Url, load: Load<'_>) -> io::Resu
     exchange(network, url, head("POST", url, load.headers, load.body.len()).as_bytes(), load.body).await
 }
 
-/// Sends a request whose body may lie in files, which `blocking` reads.
-pub async fn call(
-    network: &dyn Network,
-    blocking: &Blocking,
-    url: &Url,
-    call: Call<'_>,
-) -> io::Result<Answer> {
-    let length = call.body.iter().map(Chunk::len).sum();
-    let (mut read, mut write) = network.connect(&url.host, url.port).await?.split()?;
-    write.write_all(head(call.method, url, call.headers, length).as_bytes()).await?;
-    for chunk in call.body {
-        chunk.write(write.as_mut(), blocking).await?;
-    }
-    write.flush().await?;
-    receive(read.as_mut(), call.bytes_max).await
-}
-
 fn head(method: &str, url: &Url, headers: &[(String, String)], length: usize) -> String {
     let Url { authority, path, .. } = url;
     let mut head = format!(
@@ -167,10 +130,6 @@ async fn exchange(network: &dyn Network, url: &Url, head: &[u8], body: &[u8]) ->
     write.write_all(head).await?;
     write.write_all(body).await?;
     write.flush().await?;
-    receive(read.as_mut(), ANSWER_BYTES_MAX).await
-}
-
-async fn receive(read: &mut dyn ReadHalf, bytes_max: usize) -> io::Result<Answer> {
     let mut answer = Vec::new();
     loop {
         let count = read.read_buf(&mut answer).await?;
@@ -180,8 +139,8 @@ async fn receive(read: &mut dyn ReadHalf, bytes_max: usize) -> io::Result<Answer
         if count == 0 {
             return Err(wrong("the answer is cut off"));
         }
-        if answer.len() > bytes_max.saturating_add(HEAD_BYTES_MAX) {
-            return Err(wrong(format!("the answer is longer than {bytes_max} bytes")));
+        if answer.len() > ANSWER_BYTES_MAX + HEAD_BYTES_MAX {
+            return Err(wrong(format!("the answer is longer than {ANSWER_BYTES_MAX} bytes")));
         }
     }
 }

@@ -130,7 +130,12 @@ impl Manifest {
 
     /// The segment that holds `offset`, or the next one behind it.
     pub fn find(&self, offset: Offset) -> Option<&Segment> {
-        self.segments.get(self.segments.partition_point(|segment| segment.end <= offset))
+        self.segments_from(offset).first()
+    }
+
+    /// Returns the segments that a reader from `offset` on passes through.
+    pub fn segments_from(&self, offset: Offset) -> &[Segment] {
+        &self.segments[self.segments.partition_point(|segment| segment.end <= offset)..]
     }
 
     /// Whether it names that object.

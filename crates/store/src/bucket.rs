@@ -1,8 +1,18 @@
-//! A bucket as a store: Amazon's S3, or whatever speaks its protocol.
+//! A bucket of Amazon S3, Google Cloud Storage or Azure Blob Storage as a store, through `object_store`.
 //!
-//! One request a connection. A request that takes much longer than its bytes need is given up; the protocol keeps an
-//! object whole or not at all, and lists what was kept from then on.
+//! The library signs requests, obtains credentials and retries with backoff. [`transport`] sends the requests and
+//! validates the responses. All of it runs on the bucket's own threads, so that hashing and TLS for whole segments
+//! never delay a produce request.
 
+mod checksum;
+mod client;
+mod failure;
+mod http;
+mod response;
+mod transport;
+mod upload;
+
+use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,194 +21,211 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use config::BucketConfig;
-use net::http::{self, Answer, Call, Url};
-use net::{Blocking, Chunk, Clock, Network};
-use tls::TlsError;
+use futures_util::{StreamExt, stream};
+use net::Chunk;
+use object_store::list::PaginatedListOptions;
+use object_store::path::Path;
+use object_store::{GetOptions, GetRange};
+use tokio::runtime::Runtime;
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use crate::Store;
-use crate::sign::{Signed, Signer, UNSIGNED, time};
+use crate::bucket::client::Client;
+pub use crate::bucket::failure::OpenError;
+use crate::bucket::failure::io_error;
+use crate::bucket::http::{Clients, Environment};
+use crate::bucket::upload::Upload;
 
-/// How long a request may take, besides what its bytes need.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// A store is slower than this only when it hangs.
-const BYTES_PER_SECOND_MIN: u64 = 1 << 20;
-/// A manifest of a hundred thousand segments has 8 MiB.
-const SMALL_BYTES_MAX: usize = 64 << 20;
+/// Each thread hashes and encrypts about 1 GB/s.
+const THREADS_MAX: usize = 4;
+/// Time that a stopping node gives to aborting its multipart uploads.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A bucket.
 pub struct Bucket {
-    config: BucketConfig,
-    network: Arc<dyn Network>,
-    clock: Arc<dyn Clock>,
-    blocking: Blocking,
-}
-
-/// A request in the making.
-struct Asked<'a> {
-    method: &'static str,
-    /// Below the bucket; empty for the bucket itself.
-    name: &'a str,
-    /// In the order of the names.
-    query: Vec<(&'static str, &'a str)>,
-    range: Option<Range<u64>>,
-    body: Vec<Chunk>,
+    client: Arc<dyn Client>,
+    /// The bucket's name, for error messages.
+    name: String,
+    prefix: String,
+    /// Bytes that uploads may still buffer.
+    upload_memory: Arc<Semaphore>,
+    tasks: TaskTracker,
+    /// Taken on drop only.
+    runtime: Option<Runtime>,
 }
 
 impl Bucket {
-    /// The bucket that `config` names. It is not asked yet.
-    pub fn open(
-        config: BucketConfig,
-        network: Arc<dyn Network>,
-        clock: Arc<dyn Clock>,
-        blocking: Blocking,
-    ) -> Result<Self, TlsError> {
-        let network: Arc<dyn Network> = match &config.tls {
-            Some(tls) => Arc::new(tls::Client::open(network, tls)?),
-            None => network,
+    /// Opens the bucket that `config` names, without sending a request.
+    pub fn open(config: &BucketConfig, environment: Environment<'_>) -> Result<Self, OpenError> {
+        let clients = Clients::new(config, environment)?;
+        Self::new(config, client::build(config, environment, &clients, client::retry_config())?)
+    }
+
+    fn new(config: &BucketConfig, client: Arc<dyn Client>) -> Result<Self, OpenError> {
+        Path::parse(&config.prefix).map_err(|_| OpenError::Prefix(config.prefix.clone()))?;
+        let threads = std::thread::available_parallelism().map_or(1, usize::from).min(THREADS_MAX);
+        let mut builder = tokio::runtime::Builder::new_multi_thread();
+        let runtime = builder.worker_threads(threads).thread_name("remote-storage").enable_all().build();
+        Ok(Self {
+            client,
+            name: config.bucket.clone(),
+            prefix: config.prefix.clone(),
+            upload_memory: Arc::new(Semaphore::new(upload::MEMORY_BYTES_MAX)),
+            tasks: TaskTracker::new(),
+            runtime: Some(runtime.map_err(OpenError::Threads)?),
+        })
+    }
+
+    /// Runs an operation on the bucket's threads. Its token is canceled when the caller stops waiting.
+    async fn spawn<T, F>(&self, verb: &str, name: &str, start: impl FnOnce(Operation) -> F) -> io::Result<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = io::Result<T>> + Send + 'static,
+    {
+        let key = format!("{}{name}", self.prefix);
+        let context = |error: io::Error| {
+            io::Error::new(error.kind(), format!("cannot {verb} {}/{key}: {error}", self.name))
         };
-        Ok(Self { config, network, clock, blocking })
+        // `parse` keeps the name as it is, whereas `from` would percent-encode it.
+        let path = Path::parse(&key).map_err(|error| context(io::Error::other(error)))?;
+        let canceled = CancellationToken::new();
+        let _cancel_on_drop = canceled.clone().drop_guard();
+        let operation = start(Operation { client: self.client.clone(), path, canceled });
+        let runtime = self.runtime.as_ref().expect("the runtime lives until drop");
+        let joined = self.tasks.spawn_on(Box::pin(operation), runtime.handle()).await;
+        joined.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(context)
     }
 
-    async fn ask(&self, asked: Asked<'_>) -> io::Result<Answer> {
-        let doing = format!("{} {}/{}", asked.method, self.config.bucket, asked.name);
-        let sent: usize = asked.body.iter().map(Chunk::len).sum();
-        let read = asked.range.as_ref().map_or(SMALL_BYTES_MAX as u64, |range| range.end - range.start);
-        let needed = Duration::from_secs((sent as u64 + read) / BYTES_PER_SECOND_MIN);
-        let answer = match tokio::time::timeout(PATIENCE + needed, self.exchange(&asked, read)).await {
-            Ok(answer) => answer?,
-            Err(_) => return Err(io::Error::new(io::ErrorKind::TimedOut, format!("{doing} hangs"))),
+    /// Runs an operation that needs no cleanup when it is canceled.
+    async fn run<T, F>(&self, verb: &str, name: &str, start: impl FnOnce(Operation) -> F) -> io::Result<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = io::Result<T>> + Send + 'static,
+    {
+        let cancelable = |operation: Operation| {
+            let running = operation.canceled.clone().run_until_cancelled_owned(start(operation));
+            async { running.await.unwrap_or_else(|| Err(io::ErrorKind::Interrupted.into())) }
         };
-        match answer.status {
-            200..=299 => Ok(answer),
-            404 => Err(io::Error::new(io::ErrorKind::NotFound, format!("{doing}: there is none"))),
-            status => {
-                let why = String::from_utf8_lossy(&answer.body);
-                let why = between(&why, "<Code>", "</Code>").next().unwrap_or_default().to_owned();
-                Err(io::Error::other(format!("{doing}: the answer is {status} {why}")))
-            }
-        }
+        self.spawn(verb, name, cancelable).await
     }
+}
 
-    async fn exchange(&self, asked: &Asked<'_>, read: u64) -> io::Result<Answer> {
-        let path = encoded(&format!("/{}/{}", self.config.bucket, asked.name), true);
-        let pairs = asked.query.iter().map(|(name, value)| format!("{name}={}", encoded(value, false)));
-        let query = pairs.collect::<Vec<_>>().join("&");
-        let url = format!("{}{path}{}{query}", self.config.endpoint, if query.is_empty() { "" } else { "?" });
-        let url = Url::parse(&url).ok_or_else(|| io::Error::other(format!("{url} is no URL")))?;
-        let time = time(self.clock.wall().get());
-        let signed = [("host", url.authority()), ("x-amz-content-sha256", UNSIGNED), ("x-amz-date", &time)];
-        let signer = Signer {
-            key_id: &self.config.key_id,
-            secret: self.config.secret.reveal(),
-            region: &self.config.region,
-        };
-        let what = Signed { method: asked.method, path: &path, query: &query, headers: &signed };
-        let mut headers = vec![("authorization".to_owned(), signer.authorize(&time, &what))];
-        headers.extend(signed[1..].iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
-        if let Some(Range { start, end }) = asked.range {
-            headers.push(("range".to_owned(), format!("bytes={start}-{}", end - 1)));
+impl Drop for Bucket {
+    fn drop(&mut self) {
+        // A plain drop would block, which tokio forbids inside another runtime.
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
         }
-        let bytes_max = usize::try_from(read).unwrap_or(usize::MAX).max(1 << 20);
-        let call = Call { method: asked.method, headers: &headers, body: &asked.body, bytes_max };
-        http::call(self.network.as_ref(), &self.blocking, &url, call).await
-    }
-
-    /// All names that begin with `prefix`; those with a slash behind it are left out where only the `nearest` count.
-    async fn names(&self, prefix: &str, nearest: bool) -> io::Result<Vec<String>> {
-        let mut names = Vec::new();
-        let mut token = String::new();
-        loop {
-            let mut query = vec![("list-type", "2"), ("prefix", prefix)];
-            if nearest {
-                query.insert(0, ("delimiter", "/"));
-            }
-            if !token.is_empty() {
-                query.insert(0, ("continuation-token", &token));
-            }
-            let asked = Asked { method: "GET", name: "", query, range: None, body: Vec::new() };
-            let answer = self.ask(asked).await?;
-            let text = String::from_utf8_lossy(&answer.body);
-            names.extend(between(&text, "<Key>", "</Key>").map(plain));
-            let next = between(&text, "<NextContinuationToken>", "</NextContinuationToken>").next();
-            match next.map(plain) {
-                Some(next) => token = next,
-                None => return Ok(names),
-            }
-        }
-    }
-
-    fn name(&self, name: &str) -> String {
-        format!("{}{name}", self.config.prefix)
     }
 }
 
 #[async_trait]
 impl Store for Bucket {
     async fn put(&self, name: &str, content: Vec<Chunk>) -> io::Result<()> {
-        let name = self.name(name);
-        let asked = Asked { method: "PUT", name: &name, query: Vec::new(), range: None, body: content };
-        self.ask(asked).await.map(drop)
+        let memory = self.upload_memory.clone();
+        let upload = |Operation { client, path, canceled }| {
+            Upload { client, path, content: content.into(), memory }.run(canceled)
+        };
+        self.spawn("upload", name, upload).await
     }
 
     async fn read(&self, name: &str, range: Range<u64>) -> io::Result<Bytes> {
         if range.is_empty() {
             return Ok(Bytes::new());
         }
-        let (name, len) = (self.name(name), range.end - range.start);
-        let asked =
-            Asked { method: "GET", name: &name, query: Vec::new(), range: Some(range), body: Vec::new() };
-        let body = self.ask(asked).await?.body;
-        if body.len() as u64 == len { Ok(body.into()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+        self.run("download", name, |operation| operation.get(Some(range))).await
     }
 
     async fn read_all(&self, name: &str) -> io::Result<Bytes> {
-        let name = self.name(name);
-        let asked = Asked { method: "GET", name: &name, query: Vec::new(), range: None, body: Vec::new() };
-        Ok(self.ask(asked).await?.body.into())
+        self.run("download", name, |operation| operation.get(None)).await
     }
 
     async fn list(&self, folder: &str) -> io::Result<Vec<String>> {
-        let prefix = self.name(&format!("{folder}/"));
-        let names = self.names(&prefix, true).await?.into_iter();
-        Ok(names.filter_map(|name| name.strip_prefix(&prefix).map(str::to_owned)).collect())
+        self.run("list", folder, |operation| async move { operation.names(false).await }).await
     }
 
     async fn remove(&self, name: &str) -> io::Result<()> {
-        let name = self.name(name);
-        let asked = Asked { method: "DELETE", name: &name, query: Vec::new(), range: None, body: Vec::new() };
-        match self.ask(asked).await {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        }
+        let remove =
+            |operation: Operation| async move { operation.delete(vec![operation.path.clone()]).await };
+        self.run("delete", name, remove).await
     }
 
     async fn clear(&self, folder: &str) -> io::Result<()> {
-        for name in self.names(&self.name(&format!("{folder}/")), false).await? {
-            let name = name.strip_prefix(&self.config.prefix).unwrap_or(&name);
-            self.remove(name).await?;
+        self.run("delete", folder, Operation::clear).await
+    }
+
+    async fn close(&self) {
+        self.tasks.close();
+        if tokio::time::timeout(CLOSE_TIMEOUT, self.tasks.wait()).await.is_err() {
+            tracing::warn!(bucket = self.name, "incomplete multipart uploads may remain in the bucket");
         }
-        Ok(())
     }
 }
 
-/// What stands between `begin` and `end`, each time.
-fn between<'a>(text: &'a str, begin: &'a str, end: &'a str) -> impl Iterator<Item = &'a str> {
-    text.split(begin).skip(1).filter_map(move |rest| rest.split(end).next())
+/// One call of [`Store`] on an object or a folder.
+struct Operation {
+    client: Arc<dyn Client>,
+    path: Path,
+    canceled: CancellationToken,
 }
 
-/// Text of XML.
-fn plain(text: &str) -> String {
-    let pairs = [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&apos;", "'"), ("&amp;", "&")];
-    pairs.iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
-}
+impl Operation {
+    async fn get(self, range: Option<Range<u64>>) -> io::Result<Bytes> {
+        let options = GetOptions { range: range.clone().map(GetRange::Bounded), ..GetOptions::default() };
+        let response = self.client.get_opts(&self.path, options).await.map_err(io_error)?;
+        let bytes = response.bytes().await.map_err(io_error)?;
+        match range {
+            Some(range) if range.end - range.start != bytes.len() as u64 => Err(io::Error::new(
+                io::ErrorKind::UnexpectedEof,
+                format!("it ends before byte {}", range.end),
+            )),
+            _ => Ok(bytes),
+        }
+    }
 
-/// As a path or a query has it, and its signature.
-fn encoded(text: &str, keeps_slashes: bool) -> String {
-    let is_plain =
-        |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) || (keeps_slashes && byte == b'/');
-    text.bytes()
-        .map(|byte| if is_plain(byte) { char::from(byte).into() } else { format!("%{byte:02X}") })
-        .collect()
+    /// Lists the folder through all pages. The names are sorted and relative to the folder.
+    async fn names(&self, is_recursive: bool) -> io::Result<Vec<String>> {
+        let prefix = self.folder_prefix();
+        let (mut names, mut tokens, mut page_token) = (BTreeSet::new(), BTreeSet::new(), None);
+        loop {
+            let delimiter = (!is_recursive).then_some("/".into());
+            let options = PaginatedListOptions { delimiter, page_token, ..PaginatedListOptions::default() };
+            let page = self.client.list_paginated(Some(&prefix), options).await.map_err(io_error)?;
+            let keys = page.result.objects.iter().map(|object| object.location.as_ref());
+            names.extend(keys.filter_map(|key| key.strip_prefix(&prefix)).map(str::to_owned));
+            let Some(next) = page.page_token.filter(|token| !token.is_empty()) else {
+                return Ok(names.into_iter().collect());
+            };
+            if !tokens.insert(next.clone()) {
+                return Err(io::Error::new(io::ErrorKind::InvalidData, "the listing repeats a page"));
+            }
+            page_token = Some(next);
+        }
+    }
+
+    async fn clear(self) -> io::Result<()> {
+        let prefix = self.folder_prefix();
+        let names = self.names(true).await?;
+        let paths = names.iter().map(|name| Path::parse(format!("{prefix}{name}")).map_err(io::Error::other));
+        self.delete(paths.collect::<io::Result<_>>()?).await
+    }
+
+    async fn delete(&self, paths: Vec<Path>) -> io::Result<()> {
+        let mut results = self.client.delete_stream(stream::iter(paths).map(Ok).boxed());
+        while let Some(result) = results.next().await {
+            match result.map_err(io_error) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn folder_prefix(&self) -> String {
+        if self.path.as_ref().is_empty() { String::new() } else { format!("{}/", self.path) }
+    }
 }
 
 #[cfg(test)]

@@ -1,6 +1,9 @@
 //! A directory as a store: another disk, or one that the machines share over a network.
 //!
-//! An object is written under another name, synced, and renamed. The directory itself is never made: where it is
+//! An object is written under another name, synced, verified, and renamed. A file system validates no checksum, so
+//! the file is opened again and compared with the CRC-32C of the written bytes.
+//!
+//! The directory itself is never made: where it is
 //! missing, a disk is not mounted, and records would go to the one below.
 //!
 //! A network's file system may hang for hours. Work is done in small steps; one that takes too long is given up, and
@@ -18,7 +21,7 @@ use log::disk::{Disk, DiskFile, OpenMode, read_file};
 use net::{Blocking, Chunk};
 use tokio::sync::Semaphore;
 
-use crate::Store;
+use crate::{SMALL_BYTES_MAX, Store};
 
 /// What one step copies.
 const PIECE_BYTES: usize = 4 << 20;
@@ -28,8 +31,6 @@ const UNSYNCED_BYTES_MAX: u64 = 64 << 20;
 const STEP_MAX: Duration = Duration::from_secs(60);
 /// So many may hang at a time; who comes then is refused when his own time is over.
 const STEPS_MAX: usize = 64;
-/// A manifest of a hundred thousand segments has 8 MiB.
-const SMALL_BYTES_MAX: u64 = 64 << 20;
 const UNFINISHED_SUFFIX: &str = ".unfinished";
 
 /// A directory.
@@ -46,6 +47,19 @@ struct Unfinished {
     file: Arc<dyn DiskFile>,
     from: PathBuf,
     to: PathBuf,
+}
+
+/// The length and the CRC-32C of the start of an object.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Digest {
+    len: u64,
+    crc: u32,
+}
+
+impl Digest {
+    fn append(self, bytes: &[u8]) -> Self {
+        Self { len: self.len + bytes.len() as u64, crc: crc32c::crc32c_append(self.crc, bytes) }
+    }
 }
 
 impl Directory {
@@ -99,22 +113,61 @@ impl Directory {
         self.step("create", &path, begin).await
     }
 
-    /// Writes one chunk at `at`; says where the next one goes.
-    async fn write(&self, object: &Unfinished, chunk: Chunk, mut at: u64) -> io::Result<u64> {
+    /// Appends one chunk to the bytes that are `written`.
+    async fn write(&self, object: &Unfinished, chunk: Chunk, mut written: Digest) -> io::Result<Digest> {
         let chunk = Arc::new(chunk);
-        let mut done = 0;
-        while done < chunk.len() {
-            let len = PIECE_BYTES.min(chunk.len() - done);
-            let (chunk, file, from) = (chunk.clone(), object.file.clone(), done);
+        for from in (0..chunk.len()).step_by(PIECE_BYTES) {
+            let range = from..chunk.len().min(from + PIECE_BYTES);
+            let (chunk, file) = (chunk.clone(), object.file.clone());
             let copy = move |_: &dyn Disk| {
-                write_piece(&chunk, from..from + len, file.as_ref(), at)?;
-                let is_much = at / UNSYNCED_BYTES_MAX != (at + len as u64) / UNSYNCED_BYTES_MAX;
-                if is_much { file.sync() } else { Ok(()) }
+                let piece = read_piece(&chunk, range)?;
+                file.write_at(&piece, written.len)?;
+                let next = written.append(&piece);
+                if written.len / UNSYNCED_BYTES_MAX != next.len / UNSYNCED_BYTES_MAX {
+                    file.sync()?;
+                }
+                Ok(next)
             };
-            self.step("write", &object.to, copy).await?;
-            (done, at) = (done + len, at + len as u64);
+            written = self.step("write", &object.to, copy).await?;
         }
-        Ok(at)
+        Ok(written)
+    }
+
+    /// Compares the synced file with the bytes that were `written`.
+    async fn verify(&self, object: &Unfinished, written: Digest) -> io::Result<()> {
+        let mut found = Digest::default();
+        while found.len < written.len {
+            let path = object.from.clone();
+            let check = move |disk: &dyn Disk| {
+                let mut piece = vec![0; (written.len - found.len).min(PIECE_BYTES as u64) as usize];
+                let len = disk.open(&path, OpenMode::Read)?.read_at(&mut piece, found.len)?;
+                let next = found.append(&piece);
+                if len < piece.len() || (next.len == written.len && next != written) {
+                    return Err(io::Error::new(
+                        io::ErrorKind::InvalidData,
+                        "it differs from the written bytes",
+                    ));
+                }
+                Ok(next)
+            };
+            found = self.step("verify", &object.to, check).await?;
+        }
+        Ok(())
+    }
+
+    async fn complete(&self, object: Unfinished, content: Vec<Chunk>) -> io::Result<()> {
+        let mut written = Digest::default();
+        for chunk in content {
+            written = self.write(&object, chunk, written).await?;
+        }
+        let (file, path) = (object.file.clone(), object.to.clone());
+        self.step("sync", &path, move |_| file.sync()).await?;
+        self.verify(&object, written).await?;
+        let finish = move |disk: &dyn Disk| {
+            disk.rename(&object.from, &object.to)?;
+            disk.sync_dir(object.to.parent().unwrap_or(&object.to))
+        };
+        self.step("finish", &path, finish).await
     }
 }
 
@@ -122,17 +175,13 @@ impl Directory {
 impl Store for Directory {
     async fn put(&self, name: &str, content: Vec<Chunk>) -> io::Result<()> {
         let object = self.begin(self.root.join(name)).await?;
-        let mut at = 0;
-        for chunk in content {
-            at = self.write(&object, chunk, at).await?;
+        let result = self.complete(object, content).await;
+        if result.is_err()
+            && let Err(error) = self.remove(&format!("{name}{UNFINISHED_SUFFIX}")).await
+        {
+            tracing::debug!(%error, "an unfinished file remains in the remote storage");
         }
-        let path = object.to.clone();
-        let finish = move |disk: &dyn Disk| {
-            object.file.sync()?;
-            disk.rename(&object.from, &object.to)?;
-            disk.sync_dir(object.to.parent().unwrap_or(&object.to))
-        };
-        self.step("finish", &path, finish).await
+        result
     }
 
     async fn read(&self, name: &str, range: Range<u64>) -> io::Result<Bytes> {
@@ -150,7 +199,8 @@ impl Store for Directory {
     async fn read_all(&self, name: &str) -> io::Result<Bytes> {
         let path = self.root.join(name);
         let from = path.clone();
-        self.step("read", &path, move |disk| read_file(disk, &from, SMALL_BYTES_MAX).map(Bytes::from)).await
+        self.step("read", &path, move |disk| read_file(disk, &from, SMALL_BYTES_MAX as u64).map(Bytes::from))
+            .await
     }
 
     async fn list(&self, folder: &str) -> io::Result<Vec<String>> {
@@ -188,7 +238,8 @@ fn check_root(disk: &dyn Disk, root: &Path) -> io::Result<()> {
         return Ok(());
     }
     let missing = format!("{} is not there; mount its disk, or create it", root.display());
-    Err(io::Error::new(io::ErrorKind::NotFound, missing))
+    // Not `NotFound`, which would pass for a missing object.
+    Err(io::Error::new(io::ErrorKind::InvalidInput, missing))
 }
 
 /// Makes `folder`, which lies below `root`, and its name durable.
@@ -201,15 +252,15 @@ fn make_folder(disk: &dyn Disk, folder: &Path, root: &Path) -> io::Result<()> {
     above.into_iter().try_for_each(|dir| disk.sync_dir(dir))
 }
 
-fn write_piece(chunk: &Chunk, range: Range<usize>, to: &dyn DiskFile, at: u64) -> io::Result<()> {
+fn read_piece(chunk: &Chunk, range: Range<usize>) -> io::Result<Bytes> {
     match chunk {
-        Chunk::Bytes(bytes) => to.write_at(&bytes[range], at),
+        Chunk::Bytes(bytes) => Ok(bytes.slice(range)),
         Chunk::File { file, offset, .. } => {
             let mut piece = vec![0; range.len()];
             if file.read_at(&mut piece, offset + range.start as u64)? < piece.len() {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            to.write_at(&piece, at)
+            Ok(piece.into())
         }
     }
 }
@@ -219,10 +270,11 @@ mod tests {
     use std::io;
     use std::path::{Path, PathBuf};
     use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, Ordering};
 
     use bytes::Bytes;
     use log::disk::{Crash, Disk, MemDisk, OpenMode};
-    use net::{Blocking, Chunk};
+    use net::{Blocking, Chunk, Spent, WorkTime};
 
     use super::Directory;
     use crate::Store;
@@ -284,12 +336,46 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_failed_upload_leaves_no_file() {
+        let disk = with_root();
+        disk.set_capacity(Some(5 << 20));
+        let content = vec![Chunk::Bytes(vec![7; 9 << 20].into())];
+        directory(&disk).put("topic/0/a", content).await.expect_err("the disk is full");
+        assert_eq!(disk.files(), []);
+    }
+
+    /// Flips a bit of the unfinished object as soon as it has content.
+    struct Corruption(MemDisk, AtomicBool);
+
+    impl WorkTime for Corruption {
+        fn next_work(&self) -> Spent {
+            let written = self.0.files().into_iter().find(|(_, len)| *len > 0);
+            if let Some((path, _)) = written.filter(|_| !self.1.swap(true, Ordering::Relaxed)) {
+                self.0.flip(&path, 3, 1).expect("the file exists");
+            }
+            Spent::default()
+        }
+    }
+
+    #[tokio::test]
+    async fn an_upload_that_the_file_system_corrupts_fails() {
+        let disk = with_root();
+        let blocking = Blocking::Timed(Arc::new(Corruption(disk.clone(), AtomicBool::new(false))));
+        let store = Directory::new(Arc::new(disk.clone()), blocking, PathBuf::from("/store"));
+        let error = store.put("topic/0/a", vec![bytes("records")]).await.expect_err("a bit flipped");
+        assert_eq!(error.kind(), io::ErrorKind::InvalidData);
+        assert_eq!(disk.files(), []);
+    }
+
+    #[tokio::test]
     async fn a_disk_that_is_not_mounted_gets_nothing() {
         let disk = MemDisk::new();
         let error = directory(&disk).put("a", vec![bytes("x")]).await.expect_err("it is missing");
         let expected = "cannot create /store/a: /store is not there; mount its disk, or create it";
         assert_eq!(error.to_string(), expected);
         assert!(directory(&disk).list("").await.is_err(), "nobody may take that for an empty store");
+        let error = directory(&disk).read_all("a").await.expect_err("it is missing");
+        assert_ne!(error.kind(), io::ErrorKind::NotFound);
         assert!(disk.files().is_empty());
     }
 }

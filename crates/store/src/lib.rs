@@ -6,30 +6,31 @@
 
 mod bucket;
 mod directory;
-mod sign;
 
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-pub use bucket::Bucket;
+pub use bucket::{Bucket, OpenError};
 use bytes::Bytes;
 use config::StoreLocation;
 pub use directory::Directory;
 use log::Disk;
-use net::{Blocking, Chunk, Clock, Network};
-use tls::TlsError;
+use net::{Blocking, Chunk};
 
-/// The store at `location`. It is not asked yet.
+/// The largest object that [`Store::read_all`] returns. A manifest of 100,000 segments has 8 MiB.
+const SMALL_BYTES_MAX: usize = 64 << 20;
+
+/// Opens the store at `location`, without sending a request. A bucket finds its credentials in the environment.
 pub fn open(
     location: &StoreLocation,
-    (disk, blocking): (Arc<dyn Disk>, Blocking),
-    (network, clock): (Arc<dyn Network>, Arc<dyn Clock>),
-) -> Result<Arc<dyn Store>, TlsError> {
+    disk: Arc<dyn Disk>,
+    blocking: Blocking,
+) -> Result<Arc<dyn Store>, OpenError> {
     Ok(match location {
         StoreLocation::Directory(root) => Arc::new(Directory::new(disk, blocking, root.clone())),
-        StoreLocation::Bucket(bucket) => Arc::new(Bucket::open(*bucket.clone(), network, clock, blocking)?),
+        StoreLocation::Bucket(config) => Arc::new(Bucket::open(config, &|name| std::env::var(name).ok())?),
     })
 }
 
@@ -37,7 +38,7 @@ pub fn open(
 #[async_trait]
 pub trait Store: Send + Sync + 'static {
     /// Keeps `content` under `name`, which was never used before. It is there for good when this succeeds, and
-    /// may be there when it fails.
+    /// may be there when it fails. Success means that the stored bytes were validated against a checksum.
     async fn put(&self, name: &str, content: Vec<Chunk>) -> io::Result<()>;
     /// Reads a part of an object; an error where it ends before that.
     async fn read(&self, name: &str, range: Range<u64>) -> io::Result<Bytes>;
@@ -49,4 +50,6 @@ pub trait Store: Send + Sync + 'static {
     async fn remove(&self, name: &str) -> io::Result<()>;
     /// Removes all that is in a folder and below it.
     async fn clear(&self, folder: &str) -> io::Result<()>;
+    /// Waits briefly until canceled uploads are cleaned up. Called when the node stops.
+    async fn close(&self) {}
 }

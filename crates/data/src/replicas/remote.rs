@@ -1,7 +1,7 @@
 //! What partitions and the store have to do with each other (KIP-405), as far as requests see it.
 //!
 //! ```text
-//!   reader --> State::read_committed --> Remote::read --> Held --> wants --> upkeep::remote --> store
+//!   reader --> State::read_committed --> Remote::read --> Cache --> queue -> upkeep::remote --> store
 //!                                            ^                                    |
 //!                                            +---- looks again when woken <-------+
 //! ```
@@ -9,9 +9,9 @@
 //! Nobody who looks here waits. What is not in memory is wanted from then on, and whoever looked is woken once it
 //! is there, as by any other progress of the partition. So a store that is slow keeps nobody from what is at hand.
 
+mod cache;
 mod counts;
 mod folder;
-mod held;
 mod objects;
 mod search;
 mod writes;
@@ -34,9 +34,9 @@ use remote::Manifest;
 use store::Store;
 use tokio::sync::Notify;
 
+use crate::replicas::remote::cache::Lookup;
+pub use crate::replicas::remote::cache::{Cache, Download, Piece, Span};
 pub use crate::replicas::remote::counts::{RemoteCounts, RemoteInspection, Standing};
-use crate::replicas::remote::held::Lookup;
-pub use crate::replicas::remote::held::{Held, Part, Piece, Want};
 pub use crate::replicas::remote::objects::{Objects, topic_folder};
 pub use crate::replicas::remote::writes::{PendingManifest, Writes};
 
@@ -51,7 +51,7 @@ pub struct Remotes {
     pub config: RemoteConfig,
     cluster: ClusterId,
     /// Records from the store that are in memory.
-    pub held: Held,
+    pub cache: Cache,
     /// What was done since the start.
     pub counts: RemoteCounts,
     /// Folders of deleted topics, and when they are to be removed.
@@ -119,7 +119,7 @@ impl Remotes {
         Self {
             store,
             cluster,
-            held: Held::new(config.held_chunks_max as usize * remote::CHUNK_BYTES),
+            cache: Cache::new(config.held_chunks_max as usize * remote::CHUNK_BYTES),
             config,
             counts: RemoteCounts::default(),
             doomed: Mutex::default(),
@@ -318,20 +318,21 @@ impl Remote {
         if offset < start {
             return Stored::Deleted(start);
         }
-        let Some(segment) = manifest.find(offset) else { return Stored::Passed };
+        let segments = manifest.segments_from(offset);
+        let Some(segment) = segments.first() else { return Stored::Passed };
         if bytes_max == 0 && !at_least_one {
             return Stored::Coming;
         }
         let offset = offset.max(segment.base());
         // Its last records may be missing: then the next segment goes on.
-        match shared.held.look(now, self.key, segment, offset) {
-            Lookup::Here { chunk, aborted } => {
+        match shared.cache.look(now, self.key, segments, offset) {
+            Lookup::Here { chunk, content } => {
                 let Some(records) = cut(&chunk, (offset, segment.end), (bytes_max, at_least_one)) else {
                     // Less than one batch is wanted.
                     return Stored::Coming;
                 };
                 let upto = records.upto;
-                let aborted = aborted.iter().filter(|it| it.first < upto && it.last >= offset);
+                let aborted = content.aborted.iter().filter(|it| it.first < upto && it.last >= offset);
                 let told = |it: &remote::Aborted| Aborted {
                     producer: it.producer,
                     first: it.first,

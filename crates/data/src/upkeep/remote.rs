@@ -12,8 +12,8 @@
 //! What is not known to be whole in the store stays on the brokers' disks, however long the store is away. Every
 //! failed step is reported as a stall ([`crate::replicas::stalls`]) until a step of that partition succeeds.
 
-mod bring;
 mod copy;
+mod download;
 pub mod local;
 mod location;
 mod office;
@@ -77,11 +77,12 @@ pub async fn run(plane: Arc<Plane>) {
     };
     tokio::select! {
         () = rounds.run() => {}
-        () = bring::run(plane.clone(), remotes.clone()) => {}
+        () = download::run(plane.clone(), remotes.clone()) => {}
         () = clear_deleted(&plane, &remotes) => {}
         () = location::watch(&plane, &remotes) => {}
         () = stop.cancelled() => {}
     }
+    remotes.store.close().await;
 }
 
 impl Rounds {
@@ -127,7 +128,7 @@ impl Rounds {
         };
         let (led, standing) = self.plane.options.blocking.run(look).await;
         self.remotes.counts.note(standing);
-        self.remotes.held.expire(self.plane.options.clock.now());
+        self.remotes.cache.expire(self.plane.options.clock.now());
         led.into_iter().for_each(|key| self.add(key));
     }
 

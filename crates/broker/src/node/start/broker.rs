@@ -182,8 +182,7 @@ impl Starting {
         if options.store.is_some() {
             return Ok(options.store.clone());
         }
-        let files = (options.disk.clone(), options.blocking.clone());
-        let opened = store::open(&remote.location, files, (options.network.clone(), options.clock.clone()));
+        let opened = store::open(&remote.location, options.disk.clone(), options.blocking.clone());
         opened.map(Some).map_err(|source| StartError::RemoteStorage { source })
     }
 

@@ -1,6 +1,7 @@
 //! The objects that the store has of one partition.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -89,14 +90,34 @@ impl Objects {
         Content::decode(&index, segment.bytes).map_err(|error| damaged(&path, error))
     }
 
-    /// A chunk of a segment, which is as it was copied.
+    /// Downloads one chunk of a segment and validates its checksum.
     pub async fn chunk(&self, segment: &Segment, content: &Content, index: usize) -> io::Result<Bytes> {
+        self.chunks(segment, content, index..index + 1).await?.remove(0)
+    }
+
+    /// Downloads consecutive chunks in one request. A corrupt chunk does not affect the others.
+    pub async fn chunks(
+        &self,
+        segment: &Segment,
+        content: &Content,
+        indexes: Range<usize>,
+    ) -> io::Result<Vec<io::Result<Bytes>>> {
         let path = self.path(&segment.id);
-        let chunk = self.store.read(&path, content.range(index)).await?;
-        if content.is_whole(index, &chunk) {
-            return Ok(chunk);
-        }
-        Err(damaged(&path, format!("chunk {index} is not what was copied")))
+        let start = content.range(indexes.start).start;
+        let bytes = self.store.read(&path, start..content.range(indexes.end - 1).end).await?;
+        let chunk = |index| {
+            let range = content.range(index);
+            match bytes.get((range.start - start) as usize..(range.end - start) as usize) {
+                Some(chunk) if !content.is_whole(index, chunk) => {
+                    Err(damaged(&path, format!("chunk {index} is not what was copied")))
+                }
+                Some(chunk) if chunk.len() == bytes.len() => Ok(bytes.clone()),
+                // A slice would keep the whole response in memory after its other chunks are evicted.
+                Some(chunk) => Ok(Bytes::copy_from_slice(chunk)),
+                None => Err(damaged(&path, format!("chunk {index} is truncated"))),
+            }
+        };
+        Ok(indexes.map(chunk).collect())
     }
 
     /// Removes one, which may be gone.
@@ -115,4 +136,45 @@ impl Objects {
 
 fn damaged(path: &str, why: impl ToString) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("{path}: {}", why.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use log::disk::{Disk, MemDisk};
+    use model::{LeaderEpoch, Offset, Timestamp};
+    use net::{Blocking, Chunk};
+    use records::batch::{BatchBuilder, NewRecord};
+    use remote::names::SegmentId;
+    use remote::{Content, Segment};
+    use store::Directory;
+
+    use super::Objects;
+
+    #[tokio::test]
+    async fn one_request_yields_each_chunk_and_a_corrupt_one_fails_alone() {
+        let (mut content, mut batches) = (Content::begin(Offset::ZERO), Vec::new());
+        for offset in 0..4 {
+            let mut builder = BatchBuilder::new(Offset::new(offset), LeaderEpoch::new(0));
+            builder.push(&NewRecord { value: Some(&vec![7; offset as usize]), ..NewRecord::default() });
+            let mut batch = Vec::new();
+            builder.finish(&mut batch).expect("no codec");
+            content.push(&batch).expect("a whole batch");
+            batches.push(batch);
+        }
+        let disk = MemDisk::new();
+        disk.create_dir_all(Path::new("/store")).expect("no fault");
+        let store = Arc::new(Directory::new(Arc::new(disk.clone()), Blocking::Inline, "/store".into()));
+        let objects = Objects { store, folder: "t/0".to_owned() };
+        let id = SegmentId { base: Offset::ZERO, epoch: LeaderEpoch::new(0), attempt: 0 };
+        objects.put_segment(id, Chunk::Bytes(batches.concat().into()), Vec::new()).await.expect("no fault");
+        disk.flip(&disk.files()[0].0, content.range(2).start, 1).expect("the object exists");
+        let (end, bytes, newest) = (content.end(), content.bytes(), Timestamp::new(0));
+        let segment = Segment { id, end, bytes, index_bytes: 0, newest };
+        let chunks = objects.chunks(&segment, &content, 1..4).await.expect("the request succeeds");
+        let chunks: Vec<_> = chunks.into_iter().map(|chunk| chunk.ok().map(Vec::from)).collect();
+        assert_eq!(chunks, [Some(batches[1].clone()), None, Some(batches[3].clone())]);
+    }
 }

@@ -1,9 +1,13 @@
-//! Copies a piece of a leader's log to the store, and reads it back.
+//! Uploads a piece of a leader's log as one segment.
 //!
-//! Each batch is held against its checksum on the way: a copy of damaged records would have every replica delete
-//! the whole ones. What arrived is read again to the last byte before it counts.
+//! Replicas delete their records once these are uploaded, so every hop is checked. A first pass validates each batch's
+//! CRC and builds the index. The bytes that the store reads for the upload are compared with that index, and the store
+//! validates a checksum of what it receives.
+
+mod verified;
 
 use std::io;
+use std::sync::Arc;
 
 use log::{Extract, FileSlice};
 use model::{Offset, Timestamp};
@@ -13,6 +17,7 @@ use remote::names::SegmentId;
 use remote::{Aborted, CHUNK_BYTES, Content, ContentError, Segment};
 
 use crate::replicas::remote::Objects;
+use crate::upkeep::remote::copy::verified::VerifiedFile;
 use crate::upkeep::remote::office::Trouble;
 
 /// A piece of log that is to be copied.
@@ -40,14 +45,8 @@ pub async fn copy(blocking: &Blocking, objects: &Objects, piece: Piece) -> Resul
     let index_bytes = u32::try_from(index.len()).map_err(io::Error::other)?;
     let segment = Segment { id, end, bytes: content.bytes(), index_bytes, newest };
     let FileSlice { file, position, len, .. } = extract.batches;
-    objects.put_segment(id, Chunk::File { file, offset: position, len }, index).await?;
-    if objects.content(&segment).await? != content {
-        let what = format!("the index of {id} is not what was written");
-        return Err(io::Error::new(io::ErrorKind::InvalidData, what).into());
-    }
-    for chunk in 0..content.chunks().len() {
-        objects.chunk(&segment, &content, chunk).await?;
-    }
+    let file = Arc::new(VerifiedFile { file, position, content });
+    objects.put_segment(id, Chunk::File { file, offset: 0, len }, index).await?;
     Ok(segment)
 }
 

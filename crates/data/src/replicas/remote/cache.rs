@@ -1,0 +1,390 @@
+//! The cache of remote records, and the read-ahead that fills it.
+//!
+//! A segment's index is downloaded first and locates its chunks. Each lookup also queues the chunks that follow, across
+//! segment boundaries. The read-ahead window starts small and doubles while a consumer reads on, as in a page cache.
+//!
+//! Invariants: cached pieces take at most the capacity, or one piece if that is larger. Read-ahead stops while unread
+//! pieces take two thirds of the capacity, and read pieces are evicted first, so read-ahead does not evict itself.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use model::{Millis, Offset, PartitionIndex, TopicId};
+use remote::names::SegmentId;
+use remote::{CHUNK_BYTES, Content, Segment};
+use tokio::sync::Notify;
+
+/// The window after a cache miss, in chunks. A consumer that seeks for one record wastes little.
+const WINDOW_MIN: usize = 2;
+/// Sustains 200 MB/s when a request takes 150 ms.
+const WINDOW_MAX: usize = 32;
+/// Chunks in one request. Its transfer then takes about as long as S3's first byte.
+const REQUEST_CHUNKS_MAX: usize = 4;
+/// A smaller piece counts as this size, which bounds the number of entries.
+const PIECE_BYTES_MIN: usize = 4 << 10;
+/// Backoff before a failed download is retried.
+const RETRY: Duration = Duration::from_secs(1);
+/// Read-ahead that no lookup has touched for this long has lost its consumer.
+const ABANDONED: Duration = Duration::from_secs(5);
+/// Pieces that are unused for this long are dropped.
+const IDLE: Duration = Duration::from_secs(60);
+
+type Key = (TopicId, PartitionIndex);
+type PieceKey = (Key, SegmentId, Part);
+
+/// The cache of one broker.
+pub struct Cache {
+    inner: Mutex<Inner>,
+    /// Signals that a download was queued.
+    pub has_downloads: Notify,
+}
+
+/// One request to the store.
+#[derive(Clone, Debug)]
+pub struct Download {
+    /// The partition.
+    pub key: Key,
+    /// The object.
+    pub segment: Segment,
+    /// The part of the object.
+    pub span: Span,
+}
+
+/// The part of a segment that one request reads.
+#[derive(Clone, Debug)]
+pub enum Span {
+    /// The index.
+    Index,
+    /// Consecutive chunks of this index.
+    Chunks(Arc<Content>, Range<usize>),
+}
+
+/// A unit of caching.
+#[derive(Clone)]
+pub enum Piece {
+    /// The index of a segment.
+    Index(Arc<Content>),
+    /// Batches.
+    Chunk(Bytes),
+}
+
+/// The result of a lookup.
+pub(super) enum Lookup {
+    Here {
+        chunk: Bytes,
+        content: Arc<Content>,
+    },
+    Coming,
+    /// The segment has no record from that offset on.
+    Passed,
+    Failed,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Part {
+    Index,
+    Chunk(usize),
+}
+
+struct Entry {
+    state: State,
+    bytes: usize,
+    used: Millis,
+    /// A consumer is expected to read it.
+    is_unread: bool,
+    /// Chunks to read ahead when a consumer reaches it.
+    window: usize,
+}
+
+enum State {
+    Pending,
+    Cached(Piece),
+    Failed { until: Millis },
+}
+
+#[derive(Default)]
+struct Inner {
+    capacity: usize,
+    entries: BTreeMap<PieceKey, Entry>,
+    /// Downloads that a consumer waits for come first.
+    queue: VecDeque<Download>,
+    cached_bytes: usize,
+    /// Includes pending entries.
+    unread_bytes: usize,
+    /// The last lookup of each partition that is being read. They share the read-ahead equally.
+    readers: BTreeMap<Key, Millis>,
+    expired: Millis,
+}
+
+impl Download {
+    /// Returns the size of the response.
+    pub fn bytes(&self) -> usize {
+        self.pieces().iter().map(|(_, bytes)| bytes).sum()
+    }
+
+    fn pieces(&self) -> Vec<(PieceKey, usize)> {
+        let name = |part| (self.key, self.segment.id, part);
+        match &self.span {
+            Span::Index => vec![(name(Part::Index), self.segment.index_bytes as usize)],
+            Span::Chunks(content, indexes) => {
+                let len = |range: Range<u64>| (range.end - range.start) as usize;
+                indexes.clone().map(|index| (name(Part::Chunk(index)), len(content.range(index)))).collect()
+            }
+        }
+    }
+
+    fn covers(&self, (key, id, part): PieceKey) -> bool {
+        let has_part = match (&self.span, part) {
+            (Span::Index, Part::Index) => true,
+            (Span::Chunks(_, indexes), Part::Chunk(index)) => indexes.contains(&index),
+            _ => false,
+        };
+        has_part && self.key == key && self.segment.id == id
+    }
+}
+
+impl Cache {
+    /// Creates a cache of `capacity` bytes.
+    pub fn new(capacity: usize) -> Self {
+        Self { inner: Mutex::new(Inner { capacity, ..Inner::default() }), has_downloads: Notify::new() }
+    }
+
+    /// Looks up the chunk with `offset` in the first of `segments`, and queues what is missing there and after it.
+    pub(super) fn look(&self, now: Millis, key: Key, segments: &[Segment], offset: Offset) -> Lookup {
+        let mut inner = self.lock();
+        if now.since(inner.expired) >= ABANDONED {
+            inner.expire(now);
+        }
+        inner.readers.insert(key, now);
+        let queued = inner.queue.len();
+        let lookup = inner.look(now, key, segments, offset).unwrap_or_else(|missing| missing);
+        if inner.queue.len() > queued {
+            self.has_downloads.notify_one();
+        }
+        lookup
+    }
+
+    /// Takes the most urgent download. It must be completed.
+    pub fn next_download(&self) -> Option<Download> {
+        self.lock().queue.pop_front()
+    }
+
+    /// Stores the pieces of a download, in order. Those that are `None` or missing have failed.
+    pub fn complete(&self, now: Millis, download: &Download, pieces: Vec<Option<Piece>>) {
+        let inner = &mut *self.lock();
+        let mut pieces = pieces.into_iter();
+        for (name, _) in download.pieces() {
+            let entry = inner.entries.get_mut(&name).expect("pending entries are never removed");
+            assert!(matches!(entry.state, State::Pending), "a piece was downloaded twice");
+            entry.used = now;
+            let Some(piece) = pieces.next().flatten() else {
+                entry.state = State::Failed { until: now.after(RETRY) };
+                entry.release(&mut inner.unread_bytes);
+                continue;
+            };
+            entry.state = State::Cached(piece);
+            inner.cached_bytes += entry.bytes;
+            while inner.cached_bytes > inner.capacity && inner.evict(name) {}
+        }
+    }
+
+    /// Drops the pieces that have been idle.
+    pub fn expire(&self, now: Millis) {
+        self.lock().expire(now);
+    }
+
+    /// Returns the size of the cached pieces.
+    pub fn bytes(&self) -> usize {
+        self.lock().cached_bytes
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Inner> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Entry {
+    /// Stops counting it as unread.
+    fn release(&mut self, unread_bytes: &mut usize) {
+        if std::mem::take(&mut self.is_unread) {
+            *unread_bytes -= self.bytes;
+        }
+    }
+}
+
+impl Inner {
+    fn look(
+        &mut self,
+        now: Millis,
+        key: Key,
+        segments: &[Segment],
+        offset: Offset,
+    ) -> Result<Lookup, Lookup> {
+        let segment = segments[0];
+        let index = Download { key, segment, span: Span::Index };
+        let Piece::Index(content) = self.demand(now, Part::Index, index)? else {
+            unreachable!("an index is cached under its own key")
+        };
+        let first = content.chunk_of(offset).ok_or(Lookup::Passed)?;
+        let download = Download { key, segment, span: Span::Chunks(content.clone(), first..first + 1) };
+        let found = self.demand(now, Part::Chunk(first), download);
+        if !matches!(found, Err(Lookup::Failed)) {
+            let window = self.entries[&(key, segment.id, Part::Chunk(first))].window;
+            self.read_ahead(now, key, segments, first + 1, window);
+        }
+        let Piece::Chunk(chunk) = found? else { unreachable!("a chunk is cached under its own key") };
+        Ok(Lookup::Here { chunk, content })
+    }
+
+    /// Returns a piece that a consumer needs now, or puts its download at the front of the queue.
+    fn demand(&mut self, now: Millis, part: Part, download: Download) -> Result<Piece, Lookup> {
+        let name = (download.key, download.segment.id, part);
+        if let Some(entry) = self.entries.get_mut(&name) {
+            entry.used = now;
+            match &entry.state {
+                State::Cached(piece) => {
+                    let piece = piece.clone();
+                    entry.release(&mut self.unread_bytes);
+                    return Ok(piece);
+                }
+                State::Pending => {
+                    let position = self.queue.iter().position(|queued| queued.covers(name));
+                    if let Some(urgent) = position.and_then(|position| self.queue.remove(position)) {
+                        self.queue.push_front(urgent);
+                    }
+                    return Err(Lookup::Coming);
+                }
+                State::Failed { until } if now < *until => return Err(Lookup::Failed),
+                State::Failed { .. } => {}
+            }
+        }
+        self.reserve(now, &download, WINDOW_MIN);
+        self.queue.push_front(download);
+        Err(Lookup::Coming)
+    }
+
+    /// Queues the missing pieces among the `window` chunks from chunk `next` of the first segment on.
+    fn read_ahead(&mut self, now: Millis, key: Key, segments: &[Segment], mut next: usize, window: usize) {
+        let share = self.unread_bytes_max() / CHUNK_BYTES / self.readers.len();
+        let window = window.min(share).max(1);
+        let mut left = window;
+        for &segment in segments {
+            let index = Download { key, segment, span: Span::Index };
+            let content = match self.touch(now, (key, segment.id, Part::Index)) {
+                Some(State::Cached(Piece::Index(content))) => Some(content.clone()),
+                Some(_) => None,
+                None => {
+                    self.prefetch(now, index.clone(), window);
+                    None
+                }
+            };
+            let estimate = (segment.bytes as usize).div_ceil(CHUNK_BYTES);
+            let count = content.as_ref().map_or(estimate, |content| content.chunks().len());
+            if let Some(content) = content {
+                self.prefetch_chunks(now, &index, &content, next..count.min(next + left), window);
+            }
+            if count >= next + left {
+                return;
+            }
+            (left, next) = (next + left - count, 0);
+        }
+    }
+
+    /// Queues the missing chunks in `wanted` of the segment of `index`, several in each request.
+    fn prefetch_chunks(
+        &mut self,
+        now: Millis,
+        index: &Download,
+        content: &Arc<Content>,
+        wanted: Range<usize>,
+        window: usize,
+    ) {
+        let name = |chunk| (index.key, index.segment.id, Part::Chunk(chunk));
+        let request_chunks = (window / 2).clamp(1, REQUEST_CHUNKS_MAX);
+        for start in wanted.clone() {
+            if self.touch(now, name(start)).is_some() {
+                continue;
+            }
+            let following = (start..content.chunks().len()).take(request_chunks);
+            let end = start + following.take_while(|&chunk| !self.entries.contains_key(&name(chunk))).count();
+            let download = Download { span: Span::Chunks(content.clone(), start..end), ..*index };
+            // A request that reaches past the window waits until the window has moved.
+            if end > wanted.end || !self.prefetch(now, download, window) {
+                return;
+            }
+        }
+    }
+
+    /// Marks an entry as recently used, and returns its state.
+    fn touch(&mut self, now: Millis, name: PieceKey) -> Option<&State> {
+        let entry = self.entries.get_mut(&name)?;
+        entry.used = now;
+        Some(&entry.state)
+    }
+
+    /// Queues a download that no consumer waits for yet, unless the read-ahead memory is used up.
+    fn prefetch(&mut self, now: Millis, download: Download, window: usize) -> bool {
+        let fits = self.unread_bytes + download.bytes() <= self.unread_bytes_max();
+        if fits {
+            self.reserve(now, &download, WINDOW_MAX.min(2 * window));
+            self.queue.push_back(download);
+        }
+        fits
+    }
+
+    fn reserve(&mut self, now: Millis, download: &Download, window: usize) {
+        for (name, bytes) in download.pieces() {
+            let bytes = bytes.max(PIECE_BYTES_MIN);
+            self.unread_bytes += bytes;
+            let entry = Entry { state: State::Pending, bytes, used: now, is_unread: true, window };
+            let replaced = self.entries.insert(name, entry);
+            assert!(
+                replaced.is_none_or(|it| matches!(it.state, State::Failed { .. })),
+                "a piece was queued twice"
+            );
+        }
+    }
+
+    fn unread_bytes_max(&self) -> usize {
+        self.capacity / 3 * 2
+    }
+
+    /// Evicts the least recently used piece but `newest`, a read one if possible. Returns false if there is none.
+    fn evict(&mut self, newest: PieceKey) -> bool {
+        let cached = self.entries.iter().filter(|(_, entry)| matches!(entry.state, State::Cached(_)));
+        // Without its index, none of a segment's chunks can be found.
+        let rank = |name: &PieceKey, entry: &Entry| (entry.is_unread, entry.used, name.2 == Part::Index);
+        let oldest =
+            cached.filter(|(name, _)| **name != newest).min_by_key(|(name, entry)| rank(name, entry));
+        let Some((&name, _)) = oldest else { return false };
+        let mut entry = self.entries.remove(&name).expect("it was just found");
+        entry.release(&mut self.unread_bytes);
+        self.cached_bytes -= entry.bytes;
+        true
+    }
+
+    fn expire(&mut self, now: Millis) {
+        self.expired = now;
+        self.readers.retain(|_, last| now.since(*last) < ABANDONED);
+        self.entries.retain(|_, entry| match entry.state {
+            State::Pending => true,
+            State::Failed { until } => now < until,
+            State::Cached(_) => {
+                let unused = now.since(entry.used);
+                if unused >= ABANDONED {
+                    entry.release(&mut self.unread_bytes);
+                }
+                if unused >= IDLE {
+                    self.cached_bytes -= entry.bytes;
+                }
+                unused < IDLE
+            }
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests;

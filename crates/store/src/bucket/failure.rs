@@ -1,0 +1,97 @@
+//! Errors of a bucket. No message contains a credential.
+
+use std::error::Error;
+use std::io;
+use std::path::PathBuf;
+
+use object_store::client::{HttpError, HttpErrorKind};
+
+/// The reason why a bucket's settings cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// A setting is not a usable URL. Its value may contain a password, so only its name is shown.
+    #[error("{0} is not a valid http:// or https:// URL")]
+    Url(&'static str),
+    /// The folder in the location.
+    #[error("the prefix {0} has an empty, `.` or `..` part; correct remote.log.storage.location")]
+    Prefix(String),
+    /// The CA file.
+    #[error("cannot read CA certificates from {}: {reason}", path.display())]
+    Ca {
+        /// The file.
+        path: PathBuf,
+        /// The problem with it.
+        reason: String,
+    },
+    /// Every source of credentials is ruled out.
+    #[error("no access key or role is configured, and AWS_EC2_METADATA_DISABLED is true")]
+    NoCredentials,
+    /// The library rejects a setting, such as a key file.
+    #[error(transparent)]
+    Client(#[from] object_store::Error),
+    /// The HTTP client.
+    #[error("cannot create the HTTP client: {0}")]
+    Http(#[from] reqwest::Error),
+    /// The bucket's threads.
+    #[error("cannot start threads: {0}")]
+    Threads(io::Error),
+}
+
+/// A failed request, as the transport classifies it. It passes through the library inside an [`HttpError`].
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct Failure {
+    pub kind: io::ErrorKind,
+    pub is_retriable: bool,
+    pub message: String,
+}
+
+impl Failure {
+    /// A response that is malformed or inconsistent.
+    pub fn invalid(message: impl Into<String>) -> Self {
+        Self { kind: io::ErrorKind::InvalidData, is_retriable: true, message: message.into() }
+    }
+}
+
+impl From<reqwest::Error> for Failure {
+    fn from(error: reqwest::Error) -> Self {
+        let kind = match (error.is_timeout(), error.is_connect()) {
+            (true, _) => io::ErrorKind::TimedOut,
+            (false, true) => io::ErrorKind::NotConnected,
+            (false, false) => io::ErrorKind::ConnectionAborted,
+        };
+        // The query may contain a SAS token or a web identity token.
+        let error = error.without_url();
+        let causes: Vec<String> = causes(&error).map(ToString::to_string).collect();
+        Self { kind, is_retriable: true, message: causes.join(": ") }
+    }
+}
+
+impl From<Failure> for HttpError {
+    fn from(failure: Failure) -> Self {
+        // The library retries `Request` for every method. That is safe here, since an object's content never changes.
+        Self::new(if failure.is_retriable { HttpErrorKind::Request } else { HttpErrorKind::Unknown }, failure)
+    }
+}
+
+/// Converts an error of the library, keeping the transport's classification.
+pub fn io_error(error: object_store::Error) -> io::Error {
+    if let Some(failure) = causes(&error).find_map(|cause| cause.downcast_ref::<Failure>()) {
+        return io::Error::new(failure.kind, failure.message.clone());
+    }
+    // Only credentials are JSON, and the parser's message may quote them.
+    if causes(&error).any(|cause| cause.is::<HttpError>()) {
+        return io::Error::new(io::ErrorKind::InvalidData, "the credential provider's response is invalid");
+    }
+    // These come from the parts of an Azure batch response.
+    let kind = match error {
+        object_store::Error::NotFound { .. } => io::ErrorKind::NotFound,
+        object_store::Error::PermissionDenied { .. } => io::ErrorKind::PermissionDenied,
+        _ => io::ErrorKind::Other,
+    };
+    io::Error::new(kind, error.to_string())
+}
+
+fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+    std::iter::successors(Some(error), |&error| error.source())
+}
