@@ -4,6 +4,8 @@
 //! gave it up, was deposed or died. So what is kept is what became of each name, and when; and whoever looks sees what
 //! had become of it by the time of his own request, however long he was stopped before he got the answer.
 //!
+//! An upload is stored exactly as it was sent or not at all, as in a store that validates its checksum.
+//!
 //! It can also break the promises of [`Store`]. A lying store returns empty, truncated and stale listings, omits
 //! manifests, and acknowledges writes that it drops. A misplaced host reaches another folder, as after a typo or with an
 //! unmounted directory.

@@ -187,7 +187,7 @@ impl Cache {
             };
             entry.state = State::Cached(piece);
             inner.cached_bytes += entry.bytes;
-            while inner.cached_bytes > inner.capacity && inner.evict(name) {}
+            while inner.cached_bytes > inner.capacity && inner.evict(now, name) {}
         }
     }
 
@@ -353,10 +353,12 @@ impl Inner {
     }
 
     /// Evicts the least recently used piece but `newest`, a read one if possible. Returns false if there is none.
-    fn evict(&mut self, newest: PieceKey) -> bool {
+    fn evict(&mut self, now: Millis, newest: PieceKey) -> bool {
         let cached = self.entries.iter().filter(|(_, entry)| matches!(entry.state, State::Cached(_)));
-        // Without its index, none of a segment's chunks can be found.
-        let rank = |name: &PieceKey, entry: &Entry| (entry.is_unread, entry.used, name.2 == Part::Index);
+        // An index in use goes last: without it, none of its segment's chunks can be found.
+        let rank = |name: &PieceKey, entry: &Entry| {
+            (name.2 == Part::Index && now.since(entry.used) < ABANDONED, entry.is_unread, entry.used)
+        };
         let oldest =
             cached.filter(|(name, _)| **name != newest).min_by_key(|(name, entry)| rank(name, entry));
         let Some((&name, _)) = oldest else { return false };
