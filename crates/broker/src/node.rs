@@ -80,6 +80,14 @@ pub enum StartError {
         /// What the disk said.
         source: io::Error,
     },
+    /// The only voter would start an empty metadata log, in which its partitions do not exist.
+    #[error(
+        "cannot start a new metadata quorum: {} is a partition of an existing cluster, but the metadata log is empty. If the \
+         cluster has other controllers, format this one with --no-initial-controllers instead of --standalone. Otherwise \
+         restore the metadata log, or move the partitions out of log.dirs to start without them",
+        .0.display()
+    )]
+    PartitionsWithoutMetadata(PathBuf),
     /// An address cannot be listened on.
     #[error("cannot listen on {address} (listener {listener}): {source}; {advice}")]
     Bind {

@@ -14,7 +14,7 @@ use std::time::Duration;
 use auth::{Peer, RequestContext};
 use bytes::Bytes;
 use model::{ErrorCode, NodeId};
-use net::{ConnectError, ConnectOptions, Connection, Network, SendError};
+use net::{ConnectError, ConnectOptions, Connection, Dialer, Network, SendError};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use wire::api::{ApiKey, ListenerKind};
@@ -96,7 +96,8 @@ struct Inner {
     local: Option<ControllerHandle>,
     /// Who asks a controller of this node for what the node itself wants.
     own: Arc<Peer>,
-    connection: Mutex<Option<Arc<Connection>>>,
+    /// For the controller that was last used.
+    dialer: Mutex<Option<Arc<Dialer>>>,
 }
 
 impl ControllerLink {
@@ -107,8 +108,8 @@ impl ControllerLink {
         location: watch::Receiver<ControllerLocation>,
         local: Option<ControllerHandle>,
     ) -> Self {
-        let (own, connection) = (Peer::own(ListenerKind::Controller), Mutex::default());
-        Self { inner: Arc::new(Inner { network, options, location, local, own, connection }) }
+        let (own, dialer) = (Peer::own(ListenerKind::Controller), Mutex::default());
+        Self { inner: Arc::new(Inner { network, options, location, local, own, dialer }) }
     }
 
     /// A link with a connection of its own: its requests wait behind nobody else's.
@@ -225,7 +226,12 @@ impl ControllerLink {
             }
             ControllerLocation::At { host, port, .. } => {
                 let left = deadline.saturating_duration_since(Instant::now());
-                let connection = self.connection(&host, port, left).await?;
+                let dialer = self.dialer(&host, port);
+                let connect_timeout = self.inner.options.connect_timeout;
+                let connection = dialer.connection_within(left.min(connect_timeout)).await?;
+                // A timeout closes the connection. One that took long to set up is not sacrificed to a deadline that is
+                // too close for a round trip.
+                let left = left.max(connect_timeout.min(dialer.setup_time() * 3));
                 match client {
                     Some(client) => enveloped(&connection, client, request, left).await,
                     None => {
@@ -237,24 +243,13 @@ impl ControllerLink {
         }
     }
 
-    async fn connection(
-        &self,
-        host: &str,
-        port: u16,
-        within: Duration,
-    ) -> Result<Arc<Connection>, LinkError> {
-        let there = format!("{host}:{port}");
-        let shared = self.inner.connection.lock().expect("no holder of this lock panics").clone();
-        if let Some(open) = shared.filter(|open| open.peer() == there && !open.is_closed()) {
-            return Ok(open);
-        }
-        let mut options = self.inner.options.clone();
-        options.connect_timeout = options.connect_timeout.min(within);
-        let dialled = Connection::connect(self.inner.network.as_ref(), host, port, &options).await?;
-        let dialled = Arc::new(dialled);
-        // Two may dial at once; each is served by the one it made, the later one stays.
-        *self.inner.connection.lock().expect("no holder of this lock panics") = Some(dialled.clone());
-        Ok(dialled)
+    fn dialer(&self, host: &str, port: u16) -> Arc<Dialer> {
+        let Inner { network, options, dialer, .. } = self.inner.as_ref();
+        let mut dialer = dialer.lock().expect("no holder of this lock panics");
+        dialer.take_if(|dialer| !dialer.is_for(host, port));
+        dialer
+            .get_or_insert_with(|| Arc::new(Dialer::new(network.clone(), host, port, options.clone())))
+            .clone()
     }
 }
 

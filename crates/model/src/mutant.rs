@@ -28,6 +28,10 @@ pub enum Mutant {
     AnnouncedAddressIgnored,
     /// The leader advises replacing a voter that was an observer before.
     HealthyVoterBlamed,
+    /// A node fetches from a quorum leader without checking that the leader's log continues its own.
+    ForeignLeaderFollowed,
+    /// The response to a quorum heartbeat is discarded when it arrives after the next heartbeat is due.
+    LateHeartbeatDropped,
     /// A leader that restarts goes on leading its old term.
     LeaderRestored,
     /// A log that an installed snapshot made obsolete is not cleared.
@@ -102,7 +106,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 45] = [
+    pub const ALL: [Self; 47] = [
         Self::PartitionSyncSkipped,
         Self::QuorumSyncSkipped,
         Self::VoteNotPersisted,
@@ -113,6 +117,8 @@ impl Mutant {
         Self::RejectingVoterInSync,
         Self::AnnouncedAddressIgnored,
         Self::HealthyVoterBlamed,
+        Self::ForeignLeaderFollowed,
+        Self::LateHeartbeatDropped,
         Self::LeaderRestored,
         Self::LastPurgedDropped,
         Self::SnapshotIncomplete,

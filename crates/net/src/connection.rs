@@ -5,6 +5,8 @@
 //! never answer another request. Once closed, every waiter fails and the caller
 //! dials again; there is no hidden reconnect.
 
+mod progress;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicI32, Ordering};
@@ -12,9 +14,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use progress::Progress;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use wire::api::ApiKey;
 use wire::messages::{RequestKind, ResponseKind, StrBytes};
@@ -38,6 +42,9 @@ pub struct ConnectOptions {
     pub connect_timeout: Duration,
     /// The largest response accepted.
     pub response_bytes_max: usize,
+    /// Whether a request's timeout restarts whenever bytes arrive. A large response on a slow link then completes, and
+    /// silence is noticed as early as without it.
+    pub waits_while_receiving: bool,
 }
 
 impl Default for ConnectOptions {
@@ -46,6 +53,7 @@ impl Default for ConnectOptions {
             client_id: "kastle".to_owned(),
             connect_timeout: Duration::from_secs(10),
             response_bytes_max: 256 << 20,
+            waits_while_receiving: false,
         }
     }
 }
@@ -126,6 +134,10 @@ pub struct Connection {
     shared: Arc<Shared>,
     /// Ends when the connection does; aborted with the last handle.
     task: JoinHandle<()>,
+    /// With `waits_while_receiving`.
+    progress: Option<Progress>,
+    /// When three quarters of its authentication's lifetime have passed.
+    renew_at: Option<Instant>,
 }
 
 impl Drop for Connection {
@@ -184,7 +196,12 @@ impl Connection {
 
     /// Speaks over `stream`, whose other end messages call `peer`.
     pub fn over(stream: Box<dyn Stream>, peer: String, options: &ConnectOptions) -> io::Result<Self> {
-        let (read, write) = stream.split()?;
+        let renew_at = stream.lifetime().and_then(|lifetime| Instant::now().checked_add(lifetime / 4 * 3));
+        let (mut read, write) = stream.split()?;
+        let progress = options.waits_while_receiving.then(Progress::new);
+        if let Some(progress) = &progress {
+            read = progress.track(read);
+        }
         let (outgoing, queued) = mpsc::unbounded_channel();
         let shared = Arc::new(Shared {
             peer,
@@ -203,7 +220,7 @@ impl Connection {
                 closing.close(&format!("an invariant is broken: {panic}"));
             }
         });
-        Ok(Self { shared, task })
+        Ok(Self { shared, task, progress, renew_at })
     }
 
     /// Sends `request` in `version` and awaits its response.
@@ -268,7 +285,12 @@ impl Connection {
         sending: impl Future<Output = Result<T, SendError>>,
     ) -> Result<T, SendError> {
         let mut sending = std::pin::pin!(sending);
-        let sent = tokio::time::timeout(timeout, sending.as_mut()).await;
+        let mut sent = tokio::time::timeout(timeout, sending.as_mut()).await;
+        while sent.is_err()
+            && let Some(left) = self.progress.as_ref().and_then(|progress| progress.left_of(timeout))
+        {
+            sent = tokio::time::timeout(left, sending.as_mut()).await;
+        }
         sent.unwrap_or_else(|_| {
             // Before the exchange is dropped, so that others hear the cause and not "cancelled".
             self.shared.close("a request timed out");
@@ -279,6 +301,11 @@ impl Connection {
     /// Whom it speaks to, `host:port`.
     pub fn peer(&self) -> &str {
         &self.shared.peer
+    }
+
+    /// Whether the server will soon close it because its authentication expires.
+    pub(crate) fn expires_soon(&self) -> bool {
+        self.renew_at.is_some_and(|at| Instant::now() >= at)
     }
 
     /// Whether it has closed.

@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 pub use auth::sasl::Login;
@@ -21,8 +22,8 @@ use crate::seams::{Halves, Listener, Network, Stream, WriteHalf};
 const MESSAGE_BYTES_MAX: usize = 512 << 10;
 /// The first version after which messages have headers.
 const HANDSHAKE_VERSION: i16 = 1;
-/// Later ones say how long a login lasts. Here a connection that ends is dialled again.
-const AUTHENTICATE_VERSION: i16 = 0;
+/// The first version that returns the session lifetime. A connection that expires is replaced, not reauthenticated.
+const AUTHENTICATE_VERSION: i16 = 1;
 
 /// Whoever gives this process the tokens that say who it is.
 #[async_trait]
@@ -73,14 +74,14 @@ impl Network for LoggedIn {
     }
 
     async fn connect(&self, host: &str, port: u16) -> io::Result<Box<dyn Stream>> {
-        let (mechanism, client) = self.proof.begin(host).await?;
+        let (mechanism, client) = self.proof.begin(host).await.map_err(not_from_peer)?;
         let stream = self.network.connect(host, port).await?;
         let (peer, local) = (stream.peer_addr(), stream.local_addr());
         let (read, write) = stream.split()?;
         let mut exchange = Exchange { frames: FrameReader::new(read, MESSAGE_BYTES_MAX), write, id: 0 };
-        exchange.log_in(mechanism, self.proof.user(), client).await?;
+        let lifetime = exchange.log_in(mechanism, self.proof.user(), client).await?;
         let halves = (exchange.frames.into_rest()?, exchange.write);
-        Ok(Box::new(Begun { halves, peer, local }))
+        Ok(Box::new(Begun { halves, peer, local, lifetime }))
     }
 }
 
@@ -115,7 +116,13 @@ struct Exchange {
 }
 
 impl Exchange {
-    async fn log_in(&mut self, mechanism: Mechanism, user: &str, mut client: Client) -> io::Result<()> {
+    /// Returns the session lifetime, if there is one.
+    async fn log_in(
+        &mut self,
+        mechanism: Mechanism,
+        user: &str,
+        mut client: Client,
+    ) -> io::Result<Option<Duration>> {
         let chosen = SaslHandshakeRequest::default().with_mechanism(text(mechanism.name()));
         let ResponseKind::SaslHandshake(offered) =
             self.ask(ApiKey::SaslHandshake, HANDSHAKE_VERSION, chosen.into()).await?
@@ -127,11 +134,11 @@ impl Exchange {
             let names = names.join(", ");
             return Err(refused(format!("it does not offer {mechanism} but {names}")));
         }
-        let mut said = Bytes::new();
+        let (mut said, mut lifetime) = (Bytes::new(), None);
         loop {
             let message;
             (client, message) = take(mechanism, client, said).await;
-            let Some(message) = message.map_err(refused)? else { return Ok(()) };
+            let Some(message) = message.map_err(refused)? else { return Ok(lifetime) };
             let message = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
             let ResponseKind::SaslAuthenticate(answer) =
                 self.ask(ApiKey::SaslAuthenticate, AUTHENTICATE_VERSION, message.into()).await?
@@ -143,7 +150,8 @@ impl Exchange {
                 let why = answer.error_message.as_deref().unwrap_or(code).to_owned();
                 return Err(refused(format!("it does not let {user} in: {why}")));
             }
-            said = answer.auth_bytes;
+            let lifetime_ms = u64::try_from(answer.session_lifetime_ms).ok().filter(|ms| *ms > 0);
+            (said, lifetime) = (answer.auth_bytes, lifetime_ms.map(Duration::from_millis).or(lifetime));
         }
     }
 
@@ -173,6 +181,11 @@ async fn take(
     if mechanism == Mechanism::Gssapi { Blocking::Threads.run(next).await } else { next() }
 }
 
+/// Callers take a refused connection as proof that the peer is dead. A token endpoint's refusal is no such proof.
+fn not_from_peer(error: io::Error) -> io::Error {
+    if error.kind() == io::ErrorKind::ConnectionRefused { io::Error::other(error) } else { error }
+}
+
 fn refused(why: impl ToString) -> io::Error {
     io::Error::new(io::ErrorKind::PermissionDenied, format!("cannot log in: {}", why.to_string()))
 }
@@ -188,6 +201,7 @@ struct Begun {
     halves: Halves,
     peer: SocketAddr,
     local: SocketAddr,
+    lifetime: Option<Duration>,
 }
 
 impl Stream for Begun {
@@ -201,5 +215,9 @@ impl Stream for Begun {
 
     fn split(self: Box<Self>) -> io::Result<Halves> {
         Ok(self.halves)
+    }
+
+    fn lifetime(&self) -> Option<Duration> {
+        self.lifetime
     }
 }

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::os::fd::RawFd;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -22,6 +23,11 @@ pub trait Stream: Send {
 
     /// The two directions, for tasks of the runtime that is current.
     fn split(self: Box<Self>) -> io::Result<Halves>;
+
+    /// The remaining lifetime of this connection's authentication at setup, if it expires (KIP-368).
+    fn lifetime(&self) -> Option<Duration> {
+        None
+    }
 }
 
 /// A connection's two directions.

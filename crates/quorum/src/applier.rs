@@ -26,6 +26,8 @@ pub(crate) struct Applied {
     pub(crate) last: Option<LogId>,
     /// The next offset.
     pub(crate) end_offset: Offset,
+    /// Of the last batch.
+    pub(crate) timestamp: Timestamp,
     /// Bytes applied since the newest snapshot.
     pub(crate) bytes_since_snapshot: u64,
 }
@@ -80,6 +82,7 @@ impl Machine {
         self.applied.send_modify(|applied| {
             applied.last = Some(entry.id);
             applied.end_offset = batch.last_offset.next();
+            applied.timestamp = batch.timestamp;
             applied.bytes_since_snapshot += bytes;
         });
         Ok(batch.base_offset)
@@ -95,6 +98,7 @@ impl Machine {
             *applied = Applied {
                 last: file.meta.last_log_id,
                 end_offset: file.id.end_offset,
+                timestamp: content.timestamp,
                 bytes_since_snapshot: 0,
             };
         });

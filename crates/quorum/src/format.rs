@@ -18,6 +18,7 @@ use crate::level::Level;
 use crate::snapshot::{SnapshotHead, read_snapshot, write_snapshot};
 use crate::snapshot_id::SnapshotId;
 use crate::standing::Mark;
+use crate::store::{has_vote, segment_offset};
 use crate::voters::Voters;
 
 const BOOTSTRAP_FILE: &str = "bootstrap.checkpoint";
@@ -90,7 +91,23 @@ pub fn read_voters(disk: &dyn Disk, dir: &Path) -> Result<Option<Voters>, Format
     formatted_voters(disk, &log_dir(dir))
 }
 
-/// The same for the log's own directory.
+/// Whether the metadata log directory `dir` has no trace of a quorum that ran: no vote, no records, no snapshot of them.
+pub fn is_unused(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
+    let dir = log_dir(dir);
+    if !disk.exists(&dir)? {
+        return Ok(true);
+    }
+    for entry in disk.list(&dir)? {
+        let is_snapshot = SnapshotId::from_file_name(&entry.name).is_some_and(|id| id != FIRST);
+        let has_records = segment_offset(&entry.name).is_some() && disk.file_len(&dir.join(&entry.name))? > 0;
+        if is_snapshot || has_records {
+            return Ok(false);
+        }
+    }
+    Ok(!has_vote(disk, &dir)?)
+}
+
+/// The formatted voters, by the log's own directory.
 pub(crate) fn formatted_voters(disk: &dyn Disk, log_dir: &Path) -> Result<Option<Voters>, FormatError> {
     Ok(read_first(disk, &log_dir.join(FIRST.file_name()))?.and_then(|(head, _)| head.voters))
 }

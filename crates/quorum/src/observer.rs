@@ -4,6 +4,8 @@
 //! FetchSnapshot, so the controllers may be ours or Kafka's; keeps it in the same files as
 //! a voter; and feeds what is committed to a [`StateMachine`].
 //!
+//! It follows only a leader whose log continues what it has seen committed (`history`).
+//!
 //! ```text
 //! fetch ──> append, sync ──> apply below the leader's high watermark ──> fetch ...
 //!   └─ diverging: cut the tail      └─ snapshot: fetch it, start the log anew
@@ -31,7 +33,7 @@ use openraft::base::BoxFuture;
 use replica::Replica;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-pub(crate) use way::{Trouble, Way};
+pub(crate) use way::{Trouble, Way, epoch_at};
 
 use crate::contact::Contact;
 use crate::errors::OpenError;

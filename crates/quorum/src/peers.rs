@@ -6,14 +6,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::{ClusterId, DirectoryId, LeaderEpoch, Mutant, NodeId, Timestamp};
-use net::{Clock, ConnectError, ConnectOptions, Connection, Network, Repeated};
+use net::{Clock, ConnectError, ConnectOptions, Connection, Dialer, Network, Repeated};
 use proto::quorum::Route;
+use tokio::time::Instant;
 
 use crate::contact::Contact;
+use crate::links::{Link, Links};
 use crate::voters::{Endpoint, Voter, Voters};
 
 /// Larger than any response a voter sends.
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
+/// Election timeouts that a connection for a single purpose may take to set up: enough for TLS and SASL between regions.
+pub(crate) const SETUP_TIMEOUTS_MAX: u32 = 5;
 /// Different reasons of refusals that are counted: more than a quorum of honest nodes has.
 const REASONS_MAX: usize = 100;
 /// Elections for a dead leader's place before the ordinary election timeout takes over: the first candidate's log may be
@@ -34,6 +38,9 @@ pub(crate) struct Peers {
     configured: Option<Voters>,
     /// With leaders that bring entries or a heartbeat.
     pub(crate) contact: Contact,
+    pub(crate) links: Links,
+    /// For each follower: the epoch and the send time of the latest append or heartbeat that it acknowledged.
+    acknowledged: Mutex<BTreeMap<NodeId, (LeaderEpoch, Instant)>>,
     state: Mutex<State>,
 }
 
@@ -106,6 +113,8 @@ impl Peers {
             retry_backoff,
             configured,
             contact,
+            links: Links::default(),
+            acknowledged: Mutex::default(),
             state,
         }
     }
@@ -148,6 +157,19 @@ impl Peers {
             refusals.clear();
         }
         refusals.entry(reason.to_owned()).or_default().note()
+    }
+
+    /// Records that `node` accepted this node as the leader of `epoch` in a request that was sent at `sent`.
+    pub(crate) fn note_acknowledged(&self, node: NodeId, epoch: LeaderEpoch, sent: Instant) {
+        let mut acknowledged = self.acknowledged.lock().expect("no holder of this lock panics");
+        let latest = acknowledged.entry(node).or_insert((epoch, sent));
+        *latest = (epoch, sent).max(*latest);
+    }
+
+    /// Whether `node` acknowledged a request of `epoch` that was sent within the election timeout.
+    pub(crate) fn has_acknowledged(&self, node: NodeId, epoch: LeaderEpoch) -> bool {
+        let acknowledged = self.acknowledged.lock().expect("no holder of this lock panics");
+        acknowledged.get(&node).is_some_and(|(of, sent)| *of == epoch && sent.elapsed() < self.timeout)
     }
 
     /// The leader of `epoch` is proved dead: votes may be asked for without waiting for its lease.
@@ -195,12 +217,28 @@ impl Peers {
             port: 0,
             source: std::io::Error::new(std::io::ErrorKind::NotFound, "no address is known of this voter"),
         })?;
-        let options = ConnectOptions {
-            client_id: format!("quorum-{}", self.node),
-            connect_timeout: self.timeout,
-            response_bytes_max: RESPONSE_BYTES_MAX,
-        };
+        let options = self.connect_options(self.timeout * SETUP_TIMEOUTS_MAX);
         Connection::connect(self.network.as_ref(), &endpoint.host, endpoint.port, &options).await
+    }
+
+    /// The shared control connection to `node` at `endpoint`.
+    pub(crate) fn link(&self, node: NodeId, endpoint: &Endpoint) -> Arc<Link> {
+        self.links.to(node, endpoint, || self.new_link(endpoint))
+    }
+
+    /// A connection to `endpoint` that is not shared.
+    pub(crate) fn new_link(&self, endpoint: &Endpoint) -> Link {
+        let options = self.connect_options(self.timeout);
+        Link::new(Dialer::new(self.network.clone(), &endpoint.host, endpoint.port, options), self.timeout)
+    }
+
+    fn connect_options(&self, connect_timeout: Duration) -> ConnectOptions {
+        ConnectOptions {
+            client_id: format!("quorum-{}", self.node),
+            connect_timeout,
+            response_bytes_max: RESPONSE_BYTES_MAX,
+            waits_while_receiving: true,
+        }
     }
 
     /// The route of a request to `node`, which is `known` where the log does not name it yet.

@@ -13,6 +13,7 @@ mod open;
 mod read;
 mod regain;
 mod restart;
+mod standalone;
 mod succeed;
 #[cfg(test)]
 mod tests;
@@ -25,7 +26,7 @@ use describe::Observers;
 use driver::{Asked, Command, MetricsReceiver};
 use model::{DirectoryId, LeaderEpoch, NodeId, Offset};
 use net::Clock;
-use openraft::async_runtime::{Instant, WatchReceiver};
+use openraft::async_runtime::WatchReceiver;
 use proto::metadata::MetadataRecord;
 pub use read::{Read, ReadFrom, ReadOutcome, SnapshotChunk};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -100,9 +101,12 @@ impl Quorum {
     /// says without writing anything: one that is cut off takes itself for the leader for as long as that lasts.
     pub fn leads_for_certain(&self) -> bool {
         let metrics = self.shared.metrics.borrow_watched();
-        let is_alone = metrics.membership_config.membership().voter_ids().count() == 1;
-        let heard = metrics.last_quorum_acked.map(|heard| heard.into_inner().elapsed());
-        is_alone || heard.is_some_and(|since| since < self.shared.election_timeout)
+        let voters = || metrics.membership_config.membership().voter_ids().map(|id| id.node());
+        // Not by openraft's own time of the last acknowledgement, which can be too late (`transport::heartbeat`).
+        let epoch = LeaderEpoch::new(metrics.current_term.0);
+        let follows = |id: &NodeId| *id == self.shared.node || self.shared.peers.has_acknowledged(*id, epoch);
+        let has_majority = voters().filter(follows).count() > voters().count() / 2;
+        voters().count() == 1 || metrics.last_quorum_acked.is_some() && has_majority
     }
 
     pub(crate) fn current(&self) -> QuorumStatus {

@@ -26,13 +26,18 @@ mod survey;
 use std::sync::{Mutex, MutexGuard};
 
 pub(crate) use mark::Mark;
-use model::{LeaderEpoch, Mutant};
+use model::{LeaderEpoch, Mutant, NodeId};
 pub(crate) use survey::{Answer, Finding, Limits, conclude_for, has_history};
+use tokio::sync::watch;
 
 use crate::raft::types::LogId;
 
 /// What this voter may do now.
-pub(crate) struct Standing(Mutex<State>);
+pub(crate) struct Standing {
+    state: Mutex<State>,
+    /// Set when this voter must stop.
+    stop_reason: watch::Sender<Option<String>>,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
@@ -47,11 +52,12 @@ enum State {
 impl Standing {
     /// Of a voter whose log is whole, or is not known to be.
     pub(crate) fn new(is_whole: bool) -> Self {
-        Self(Mutex::new(if is_whole { State::Whole } else { State::Asking }))
+        let state = Mutex::new(if is_whole { State::Whole } else { State::Asking });
+        Self { state, stop_reason: watch::Sender::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.state.lock().expect("no holder of this lock panics")
     }
 
     /// Whether it may do all that a voter does.
@@ -88,6 +94,27 @@ impl Standing {
     /// It lacks nothing any more.
     pub(crate) fn complete(&self) {
         *self.lock() = State::Whole;
+    }
+
+    /// Fails this node's quorum.
+    pub(crate) fn stop(&self, reason: String) {
+        self.stop_reason.send_modify(|known| *known = known.take().or(Some(reason)));
+    }
+
+    /// Fails this node's quorum because `node` is its only voter, and `evidence` shows that the cluster has another.
+    pub(crate) fn stop_as_second_quorum(&self, node: NodeId, evidence: &str) {
+        self.stop(format!(
+            "node {node} was formatted as the only voter of a new quorum (--standalone), but {evidence}; a second quorum \
+             would split the cluster. Empty this node's metadata log directory, format it with --no-initial-controllers, \
+             start it, and run `kastle quorum replace {node}` (or `add`, if it was never a voter)"
+        ));
+    }
+
+    /// Returns the reason once this voter must stop.
+    pub(crate) async fn stopped(&self) -> String {
+        let mut reason = self.stop_reason.subscribe();
+        let reason = reason.wait_for(Option::is_some).await.expect("self owns the sender");
+        reason.clone().unwrap_or_default()
     }
 
     /// What it keeps to until its log is whole, once it knows.

@@ -40,7 +40,7 @@ use metrics::{Histogram, Times};
 use model::{DirectoryId, LeaderEpoch, NodeId, Offset, Timestamp};
 use net::Clock;
 pub(crate) use open::{Anchor, StoreError, StoreOptions, join};
-pub(crate) use quorum_state::{epoch_of as epoch_of_vote, see_epoch, voted_for};
+pub(crate) use quorum_state::{epoch_of as epoch_of_vote, has_vote, see_epoch, voted_for};
 pub(crate) use raft_storage::entries_of;
 pub(crate) use read::LogRead;
 pub(crate) use scan::{Scan, ScanEnd};

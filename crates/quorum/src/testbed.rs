@@ -60,6 +60,7 @@ pub(crate) fn record(number: i64) -> MetadataRecord {
 pub(crate) fn number(record: &MetadataRecord) -> i64 {
     match record {
         MetadataRecord::ProducerIds(ids) => ids.next_producer_id,
+        MetadataRecord::Topic(_) => -1,
         other => panic!("the toy never writes {other:?}"),
     }
 }
@@ -124,6 +125,14 @@ impl Node {
     pub(crate) fn join_anew(&mut self) {
         (self.disk, self.is_dynamic) = (MemDisk::new(), true);
         self.generation += 1;
+    }
+
+    /// A new disk that is formatted with `--standalone`.
+    pub(crate) fn format_standalone(&mut self) {
+        self.join_anew();
+        let voters = Voters([self.as_voter()].into());
+        let written = write_voters(&self.disk, Path::new("/data"), &voters, Timestamp::new(1));
+        written.expect("an empty disk takes it");
     }
 
     /// What its log's directory is called.

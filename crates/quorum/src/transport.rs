@@ -11,11 +11,14 @@
 mod announced;
 mod client;
 mod convert;
+mod heartbeat;
+mod keepalive;
 mod receive;
 mod server;
 mod watchdog;
 
 pub(crate) use client::{Peer, PeerFactory, Survey};
+pub(crate) use keepalive::keep_connected;
 pub(crate) use receive::Receiving;
 pub(crate) use server::{Raft, Server};
 pub(crate) use watchdog::{Led, watch_leader};

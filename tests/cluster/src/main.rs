@@ -2,6 +2,7 @@
 //!
 //! Run in release mode: `cargo run --release -p kastle-cluster -- chaos`.
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -36,6 +37,9 @@ enum Work {
         /// Seconds between one and the next.
         #[arg(long, default_value_t = 5)]
         interval: u64,
+        /// Start the cluster with this older binary, and upgrade each node when it restarts.
+        #[arg(long, value_name = "BINARY")]
+        upgrade_from: Option<PathBuf>,
     },
     /// kill -9 of a node that leads a third of the partitions: time to the last new leader. With --silent a node
     /// is paused or cut off instead, in every part that it can have: time to the next acknowledged record.
@@ -112,9 +116,12 @@ fn main() -> Result<()> {
     // For what waits for answers itself; the rest has threads.
     let runtime = tokio::runtime::Runtime::new()?;
     match Arguments::parse().work {
-        Work::Chaos { records, trouble, strikes, interval } => {
+        Work::Chaos { records, trouble, strikes, interval, upgrade_from } => {
             let interval = Duration::from_secs(interval);
-            run_chaos(&chaos::Chaos { records, trouble, strikes, interval, idempotent: true })
+            run_chaos(
+                &chaos::Chaos { records, trouble, strikes, interval, idempotent: true },
+                upgrade_from.as_deref(),
+            )
         }
         Work::ExactlyOnce { records, strikes, interval } => {
             let interval = Duration::from_secs(interval);
@@ -143,8 +150,8 @@ fn main() -> Result<()> {
     }
 }
 
-fn run_chaos(chaos: &chaos::Chaos) -> Result<()> {
-    let outcome = chaos::run(chaos)?;
+fn run_chaos(chaos: &chaos::Chaos, release: Option<&Path>) -> Result<()> {
+    let outcome = chaos::run_from(chaos, release)?;
     println!("{outcome:#?}");
     ensure!(
         outcome.lost == 0 && outcome.duplicates == 0 && outcome.conflicts == 0 && outcome.failed == 0,

@@ -31,6 +31,8 @@ pub struct Node {
     log: PathBuf,
     /// What its process finds in its environment.
     environment: Vec<(&'static str, PathBuf)>,
+    /// The binary that its next start runs in place of this build's.
+    pub release: Option<PathBuf>,
     process: Option<Child>,
 }
 
@@ -48,6 +50,7 @@ impl Node {
             config,
             log,
             environment: Vec::new(),
+            release: None,
             process: None,
         })
     }
@@ -63,6 +66,7 @@ impl Node {
             config,
             log,
             environment: Vec::new(),
+            release: None,
             process: None,
         }
     }
@@ -105,7 +109,7 @@ impl Node {
     /// Starts it without waiting.
     pub fn spawn(&mut self) -> Result<()> {
         let log = fs::File::options().create(true).append(true).open(&self.log)?;
-        let child = Command::new(binary()?)
+        let child = Command::new(self.release.as_deref().unwrap_or(binary()?))
             .arg("start")
             .arg(&self.config)
             .envs(self.environment.iter().cloned())

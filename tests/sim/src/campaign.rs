@@ -178,6 +178,8 @@ fn needs(mutant: Mutant) -> Option<Vec<Kind>> {
         | Mutant::RejectingVoterInSync
         | Mutant::HealthyVoterBlamed => Some(vec![Kind::VoterChanges]),
         Mutant::AnnouncedAddressIgnored => Some(vec![Kind::VoterMoves]),
+        Mutant::ForeignLeaderFollowed => Some(vec![Kind::FormattedStandalone]),
+        Mutant::LateHeartbeatDropped => Some(vec![Kind::SlowLinks]),
         Mutant::MissingLogLeads => Some(vec![Kind::LogsRemoved]),
         // Somebody is deposed while it copies, and does not know.
         Mutant::DeposedManifestCounts => Some(vec![Kind::Pause, Kind::PartitionOne, Kind::StoreFails]),

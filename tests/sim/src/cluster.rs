@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{Node, NodeOptions, VersionedImage};
+use config::NodeConfig;
 use log::Disk;
 use log::dirs::identity::{META_PROPERTIES, MetaProperties};
 use log::disk::write_atomically;
@@ -20,7 +21,7 @@ use quorum::{RaftLogInspection, Voters};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use world::disk::{SimDisk, Torn};
-use world::network::SimNetwork;
+use world::network::{LinkQuality, SimNetwork};
 use world::{Process, SimClock, SimStore, trace};
 
 use crate::shape::{CONTROLLER_PORTS, Shape};
@@ -30,6 +31,15 @@ pub const DATA_DIR: &str = "/data";
 
 /// More than the workload starts.
 const CLIENTS_MAX: usize = 8;
+
+/// A link between regions: 300 ms of round trip.
+const FAR: LinkQuality = LinkQuality {
+    latency_min: Duration::from_millis(145),
+    latency_max: Duration::from_millis(155),
+    loss: 0.0,
+};
+/// Round trips of TLS 1.2 and SCRAM.
+const SETUP_ROUND_TRIPS: u32 = 5;
 
 /// Looks at a node after each time that anything of it ran; `None` once it is gone.
 pub type Watcher = Rc<dyn Fn(NodeId, Option<&Node>)>;
@@ -137,6 +147,19 @@ impl Cluster {
 
     /// Boots the node of `id`, which is not running, with power back if it had none.
     pub fn boot(&self, id: NodeId) {
+        self.start(
+            id,
+            self.shape.config(id, self.machine(id).controller_port()),
+            self.machine(id).node.clone(),
+        );
+    }
+
+    /// Boots only the controller of `id`, hidden from the judges and from [`Machine::node`].
+    pub fn boot_unwatched_controller(&self, id: NodeId) {
+        self.start(id, self.shape.controller_config(id, self.machine(id).controller_port()), Rc::default());
+    }
+
+    fn start(&self, id: NodeId, config: NodeConfig, slot: Rc<RefCell<Weak<Node>>>) {
         let machine = self.machine(id);
         assert!(machine.standing() != Standing::Running, "node {id} is booted and running");
         trace!("boot {id}");
@@ -147,7 +170,7 @@ impl Cluster {
         self.starts.set(self.starts.get() + 1);
         machine.failed_before.set(machine.disk.counts().failed_syncs);
         let options = NodeOptions {
-            config: self.shape.config(id, machine.controller_port()),
+            config,
             disk: Arc::new(machine.disk.process()),
             network: Arc::new(self.network.host(&machine.name)),
             clock: Arc::new(machine.clock.clone()),
@@ -161,7 +184,7 @@ impl Cluster {
         machine.refusal.replace(None);
         let stop = Rc::new(Notify::new());
         machine.stop.replace(stop.clone());
-        let (slot, refusal) = (machine.node.clone(), machine.refusal.clone());
+        let refusal = machine.refusal.clone();
         let main = async move {
             if let Err(reason) = life(options, slot, stop).await {
                 trace!("node {id} gave up: {reason}");
@@ -193,6 +216,31 @@ impl Cluster {
         let disk = &self.machine(id).disk;
         disk.replace();
         format(disk, id, disk.counts().replaced);
+    }
+
+    /// The node dies with its disk, and an empty one is formatted with `--standalone`.
+    pub fn format_standalone(&self, id: NodeId) {
+        self.lose_disk(id);
+        let machine = self.machine(id);
+        let voter = format!("{id}@{}:{}:{}", machine.name, machine.controller_port(), machine.directory());
+        let voters = Voters::parse_initial(&voter, "CONTROLLER").expect("well-formed");
+        quorum::format::write_voters(
+            &machine.disk.process(),
+            Path::new(DATA_DIR),
+            &voters,
+            machine.clock.wall(),
+        )
+        .expect("there is room");
+    }
+
+    /// Puts each node in a region of its own, until the network's quality is reset.
+    pub fn spread_across_regions(&self) {
+        for from in self.machines.values() {
+            for to in self.machines.values().filter(|to| to.id != from.id) {
+                self.network.quality(&from.name, &to.name, FAR);
+            }
+        }
+        self.network.set_setup_round_trips(SETUP_ROUND_TRIPS);
     }
 
     /// The plug is pulled: unsynced writes are lost, and nothing answers until the next boot.

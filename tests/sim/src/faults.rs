@@ -7,6 +7,7 @@
 
 pub mod kind;
 mod split;
+mod standalone;
 mod strike;
 mod voters;
 
@@ -45,7 +46,9 @@ impl FaultLog {
 
     /// Whether nothing happened that a cluster with default timeouts should not sit out.
     pub fn is_bearable(&self) -> bool {
+        // Slow links use up the margin that a stall needs, so they are bearable only without other faults.
         self.events.iter().all(|(_, event)| Kind::BEARABLE.contains(&event.kind))
+            || self.events.iter().all(|(_, event)| event.kind == Kind::SlowLinks)
     }
 }
 
@@ -111,6 +114,12 @@ impl Nemesis {
             // They are about half of what strikes there.
             let share = kinds.len().div_ceil(Kind::OF_VOTERS.len());
             kinds.extend(Kind::OF_VOTERS.into_iter().flat_map(|kind| vec![kind; share]));
+        }
+        if only.is_none() && cluster.shape.is_dynamic && cluster.shape.nodes > cluster.shape.voters {
+            kinds.push(Kind::FormattedStandalone);
+        }
+        if only.is_none() && cluster.shape.has_slow_links {
+            kinds.push(Kind::SlowLinks);
         }
         if only.is_none() && cluster.shape.removes_logs {
             kinds.push(Kind::LogsRemoved);

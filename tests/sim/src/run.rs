@@ -124,6 +124,8 @@ pub struct Effects {
     pub voter_changes: u64,
     /// How often a controller listener moved to another port.
     pub moves: u64,
+    /// The number of times that a voter was formatted with `--standalone` again.
+    pub second_quorums: u64,
     /// Of requests to the remote storage.
     pub store: store::Counts,
 }
@@ -201,6 +203,9 @@ impl Run {
         let mut shape = Shape::draw(seed, &mut rng);
         shape.is_dynamic |= options.faults.iter().flatten().any(|kind| Kind::OF_VOTERS.contains(kind));
         shape.splits |= options.faults.as_ref().is_some_and(|faults| faults.contains(&Kind::SplitFailover));
+        if options.faults.iter().flatten().any(|kind| *kind == Kind::FormattedStandalone) {
+            (shape.is_dynamic, shape.nodes) = (true, shape.nodes.max(shape.voters + 1));
+        }
         shape.shares |= options.shares;
         let is_of_store = |kind: &Kind| Kind::OF_STORE.contains(kind);
         shape.tiered |= options.tiered || options.faults.iter().flatten().any(is_of_store);
@@ -384,6 +389,7 @@ impl Run {
             leaves: self.faults.borrow().count(Kind::VoterLeaves),
             voter_changes: watch.voter_changes(),
             moves: self.cluster.machines.values().map(Machine::moves).sum(),
+            second_quorums: self.faults.borrow().count(Kind::FormattedStandalone),
             store: self.cluster.store.counts(),
         };
         let Verdict { violations, coverage } = verdict;

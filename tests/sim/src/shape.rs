@@ -29,6 +29,8 @@ const SPLITS_EVERY: (u64, u64) = (14, 7);
 const SPLITTING: &str = "internal.metadata.max.batch.size.in.bytes=80\n";
 /// The ports between which a controller listener moves; it starts on the first.
 pub const CONTROLLER_PORTS: [u16; 2] = [9093, 9094];
+/// One seed in so many has slow links at times, by what is left over.
+const SLOW_LINKS_EVERY: (u64, u64) = (7, 6);
 /// `log.cleaner.delete.retention.ms` where logs are compacted.
 pub const TOMBSTONE_RETENTION: Duration = Duration::from_secs(2);
 /// Files are begun and cleaned every few records, and tombstones are gone soon after.
@@ -82,6 +84,8 @@ pub struct Shape {
     pub removes_logs: bool,
     /// Whether metadata batches are so small that a decision about a broker spans several.
     pub splits: bool,
+    /// Whether the nodes are in different regions at times.
+    pub has_slow_links: bool,
     /// What the network is like without faults.
     pub links: LinkQuality,
     /// What the clocks on the walls say at first.
@@ -108,6 +112,7 @@ impl Shape {
             tiered: seed % TIERED_EVERY.0 == TIERED_EVERY.1,
             removes_logs: seed % REMOVES_EVERY.0 == REMOVES_EVERY.1,
             splits: seed % SPLITS_EVERY.0 == SPLITS_EVERY.1,
+            has_slow_links: seed % SLOW_LINKS_EVERY.0 == SLOW_LINKS_EVERY.1,
             links: LinkQuality {
                 latency_min: Duration::ZERO,
                 latency_max: Duration::from_millis(pick(rng, &[1, 2, 10])),
@@ -130,6 +135,19 @@ impl Shape {
     /// Where a node lives.
     pub fn host(id: NodeId) -> String {
         format!("n{id}")
+    }
+
+    /// The configuration of a voter that runs without its broker.
+    pub fn controller_config(&self, id: NodeId, port: u16) -> NodeConfig {
+        let servers: Vec<String> = self.voters().map(|voter| format!("{}:9093", Self::host(voter))).collect();
+        let text = format!(
+            "process.roles=controller\nnode.id={id}\nlog.dirs=/data\nlisteners=CONTROLLER://{}:{port}\n\
+             controller.listener.names=CONTROLLER\ncontroller.quorum.bootstrap.servers={}\n",
+            Self::host(id),
+            servers.join(",")
+        );
+        let properties = Properties::parse("sim.properties", text.as_bytes()).expect("well-formed");
+        NodeConfig::from_properties(&properties).unwrap_or_else(|error| panic!("{error}"))
     }
 
     /// A node's configuration.

@@ -3,6 +3,7 @@
 mod inside;
 mod kinds;
 mod mutants;
+mod regions;
 mod replay;
 mod seeds;
 mod silence;

@@ -26,7 +26,7 @@ fn effect(kind: Kind, outcome: &Outcome) -> u64 {
         Kind::PartitionOne | Kind::PartitionRing | Kind::PartitionOneWay | Kind::PartitionClients => {
             network.retransmitted
         }
-        Kind::Delay => network.delayed,
+        Kind::Delay | Kind::SlowLinks => network.delayed,
         Kind::Loss => network.lost,
         Kind::ClockJump | Kind::ClockDrift => outcome.effects.clock_error_ms,
         Kind::DiskSlow => of_disks(outcome, |disk| disk.slow_works),
@@ -35,6 +35,7 @@ fn effect(kind: Kind, outcome: &Outcome) -> u64 {
         Kind::SyncFails => of_disks(outcome, |disk| disk.failed_syncs),
         Kind::BitFlip => of_disks(outcome, |disk| disk.flips),
         Kind::DiskLost => of_disks(outcome, |disk| disk.replaced),
+        Kind::FormattedStandalone => outcome.effects.second_quorums,
         Kind::LogsRemoved => of_disks(outcome, |disk| disk.removed),
         Kind::SplitFailover => of_disks(outcome, |disk| disk.process_crashes).saturating_sub(1),
         Kind::VoterLeaves => outcome.effects.leaves,

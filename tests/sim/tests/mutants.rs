@@ -18,6 +18,8 @@ fn planted_bugs_are_caught() {
         Mutant::RejectingVoterInSync,
         Mutant::AnnouncedAddressIgnored,
         Mutant::HealthyVoterBlamed,
+        Mutant::ForeignLeaderFollowed,
+        Mutant::LateHeartbeatDropped,
         Mutant::AckedBeforeWatermark,
         Mutant::MinIsrIgnored,
         Mutant::IsrCountedBeforeCommitted,

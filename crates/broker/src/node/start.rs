@@ -98,6 +98,7 @@ pub(super) async fn start(options: NodeOptions) -> Result<Node, StartError> {
 
 impl Starting {
     async fn go(mut self, bound: Vec<BoundListener>) -> Result<Node, StartError> {
+        self.check_new_quorum_has_no_partitions()?;
         let markers = self.settle_dirs()?;
         let guard = DirGuard::new(self.options.disk.clone(), std::mem::take(&mut self.identity.locks));
         let guard = Arc::new(guard);

@@ -38,10 +38,15 @@ impl Far {
 }
 
 async fn connect() -> (Connection, Far) {
+    connect_with(false).await
+}
+
+async fn connect_with(waits_while_receiving: bool) -> (Connection, Far) {
     let network = PipeNetwork::new();
     let (near, far) = (network.host("near"), network.host("far"));
     let mut listener = far.bind(":9092").await.expect("a free port");
-    let options = ConnectOptions { response_bytes_max: 100, ..ConnectOptions::default() };
+    let options =
+        ConnectOptions { response_bytes_max: 100, waits_while_receiving, ..ConnectOptions::default() };
     let connection = Connection::connect(&near, "far", 9092, &options).await.expect("it listens");
     let (read, write) = listener.accept().await.expect("it was dialled").split().expect("a pipe");
     (connection, Far { frames: FrameReader::new(read, 100), write })
@@ -161,4 +166,21 @@ async fn a_response_nobody_waits_for_and_one_too_large_close_the_connection() {
     let (connection, mut far) = connect().await;
     let ((), outcome) = tokio::join!(far.respond(0, &[0; 97]), ask(&connection, b"x"));
     check_closed(outcome, "claims 101 bytes; at most 100");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_response_that_arrives_slowly_is_awaited_only_where_that_is_configured() {
+    for waits in [false, true] {
+        let (connection, mut far) = connect_with(waits).await;
+        let trickle = async {
+            let (id, _) = far.request().await;
+            for byte in [&5_i32.to_be_bytes()[..], &id.to_be_bytes(), b"!"].concat() {
+                tokio::time::sleep(SOON / 2).await;
+                drop(far.write.write_all(&[byte]).await);
+            }
+        };
+        let (response, ()) = tokio::join!(ask(&connection, b"?"), trickle);
+        assert_eq!(response.is_ok(), waits);
+        assert!(ask(&connection, b"?").await.is_err(), "silence times out");
+    }
 }

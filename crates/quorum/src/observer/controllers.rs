@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use model::{LeaderEpoch, NodeId};
-use net::{ConnectError, ConnectOptions, Connection, Network};
+use net::{ConnectError, ConnectOptions, Dialer, Network};
+use tokio::time::Instant;
 
 use super::{ControllerSource, ObserverOptions};
 use crate::voters::Voters;
@@ -13,8 +13,8 @@ use crate::voters::Voters;
 /// Largest answer taken: a fetch asks for less, but one batch comes whole.
 const RESPONSE_BYTES_MAX: usize = 32 << 20;
 
-/// For so many turns a controller that did not answer is left out, if there are others.
-const SILENT_TURNS: usize = 20;
+/// For so many fetch timeouts a controller that did not respond is skipped, if there are others.
+const SKIP_TIMEOUTS: u32 = 2;
 
 /// The controllers and who of them leads.
 pub(super) struct Controllers {
@@ -31,8 +31,10 @@ pub(super) struct Controllers {
     epoch: LeaderEpoch,
     /// The leader, where it was said to be, did not help.
     astray: bool,
-    /// Who took a connection and answered nothing, and the turn from which it is asked again.
-    silent: Option<((String, u16), usize)>,
+    /// The address that is skipped, and until when.
+    silent: Option<((String, u16), Instant)>,
+    /// By address. Connection setup continues while other controllers are tried.
+    dialers: BTreeMap<(String, u16), Arc<Dialer>>,
 }
 
 impl Controllers {
@@ -51,7 +53,8 @@ impl Controllers {
         };
         let connect = ConnectOptions {
             client_id: format!("observer-{}", options.node),
-            connect_timeout: connect_timeout(options),
+            connect_timeout: options.tuning.fetch_timeout,
+            waits_while_receiving: true,
             response_bytes_max: RESPONSE_BYTES_MAX,
         };
         let (network, listener) = (options.network.clone(), options.listener.clone());
@@ -69,6 +72,7 @@ impl Controllers {
             epoch,
             astray,
             silent,
+            dialers: BTreeMap::new(),
         }
     }
 
@@ -97,6 +101,11 @@ impl Controllers {
         }
     }
 
+    /// Discards what controllers said of leaders after `epoch`.
+    pub(super) fn reset_to(&mut self, epoch: LeaderEpoch) {
+        (self.leader, self.epoch) = (None, epoch);
+    }
+
     /// Whether the leader can be asked, or another controller must be.
     pub(super) fn can_ask_leader(&self) -> bool {
         !self.astray && self.leader.is_some_and(|leader| self.known.contains_key(&leader))
@@ -117,28 +126,28 @@ impl Controllers {
     pub(super) fn note_silent(&mut self, peer: &str) {
         let address =
             peer.rsplit_once(':').and_then(|(host, port)| Some((host.to_owned(), port.parse().ok()?)));
-        self.silent = address.map(|address| (address, self.next.saturating_add(SILENT_TURNS)));
+        let until = Instant::now() + self.options.connect_timeout * SKIP_TIMEOUTS;
+        self.silent = address.map(|address| (address, until));
     }
 
-    /// Dials the leader, or whoever's turn it is.
-    pub(super) async fn dial(&self) -> Result<Connection, ConnectError> {
-        let leader = self.leader.filter(|_| !self.astray).and_then(|leader| self.known.get(&leader));
+    /// The dialer for the leader, or for the controller whose turn it is.
+    pub(super) fn choose(&mut self) -> Result<Arc<Dialer>, ConnectError> {
+        let leader = self.leader.and_then(|leader| self.known.get(&leader));
+        let mut all: Vec<&(String, u16)> = self.bootstrap.iter().chain(&self.logged).collect();
+        // A leader that did not respond in time gets another turn, even if it is not configured.
+        all.extend(leader.filter(|leader| !all.contains(leader)));
         let turn = || {
-            let all = self.bootstrap.iter().chain(&self.logged);
-            let count = all.clone().count();
-            let mut round = all.cycle().skip(self.next % count.max(1)).take(count);
-            let silent = self.silent.as_ref().filter(|(_, until)| self.next < *until);
+            let mut round = all.iter().copied().cycle().skip(self.next % all.len().max(1)).take(all.len());
+            let silent = self.silent.as_ref().filter(|(_, until)| Instant::now() < *until);
             let other = round.clone().find(|address| silent.is_none_or(|(silent, _)| silent != *address));
             other.or_else(|| round.next())
         };
-        let Some((host, port)) = leader.or_else(turn) else {
+        let Some(address) = leader.filter(|_| !self.astray).or_else(turn) else {
             let source = std::io::Error::new(std::io::ErrorKind::NotFound, "no controller is configured");
             return Err(ConnectError::Io { host: "controllers".to_owned(), port: 0, source });
         };
-        Connection::connect(self.network.as_ref(), host, *port, &self.options).await
+        self.dialers.retain(|address, _| all.contains(&address));
+        let new = || Arc::new(Dialer::new(self.network.clone(), &address.0, address.1, self.options.clone()));
+        Ok(self.dialers.entry(address.clone()).or_insert_with(new).clone())
     }
-}
-
-fn connect_timeout(options: &ObserverOptions) -> Duration {
-    options.tuning.fetch_timeout
 }

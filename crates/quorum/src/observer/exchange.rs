@@ -12,6 +12,7 @@ use wire::messages::{
     ResponseKind, fetch_request, fetch_response, fetch_snapshot_request, fetch_snapshot_response,
 };
 
+use super::ObserverOptions;
 use crate::snapshot_id::SnapshotId;
 
 const FETCH_VERSION: i16 = 17;
@@ -30,6 +31,19 @@ pub(super) struct Asker {
     pub(super) fetch_bytes: i32,
     /// Of a snapshot.
     pub(super) snapshot_bytes: i32,
+}
+
+impl Asker {
+    pub(super) fn new(options: &ObserverOptions) -> Self {
+        Self {
+            node: options.node,
+            directory: options.directory,
+            cluster: options.cluster.clone(),
+            timeout: options.tuning.fetch_timeout,
+            fetch_bytes: i32::try_from(options.tuning.fetch_bytes).unwrap_or(i32::MAX),
+            snapshot_bytes: i32::try_from(options.tuning.fetch_snapshot_bytes).unwrap_or(i32::MAX),
+        }
+    }
 }
 
 /// Who leads, by a response.

@@ -46,9 +46,11 @@ impl Follower {
     pub(super) async fn run(mut self) {
         let mut said = String::new();
         let mut waits = pauses(self.retry_backoff);
+        self.publish(None);
         loop {
+            let outcome = self.round().await;
             self.publish(None);
-            match self.round().await {
+            match outcome {
                 Ok(()) => {
                     said.clear();
                     waits = pauses(self.retry_backoff);
@@ -61,6 +63,7 @@ impl Follower {
                     }
                     tokio::time::sleep(waits.next().unwrap_or_default()).await;
                 }
+                Err(Trouble::ForeignLeader) => tokio::time::sleep(waits.next().unwrap_or_default()).await,
                 // The copy is as it was; whatever was cut off at its end is written over.
                 Err(Trouble::Here(error)) if is_full(&error) => {
                     let reason = error.to_string();
@@ -84,7 +87,7 @@ impl Follower {
             self.way.note_voters(voters);
         }
         let (_, end) = self.replica.bounds();
-        match self.way.fetch(end, self.replica.last_epoch()).await? {
+        match self.way.fetch(end, self.replica.last_epoch(), self.replica.committed()).await? {
             Fetched::Batches { bytes, high_watermark } => {
                 self.replica.append(&bytes).await?;
                 self.replica.apply_below(high_watermark)?;
@@ -100,7 +103,11 @@ impl Follower {
         let directory = self.replica.directory.clone();
         let path = directory.received_path(id);
         self.way.fetch_snapshot(id, directory.disk.as_ref(), &path).await?;
-        Ok(self.replica.install(id, path).await?)
+        let file = self.replica.open_received(id, path).await?;
+        if !self.way.is_verified() {
+            self.way.conclude(self.replica.check_lineage(&file)?)?;
+        }
+        Ok(self.replica.install(file).await?)
     }
 
     fn publish(&self, failure: Option<String>) {

@@ -13,6 +13,7 @@ use super::ObserverOptions;
 use crate::applier::decode_batch;
 use crate::errors::OpenError;
 use crate::format::log_dir;
+use crate::history::{Checkpoint, Committed, Lineage};
 use crate::level::Level;
 use crate::machine::{LoadedSnapshot, StateMachine};
 use crate::options::Blocking;
@@ -36,6 +37,7 @@ pub(super) struct Replica {
     blocking: Blocking,
     log: Segments,
     pub(super) directory: Arc<Directory>,
+    checkpoint: Checkpoint,
     machine: Box<dyn StateMachine>,
     level: Arc<Level>,
     /// The next offset to apply.
@@ -68,7 +70,10 @@ impl Replica {
         let mut log = log.map_err(|error| damaged(error.to_string()))?;
         join(&mut log, newest.as_ref().map(|file| file.anchor), &dir)
             .map_err(|error: StoreError| damaged(error.to_string()))?;
+        let checkpoint =
+            Checkpoint::open(options.disk.clone(), &dir, newest.as_ref(), |from| log.batches_from(from));
         let mut replica = Self {
+            checkpoint,
             blocking: options.blocking.clone(),
             log,
             directory: Arc::new(directory.keeping(options.tuning.retention)),
@@ -97,6 +102,11 @@ impl Replica {
     /// The next offset to apply.
     pub(super) fn applied(&self) -> Offset {
         self.applied
+    }
+
+    /// The last batch that is known to be committed, also from before a restart.
+    pub(super) fn committed(&self) -> Option<Committed> {
+        self.checkpoint.get()
     }
 
     /// Who votes, where the log says.
@@ -137,6 +147,7 @@ impl Replica {
         if high_watermark <= self.applied {
             return Ok(());
         }
+        let before = self.applied;
         while let Some(next) = self.log.map.index_of(self.applied).filter(|next| *next < upper) {
             let Some((extent, _)) = self.log.extent(next, upper, CHUNK_BYTES) else { break };
             let mut rest = extent.read()?;
@@ -146,7 +157,20 @@ impl Replica {
                 self.apply(&batch)?;
             }
         }
+        if self.applied > before {
+            self.note_committed(Committed {
+                end: self.applied,
+                epoch: self.applied_epoch,
+                timestamp: Some(self.timestamp),
+            });
+        }
         Ok(())
+    }
+
+    fn note_committed(&mut self, batch: Committed) {
+        if let Some(write) = self.checkpoint.raise(batch) {
+            write();
+        }
     }
 
     fn apply(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -190,14 +214,24 @@ impl Replica {
         }
     }
 
-    /// Takes over a snapshot of the leader in place of state and log.
-    pub(super) async fn install(&mut self, id: SnapshotId, path: PathBuf) -> io::Result<()> {
+    /// Checks the snapshot that was fetched to `path`.
+    pub(super) async fn open_received(&mut self, id: SnapshotId, path: PathBuf) -> io::Result<SnapshotFile> {
         let directory = self.directory.clone();
-        let adopted = self.blocking.run(move || {
-            let file = directory.open_file(id, path)?;
-            directory.adopt(&file)
-        });
-        let file = adopted.await.map_err(io::Error::other)?;
+        self.blocking.run(move || directory.open_file(id, path)).await.map_err(io::Error::other)
+    }
+
+    /// Checks that the leader's `snapshot` can descend from this copy. The inner error says why it cannot.
+    pub(super) fn check_lineage(&self, snapshot: &SnapshotFile) -> io::Result<Result<(), &'static str>> {
+        let end = self.committed().map_or(Offset::ZERO, |committed| committed.end);
+        let read = |from| self.log.batches_from(from);
+        Lineage::of_node(self.directory.newest(), self.voters().cloned(), end, read)?.check(snapshot)
+    }
+
+    /// Takes over a snapshot of the leader in place of state and log.
+    pub(super) async fn install(&mut self, received: SnapshotFile) -> io::Result<()> {
+        let directory = self.directory.clone();
+        let file = self.blocking.run(move || directory.adopt(&received)).await.map_err(io::Error::other)?;
+        self.note_committed(Committed::of_snapshot(&file));
         self.log.restart_at(file.anchor.index + 1, file.id.end_offset)?;
         self.restore(&file).map_err(io::Error::other)
     }

@@ -1,5 +1,7 @@
 //! Observers behind three voters: they see what the voters see, whoever dies.
 
+mod foreign_leaders;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,19 +2,25 @@
 //!
 //! Brokers follow the metadata log over it, and so does a controller that does not vote. An
 //! answer that does not help says who would, or sends the next question to somebody else.
+//!
+//! Invariant: records, snapshots and the leader's id are passed on only from a connection that is verified, that is,
+//! whose leader has shown that its log continues what this node has seen committed (`history`).
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
+use bytes::Bytes;
 use log::Disk;
 use log::disk::OpenMode;
-use model::{ErrorCode, LeaderEpoch, NodeId, Offset};
-use net::{Connection, SendError};
+use model::{ErrorCode, LeaderEpoch, Mutant, NodeId, Offset};
+use net::{ConnectError, ConnectOptions, Connection, Dialer, Repeated, SendError};
 
 use super::ObserverOptions;
 use super::controllers::Controllers;
 use super::exchange::{self, Asker, ExchangeError, Fetched, LeaderNews};
 use crate::contact::Contact;
+use crate::history::Committed;
 use crate::snapshot_id::SnapshotId;
 use crate::voters::Voters;
 
@@ -25,7 +31,16 @@ const SNAPSHOT_BYTES_MAX: u64 = 4 << 30;
 pub(crate) struct Way {
     asker: Asker,
     controllers: Controllers,
-    connection: Option<Connection>,
+    /// For the controller that is in use.
+    dialer: Option<Arc<Dialer>>,
+    connection: Option<Arc<Connection>>,
+    /// Whether `connection` is verified.
+    is_verified: bool,
+    /// The last verified leader, unless its process is gone, and the highest epoch that is known to have had a leader.
+    trusted: (Option<NodeId>, LeaderEpoch),
+    /// The address of that leader, as `host:port`.
+    trusted_peer: String,
+    rejections: Repeated,
     /// With the leader.
     pub(crate) contact: Contact,
 }
@@ -35,6 +50,8 @@ pub(crate) struct Way {
 pub(crate) enum Trouble {
     /// Ask again, perhaps someone else.
     Controller(String),
+    /// The controller leads another history, which has been logged. Try another.
+    ForeignLeader,
     /// This node cannot go on.
     Here(io::Error),
 }
@@ -47,20 +64,22 @@ impl From<io::Error> for Trouble {
 
 impl Way {
     pub(crate) fn new(options: &ObserverOptions) -> Self {
-        let asker = Asker {
-            node: options.node,
-            directory: options.directory,
-            cluster: options.cluster.clone(),
-            timeout: options.tuning.fetch_timeout,
-            fetch_bytes: i32::try_from(options.tuning.fetch_bytes).unwrap_or(i32::MAX),
-            snapshot_bytes: i32::try_from(options.tuning.fetch_snapshot_bytes).unwrap_or(i32::MAX),
-        };
-        Self { asker, controllers: Controllers::new(options), connection: None, contact: Contact::default() }
+        Self {
+            asker: Asker::new(options),
+            controllers: Controllers::new(options),
+            dialer: None,
+            connection: None,
+            is_verified: false,
+            trusted: (None, LeaderEpoch::new(0)),
+            trusted_peer: String::new(),
+            rejections: Repeated::default(),
+            contact: Contact::default(),
+        }
     }
 
-    /// The leader and its epoch, as far as this node was told.
+    /// The verified leader and its epoch, unless another was announced since.
     pub(crate) fn led(&self) -> (Option<NodeId>, LeaderEpoch) {
-        self.controllers.led()
+        if self.controllers.led() == self.trusted { self.trusted } else { (None, self.trusted.1) }
     }
 
     /// The log says who votes: any of them can be asked.
@@ -68,13 +87,103 @@ impl Way {
         self.controllers.note_voters(voters);
     }
 
-    /// Asks for what follows `end`, whose last record is of `last_epoch`.
-    pub(crate) async fn fetch(&mut self, end: Offset, last_epoch: LeaderEpoch) -> Result<Fetched, Trouble> {
-        self.connect().await?;
-        let connection = self.connection.as_ref().expect("just connected");
+    /// Fetches what follows `end`, whose last record is of `last_epoch`, from a leader that has the batch `committed`.
+    ///
+    /// A snapshot can come from a leader that is not verified yet. The caller then checks it and calls [`Way::conclude`].
+    pub(crate) async fn fetch(
+        &mut self,
+        end: Offset,
+        last_epoch: LeaderEpoch,
+        committed: Option<Committed>,
+    ) -> Result<Fetched, Trouble> {
+        let committed = committed.filter(|_| !Mutant::ForeignLeaderFollowed.is_planted());
+        if let Some(committed) = committed {
+            self.trusted.1 = self.trusted.1.max(committed.epoch).max(last_epoch);
+            if self.controllers.led().1 < self.trusted.1 {
+                self.controllers.reset_to(self.trusted.1);
+            }
+        }
+        let connection = self.connect().await?;
+        if let Some(committed) = committed.filter(|_| !self.is_verified) {
+            return self.verify(&connection, committed).await;
+        }
         let (_, epoch) = self.controllers.led();
-        let answer = exchange::fetch(connection, &self.asker, epoch, end, last_epoch).await;
-        self.judge(answer)
+        let answer = exchange::fetch(&connection, &self.asker, epoch, end, last_epoch).await;
+        let fetched = self.judge(answer)?;
+        self.conclude(Ok(()))?;
+        Ok(fetched)
+    }
+
+    /// Fetches the batch `committed` again. Returns no records, or the snapshot that has replaced that part of the log.
+    async fn verify(&mut self, connection: &Connection, committed: Committed) -> Result<Fetched, Trouble> {
+        let (asker, offset) = (Asker { fetch_bytes: 1, ..self.asker.clone() }, committed.last_offset());
+        let (_, epoch) = self.controllers.led();
+        let mut fetched =
+            self.judge(exchange::fetch(connection, &asker, epoch, offset, committed.epoch).await)?;
+        // At the very start of its log, Kafka expects the epoch of the snapshot before it.
+        if let Fetched::Snapshot(id) = fetched
+            && id.end_offset == offset
+        {
+            fetched = self.judge(exchange::fetch(connection, &asker, epoch, offset, id.epoch).await)?;
+        }
+        let outcome = match fetched {
+            Fetched::Snapshot(id) if committed.may_be_in(id) => return Ok(fetched),
+            Fetched::Batches { bytes, .. } if bytes.is_empty() => {
+                self.distrust(connection.peer());
+                self.try_another();
+                return Err(Trouble::Controller(format!("the leader has not committed offset {offset} yet")));
+            }
+            Fetched::Batches { bytes, .. } if committed.is_first_of(&bytes) => Ok(()),
+            Fetched::Batches { .. } => Err("its log has other records at an offset that was committed"),
+            Fetched::Diverging { .. } | Fetched::Snapshot(_) => {
+                Err("its log lacks records that were committed")
+            }
+        };
+        self.conclude(outcome)?;
+        Ok(Fetched::Batches { bytes: Bytes::new(), high_watermark: Offset::ZERO })
+    }
+
+    /// Whether the leader that responded last is verified.
+    pub(crate) fn is_verified(&self) -> bool {
+        self.is_verified
+    }
+
+    /// Accepts the leader that responded last, or rejects it for the given reason.
+    pub(crate) fn conclude(&mut self, outcome: Result<(), &str>) -> Result<(), Trouble> {
+        let controller = self.peer();
+        let Err(reason) = outcome else {
+            self.trusted_peer = controller;
+            (self.is_verified, self.trusted) = (true, self.controllers.led());
+            self.contact.note();
+            return Ok(());
+        };
+        if let Some(times) = self.rejections.note() {
+            tracing::error!(node = %self.asker.node, controller, reason, times,
+                "not following a quorum leader whose metadata does not continue this node's; it was probably formatted \
+                 again or restored from a backup. Stop it, and see \"A controller was formatted again\" in docs/controllers.md");
+        }
+        self.trusted.0 = None;
+        self.controllers.reset_to(self.trusted.1);
+        self.controllers.note_silent(&controller);
+        self.try_another();
+        Err(Trouble::ForeignLeader)
+    }
+
+    fn peer(&self) -> String {
+        self.connection.as_ref().map_or("", |connection| connection.peer()).to_owned()
+    }
+
+    /// Stops naming the leader if it is at `peer`. Another process may listen there now, and must not get this broker's
+    /// heartbeats. A leader that is only slow stays named.
+    fn distrust(&mut self, peer: &str) {
+        if peer == self.trusted_peer {
+            self.trusted.0 = None;
+        }
+    }
+
+    fn try_another(&mut self) {
+        self.controllers.give_up();
+        self.dialer = None;
     }
 
     /// Brings snapshot `id` of the leader that answered last into the file at `path`, synced.
@@ -105,20 +214,20 @@ impl Way {
         Ok(file.sync()?)
     }
 
-    async fn connect(&mut self) -> Result<(), Trouble> {
-        if self.connection.as_ref().is_some_and(|connection| !connection.is_closed()) {
-            return Ok(());
-        }
-        match self.controllers.dial().await {
-            Ok(connection) => {
-                self.connection = Some(connection);
-                Ok(())
+    async fn connect(&mut self) -> Result<Arc<Connection>, Trouble> {
+        let connected = match self.dialer.clone().map_or_else(|| self.controllers.choose(), Ok) {
+            Ok(dialer) => self.dialer.insert(dialer).connection().await,
+            Err(error) => Err(error),
+        };
+        let connection = connected.map_err(|error| {
+            if let ConnectError::Io { host, port, .. } = &error {
+                self.distrust(&format!("{host}:{port}"));
             }
-            Err(error) => {
-                self.controllers.give_up();
-                Err(Trouble::Controller(error.to_string()))
-            }
-        }
+            self.try_another();
+            Trouble::Controller(error.to_string())
+        })?;
+        self.is_verified &= self.connection.as_ref().is_some_and(|last| Arc::ptr_eq(last, &connection));
+        Ok(self.connection.insert(connection).clone())
     }
 
     /// Takes over what an answer says of the leader, and sorts out its errors.
@@ -132,23 +241,41 @@ impl Way {
             self.controllers.note_leader(leader, epoch);
         }
         let moved = self.controllers.led() != before;
-        if outcome.is_ok() {
+        if outcome.is_ok() && self.is_verified {
             self.contact.note();
         }
         outcome.map_err(|error| {
-            if let ExchangeError::Send(SendError::TimedOut { peer, .. }) = &error {
-                self.controllers.note_silent(peer);
+            let (seen, peer) = (self.trusted.1, self.peer());
+            match &error {
+                ExchangeError::Send(SendError::TimedOut { .. }) => self.controllers.note_silent(&peer),
+                _ => self.distrust(&peer),
+            }
+            // The higher epoch may have come from a leader of another history.
+            if matches!(error, ExchangeError::Code(ErrorCode::UnknownLeaderEpoch)) && before.1 > seen {
+                self.controllers.reset_to(seen);
             }
             match error {
                 // The one that was asked may itself lead the epoch that it named.
                 ExchangeError::Code(ErrorCode::FencedLeaderEpoch) if moved => {}
-                _ if moved && self.controllers.can_ask_leader() => self.connection = None,
-                _ => {
-                    self.controllers.give_up();
-                    self.connection = None;
-                }
+                _ if moved && self.controllers.can_ask_leader() => self.dialer = None,
+                _ => self.try_another(),
             }
-            Trouble::Controller(error.to_string())
+            Trouble::Controller(match epoch.filter(|epoch| *epoch < seen) {
+                Some(epoch) => format!(
+                    "the controller at {peer} is in epoch {epoch}, but this node has seen epoch {seen}; it is behind, or was formatted again"
+                ),
+                None => error.to_string(),
+            })
         })
     }
+}
+
+/// The leader epoch that the controller at this address knows, if it responds and belongs to this cluster.
+pub(crate) async fn epoch_at(options: &ObserverOptions, host: &str, port: u16) -> Option<LeaderEpoch> {
+    let connect =
+        ConnectOptions { client_id: format!("quorum-{}", options.node), ..ConnectOptions::default() };
+    let connection = Connection::connect(options.network.as_ref(), host, port, &connect).await.ok()?;
+    let (asker, first) = (Asker { fetch_bytes: 1, ..Asker::new(options) }, LeaderEpoch::new(0));
+    let (_, news) = exchange::fetch(&connection, &asker, first, Offset::ZERO, first).await;
+    news.epoch
 }

@@ -193,6 +193,13 @@ impl Changer {
                 let has_fetched = self.observers.log_end(node, voter.directory, begun) >= Some(end_offset);
                 let survey = peer.survey().await.map_err(|reason| VoterError::NotReady { node, reason })?;
                 if survey.answer.last >= target {
+                    // A copy of this log names this leader as a voter.
+                    let names_me = |set: &Voters| set.include(self.peers.node, self.peers.directory);
+                    if !survey.voters.is_empty() && !survey.voters.iter().any(names_me) {
+                        let reason =
+                            "its metadata log belongs to another quorum with the same cluster id".to_owned();
+                        return Err(VoterError::NotReady { node, reason });
+                    }
                     break;
                 }
                 if has_fetched

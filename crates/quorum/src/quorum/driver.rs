@@ -88,10 +88,16 @@ impl Driver {
         let mut metrics = self.raft.metrics();
         let mut applied = self.applied.clone();
         self.publish(&metrics);
+        let standing = self.server.standing.clone();
+        let mut must_stop = std::pin::pin!(standing.stopped());
         let mut is_asked = false;
         loop {
             tokio::select! {
                 biased;
+                reason = &mut must_stop => {
+                    self.fail(reason);
+                    break;
+                }
                 command = commands.recv() => match command {
                     None | Some(Command::Shutdown) => {
                         is_asked = true;
@@ -130,10 +136,13 @@ impl Driver {
         };
         drop(tokio::time::timeout(FAILURE_WAIT, ended).await);
         if self.publish(metrics) {
-            let failure = "a part of it ended unasked".to_owned();
-            tracing::error!(node = %self.shared.node, failure, "the metadata quorum of this node has failed");
-            self.status.send_modify(|status| status.failure = Some(failure));
+            self.fail("a part of it ended unasked".to_owned());
         }
+    }
+
+    fn fail(&self, failure: String) {
+        tracing::error!(node = %self.shared.node, failure, "the metadata quorum of this node has failed");
+        self.status.send_modify(|status| (status.failure, status.is_leader_ready) = (Some(failure), false));
     }
 
     fn handle(&mut self, command: Command) {

@@ -15,10 +15,15 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::vote::{RaftVote, leader_id_std};
 
+use tokio::sync::watch;
+
 use super::regain::logged_voters;
+use crate::applier::Applied;
+use crate::history::{Checkpoint, Committed, Lineage};
 use crate::observer::{Fetched, Trouble, Way};
 use crate::options::{QuorumOptions, pauses};
 use crate::peers::Peers;
+use crate::raft::runtime::spawn_local;
 use crate::raft::types::{Entry, LogId, Term, Vote, VoterId, epoch_of};
 use crate::snapshot::Directory;
 use crate::snapshot_id::SnapshotId;
@@ -40,6 +45,8 @@ pub(super) struct Observing {
     pub(super) standing: Arc<Standing>,
     pub(super) peers: Arc<Peers>,
     pub(super) way: Way,
+    pub(super) checkpoint: Checkpoint,
+    pub(super) applied: watch::Receiver<Applied>,
     /// Who votes as long as the log does not say.
     pub(super) first: Voters,
     /// Where to go on, when the log here has an end that the leader's has not.
@@ -55,6 +62,9 @@ impl Observing {
         while let Ok(voters) = logged_voters(&self.raft).await {
             if self.standing.is_whole() {
                 self.raft.runtime_config().elect(self.options.may_stand(&voters));
+            }
+            if !voters.are_static() {
+                self.note_committed();
             }
             if !self.has_to_ask(&voters, silence_max) {
                 // What matters changes with the voters, or by nothing at all.
@@ -84,6 +94,17 @@ impl Observing {
         }
     }
 
+    fn note_committed(&mut self) {
+        let Applied { last: Some(last), end_offset: end, timestamp, .. } = *self.applied.borrow() else {
+            return;
+        };
+        if let Some(write) =
+            self.checkpoint.raise(Committed { end, epoch: epoch_of(&last), timestamp: Some(timestamp) })
+        {
+            spawn_local(self.options.blocking.run(write));
+        }
+    }
+
     /// Whether no leader brings the log here by itself.
     fn has_to_ask(&self, voters: &Voters, silence_max: Duration) -> bool {
         let (node, directory) = (self.options.node, self.options.directory);
@@ -100,7 +121,7 @@ impl Observing {
     async fn round(&mut self) -> Result<(), String> {
         let (end, last) = self.agreed.unwrap_or_else(|| self.store.tail());
         let last_epoch = last.as_ref().map_or(LeaderEpoch::new(0), epoch_of);
-        let fetched = self.way.fetch(end, last_epoch).await.map_err(told)?;
+        let fetched = self.way.fetch(end, last_epoch, self.checkpoint.get()).await.map_err(told)?;
         match fetched {
             Fetched::Batches { bytes, high_watermark } => self.take(last, bytes, high_watermark).await,
             Fetched::Diverging { epoch, end_offset } => self.step_back(epoch, end_offset),
@@ -181,12 +202,21 @@ impl Observing {
     }
 
     async fn install(&mut self, id: SnapshotId) -> Result<(), String> {
-        let vote = self.leader()?;
         let directory = self.directory.clone();
         let path = directory.fetched_path(id);
         self.way.fetch_snapshot(id, directory.disk.as_ref(), &path).await.map_err(told)?;
         let opened = self.options.blocking.run(move || directory.open_file(id, path)).await;
         let file = opened.map_err(|error| error.to_string())?;
+        if let Some(committed) = self.checkpoint.get().filter(|_| !self.way.is_verified()) {
+            let (own, store, theirs) = (self.directory.newest(), self.store.clone(), file.clone());
+            let voters = Some(self.peers.voters()).filter(|voters| !voters.0.is_empty());
+            let check = move || {
+                Lineage::of_node(own, voters, committed.end, |from| store.batches_from(from))?.check(&theirs)
+            };
+            let outcome = self.options.blocking.run(check).await.map_err(|error| error.to_string())?;
+            self.way.conclude(outcome).map_err(told)?;
+        }
+        let vote = self.leader()?;
         let snapshot = openraft::Snapshot { meta: file.meta.clone(), snapshot: file };
         self.raft.install_full_snapshot(vote, snapshot).await.map_err(|error| error.to_string())?;
         self.agreed = None;
@@ -203,6 +233,7 @@ fn ends_within(entry: &Entry, high_watermark: Offset) -> bool {
 fn told(trouble: Trouble) -> String {
     match trouble {
         Trouble::Controller(reason) => reason,
+        Trouble::ForeignLeader => "the leader has a different history".to_owned(),
         Trouble::Here(error) => error.to_string(),
     }
 }

@@ -14,10 +14,12 @@ use super::change::Changer;
 use super::driver::{Command, Driver};
 use super::observe::Observing;
 use super::regain::{Regain, initialize, logged_voters, outgrow_new_cluster};
+use super::standalone::{begin_unless_cluster_exists, other_controllers};
 use super::{COMMANDS_MAX, Quorum, Shared};
 use crate::applier::{Applied, Machine};
 use crate::errors::OpenError;
 use crate::format::{formatted_voters, log_dir};
+use crate::history::Checkpoint;
 use crate::level::Level;
 use crate::machine::StateMachine;
 use crate::observer::{ControllerSource, ObserverOptions, Way};
@@ -30,7 +32,7 @@ use crate::snapshot::{Directory, Schedule};
 use crate::standing::{Mark, Standing, has_history};
 use crate::status::QuorumStatus;
 use crate::store::{Store, StoreOptions};
-use crate::transport::{PeerFactory, Raft, Receiving, Server, watch_leader};
+use crate::transport::{PeerFactory, Raft, Receiving, Server, keep_connected, watch_leader};
 use crate::voters::{Voter, Voters};
 
 /// Opens everything on this thread. Boxed, so that openraft is compiled here, not in each crate that waits for it.
@@ -115,6 +117,7 @@ impl Opened {
             metrics: raft.metrics(),
             stopped,
         });
+        let keepalive = keep_connected(raft.clone(), peers.clone());
         let receiving = Receiving::new(directory);
         let election_timeout = options.tuning.election_timeout;
         let driver = Driver {
@@ -147,6 +150,7 @@ impl Opened {
         })));
         let stopped = shared.stopped.clone();
         runtime::spawn_local(async move { stopped.run_until_cancelled(observing.run()).await });
+        runtime::spawn_local(shared.stopped.clone().run_until_cancelled_owned(keepalive));
         drop(Runtime::spawn(driver.run(received)));
         Quorum { commands, status: watched, shared }
     }
@@ -164,7 +168,11 @@ impl Opened {
     }
 
     fn observing(&self) -> Observing {
+        let (disk, dir) = (self.options.disk.clone(), log_dir(&self.options.log_dir));
+        let read = |from| self.store.batches_from(from);
         Observing {
+            checkpoint: Checkpoint::open(disk, &dir, self.directory.newest().as_ref(), read),
+            applied: self.applied.clone(),
             raft: self.raft.clone(),
             store: self.store.clone(),
             directory: self.directory.clone(),
@@ -281,6 +289,19 @@ async fn stand(
     // A vote is on disk before the first entry of its leader: where that is gone, it may be given again.
     let lacks = !has_history(store.last()) || store.never_voted();
     let is_whole = !lacks && !Mark::CatchingUp.is_set(disk, dir).map_err(io)?;
+    let is_new_standalone = is_alone && !voters.are_static() && store.last().is_none();
+    let others = other_controllers(options, &voters);
+    if is_new_standalone && !others.is_empty() {
+        let standing = Arc::new(Standing::new(false));
+        drop(Runtime::spawn(begin_unless_cluster_exists(
+            as_observer(options),
+            others,
+            voters,
+            raft.clone(),
+            standing.clone(),
+        )));
+        return Ok(standing);
+    }
     if !is_voter || is_alone || is_whole {
         if is_alone {
             initialize(raft, options.node, &voters).await?;

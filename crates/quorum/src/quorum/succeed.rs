@@ -44,7 +44,9 @@ impl Successor {
     pub(super) async fn run(self) {
         let candidates = self.voters.0.keys().filter(|id| **id != self.leader);
         let rank = candidates.take_while(|id| **id != self.node).count();
-        let rank_delay = RANK_DELAY * u32::try_from(rank).unwrap_or(u32::MAX);
+        // A candidate needs one round trip for its survey and one for the votes.
+        let round_trip = self.peers.links.round_trip_max(self.leader).min(self.peers.timeout / 2);
+        let rank_delay = RANK_DELAY.max(round_trip * 2) * u32::try_from(rank).unwrap_or(u32::MAX);
         let mut others = self.others().await;
         for _ in 0..SUCCESSIONS_MAX {
             tokio::time::sleep(rank_delay).await;
@@ -52,7 +54,7 @@ impl Successor {
             if self.is_replaced() || may_win && self.raft.trigger().elect(false).await.is_err() {
                 return;
             }
-            tokio::time::sleep(ROUND_DELAY).await;
+            tokio::time::sleep(ROUND_DELAY.max(round_trip * 2)).await;
         }
     }
 

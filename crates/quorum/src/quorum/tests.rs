@@ -2,6 +2,7 @@
 
 mod health;
 mod lost_disks;
+mod standalone;
 mod voters;
 
 use std::path::Path;
@@ -398,6 +399,32 @@ fn power_lost_at_any_step_of_taking_a_leaders_snapshot_leaves_the_same_image() {
 }
 
 #[test]
+fn a_commit_of_a_later_epoch_than_its_senders_is_rejected() {
+    use prost::Message;
+    use proto::quorum::{AppendRequest, AppendResponse, LogId, Vote};
+    run(async {
+        let trio = Trio::start(Tuning::default()).await;
+        let last = trio.append(0).await;
+        trio.settle(last).await;
+        let (at, epoch) = trio.leader().await;
+        let quorum = |at: usize| &trio.running[at % 3].as_ref().expect("up").quorum;
+        let (leader, follower) = (quorum(at), quorum(at + 1));
+        for (ahead, is_rejected) in [(0, false), (1, true)] {
+            let request = AppendRequest {
+                route: Some(leader.shared.peers.route_to(follower.node(), None)),
+                vote: Some(Vote { epoch: epoch.get(), node: leader.node().get(), elected: true }),
+                committed: Some(LogId { epoch: epoch.get() + ahead, index: 1 }),
+                ..Default::default()
+            };
+            let body =
+                follower.handle_rpc(wire::api::quorum::APPEND_ENTRIES, request.encode_to_vec().into()).await;
+            let response = AppendResponse::decode(&body.expect("it runs")[..]).expect("a response");
+            assert_eq!(response.refusal.is_some(), is_rejected);
+        }
+    });
+}
+
+#[test]
 fn bytes_that_mean_nothing_get_an_answer_and_harm_nobody() {
     run(async {
         let network = PipeNetwork::new();
@@ -501,6 +528,9 @@ fn a_follower_whose_disk_fails_stops_and_says_why() {
             stopped.expect("nothing is taken after a failed sync");
             let failure = quorum.status().borrow().failure.clone();
             assert!(failure.is_some(), "after {delay} steps: its node would live on");
+            for running in trio.up() {
+                running.quorum.shutdown().await;
+            }
         }
     });
 }

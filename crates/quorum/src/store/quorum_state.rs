@@ -48,6 +48,11 @@ pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Vote>, QuorumSt
     parse(&bytes).map(Some).map_err(|cause| QuorumStateError::Malformed { path, cause })
 }
 
+/// Whether the file exists, whatever it holds.
+pub(crate) fn has_vote(disk: &dyn Disk, dir: &Path) -> std::io::Result<bool> {
+    disk.exists(&dir.join(FILE))
+}
+
 /// Replaces the vote on disk; it is durable when this returns.
 pub(crate) fn write(
     disk: &dyn Disk,

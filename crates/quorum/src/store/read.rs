@@ -5,7 +5,7 @@ use std::io;
 use bytes::Bytes;
 use model::{LeaderEpoch, Offset};
 
-use super::Store;
+use super::{Segments, Store};
 
 /// What the log answers to a reader.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,6 +50,22 @@ impl Store {
             }
         };
         extent.map_or(Ok(LogRead::Batches(Bytes::new())), |(extent, _)| extent.read().map(LogRead::Batches))
+    }
+}
+
+impl Store {
+    /// See [`Segments::batches_from`].
+    pub(crate) fn batches_from(&self, from: Offset) -> io::Result<Bytes> {
+        self.lock().log.batches_from(from)
+    }
+}
+
+impl Segments {
+    /// About 1 MiB of whole batches from the one that holds `from` on, committed or not. Empty outside of the log.
+    pub(crate) fn batches_from(&self, from: Offset) -> io::Result<Bytes> {
+        let extent =
+            self.map.index_of(from).and_then(|first| self.extent(first, self.map.next_index(), 1 << 20));
+        extent.map_or(Ok(Bytes::new()), |(extent, _)| extent.read())
     }
 }
 

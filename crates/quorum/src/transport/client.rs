@@ -1,16 +1,17 @@
-//! The asking side: one `Peer` for each target and purpose, each with its own connection.
+//! The client side: one `Peer` for each target and purpose.
 //!
-//! Heartbeats, entries and snapshots never share a connection, so that a long transfer
-//! delays no heartbeat. Appends are pipelined: responses come back in the order of the
-//! requests, and the first that is no plain success ends the stream.
+//! Heartbeats, votes and surveys share the target's control connection (`links`). Entries and snapshots have connections
+//! of their own, so that a long transfer delays no heartbeat. Appends are pipelined: responses come back in the order of
+//! the requests, and the first that is no plain success ends the stream.
 
 use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
-use futures_util::stream::{FuturesOrdered, Stream, StreamExt, unfold};
-use model::{DirectoryId, NodeId, Uuid};
+use futures_util::stream::{FuturesOrdered, Stream, StreamExt, once, unfold};
+use model::{DirectoryId, LeaderEpoch, NodeId, Uuid};
 use net::Connection;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -21,21 +22,27 @@ use openraft::raft::{
 };
 use prost::Message;
 use proto::quorum as wire_messages;
+use tokio::time::Instant;
 use wire::api::quorum as keys;
 
 use super::convert::{ConvertError, from_log_id, from_optional, from_vote, to_log_id, to_vote};
+use super::heartbeat::Heartbeats;
+use crate::links::Link;
 use crate::options::pauses;
-use crate::peers::Peers;
+use crate::peers::{Peers, SETUP_TIMEOUTS_MAX};
 use crate::raft::types::{LogId, Types, Vote, VoterId};
 use crate::snapshot::SnapshotFile;
 use crate::standing::Answer;
 use crate::store::{epoch_of_vote, voted_for, voters_of_record};
-use crate::voters::{Voter, Voters};
+use crate::voters::{Endpoint, Voter, Voters};
 
 /// Append requests sent and not yet answered, of at most a chunk each.
 const PIPELINE_MAX: usize = 16;
 /// One piece of a snapshot.
 const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
+/// The lowest throughput that a request's timeout allows for. TCP's slow start reaches twice this in the first MiB at a
+/// round trip of 300 ms.
+const BYTES_PER_MS_MIN: u64 = 256;
 
 type RpcError = RPCError<Types>;
 
@@ -52,15 +59,29 @@ impl RaftNetworkFactory<Types> for PeerFactory {
             target: target.node(),
             voter: voter.clone(),
             is_new: false,
-            connection: None,
+            link: None,
+            bulk: None,
+            heartbeats: None,
         }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: VoterId, voter: &Voter) -> Peer {
+        Peer { heartbeats: Some(Heartbeats::default()), ..self.new_client(target, voter).await }
     }
 }
 
 impl PeerFactory {
     /// One that is to be where `voter` says, whatever is known of it.
     pub(crate) fn at(&self, target: NodeId, voter: &Voter) -> Peer {
-        Peer { peers: self.0.clone(), target, voter: voter.clone(), is_new: true, connection: None }
+        Peer {
+            peers: self.0.clone(),
+            target,
+            voter: voter.clone(),
+            is_new: true,
+            link: None,
+            bulk: None,
+            heartbeats: None,
+        }
     }
 }
 
@@ -71,32 +92,65 @@ pub(crate) struct Peer {
     voter: Voter,
     /// It is dialled where `voter` says, and not where the log or the config does.
     is_new: bool,
-    connection: Option<Arc<Connection>>,
+    /// The target's control connection.
+    link: Option<Arc<Link>>,
+    /// This peer's own connection, for entries or a snapshot.
+    bulk: Option<Link>,
+    /// Set if this peer sends heartbeats only.
+    heartbeats: Option<Heartbeats>,
 }
 
 impl Peer {
-    async fn connected(&mut self) -> Result<Arc<Connection>, RpcError> {
-        // After a move another node may listen at the old address, and keep the connection open.
-        let address = self.peers.endpoint(self.target, Some(&self.voter)).filter(|_| !self.is_new);
-        let is_current = |open: &&Arc<Connection>| {
-            !open.is_closed()
-                && address.as_ref().is_none_or(|at| open.peer() == format!("{}:{}", at.host, at.port))
+    /// The target's current address. Forgets connections to any other: another node may listen there now.
+    fn resolve(&mut self) -> Result<Endpoint, RpcError> {
+        let endpoint = match self.is_new {
+            true => self.voter.endpoint(&self.peers.listener).cloned(),
+            false => self.peers.endpoint(self.target, Some(&self.voter)),
         };
-        if let Some(connection) = self.connection.as_ref().filter(is_current) {
-            return Ok(connection.clone());
-        }
-        let dialled = match self.is_new {
-            true => self.peers.dial_at(self.target, self.voter.endpoint(&self.peers.listener)).await,
-            false => self.peers.dial(self.target, Some(&self.voter)).await,
-        };
-        let connection = Arc::new(dialled.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))?);
-        self.connection = Some(connection.clone());
-        Ok(connection)
+        let unknown = || Unreachable::from_string(format!("no address of voter {} is known", self.target));
+        let endpoint = endpoint.ok_or_else(|| RPCError::Unreachable(unknown()))?;
+        self.link.take_if(|link| !link.dialer.is_for(&endpoint.host, endpoint.port));
+        self.bulk.take_if(|link| !link.dialer.is_for(&endpoint.host, endpoint.port));
+        Ok(endpoint)
     }
 
+    fn link(&mut self) -> Result<Arc<Link>, RpcError> {
+        let endpoint = self.resolve()?;
+        Ok(self.link.get_or_insert_with(|| self.peers.link(self.target, &endpoint)).clone())
+    }
+
+    /// The connection for entries or a snapshot.
+    async fn connected(&mut self) -> Result<Arc<Connection>, RpcError> {
+        let endpoint = self.resolve()?;
+        let bulk = self.bulk.get_or_insert_with(|| self.peers.new_link(&endpoint));
+        bulk.dialer.connection().await.map_err(unreachable)
+    }
+
+    /// Sends a request on the control connection, and waits up to the election timeout for the response.
     async fn ask<R: Message + Default>(&mut self, key: i16, request: &impl Message) -> Result<R, RpcError> {
-        let connection = self.connected().await?;
-        ask(&self.peers, self.target, &connection, key, request.encode_to_vec()).await
+        let link = self.link()?;
+        // A controller that is about to become a voter has no connection yet.
+        let setup_max = self.peers.timeout * if self.is_new { SETUP_TIMEOUTS_MAX } else { 1 };
+        link.dialer.connection_within(setup_max).await.map_err(unreachable)?;
+        let body = request.encode_to_vec();
+        // Not `spawn_local`: health checks send surveys from other threads.
+        let task = net::task::spawn(async move { link.request(key, &body).await });
+        let ended = tokio::time::timeout(self.peers.timeout, task).await.map_err(unreachable)?;
+        decode(&self.peers, self.target, ended.map_err(unreachable)?.map_err(unreachable)?)
+    }
+
+    async fn heartbeat(
+        &mut self,
+        request: AppendEntriesRequest<Types>,
+        interval: Duration,
+    ) -> Result<StreamAppendResult<Types>, RpcError> {
+        let (link, body) = (self.link()?, append_message(self, &request));
+        let (peers, target, sent) = (self.peers.clone(), self.target, Sent::now(&request));
+        let exchange = async move {
+            let response = link.request(keys::APPEND_ENTRIES, &body).await.map_err(unreachable)?;
+            append_outcome(&peers, target, sent, decode(&peers, target, response)?)
+        };
+        self.heartbeats.get_or_insert_default().exchange(request.prev_log_id, interval, exchange).await
     }
 
     async fn ask_for_vote(
@@ -104,7 +158,7 @@ impl Peer {
         request: VoteRequest<Types>,
         pre_vote: bool,
     ) -> Result<VoteResponse<Types>, RpcError> {
-        let epoch = model::LeaderEpoch::new(request.vote.leader_id().term.0);
+        let epoch = LeaderEpoch::new(request.vote.leader_id().term.0);
         let message = wire_messages::VoteRequest {
             route: Some(self.peers.route_to(self.target, Some(&self.voter))),
             vote: Some(to_vote(&request.vote)),
@@ -144,12 +198,7 @@ impl Peer {
     /// Asks the controller what it has, or why it does not say. The question is a pre-vote that asks for
     /// nothing: every controller answers that, and it changes nothing there.
     pub(crate) async fn survey(&mut self) -> Result<Survey, String> {
-        let message = wire_messages::VoteRequest {
-            route: Some(self.peers.route_to(self.target, Some(&self.voter))),
-            vote: Some(wire_messages::Vote { epoch: 0, node: self.peers.node.get(), elected: false }),
-            pre_vote: true,
-            ..Default::default()
-        };
+        let message = survey_request(&self.peers, self.target, &self.voter);
         let asked = self.ask::<wire_messages::VoteResponse>(keys::VOTE, &message).await;
         let response = asked.map_err(|error| error.to_string())?;
         if let Some(refusal) = &response.refusal {
@@ -163,6 +212,15 @@ impl Peer {
     }
 }
 
+pub(super) fn survey_request(peers: &Peers, target: NodeId, voter: &Voter) -> wire_messages::VoteRequest {
+    wire_messages::VoteRequest {
+        route: Some(peers.route_to(target, Some(voter))),
+        vote: Some(wire_messages::Vote { epoch: 0, node: peers.node.get(), elected: false }),
+        pre_vote: true,
+        ..Default::default()
+    }
+}
+
 fn answer_of(node: NodeId, response: &wire_messages::VoteResponse) -> Result<Answer, ConvertError> {
     let vote = from_vote(response.vote)?;
     let leads = vote.is_committed() && voted_for(&vote) == node;
@@ -170,15 +228,28 @@ fn answer_of(node: NodeId, response: &wire_messages::VoteResponse) -> Result<Ans
     Ok(Answer { epoch: epoch_of_vote(&vote), leads, last, catching_up: response.catching_up })
 }
 
-async fn ask<R: Message + Default>(
+/// Sends entries or a part of a snapshot.
+async fn transfer<R: Message + Default>(
     peers: &Peers,
     target: NodeId,
     connection: &Connection,
     key: i16,
     body: Vec<u8>,
 ) -> Result<R, RpcError> {
-    let sent = connection.send_raw(key, keys::VERSION, &body, peers.timeout).await;
-    let response = sent.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))?;
+    let timeout = peers.timeout + Duration::from_millis(body.len() as u64 / BYTES_PER_MS_MIN);
+    let response = connection.send_raw(key, keys::VERSION, &body, timeout).await.map_err(unreachable)?;
+    decode(peers, target, response)
+}
+
+fn unreachable(error: impl std::error::Error + 'static) -> RpcError {
+    RPCError::Unreachable(Unreachable::new(&error))
+}
+
+fn decode<R: Message + Default>(
+    peers: &Peers,
+    target: NodeId,
+    response: bytes::Bytes,
+) -> Result<R, RpcError> {
     peers.note_heard(target);
     R::decode(response).map_err(|error| garbled(ConvertError::Decode(error)))
 }
@@ -215,13 +286,28 @@ fn append_message(peer: &Peer, request: &AppendEntriesRequest<Types>) -> Vec<u8>
     message.encode_to_vec()
 }
 
+/// The leader's epoch in an append request, and a time not after the request was sent.
+#[derive(Clone, Copy)]
+struct Sent(LeaderEpoch, Instant);
+
+impl Sent {
+    fn now(request: &AppendEntriesRequest<Types>) -> Self {
+        Self(epoch_of_vote(&request.vote), Instant::now())
+    }
+}
+
 fn append_outcome(
     peers: &Peers,
     target: NodeId,
+    Sent(epoch, sent): Sent,
     response: wire_messages::AppendResponse,
 ) -> Result<AppendEntriesResponse<Types>, RpcError> {
     refused(peers, target, response.refusal)?;
-    match wire_messages::Outcome::try_from(response.outcome) {
+    let outcome = wire_messages::Outcome::try_from(response.outcome);
+    if !matches!(outcome, Ok(wire_messages::Outcome::HigherVote | wire_messages::Outcome::Unknown) | Err(_)) {
+        peers.note_acknowledged(target, epoch, sent);
+    }
+    match outcome {
         Ok(wire_messages::Outcome::Success) => Ok(AppendEntriesResponse::Success),
         Ok(wire_messages::Outcome::Partial) => {
             let stored = response.stored.map(from_log_id).transpose().map_err(garbled)?;
@@ -243,21 +329,27 @@ impl RaftNetworkV2<Types> for Peer {
         request: AppendEntriesRequest<Types>,
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RpcError> {
-        let body = append_message(self, &request);
+        let (body, sent) = (append_message(self, &request), Sent::now(&request));
         let connection = self.connected().await?;
-        let response = ask(&self.peers, self.target, &connection, keys::APPEND_ENTRIES, body).await?;
-        append_outcome(&self.peers, self.target, response)
+        let response = transfer(&self.peers, self.target, &connection, keys::APPEND_ENTRIES, body).await?;
+        append_outcome(&self.peers, self.target, sent, response)
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
-        input: S,
-        _option: RPCOption,
+        mut input: S,
+        option: RPCOption,
     ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Types>, RpcError>>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
         Box::pin(async move {
+            if self.heartbeats.is_some() {
+                let Some(request) = input.next().await else {
+                    return Ok(futures_util::stream::empty().boxed());
+                };
+                return Ok(once(self.heartbeat(request, option.hard_ttl())).boxed());
+            }
             // Not connected yet: openraft sleeps off a failure when the first request is asked for, and an
             // error before that would be tried again at once, for ever.
             let pipeline = Pipeline {
@@ -348,8 +440,9 @@ impl Peer {
                 bytes: bytes.clone(),
             };
             position += bytes.len() as u64;
+            let (connection, body) = (self.connected().await?, message.encode_to_vec());
             let response: wire_messages::SnapshotResponse =
-                self.ask(keys::INSTALL_SNAPSHOT, &message).await?;
+                transfer(&self.peers, self.target, &connection, keys::INSTALL_SNAPSHOT, body).await?;
             refused(&self.peers, self.target, response.refusal)?;
             if position >= file.size || response.vote.is_some() {
                 let vote = from_vote(response.vote).map_err(garbled)?;
@@ -370,7 +463,7 @@ struct Pipeline<'s, S> {
     input: Option<S>,
     in_flight: FuturesOrdered<Pending>,
     /// What each request in flight covers: the entry before it and its last.
-    ranges: VecDeque<(Option<LogId>, Option<LogId>)>,
+    ranges: VecDeque<(Option<LogId>, Option<LogId>, Sent)>,
 }
 
 impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<'_, S> {
@@ -400,11 +493,11 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<'_, 
             None => self.connection.insert(self.peer.connected().await?).clone(),
         };
         let last = request.entries.last().map(|entry| entry.id).or(request.prev_log_id);
-        self.ranges.push_back((request.prev_log_id, last));
+        self.ranges.push_back((request.prev_log_id, last, Sent::now(request)));
         let (peers, target) = (self.peer.peers.clone(), self.peer.target);
         let body = append_message(self.peer, request);
         self.in_flight.push_back(Box::pin(async move {
-            ask(&peers, target, &connection, keys::APPEND_ENTRIES, body).await
+            transfer(&peers, target, &connection, keys::APPEND_ENTRIES, body).await
         }));
         Ok(())
     }
@@ -413,8 +506,8 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<'_, 
         &mut self,
         answer: Result<wire_messages::AppendResponse, RpcError>,
     ) -> (Result<StreamAppendResult<Types>, RpcError>, bool) {
-        let (previous, last) = self.ranges.pop_front().expect("each answer has its request");
-        match answer.and_then(|response| append_outcome(&self.peer.peers, self.peer.target, response)) {
+        let (previous, last, sent) = self.ranges.pop_front().expect("each answer has its request");
+        match answer.and_then(|response| append_outcome(&self.peer.peers, self.peer.target, sent, response)) {
             Ok(AppendEntriesResponse::Conflict) if previous.is_none() => {
                 (Err(garbled(ConvertError::Missing("entry that could conflict"))), false)
             }

@@ -1,9 +1,10 @@
 //! Raft's vocabulary to and from the wire's.
 
+use openraft::raft::AppendEntriesRequest;
 use openraft::vote::{RaftVote, leader_id_std};
 use proto::quorum as wire;
 
-use crate::raft::types::{CommittedLeaderId, LogId, Term, Vote, VoterId};
+use crate::raft::types::{CommittedLeaderId, LogId, Term, Types, Vote, VoterId};
 
 /// The highest epoch taken from a peer: elections enough must remain after it.
 const EPOCH_MAX: i32 = i32::MAX - 1_000_000;
@@ -23,6 +24,20 @@ pub(crate) enum ConvertError {
     Index(u64),
     #[error("the batches do not hold together: {0}")]
     Batches(String),
+    #[error("the leader of epoch {0} sent entries or a commit of a later epoch")]
+    LaterEpoch(i32),
+}
+
+/// Rejects a request that mixes two leaders' terms. A replication stream of openraft can outlive its leadership, and then
+/// pairs its old vote with what the next leader wrote or committed. A follower would apply its own uncommitted entries up to
+/// that commit.
+pub(super) fn check_epochs(request: &AppendEntriesRequest<Types>) -> Result<(), ConvertError> {
+    let leader = request.vote.leader_id().term;
+    let mut named = request.leader_commit.iter().chain(request.entries.last().map(|entry| &entry.id));
+    if named.any(|id| id.committed_leader_id().term > leader) {
+        return Err(ConvertError::LaterEpoch(leader.0));
+    }
+    Ok(())
 }
 
 pub(super) fn to_log_id(id: &LogId) -> wire::LogId {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::NodeId;
+use model::{LeaderEpoch, NodeId};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest};
@@ -15,7 +15,7 @@ use prost::Message;
 use proto::quorum as messages;
 use wire::api::quorum as keys;
 
-use super::convert::{ConvertError, from_optional, from_vote, to_log_id, to_vote};
+use super::convert::{ConvertError, check_epochs, from_optional, from_vote, to_log_id, to_vote};
 use super::receive::{ReceiveError, Receiving};
 use crate::applier::Machine;
 use crate::peers::{Peers, RouteError};
@@ -101,6 +101,9 @@ impl Server {
             super::announced::accept(&voters, &self.peers, message.route.unwrap_or_default(), address).await;
             return Ok(messages::VoteResponse::default());
         }
+        if let Some(last) = message.last_log_id.as_ref().filter(|last| last.epoch > 0) {
+            self.stop_if_second_quorum(message.route.as_ref(), Some(LeaderEpoch::new(last.epoch)));
+        }
         // A question that asks for nothing may come from one that the voters do not mean any more.
         let asks_for_nothing = message.pre_vote && message.vote.as_ref().is_some_and(|vote| vote.epoch == 0);
         if asks_for_nothing {
@@ -149,6 +152,7 @@ impl Server {
 
     async fn append(&self, body: Bytes) -> Result<messages::AppendResponse, ServeError> {
         let message = decode::<messages::AppendRequest>(body)?;
+        self.stop_if_second_quorum(message.route.as_ref(), None);
         let from = self.peers.check(message.route.as_ref())?;
         let vote = self.leader_of(message.vote)?;
         let previous = from_optional(message.previous)?;
@@ -162,6 +166,7 @@ impl Server {
             entries,
             leader_commit: from_optional(message.committed)?,
         };
+        check_epochs(&request)?;
         let response = self.raft.append_entries(request).await.map_err(stopped)?;
         self.peers.note_heard(from);
         self.peers.contact.note();
@@ -179,6 +184,31 @@ impl Server {
         let response = installed.map_err(|error| ServeError::Stopped(error.to_string()))?;
         self.peers.contact.note();
         Ok(messages::SnapshotResponse { refusal: None, vote: Some(to_vote(&response.vote)) })
+    }
+
+    /// Stops this node if it has been its quorum's only voter from the start, and a member of another quorum of the same
+    /// cluster treats it as a voter. The sender is a leader, or a candidate whose log ends in `candidate_epoch`.
+    fn stop_if_second_quorum(&self, route: Option<&messages::Route>, candidate_epoch: Option<LeaderEpoch>) {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let voters = &metrics.membership_config;
+        let never_changed = voters.log_id().as_ref().is_some_and(|entry| entry.index() == 0);
+        if !never_changed || !voters.membership().voter_ids().eq([self.peers.node.into()]) {
+            return;
+        }
+        // A candidate can be of this quorum: this node may have lost the entry that added it, in an earlier epoch.
+        let is_ahead = |epoch: LeaderEpoch| {
+            metrics.state == ServerState::Leader && epoch.get() >= metrics.current_term.0
+        };
+        let is_of_another = match self.peers.check_target(route) {
+            Ok(_) => candidate_epoch.is_none_or(is_ahead),
+            Err(error) => matches!(error, RouteError::MyDirectory { .. }),
+        };
+        if let Some(route) = route.filter(|_| is_of_another) {
+            let evidence =
+                format!("voter {} of this cluster's existing quorum has contacted it", route.from_node);
+            self.standing.stop_as_second_quorum(self.peers.node, &evidence);
+        }
     }
 
     /// The vote of a leader, if this voter may follow it.

@@ -6,6 +6,7 @@
 //! is a duplicate; an offset with two values is the worst of all.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -94,7 +95,16 @@ impl ProducerContext for Deliveries {
 
 /// Runs it on a fresh cluster.
 pub fn run(chaos: &Chaos) -> Result<Outcome> {
-    let mut cluster = Cluster::start(chaos.trouble.shape().with(&format!("num.partitions={PARTITIONS}")))?;
+    run_from(chaos, None)
+}
+
+/// The same on a cluster that first runs the binary `release`. Each node is upgraded to this build when it next starts.
+pub fn run_from(chaos: &Chaos, release: Option<&Path>) -> Result<Outcome> {
+    let mut cluster = Cluster::prepare(chaos.trouble.shape().with(&format!("num.partitions={PARTITIONS}")))?;
+    cluster.nodes.iter_mut().for_each(|node| node.release = release.map(Path::to_owned));
+    cluster.format()?;
+    cluster.spawn_all()?;
+    cluster.nodes.iter_mut().for_each(|node| node.release = None);
     let deliveries = Deliveries::default();
     let producer: ThreadedProducer<Deliveries> = ClientConfig::new()
         .set("bootstrap.servers", cluster.bootstrap())

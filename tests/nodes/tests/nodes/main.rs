@@ -19,6 +19,7 @@ mod intruders;
 mod large_decisions;
 mod lies;
 mod lost_logs;
+mod lost_metadata;
 mod noise;
 mod permissions;
 mod quotas;

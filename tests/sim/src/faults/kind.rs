@@ -32,6 +32,8 @@ pub enum Kind {
     PartitionClients,
     /// Every segment takes its time.
     Delay,
+    /// The nodes are 300 ms of round trip apart, and connections take as long to set up as with TLS and SCRAM.
+    SlowLinks,
     /// Segments are lost, and sent again.
     Loss,
     /// A wall clock jumps by up to an hour.
@@ -52,6 +54,8 @@ pub enum Kind {
     RollingRestart,
     /// A voter's disk dies and an empty one takes its place, after some of the others were away.
     DiskLost,
+    /// A voter's disk dies, and it leads a second quorum for a while: in runs whose voters live in the metadata log.
+    FormattedStandalone,
     /// While all nodes are down, somebody removes partition logs of one of them.
     LogsRemoved,
     /// The active controller is killed within a decision about a restarting broker: in runs with small metadata batches.
@@ -74,7 +78,7 @@ pub enum Kind {
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Self; 32] = [
+    pub const ALL: [Self; 34] = [
         Self::KillOne,
         Self::KillMajority,
         Self::KillAll,
@@ -88,6 +92,7 @@ impl Kind {
         Self::PartitionOneWay,
         Self::PartitionClients,
         Self::Delay,
+        Self::SlowLinks,
         Self::Loss,
         Self::ClockJump,
         Self::ClockDrift,
@@ -98,6 +103,7 @@ impl Kind {
         Self::BitFlip,
         Self::RollingRestart,
         Self::DiskLost,
+        Self::FormattedStandalone,
         Self::LogsRemoved,
         Self::SplitFailover,
         Self::VoterLeaves,
@@ -117,12 +123,14 @@ impl Kind {
     pub const OF_VOTERS: [Self; 3] = [Self::VoterLeaves, Self::VoterChanges, Self::VoterMoves];
 
     /// Kinds that the run's shape decides on: they are not drawn.
-    const APART: [Self; 9] = [
+    const APART: [Self; 11] = [
         Self::LogsRemoved,
         Self::SplitFailover,
         Self::VoterLeaves,
         Self::VoterChanges,
         Self::VoterMoves,
+        Self::SlowLinks,
+        Self::FormattedStandalone,
         Self::StoreAway,
         Self::StoreFails,
         Self::StoreLies,
@@ -176,6 +184,7 @@ impl Kind {
             Self::PartitionOneWay => "partition-one-way",
             Self::PartitionClients => "partition-clients",
             Self::Delay => "delay",
+            Self::SlowLinks => "slow-links",
             Self::Loss => "loss",
             Self::ClockJump => "clock-jump",
             Self::ClockDrift => "clock-drift",
@@ -186,6 +195,7 @@ impl Kind {
             Self::BitFlip => "bit-flip",
             Self::RollingRestart => "rolling-restart",
             Self::DiskLost => "disk-lost",
+            Self::FormattedStandalone => "formatted-standalone",
             Self::LogsRemoved => "logs-removed",
             Self::SplitFailover => "split-failover",
             Self::VoterLeaves => "voter-leaves",

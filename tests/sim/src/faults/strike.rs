@@ -58,6 +58,7 @@ impl Nemesis {
             Kind::PowerOne
             | Kind::SyncFails
             | Kind::DiskLost
+            | Kind::FormattedStandalone
             | Kind::LogsRemoved
             | Kind::VoterLeaves
             | Kind::VoterChanges => {
@@ -66,7 +67,10 @@ impl Nemesis {
                 if !self.deficient.is_empty() || self.flipped {
                     return None;
                 }
-                let votes = matches!(kind, Kind::DiskLost | Kind::VoterLeaves | Kind::VoterChanges);
+                let votes = matches!(
+                    kind,
+                    Kind::DiskLost | Kind::FormattedStandalone | Kind::VoterLeaves | Kind::VoterChanges
+                );
                 one(if votes { self.one_voter() } else { self.one() })
             }
             Kind::PowerMany => {
@@ -78,9 +82,12 @@ impl Nemesis {
             }
             Kind::VoterMoves => one(self.one_voter()),
             Kind::RollingRestart => Some(self.running()),
-            Kind::PartitionRing | Kind::Delay | Kind::Loss | Kind::Stall | Kind::StoreFails => {
-                Some(Vec::new())
-            }
+            Kind::PartitionRing
+            | Kind::Delay
+            | Kind::SlowLinks
+            | Kind::Loss
+            | Kind::Stall
+            | Kind::StoreFails => Some(Vec::new()),
             Kind::StoreLies => Some(Vec::new()),
             // The first broker that uploads decides which location is the right one.
             Kind::StoreMisplaced if !crate::stored::is_bound(&self.cluster) => None,
@@ -196,6 +203,12 @@ impl Nemesis {
                 if stopped { String::new() } else { "killed, as it did not stop".to_owned() }
             }
             Kind::DiskLost => self.lose_disk(node).await,
+            Kind::FormattedStandalone if !self.may_lose_disk() => return None,
+            Kind::FormattedStandalone => {
+                self.harms(node, Harm::DiskLost, None);
+                self.watch.borrow_mut().lost_directory(self.key(node));
+                self.format_standalone(node).await
+            }
             Kind::LogsRemoved => self.remove_logs(node).await,
             Kind::SplitFailover => self.interrupt_decisions(node).await,
             Kind::VoterLeaves => self.remove_voter(node).await?,
@@ -210,7 +223,12 @@ impl Nemesis {
                 String::new()
             }
             Kind::StoreLies => return None,
-            Kind::PartitionRing | Kind::Delay | Kind::Loss | Kind::Stall | Kind::StoreFails => return None,
+            Kind::PartitionRing
+            | Kind::Delay
+            | Kind::SlowLinks
+            | Kind::Loss
+            | Kind::Stall
+            | Kind::StoreFails => return None,
         };
         Some(detail)
     }
@@ -319,6 +337,7 @@ impl Nemesis {
     fn strike_all(&mut self, kind: Kind) -> Option<String> {
         match kind {
             Kind::Delay => self.cluster.network.quality_all(SLOW),
+            Kind::SlowLinks => self.cluster.spread_across_regions(),
             Kind::Loss => self.cluster.network.quality_all(LOSSY),
             Kind::StoreFails => self.cluster.store.set_unsound(true),
             Kind::StoreLies => self.cluster.store.set_lying(true),
@@ -374,7 +393,7 @@ impl Nemesis {
             Kind::PartitionOne | Kind::PartitionOneWay | Kind::PartitionClients | Kind::PartitionRing => {
                 self.cluster.network.heal_links();
             }
-            Kind::Delay | Kind::Loss => self.cluster.network.reset_quality(),
+            Kind::Delay | Kind::SlowLinks | Kind::Loss => self.cluster.network.reset_quality(),
             Kind::StoreFails => self.cluster.store.set_unsound(false),
             Kind::StoreLies => self.cluster.store.set_lying(false),
             _ => {}

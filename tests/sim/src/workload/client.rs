@@ -162,6 +162,7 @@ impl Client {
             client_id: options.name.clone(),
             connect_timeout: CONNECT_TIMEOUT,
             response_bytes_max: RESPONSE_BYTES_MAX,
+            ..ConnectOptions::default()
         };
         Self {
             name: options.name,

@@ -17,6 +17,7 @@ mod world;
 
 use std::future::poll_fn;
 use std::pin::pin;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
@@ -78,6 +79,8 @@ pub struct SimNetwork {
 /// The world behind its lock.
 struct Shared {
     world: Mutex<World>,
+    /// Round trips that a connection needs after TCP's handshake.
+    setup_round_trips: AtomicU32,
 }
 
 impl Shared {
@@ -98,7 +101,12 @@ impl Shared {
 impl SimNetwork {
     /// A network without hosts. Its links are all of `quality` until told otherwise.
     pub fn new(seed: u64, quality: LinkQuality) -> Self {
-        Self { shared: Arc::new(Shared { world: Mutex::new(World::new(seed, quality)) }) }
+        Self {
+            shared: Arc::new(Shared {
+                world: Mutex::new(World::new(seed, quality)),
+                setup_round_trips: 0.into(),
+            }),
+        }
     }
 
     /// Carries what is sent, for as long as it is polled. Nothing moves without it.
@@ -189,9 +197,15 @@ impl SimNetwork {
         self.shared.with(|world| world.set_quality_all(quality));
     }
 
+    /// Until the quality is reset, a connection takes so many more round trips to set up, as with TLS and SASL.
+    pub fn set_setup_round_trips(&self, count: u32) {
+        self.shared.setup_round_trips.store(count, Ordering::Relaxed);
+    }
+
     /// All links are again as they were when the network was made, but for those that are cut.
     pub fn reset_quality(&self) {
         self.shared.with(World::reset_quality);
+        self.set_setup_round_trips(0);
     }
 
     /// Undoes every cut and every change of quality.

@@ -6,12 +6,15 @@
 //!
 //! A question that stays open for most of the time allowed is asked again over a new connection:
 //! what was lost with a cut link is sent again the later, the longer the cut was.
+//!
+//! Setting up a connection can take longer than the session on a slow link. When a broker that was responding closes
+//! the connection, the time that the last setup took is therefore not counted as silence.
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use net::{ConnectOptions, Connection, Network};
+use net::{ConnectError, ConnectOptions, Connection, Dialer, Network, SendError};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 use wire::messages::ApiVersionsRequest;
@@ -25,7 +28,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 const LOST_PAUSE: Duration = Duration::from_millis(5);
 /// The longest wait that is counted in one piece.
 const SLICE: Duration = Duration::from_millis(500);
-/// A dial that takes longer is tried again.
+/// The longest wait for a connection at one time. Its setup continues meanwhile.
 const DIAL_MAX: Duration = Duration::from_secs(1);
 /// Silence shorter than this says nothing, whatever is configured.
 const SILENCE_MIN: Duration = Duration::from_secs(1);
@@ -74,10 +77,10 @@ impl Vitals {
 }
 
 pub(super) struct Look {
-    network: Arc<dyn Network>,
-    options: ConnectOptions,
-    watched: Watched,
+    dialer: Arc<Dialer>,
     silence_max: Duration,
+    /// Added to `silence_max` while a connection that the broker closed is replaced.
+    reconnect_grace: Duration,
     vitals: Arc<Vitals>,
     was_connected: bool,
     /// Time since the last answer; `None` before the first.
@@ -92,9 +95,22 @@ impl Look {
         silence_max: Duration,
         vitals: Arc<Vitals>,
     ) -> Self {
-        let options = ConnectOptions { client_id, connect_timeout: DIAL_MAX, response_bytes_max: BYTES_MAX };
+        let options = ConnectOptions {
+            client_id,
+            connect_timeout: DIAL_MAX,
+            response_bytes_max: BYTES_MAX,
+            ..ConnectOptions::default()
+        };
+        let dialer = Arc::new(Dialer::new(network, &watched.host, watched.port, options));
         let silence_max = silence_max.max(SILENCE_MIN);
-        Self { network, options, watched, silence_max, vitals, was_connected: false, silence: None }
+        Self {
+            dialer,
+            silence_max,
+            reconnect_grace: Duration::ZERO,
+            vitals,
+            was_connected: false,
+            silence: None,
+        }
     }
 
     /// Looks until it is dropped.
@@ -102,12 +118,11 @@ impl Look {
         let mut pause = LOST_PAUSE;
         loop {
             self.judge();
-            let (network, options) = (self.network.clone(), self.options.clone());
-            let Watched { host, port, .. } = self.watched.clone();
-            match self.counted(Connection::connect(network.as_ref(), &host, port, &options)).await {
+            let dialer = self.dialer.clone();
+            match self.counted(dialer.connection()).await {
                 Ok(connection) => {
                     self.was_connected = true;
-                    let was_answered = self.ask(&connection).await;
+                    let was_answered = self.ask(connection).await;
                     pause = if was_answered { LOST_PAUSE } else { (pause * 2).min(PAUSE) };
                     self.counted(sleep(pause)).await;
                 }
@@ -115,26 +130,34 @@ impl Look {
                     self.vitals.set(if self.was_connected { Vital::Gone } else { Vital::NeverMet });
                     sleep(PAUSE).await;
                 }
+                Err(ConnectError::TimedOut { .. }) => {}
                 Err(_) => self.counted(sleep(PAUSE)).await,
             }
         }
     }
 
-    /// Asks over `connection` for as long as there are answers. False when there was none.
-    async fn ask(&mut self, connection: &Connection) -> bool {
+    /// Probes until the connection fails. Returns whether any probe got a response.
+    async fn ask(&mut self, mut connection: Arc<Connection>) -> bool {
         let patience = self.silence_max * 3 / 4;
         let mut was_answered = false;
-        while self.counted(connection.send(VERSION, ApiVersionsRequest::default(), patience)).await.is_ok() {
-            self.silence = Some(Duration::ZERO);
+        loop {
+            match self.counted(connection.send(VERSION, ApiVersionsRequest::default(), patience)).await {
+                Ok(_) => {}
+                Err(SendError::Closed { .. }) if was_answered => break,
+                Err(_) => return was_answered,
+            }
+            (self.silence, self.reconnect_grace) = (Some(Duration::ZERO), Duration::ZERO);
             self.vitals.set(Vital::Answers);
             was_answered = true;
             // A dying process closes its connections: no need to wait until it is asked again.
-            let closed = self.counted(timeout(PAUSE, connection.closed())).await;
-            if closed.is_ok() {
+            if self.counted(timeout(PAUSE, connection.closed())).await.is_ok() {
                 break;
             }
+            // The dialer replaces a connection before its authentication expires.
+            connection = self.dialer.connection_within(Duration::ZERO).await.unwrap_or(connection);
         }
-        was_answered
+        self.reconnect_grace = self.dialer.setup_time();
+        true
     }
 
     /// Awaits `done` and adds what that takes to the silence.
@@ -154,7 +177,7 @@ impl Look {
     }
 
     fn judge(&self) {
-        if self.silence.is_some_and(|silence| silence >= self.silence_max) {
+        if self.silence.is_some_and(|silence| silence >= self.silence_max + self.reconnect_grace) {
             self.vitals.set(Vital::Silent);
         }
     }

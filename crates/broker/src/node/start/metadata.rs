@@ -1,7 +1,8 @@
 //! Opening the metadata log: as a voter, or as an observer of the voters.
 
+use log::partition_metadata;
 use membership::{Readers, Replay};
-use model::DirectoryId;
+use model::{DirectoryId, METADATA_TOPIC};
 use quorum::{
     ControllerSource, Endpoint, Observer, ObserverOptions, Quorum, QuorumOptions, QuorumStatus, VoterSource,
 };
@@ -19,6 +20,32 @@ pub(super) struct Metadata {
 }
 
 impl Starting {
+    /// A sole voter with an empty metadata log elects itself, and its broker would then set every partition aside as stray.
+    /// Directories that cannot be read are reported later in the start.
+    pub(super) fn check_new_quorum_has_no_partitions(&self) -> Result<(), StartError> {
+        let (disk, config) = (self.options.disk.as_ref(), &self.config);
+        let is_combined = config.roles.is_controller() && config.roles.is_broker();
+        if !is_combined || !quorum::format::is_unused(disk, &config.metadata_log_dir).unwrap_or(false) {
+            return Ok(());
+        }
+        let formatted = quorum::format::read_voters(disk, &config.metadata_log_dir).ok().flatten();
+        if formatted.unwrap_or_else(|| parts::voters(config)).0.len() != 1 {
+            return Ok(());
+        }
+        for dir in &config.log_dirs {
+            for entry in disk.list(dir).unwrap_or_default() {
+                let has_index =
+                    entry.name.rsplit_once('-').is_some_and(|(_, index)| index.parse::<u32>().is_ok());
+                let path = dir.join(&entry.name);
+                let has_topic_id = || disk.exists(&path.join(partition_metadata::FILE_NAME)).unwrap_or(false);
+                if entry.is_dir && has_index && !entry.name.starts_with(METADATA_TOPIC) && has_topic_id() {
+                    return Err(StartError::PartitionsWithoutMetadata(path));
+                }
+            }
+        }
+        Ok(())
+    }
+
     pub(super) async fn open_metadata(&mut self) -> Result<Metadata, StartError> {
         let (replay, readers) = Replay::new();
         let threads = self.options.blocking.has_threads();

@@ -5,14 +5,20 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use net::{Halves, Listener, Network, Stream, WriteHalf};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Instant, sleep};
 
 use super::Shared;
 use super::hosts::Bound;
+
+/// A handshake that took longer was retransmitted, which says nothing about the round trips after it.
+const ROUND_TRIP_MAX: Duration = Duration::from_millis(400);
 
 /// One process's view of the network.
 #[derive(Clone)]
@@ -42,10 +48,15 @@ impl Network for SimHost {
     }
 
     async fn connect(&self, host: &str, port: u16) -> io::Result<Box<dyn Stream>> {
+        let begun = Instant::now();
         let dialled = self.shared.with(|world| world.dial(self.host, self.process, host, port))?;
         // From here on it is let go of when the caller gives up.
         let stream = self.stream(dialled.connection, 0, dialled.near, dialled.far);
         poll_fn(|cx| self.shared.with(|world| world.connected(dialled.connection, cx))).await?;
+        let more = self.shared.setup_round_trips.load(Ordering::Relaxed);
+        if more > 0 {
+            sleep(begun.elapsed().min(ROUND_TRIP_MAX) * more).await;
+        }
         Ok(Box::new(stream))
     }
 }

@@ -1,0 +1,60 @@
+//! The only controller comes back without its metadata log. No partition may be set aside because of that.
+
+use std::path::Path;
+use std::time::Duration;
+
+use log::Disk;
+
+use crate::support::records::{batch, check_led, create_on, fetch, leader, produce};
+use crate::support::{Cluster, formatted, run};
+
+#[test]
+fn a_broker_keeps_its_partitions_until_the_real_controller_is_back() {
+    run(async {
+        let mut cluster = Cluster::start_with(1, 2).await;
+        let client = cluster.client(2).await;
+        create_on(&client, "t", &[2], &[]).await;
+        check_led(&client, "t", "2 [2]").await;
+        assert_eq!(produce(&client, "t", -1, batch(&["a"], None)).await, Ok(0));
+        cluster.stop(2).await;
+        cluster.stop(1).await;
+        let real = cluster.disk(1).copied();
+        cluster.insert(1, formatted(1));
+        // Each start raises the epoch and lengthens the log, in the end past the real ones.
+        for _ in 0..6 {
+            cluster.boot(1).await;
+            cluster.ready(1).await;
+            cluster.boot(2).await;
+            tokio::time::sleep(Duration::from_secs(5)).await;
+            assert!(!cluster.node(2).is_serving());
+            assert!(cluster.disk(2).exists(Path::new("/data/t-0")).expect("memory"));
+            cluster.stop(2).await;
+            cluster.stop(1).await;
+        }
+        cluster.insert(1, real);
+        cluster.boot(1).await;
+        cluster.boot(2).await;
+        cluster.ready(2).await;
+        let client = cluster.client(2).await;
+        check_led(&client, "t", "2 [2]").await;
+        let (_, id) = leader(&client, "t").await;
+        assert_eq!(fetch(&client, id, 0, 0).await, "@0 a hw=1");
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_sole_voter_with_partitions_does_not_start_an_empty_metadata_log() {
+    run(async {
+        let mut cluster = Cluster::start(1).await;
+        let client = cluster.client(1).await;
+        create_on(&client, "t", &[1], &[]).await;
+        check_led(&client, "t", "1 [1]").await;
+        cluster.stop(1).await;
+        cluster.disk(1).remove_dir_all(Path::new("/data/__cluster_metadata-0")).expect("it is there");
+        for _ in 0..2 {
+            let refusal = cluster.try_boot(1).await.expect_err("it must not start");
+            assert!(refusal.contains("/data/t-0 is a partition of an existing cluster"), "{refusal}");
+        }
+    });
+}
