@@ -44,12 +44,13 @@ pub fn judge(
     removal_failed: Option<Millis>,
     wish: Wish,
 ) -> Vec<String> {
-    if !wish.is_tiered {
-        let records = objects.iter().filter(|object| matches!(object.name.parse(), Ok(Name::Segment(_))));
+    let is_segment = |object: &&Object<'_>| matches!(object.name.parse(), Ok(Name::Segment(_)));
+    let kept: Vec<_> = objects.iter().filter(|object| !wish.is_tiered && is_segment(object)).collect();
+    if !kept.is_empty() {
         let told = |object: &Object<'_>| {
             format!("remote storage: {partition}: kept is {}, though it is not tiered any more", object.name)
         };
-        return records.map(told).collect();
+        return kept.into_iter().map(told).collect();
     }
     let manifests = objects.iter().filter_map(|object| match object.name.parse() {
         Ok(Name::Manifest(generation)) if !generation.is_beginning() => Some((generation, object)),
@@ -65,7 +66,7 @@ pub fn judge(
     let mut violations = missing(&manifest, objects);
     let deleted = manifest.segments().iter().filter(|segment| segment.end <= wish.gone);
     violations.extend(deleted.map(|segment| format!("kept is {}, which was deleted", segment.id)));
-    if removal_failed.is_none_or(|failed| failed < written.at) {
+    if wish.is_tiered && removal_failed.is_none_or(|failed| failed < written.at) {
         let is_older = |object: &&Object<'_>| object.at <= written.at;
         let left = objects.iter().filter(is_older).filter(|object| !is_named(object.name, newest, &manifest));
         let left = left.filter(|object| !is_spared(object.name, objects, &manifest));
@@ -151,7 +152,7 @@ mod tests {
         check_with(Wish { is_tiered: true, gone: Offset::new(5) }, &there, None, &[&deleted]);
         let off = Wish { is_tiered: false, gone: Offset::ZERO };
         check_with(off, &there, None, &[&format!("kept is {SEGMENT}, though it is not tiered any more")]);
-        check_with(off, &[], None, &[]);
+        check_with(off, &[], None, &[&format!("beside {NEWEST} missing is {SEGMENT}")]);
     }
 
     #[test]
