@@ -168,8 +168,13 @@ impl Peers {
 
     /// Whether `node` acknowledged a request of `epoch` that was sent within the election timeout.
     pub(crate) fn has_acknowledged(&self, node: NodeId, epoch: LeaderEpoch) -> bool {
+        self.last_acknowledged(node, epoch).is_some_and(|sent| sent.elapsed() < self.timeout)
+    }
+
+    /// The send time of the latest append or heartbeat of `epoch` that `node` acknowledged.
+    pub(crate) fn last_acknowledged(&self, node: NodeId, epoch: LeaderEpoch) -> Option<Instant> {
         let acknowledged = self.acknowledged.lock().expect("no holder of this lock panics");
-        acknowledged.get(&node).is_some_and(|(of, sent)| *of == epoch && sent.elapsed() < self.timeout)
+        acknowledged.get(&node).filter(|(of, _)| *of == epoch).map(|(_, sent)| *sent)
     }
 
     /// The leader of `epoch` is proved dead: votes may be asked for without waiting for its lease.

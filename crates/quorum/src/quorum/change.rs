@@ -177,7 +177,8 @@ impl Changer {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let is_alive = |id: &NodeId| {
-            *id == self.peers.node || since_acked(&metrics, *id).is_some_and(|age| age <= since.elapsed())
+            *id == self.peers.node
+                || since_acked(&metrics, &self.peers, *id).is_some_and(|age| age <= since.elapsed())
         };
         voters.0.keys().copied().filter(is_alive).collect()
     }

@@ -14,6 +14,7 @@ use openraft::async_runtime::Instant as _;
 use openraft::metrics::RaftMetrics;
 use tokio::time::Instant;
 
+use crate::peers::Peers;
 use crate::raft::types::{Types, VoterId};
 
 /// An observer that was not heard for so long is no longer described; Kafka's own span.
@@ -107,9 +108,12 @@ impl CatchUp {
 }
 
 /// The time since this leader sent the latest request that `node` acknowledged.
-pub(super) fn since_acked(metrics: &RaftMetrics<Types>, node: NodeId) -> Option<Duration> {
+pub(super) fn since_acked(metrics: &RaftMetrics<Types>, peers: &Peers, node: NodeId) -> Option<Duration> {
     let sent = (*metrics.heartbeat.as_ref()?.get(&VoterId::from(node))?)?;
-    Some(sent.into_inner().elapsed())
+    let credited = sent.into_inner().elapsed();
+    // On a slow link openraft credits a late response to a newer heartbeat (`transport::heartbeat`).
+    let actual = peers.last_acknowledged(node, LeaderEpoch::new(metrics.current_term.0));
+    Some(actual.map_or(credited, |actual| actual.elapsed().max(credited)))
 }
 
 #[cfg(test)]

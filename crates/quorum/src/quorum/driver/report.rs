@@ -47,7 +47,9 @@ impl Driver {
         progress.voters.retain(|id, _| replication.contains_key(&VoterId::from(*id)));
         let committed = metrics.last_applied.as_ref().map(LogId::index);
         for (id, matched) in replication {
-            if let Some(acked) = since_acked(metrics, id.node()).and_then(|age| now.checked_sub(age)) {
+            if let Some(acked) =
+                since_acked(metrics, &self.peers, id.node()).and_then(|age| now.checked_sub(age))
+            {
                 let matched = matched.as_ref().map(LogId::index);
                 progress.voters.entry(id.node()).or_default().note(matched, committed, acked);
             }
@@ -129,7 +131,7 @@ impl Driver {
         let heard = self.peers.last_heard(id);
         // For a voter that was down at the election, the last contact before it is the best that is known.
         let earlier = heard.filter(|heard| progress.is_some_and(|progress| *heard <= progress.elected_at));
-        let acked = since_acked(metrics, id).map(|age| before(now, age));
+        let acked = since_acked(metrics, &self.peers, id).map(|age| before(now, age));
         let last_fetch = if Mutant::RejectingVoterInSync.is_planted() { heard } else { acked.or(earlier) };
         let caught_up = progress.and_then(|progress| progress.voters.get(&id)?.last);
         let last_caught_up = caught_up.map(|at| before(now, at.elapsed()));
@@ -143,7 +145,7 @@ impl Driver {
         let is_later = |age: Duration| {
             age < fetcher.last_fetch.elapsed() || age < fetcher.first_fetch.elapsed().min(silence_max)
         };
-        id == self.shared.node || since_acked(metrics, id).is_some_and(is_later)
+        id == self.shared.node || since_acked(metrics, &self.peers, id).is_some_and(is_later)
     }
 }
 
