@@ -26,7 +26,7 @@ pub fn handle(
     if let Some(code) = beyond::expected(request).and_then(|whom| misled(context, &whom)) {
         return ApiVersionsResponse::default().with_error_code(code.code());
     }
-    if context.pushes.are_wanted() && asker.version >= NAMES_FROM {
+    if asker.version >= NAMES_FROM {
         asker.peer.line.introduce(&request.client_software_name, &request.client_software_version);
     }
     let versioned = context.published.get();
