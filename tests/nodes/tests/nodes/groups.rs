@@ -11,8 +11,9 @@ use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, Offset
 use wire::messages::offset_commit_response::OffsetCommitResponsePartition;
 use wire::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use wire::messages::{
-    Bytes, DeleteGroupsRequest, DeleteTopicsRequest, DescribeGroupsRequest, GroupId, HeartbeatRequest,
-    ListGroupsRequest, MetadataRequest, OffsetCommitRequest, OffsetFetchRequest, ResponseKind, text, topic,
+    ApiVersionsRequest, Bytes, ConsumerGroupHeartbeatRequest, DeleteGroupsRequest, DeleteTopicsRequest,
+    DescribeGroupsRequest, GroupId, HeartbeatRequest, ListGroupsRequest, MetadataRequest,
+    OffsetCommitRequest, OffsetFetchRequest, ResponseKind, text, topic,
 };
 
 use crate::support::groups::{Group, find};
@@ -48,6 +49,38 @@ fn a_member_joins_is_heard_commits_and_reads_back_what_it_committed() {
         assert_eq!(group.leave(&cluster).await, ErrorCode::None);
         assert_eq!(group.heartbeat(&cluster).await, ErrorCode::UnknownMemberId);
         assert_eq!(group.offsets(&cluster, "t", &[0, 1, 2]).await, "5 -1 7");
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_distant_consumer_keeps_the_configured_heartbeat_interval() {
+    run(async {
+        let (cluster, _client) = started(1, FEW_ON_ONE).await;
+        // Loads the coordinator.
+        Group::new("g").join(&cluster).await;
+        for (group, round_trip_ms, is_shortened) in [("near", 1, true), ("far", 1_200, false)] {
+            let client = cluster.client(1).await;
+            let software = ApiVersionsRequest::default()
+                .with_client_software_name(text("librdkafka"))
+                .with_client_software_version(text("2.12.1"));
+            client.ask(3, software).await;
+            tokio::time::sleep(Duration::from_millis(round_trip_ms)).await;
+            let join = ConsumerGroupHeartbeatRequest::default()
+                .with_group_id(GroupId(text(group)))
+                .with_member_id(text("m"))
+                .with_rebalance_timeout_ms(10_000)
+                .with_subscribed_topic_names(Some(vec![topic("t")]))
+                .with_topic_partitions(Some(Vec::new()));
+            let ResponseKind::ConsumerGroupHeartbeat(joined) = client.ask(1, join).await else {
+                panic!("not a heartbeat response")
+            };
+            assert_eq!(
+                (joined.error_code, joined.heartbeat_interval_ms < 5_000),
+                (0, is_shortened),
+                "{group}"
+            );
+        }
         cluster.stop_all().await;
     });
 }
