@@ -34,7 +34,12 @@ pub fn of_clients(ledger: &Ledger, seen: FaultsSeen, faults: &FaultLog) -> Vec<S
     violations.extend(ledger.renewed.judge(&promise, &offsets_partition()));
     violations.extend(ledger.keyed.judge(&promise, &decisions_partition(), tombstone_retention(faults)));
     violations.extend(ledger.trimmed.judge(&promise));
-    violations.extend(ledger.shares.judge(&promise, &states_partition(), &ledger.history));
+    violations.extend(ledger.shares.judge(
+        &promise,
+        &states_partition(),
+        &offsets_partition(),
+        &ledger.history,
+    ));
     let judged = promise.judge(&anomalies::find(&ledger.history, &promise));
     if judged.is_clean() {
         return violations;

@@ -10,7 +10,8 @@
 //! - **unburied**: the dead-letter topic never gets what was rejected while all was at rest.
 //!
 //! A leader that was replaced and has yet to hear of it gives away what others have done with since, as in Kafka.
-//! A legal loss in the partition, or in that of the group's states, excuses what it touches.
+//! A legal loss in the partition, or in that of the group's states, excuses what it touches. A group that lost its own
+//! records initializes its states again, as in Kafka, and faults can delay that until all is at rest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -241,8 +242,15 @@ impl ShareHistory {
         (self.deliveries.len() as u64, again as u64, taken as u64)
     }
 
-    /// What must not be; `states` is the partition that holds what the group did, and `history` what others read.
-    pub fn judge(&self, promise: &Promise, states: &TopicPartition, history: &History) -> Vec<String> {
-        rules::judge(self, promise, states, history)
+    /// What must not be; `states` is the partition that holds what the group did, `groups` the one that holds the group
+    /// itself, and `history` what others read.
+    pub fn judge(
+        &self,
+        promise: &Promise,
+        states: &TopicPartition,
+        groups: &TopicPartition,
+        history: &History,
+    ) -> Vec<String> {
+        rules::judge(self, promise, states, groups, history)
     }
 }

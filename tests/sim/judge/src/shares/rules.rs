@@ -30,6 +30,7 @@ pub(super) fn judge(
     history: &ShareHistory,
     promise: &Promise,
     states: &TopicPartition,
+    groups: &TopicPartition,
     read: &History,
 ) -> Vec<String> {
     let log = finally_read(read);
@@ -44,7 +45,12 @@ pub(super) fn judge(
         }
     }
     let partitions = deliveries.keys().map(|(partition, _)| *partition).chain(&history.read);
-    let of_states = promise.losses(states);
+    let until_rest = |loss: Span| {
+        let until = loss.until.map(|end| history.rests.map_or(end, |rests| end.max(rests.at())));
+        Span { until, ..loss }
+    };
+    let mut of_states = promise.losses(states);
+    of_states.extend(promise.losses(groups).into_iter().map(until_rest));
     let mut losses: BTreeMap<&TopicPartition, Vec<Span>> = BTreeMap::new();
     for partition in partitions {
         losses.entry(partition).or_insert_with(|| [promise.losses(partition), of_states.clone()].concat());

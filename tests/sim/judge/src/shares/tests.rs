@@ -95,7 +95,12 @@ fn log(values: &[u64]) -> History {
 }
 
 fn kinds(script: &str, promise: &Promise) -> Vec<String> {
-    let violations = history(script).judge(promise, &partition("__share_group_state"), &log(&[100, 101]));
+    let violations = history(script).judge(
+        promise,
+        &partition("__share_group_state"),
+        &partition("__consumer_offsets"),
+        &log(&[100, 101]),
+    );
     let kind =
         |told: &String| told.trim_start_matches("shares: ").split(" on ").next().expect("one").to_owned();
     violations.iter().map(kind).collect()
@@ -158,7 +163,12 @@ fn a_record_in_an_added_partition_is_delivered() {
 fn what_comes_is_what_lies_there() {
     let check_log = |values: &[u64], kind: &str| {
         let history = history("a asks; a gets 1 5; end");
-        let told = history.judge(&Promise::default(), &partition("__share_group_state"), &log(values));
+        let told = history.judge(
+            &Promise::default(),
+            &partition("__share_group_state"),
+            &partition("__consumer_offsets"),
+            &log(values),
+        );
         assert_eq!(told.iter().any(|told| told.contains("other on")), kind == "other", "{told:?}");
     };
     check_log(&[100, 101], "same");
@@ -185,4 +195,18 @@ fn what_may_be_lost_is_excused() {
         assert!(!kinds(script, &Promise::default()).is_empty());
         assert_eq!(kinds(script, &promise), [""; 0], "{script}");
     }
+}
+
+#[test]
+fn a_group_that_lost_its_records_may_start_again_until_all_is_at_rest() {
+    let harmed = Harmed {
+        node: NodeId::new(1),
+        harm: Harm::PowerLost,
+        partition: Some(partition("__consumer_offsets")),
+        span: Span { from: Millis::new(1), until: Some(Millis::new(2)) },
+    };
+    let promise = Promise::new(FaultsSeen { harms: vec![harmed], ..FaultsSeen::default() }, BTreeMap::new());
+    let (done, again) = ("a asks; a gets 0 1; a accepts 0; a hears ok", "b asks; b gets 0 1");
+    assert_eq!(kinds(&format!("{done}; rests; {again}"), &promise), [""; 0]);
+    assert_eq!(kinds(&format!("rests; {done}; {again}"), &promise), ["again"]);
 }
