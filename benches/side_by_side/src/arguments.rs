@@ -1,6 +1,7 @@
 //! Command-line arguments.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
@@ -21,9 +22,12 @@ pub struct Arguments {
     /// Run a tenth of each workload, in one round.
     #[arg(long)]
     pub short: bool,
-    /// Number of runs per server; results are medians. Defaults to 3, or 1 with --short.
+    /// Number of runs per server; results are medians with their range. Defaults to 3, or 1 with --short.
     #[arg(long)]
     pub rounds: Option<usize>,
+    /// Time limit of each warm-up. Defaults to 120, or 3 with --short.
+    #[arg(long, value_name = "SECONDS")]
+    warm_up_max: Option<u64>,
     /// Servers to measure.
     #[arg(long, value_delimiter = ',', default_value = "kafka,kastle,floor")]
     servers: Vec<ServerKind>,
@@ -36,12 +40,21 @@ pub struct Arguments {
     /// Directory for the servers' data, which is deleted at the end. Defaults to `target/side_by_side`.
     #[arg(long)]
     pub dir: Option<PathBuf>,
-    /// Include the slow scenarios with 50,000 partitions.
+    /// Include the slow scenarios with 50,000 partitions, and Kafka in `sparse`.
     #[arg(long)]
     pub huge: bool,
     /// Print JSON instead of a table.
     #[arg(long)]
     pub json: bool,
+    /// Also write the JSON to this file, and update it during the run.
+    #[arg(long, value_name = "FILE")]
+    pub save: Option<PathBuf>,
+    /// Measure nothing, and report the results in this JSON file. Can be repeated to add further rounds.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["scenarios", "list", "short", "rounds", "servers", "baseline"])]
+    pub from: Vec<PathBuf>,
+    /// Write the plot of `latency-curve` to this SVG file.
+    #[arg(long, value_name = "FILE")]
+    pub plot: Option<PathBuf>,
     /// An internal subcommand.
     #[command(subcommand)]
     pub part: Option<InternalCommand>,
@@ -70,7 +83,8 @@ impl Arguments {
 
     /// Returns the workload size.
     pub fn scale(&self) -> Scale {
-        Scale { short: self.short, value_bytes: self.value_bytes }
+        let warm_up_max = Duration::from_secs(self.warm_up_max.unwrap_or(if self.short { 3 } else { 120 }));
+        Scale { short: self.short, value_bytes: self.value_bytes, warm_up_max }
     }
 
     /// Returns the number of rounds.

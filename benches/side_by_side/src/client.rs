@@ -1,4 +1,4 @@
-//! A blocking client for setup and control requests: topics, metadata and the quorum.
+//! A blocking client for setup and control requests: topics, metadata, offsets and the quorum.
 //!
 //! `wire` encodes the requests and decodes the responses, one at a time. The produce and fetch load does not
 //! use this client.
@@ -7,13 +7,17 @@ use std::io::{Read, Write};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use model::{ErrorCode, ProducerEpoch, ProducerId};
+use records::batch::BatchProducer;
 use wire::api::ApiKey;
 use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use wire::messages::metadata_request::MetadataRequestTopic;
 use wire::messages::{
-    BrokerId, CreateTopicsRequest, DeleteTopicsRequest, DescribeQuorumRequest, ListOffsetsRequest,
-    MetadataRequest, MetadataResponse, RequestKind, ResponseKind, text, topic,
+    BrokerId, CreateTopicsRequest, DeleteTopicsRequest, DescribeQuorumRequest,
+    IncrementalAlterConfigsRequest, InitProducerIdRequest, ListOffsetsRequest, MetadataRequest,
+    MetadataResponse, RequestKind, ResponseKind, text, topic,
 };
 
 use crate::load::stream::{LoadStream, dial};
@@ -27,6 +31,9 @@ const CREATE_TOPICS: i16 = 7;
 const DELETE_TOPICS: i16 = 5;
 const DESCRIBE_QUORUM: i16 = 2;
 const LIST_OFFSETS: i16 = 5;
+const ALTER_CONFIGS: i16 = 1;
+const INIT_PRODUCER_ID: i16 = 4;
+const RESOURCE_TOPIC: i8 = 2;
 
 /// Limit on the size of a response.
 pub const RESPONSE_BYTES_MAX: usize = 256 << 20;
@@ -117,6 +124,42 @@ impl ControlClient {
         failed.map_or(Ok(()), |topic| bail!("{name} was not deleted: error {}", topic.error_code))
     }
 
+    /// Sets one config of a topic.
+    pub fn set_topic_config(&mut self, name: &str, key: &str, value: &str) -> Result<()> {
+        let config = AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)));
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(RESOURCE_TOPIC)
+            .with_resource_name(text(name))
+            .with_configs(vec![config]);
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        let ResponseKind::IncrementalAlterConfigs(response) = self.call(ALTER_CONFIGS, request)? else {
+            bail!("unexpected response to IncrementalAlterConfigs");
+        };
+        let failed = response.responses.iter().find(|resource| resource.error_code != 0);
+        ensure!(failed.is_none(), "cannot set {key} of {name}: {failed:?}");
+        Ok(())
+    }
+
+    /// Obtains a producer ID, retrying while the broker has none to allocate.
+    pub fn new_producer(&mut self) -> Result<BatchProducer> {
+        let start_time = Instant::now();
+        loop {
+            let request = InitProducerIdRequest::default().with_transactional_id(None);
+            let ResponseKind::InitProducerId(response) = self.call(INIT_PRODUCER_ID, request)? else {
+                bail!("unexpected response to InitProducerId");
+            };
+            let (id, epoch) =
+                (ProducerId::new(response.producer_id.0), ProducerEpoch::new(response.producer_epoch));
+            match ErrorCode::from_code(response.error_code) {
+                ErrorCode::None => return Ok(BatchProducer { id, epoch, base_sequence: 0 }),
+                code if code.is_retriable() && start_time.elapsed() < TIMEOUT => {
+                    std::thread::sleep(POLL_INTERVAL)
+                }
+                code => bail!("InitProducerId failed: {}", code.name()),
+            }
+        }
+    }
+
     /// Waits until `partitions` partitions of topic `name`, or of all topics, have a leader. Returns that
     /// metadata.
     pub fn await_leaders(&mut self, name: Option<&str>, partitions: usize) -> Result<MetadataResponse> {
@@ -138,6 +181,16 @@ impl ControlClient {
 
     /// Whether the node, as their leader, serves all these partitions of `name`.
     pub fn serves(&mut self, name: &str, partitions: &[i32]) -> Result<bool> {
+        Ok(self.end_offsets(name, partitions)?.is_some())
+    }
+
+    /// Returns the sum of the end offsets of these partitions of `name`, which the node must lead.
+    pub fn total_end_offset(&mut self, name: &str, partitions: &[i32]) -> Result<i64> {
+        let offsets = self.end_offsets(name, partitions)?;
+        Ok(offsets.with_context(|| format!("cannot list the offsets of {name}"))?.into_iter().sum())
+    }
+
+    fn end_offsets(&mut self, name: &str, partitions: &[i32]) -> Result<Option<Vec<i64>>> {
         let item = partitions.iter().map(|&index| {
             ListOffsetsPartition::default()
                 .with_partition_index(index)
@@ -149,8 +202,8 @@ impl ControlClient {
         let ResponseKind::ListOffsets(response) = self.call(LIST_OFFSETS, request)? else {
             bail!("unexpected response to ListOffsets");
         };
-        let mut responses = response.topics.iter().flat_map(|topic| &topic.partitions);
-        Ok(responses.all(|partition| partition.error_code == 0))
+        let responses = response.topics.iter().flat_map(|topic| &topic.partitions);
+        Ok(responses.map(|partition| (partition.error_code == 0).then_some(partition.offset)).collect())
     }
 
     /// Returns the ID of the active controller.

@@ -18,11 +18,15 @@ mod rounds;
 mod scenario;
 mod server;
 
-use anyhow::{Result, ensure};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
 use clap::Parser;
 
 use crate::arguments::{Arguments, InternalCommand};
 use crate::report::BenchReport;
+use crate::scenario::Scenario;
 use crate::server::Software;
 
 fn main() -> Result<()> {
@@ -30,26 +34,46 @@ fn main() -> Result<()> {
     if let Some(InternalCommand::Floor { port, dir }) = &arguments.part {
         return floor::serve(*port, dir);
     }
-    let scale = arguments.scale();
     let scenarios = scenario::select(&arguments.scenarios, arguments.huge);
     if arguments.list {
-        scenarios.iter().for_each(|scenario| println!("{:<24} {}", scenario.name, scenario.description));
+        scenarios.iter().for_each(|scenario| println!("{:<28} {}", scenario.name, scenario.description));
         return Ok(());
     }
+    let report =
+        if arguments.from.is_empty() { measure(&arguments, &scenarios)? } else { load(&arguments.from)? };
+    println!("{}", if arguments.json { report.json()? } else { report.markdown() });
+    save(&arguments, &report)?;
+    arguments.plot.as_deref().map_or(Ok(()), |path| write(path, &report.plot()?))
+}
+
+fn measure(arguments: &Arguments, scenarios: &[Scenario]) -> Result<BenchReport> {
     ensure!(!scenarios.is_empty(), "no scenario matches {:?}; use --list to see all", arguments.scenarios);
     raise_file_limit()?;
     let kinds = arguments.kinds();
     let software = Software::find(&kinds, arguments.baseline.as_deref())?;
     let dir = arguments.data_dir()?;
+    let (scale, rounds) = (arguments.scale(), arguments.rounds());
+    let plan = rounds::BenchPlan { software: &software, kinds: &kinds, scale, dir: dir.path(), rounds };
+    rounds::run(&plan, scenarios, |report| save(arguments, report))
+}
+
+fn load(paths: &[PathBuf]) -> Result<BenchReport> {
     let mut report = BenchReport::default();
-    let plan = rounds::BenchPlan { software: &software, kinds: &kinds, scale, dir: dir.path() };
-    rounds::run(&plan, &scenarios, arguments.rounds(), &mut report);
-    if arguments.json {
-        println!("{}", serde_json::to_string_pretty(&report.json())?);
-    } else {
-        println!("{}", report.table());
+    for path in paths {
+        let text = fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+        let context =
+            || format!("cannot parse {}; it must be the output of --json or --save", path.display());
+        report.merge_json(&text).with_context(context)?;
     }
-    Ok(())
+    Ok(report)
+}
+
+fn save(arguments: &Arguments, report: &BenchReport) -> Result<()> {
+    arguments.save.as_deref().map_or(Ok(()), |path| write(path, &report.json()?))
+}
+
+fn write(path: &Path, text: &str) -> Result<()> {
+    fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Raises the open file limit to its maximum. Thousands of connections need it on both ends, and the servers

@@ -2,19 +2,13 @@
 //! cluster.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::Result;
 
-use crate::load::frames::{BatchSize, EncodedBatch, ProduceFrame};
-use crate::load::produce::{ProduceConnection, RunBounds, drive};
-use crate::report::BenchReport;
+use crate::report::{BenchReport, Measurement, RunId};
 use crate::scenario::{Scale, Scenario};
 use crate::server::{BenchCluster, ServerKind, Software, own_cpu_seconds};
-
-/// Warm-up before the first measurement on a cluster, for the JVM's JIT compiler.
-const WARM_UP: Duration = Duration::from_secs(8);
-const WARM_UP_SHORT: Duration = Duration::from_secs(3);
 
 /// The settings of a benchmark run.
 pub struct BenchPlan<'a> {
@@ -26,22 +20,34 @@ pub struct BenchPlan<'a> {
     pub scale: Scale,
     /// The directory for the servers' data.
     pub dir: &'a Path,
+    /// The number of runs of each scenario on each server.
+    pub rounds: usize,
 }
 
-/// Measures every scenario `rounds` times on every server. A failed run is reported and has no results.
-pub fn run(plan: &BenchPlan<'_>, scenarios: &[Scenario], rounds: usize, report: &mut BenchReport) {
+/// Measures every scenario on every server in each round. A failed run is reported and has no results.
+///
+/// `save` receives the results so far whenever a cluster has been stopped.
+pub fn run(
+    plan: &BenchPlan<'_>,
+    scenarios: &[Scenario],
+    save: impl Fn(&BenchReport) -> Result<()>,
+) -> Result<BenchReport> {
+    let mut report = BenchReport::default();
     for scenario in scenarios {
         report.register(scenario.name, scenario.description);
     }
-    for round in 1..=rounds {
+    for round in 1..=plan.rounds {
         for group in groups(scenarios) {
             // Rotate the order in each round, because a run affects the machine's state for the next one.
-            for &kind in plan.kinds.iter().cycle().skip(round - 1).take(plan.kinds.len()) {
-                eprintln!("round {round} of {rounds}, {}", kind.name());
-                run_group(plan, kind, &group, report);
+            let kinds = plan.kinds.iter().cycle().skip(round - 1).take(plan.kinds.len());
+            for &kind in kinds.filter(|&&kind| group.iter().any(|scenario| scenario.supports(kind))) {
+                eprintln!("round {round} of {}, {}", plan.rounds, kind.name());
+                run_group(plan, kind, round, &group, &mut report);
+                save(&report)?;
             }
         }
     }
+    Ok(report)
 }
 
 /// Groups consecutive scenarios that can share a cluster.
@@ -63,9 +69,16 @@ fn groups(scenarios: &[Scenario]) -> Vec<Vec<&Scenario>> {
 }
 
 /// Runs one group of scenarios on one server. After a failure, the rest run on a new cluster.
-fn run_group(plan: &BenchPlan<'_>, kind: ServerKind, group: &[&Scenario], report: &mut BenchReport) {
+fn run_group(
+    plan: &BenchPlan<'_>,
+    kind: ServerKind,
+    round: usize,
+    group: &[&Scenario],
+    report: &mut BenchReport,
+) {
     let mut cluster = None;
-    for scenario in group.iter().filter(|scenario| kind != ServerKind::Floor || scenario.has_floor) {
+    for scenario in group.iter().filter(|scenario| scenario.supports(kind)) {
+        let run = RunId { scenario: scenario.name, kind, round };
         let start_time = Instant::now();
         let outcome = run_scenario(plan, kind, scenario, &mut cluster);
         match outcome {
@@ -73,12 +86,14 @@ fn run_group(plan: &BenchPlan<'_>, kind: ServerKind, group: &[&Scenario], report
                 let summary: Vec<String> =
                     metrics.iter().map(|metric| format!("{:.2} {}", metric.value, metric.figure)).collect();
                 eprintln!("  {:<20} {} ({:.0?})", scenario.name, summary.join(", "), start_time.elapsed());
-                report.add(scenario.name, kind, &metrics);
+                report.add(run, &metrics);
+                let warm_ups = cluster.as_mut().map(|cluster| std::mem::take(&mut cluster.warm_ups));
+                report.add_warm_ups(run, &warm_ups.unwrap_or_default());
             }
             Err(error) => {
                 cluster = None;
                 eprintln!("  {:<20} failed: {error:#}", scenario.name);
-                report.fail(scenario.name, kind, &error);
+                report.fail(run, &error);
             }
         }
     }
@@ -89,14 +104,9 @@ fn run_scenario<'a>(
     kind: ServerKind,
     scenario: &Scenario,
     shared: &mut Option<BenchCluster<'a>>,
-) -> Result<Vec<crate::report::Measurement>> {
+) -> Result<Vec<Measurement>> {
     if shared.is_none() {
-        let mut cluster =
-            BenchCluster::start(plan.software, kind, scenario.nodes, scenario.is_secure, plan.dir)?;
-        if !scenario.is_exclusive {
-            warm_up(&mut cluster, plan.scale)?;
-        }
-        *shared = Some(cluster);
+        *shared = Some(BenchCluster::start(plan.software, kind, scenario.nodes, scenario.profile, plan.dir)?);
     }
     let cluster = shared.as_mut().expect("the cluster was just started");
     // Flush dirty pages of earlier scenarios, whose writeback would slow this one down.
@@ -106,18 +116,4 @@ fn run_scenario<'a>(
     let generator_cpu = own_cpu_seconds()? - generator_cpu_before;
     eprintln!("  {:<20} the load generator used {generator_cpu:.1} CPU-s", "");
     Ok(metrics)
-}
-
-fn warm_up(cluster: &mut BenchCluster<'_>, scale: Scale) -> Result<()> {
-    let port = cluster.create_topic("warm", 1, &[])?[0];
-    let frames = vec![ProduceFrame::new(
-        "warm",
-        &[0],
-        &EncodedBatch::new(BatchSize::Records(10), scale.value_bytes)?,
-        -1,
-    )?];
-    let connections = vec![ProduceConnection { port, frames }; 2];
-    let limit = if scale.short { WARM_UP_SHORT } else { WARM_UP };
-    drive(cluster, connections, RunBounds { requests: u64::MAX, limit, ..RunBounds::default() })?;
-    cluster.delete_topic("warm")
 }

@@ -1,10 +1,15 @@
 //! The scenarios. Each runs one workload on a cluster and returns its measurements.
 
 mod catch_up;
+mod clients;
+mod counts;
 mod create;
 mod failover;
 mod fetch;
+mod fill;
+mod fixed_rate;
 mod groups;
+mod interference;
 mod latency;
 mod memory;
 mod offsets;
@@ -12,7 +17,10 @@ mod produce;
 mod restart;
 mod security;
 mod shutdown;
+mod sparse;
 mod transactions;
+mod warm_up;
+mod workload;
 
 use std::time::{Duration, Instant};
 
@@ -20,9 +28,10 @@ use anyhow::Result;
 
 use crate::client::BenchTopic;
 use crate::load::frames::{BatchSize, EncodedBatch, ProduceFrame};
+use crate::load::produce::RunBounds;
 use crate::load::stream::dial;
 use crate::report::Measurement;
-use crate::server::BenchCluster;
+use crate::server::{BenchCluster, ClusterProfile, ServerKind};
 
 /// The size of the workloads.
 #[derive(Clone, Copy, Debug)]
@@ -31,6 +40,8 @@ pub struct Scale {
     pub short: bool,
     /// Size of each record's value.
     pub value_bytes: usize,
+    /// Time limit of each warm-up.
+    pub warm_up_max: Duration,
 }
 
 impl Scale {
@@ -46,7 +57,12 @@ impl Scale {
 
     /// Returns the maximum duration of a measurement.
     pub fn limit(&self) -> Duration {
-        Duration::from_secs(if self.short { 5 } else { 20 })
+        Duration::from_secs(if self.short { 5 } else { 10 })
+    }
+
+    /// Returns the bounds of a measurement of `requests` requests in a full run.
+    pub fn bounds(&self, requests: u64) -> RunBounds {
+        RunBounds { requests: self.scaled(requests), min_duration: self.min_duration(), limit: self.limit() }
     }
 }
 
@@ -60,8 +76,10 @@ pub struct Scenario {
     pub description: &'static str,
     /// Number of nodes in the cluster.
     pub nodes: i32,
-    /// Whether the cluster has TLS, SASL and an authorizer.
-    pub is_secure: bool,
+    /// The features of the cluster.
+    pub profile: ClusterProfile,
+    /// Whether it runs on Kafka.
+    pub has_kafka: bool,
     /// Whether the floor supports it.
     pub has_floor: bool,
     /// Whether it needs a cluster of its own.
@@ -84,7 +102,8 @@ impl Scenario {
             name,
             description,
             nodes,
-            is_secure: false,
+            profile: ClusterProfile::Plain,
+            has_kafka: true,
             has_floor: false,
             is_exclusive: true,
             is_huge: false,
@@ -92,18 +111,44 @@ impl Scenario {
         }
     }
 
+    /// Creates a scenario that can share a cluster and that the floor does not support.
+    fn shared(
+        name: &'static str,
+        description: &'static str,
+        nodes: i32,
+        run: impl Fn(&mut BenchCluster<'_>, &Scale) -> Result<Vec<Measurement>> + 'static,
+    ) -> Self {
+        Self { is_exclusive: false, ..Self::exclusive(name, description, nodes, run) }
+    }
+
+    /// Whether it runs on this server.
+    pub fn supports(&self, kind: ServerKind) -> bool {
+        match kind {
+            ServerKind::Kafka => self.has_kafka,
+            ServerKind::Floor => self.has_floor,
+            ServerKind::Kastle | ServerKind::Baseline => true,
+        }
+    }
+
     /// Whether `other` needs the same kind of cluster.
     pub fn is_compatible(&self, other: &Self) -> bool {
-        (self.nodes, self.is_secure) == (other.nodes, other.is_secure)
+        (self.nodes, self.profile) == (other.nodes, other.profile)
     }
 }
 
 /// Returns the scenarios that match `names` exactly or by prefix, or all of them if `names` is empty.
 pub fn select(names: &[String], huge: bool) -> Vec<Scenario> {
+    // Scenarios that can share a cluster are adjacent, so that they also share its JVM's compiled code.
     let mut all = produce::scenarios();
     all.extend(fetch::scenarios());
+    all.extend(clients::scenarios());
+    all.extend(transactions::scenarios());
+    all.extend(offsets::scenarios());
     all.extend(produce::three_node_scenarios());
+    all.extend(fixed_rate::scenarios());
     all.extend(latency::scenarios());
+    all.extend(interference::scenarios());
+    all.extend(sparse::scenarios(huge));
     all.extend(catch_up::scenarios());
     all.extend(memory::scenarios());
     all.extend(create::scenarios());
@@ -111,9 +156,8 @@ pub fn select(names: &[String], huge: bool) -> Vec<Scenario> {
     all.extend(failover::scenarios());
     all.extend(shutdown::scenarios());
     all.extend(groups::scenarios());
-    all.extend(offsets::scenarios());
-    all.extend(transactions::scenarios());
     all.extend(security::scenarios());
+    all.extend(counts::scenarios());
     all.retain(|scenario| huge || !scenario.is_huge);
     let is_exact: Vec<bool> =
         names.iter().map(|name| all.iter().any(|scenario| scenario.name == name)).collect();
@@ -174,6 +218,5 @@ fn attempt(port: u16, frame: &ProduceFrame) -> Result<()> {
     let length = wire::frame::length([response[0], response[1], response[2], response[3]], 1 << 20)?;
     response.resize(4 + length, 0);
     stream.read_exact(&mut response[4..])?;
-    anyhow::ensure!(frame.is_acked(&response), "Produce failed: {}", frame.explain(&response));
-    Ok(())
+    frame.check(&response)
 }

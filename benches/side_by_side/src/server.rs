@@ -2,16 +2,24 @@
 
 mod build;
 mod cluster;
+mod cpu;
+pub mod files;
 mod process;
 mod security;
 mod software;
+mod tracer;
 
-pub use cluster::BenchCluster;
-pub use process::own_cpu_seconds;
+pub use cluster::{BenchCluster, ClusterProfile, WarmUpOutcome};
+pub use cpu::own_cpu_seconds;
+pub use process::ServerProcess;
 pub use software::Software;
+pub use tracer::{EventCounts, Tracer, TracerTool};
 
 /// A server under test.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum, serde::Serialize, serde::Deserialize,
+)]
+#[serde(rename_all = "lowercase")]
 pub enum ServerKind {
     /// Apache Kafka 4.4.0.
     Kafka,

@@ -1,7 +1,6 @@
 //! Runs many short client operations, such as connecting, with a small fixed concurrency.
 
-use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
@@ -18,24 +17,25 @@ pub struct ChurnResult {
     pub cpu_micros: f64,
 }
 
-/// Runs `operation` `count` times.
+/// Repeats `operation` for `duration`.
 pub fn drive(
     cluster: &BenchCluster<'_>,
-    count: u64,
+    duration: Duration,
     operation: impl Fn() -> Result<()> + Sync,
 ) -> Result<ChurnResult> {
-    let remaining = AtomicI64::new(i64::try_from(count)?);
     let cpu_before = cluster.cpu_seconds()?;
     let start_time = Instant::now();
-    std::thread::scope(|scope| {
-        let worker = || -> Result<()> {
-            while remaining.fetch_sub(1, Ordering::Relaxed) > 0 {
-                operation()?;
-            }
-            Ok(())
-        };
-        let threads: Vec<_> = (0..CONCURRENCY).map(|_| scope.spawn(worker)).collect();
-        threads.into_iter().try_for_each(|thread| thread.join().expect("a client does not panic"))
+    let client = || -> Result<u64> {
+        let mut count = 0;
+        while count == 0 || start_time.elapsed() < duration {
+            operation()?;
+            count += 1;
+        }
+        Ok(count)
+    };
+    let count: u64 = std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..CONCURRENCY).map(|_| scope.spawn(client)).collect();
+        threads.into_iter().map(|thread| thread.join().expect("a client does not panic")).sum::<Result<_>>()
     })?;
     let cpu_seconds = cluster.cpu_seconds()? - cpu_before;
     Ok(ChurnResult {

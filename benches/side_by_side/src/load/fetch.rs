@@ -1,7 +1,7 @@
 //! Fetch load that repeatedly reads previously produced data. The records are discarded in the kernel.
 
 use std::io::{Read, Write};
-use std::sync::{Arc, Barrier};
+use std::sync::Barrier;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -29,38 +29,41 @@ pub struct FetchConnection {
     pub batches: u64,
 }
 
+impl FetchConnection {
+    /// Returns the size of the partition.
+    pub fn stored_bytes(&self) -> u64 {
+        self.batches * self.batch_bytes
+    }
+}
+
 /// Reads at least `bytes` on each connection, or until `limit` has passed.
 pub fn drive(
     cluster: &BenchCluster<'_>,
-    connections: Vec<FetchConnection>,
+    connections: &[FetchConnection],
     bytes: u64,
     limit: Duration,
 ) -> Result<RunTotals> {
-    let barrier = Arc::new(Barrier::new(connections.len() + 1));
+    let barrier = &Barrier::new(connections.len() + 1);
     let streams =
         connections.iter().map(|connection| cluster.dial(connection.port)).collect::<Result<Vec<_>>>()?;
-    let threads: Vec<_> = connections
-        .into_iter()
-        .zip(streams)
-        .map(|(connection, stream)| {
-            let barrier = barrier.clone();
-            std::thread::spawn(move || {
-                barrier.wait();
-                run(&connection, stream, bytes, limit)
-            })
-        })
-        .collect();
-    let cpu_before = cluster.cpu_seconds()?;
-    barrier.wait();
-    let start_time = Instant::now();
     let mut totals = RunTotals::default();
-    for thread in threads {
-        let connection = thread.join().expect("a fetch thread does not panic")?;
-        totals.requests += connection.requests;
-        totals.records += connection.records;
-        totals.bytes += connection.bytes;
-    }
-    totals.seconds = start_time.elapsed().as_secs_f64();
+    let cpu_before = cluster.cpu_seconds()?;
+    std::thread::scope(|scope| -> Result<()> {
+        let spawn = |(connection, stream)| {
+            scope.spawn(move || {
+                barrier.wait();
+                run(connection, stream, bytes, limit)
+            })
+        };
+        let threads: Vec<_> = connections.iter().zip(streams).map(spawn).collect();
+        let start_time = Instant::now();
+        barrier.wait();
+        for thread in threads {
+            totals += thread.join().expect("a fetch thread does not panic")?;
+        }
+        totals.seconds = start_time.elapsed().as_secs_f64();
+        Ok(())
+    })?;
     totals.cpu_seconds = cluster.cpu_seconds()? - cpu_before;
     Ok(totals)
 }

@@ -1,8 +1,9 @@
 //! Pre-encoded requests, and the positions of the error codes in their responses.
 
+use std::ops::Range;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use model::{LeaderEpoch, Offset, Timestamp};
 use records::batch::{BatchBuilder, NewRecord};
 use wire::api::ApiKey;
@@ -48,8 +49,7 @@ pub struct EncodedBatch {
 impl EncodedBatch {
     /// Builds a batch of records with random values of `value_bytes`.
     pub fn new(size: BatchSize, value_bytes: usize) -> Result<Self> {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
-        let timestamp = Timestamp::new(i64::try_from(now.as_millis())?);
+        let timestamp = now()?;
         let mut random = fastrand::Rng::with_seed(5);
         let mut builder = BatchBuilder::new(Offset::ZERO, LeaderEpoch::new(-1));
         let mut value = vec![0; value_bytes];
@@ -66,10 +66,31 @@ impl EncodedBatch {
             }
             builder = extended;
         }
+        Self::finish(&builder)
+    }
+
+    /// Builds a batch of about 64 KiB whose keys differ from those of batches with another `number`.
+    pub fn keyed(number: u64, value_bytes: usize) -> Result<Self> {
+        let timestamp = now()?;
+        let mut builder = BatchBuilder::new(Offset::ZERO, LeaderEpoch::new(-1));
+        let mut value = vec![0; value_bytes];
+        fastrand::Rng::with_seed(number).fill(&mut value);
+        while builder.size_bytes() < 64 << 10 {
+            let key = (number << 32 | u64::try_from(builder.count())?).to_be_bytes();
+            builder.push(&NewRecord { timestamp, key: Some(&key), value: Some(&value), headers: &[] });
+        }
+        Self::finish(&builder)
+    }
+
+    fn finish(builder: &BatchBuilder) -> Result<Self> {
         let mut bytes = Vec::new();
         builder.finish(&mut bytes)?;
         Ok(Self { bytes, records: u64::try_from(builder.count())? })
     }
+}
+
+fn now() -> Result<Timestamp> {
+    Ok(Timestamp::new(i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?))
 }
 
 /// An encoded Produce request.
@@ -81,9 +102,12 @@ pub struct ProduceFrame {
     pub records: u64,
     /// Total size of its batches.
     pub batch_bytes: u64,
+    /// Positions of its batches, one for each partition.
+    pub batches: Vec<Range<usize>>,
+    /// Whether closed-loop load sends it with a producer ID and sequence numbers.
+    pub is_idempotent: bool,
     /// Position of the first partition's result in the response.
     first_result: usize,
-    partitions: usize,
 }
 
 impl ProduceFrame {
@@ -97,33 +121,52 @@ impl ProduceFrame {
             ProduceRequest::default().with_acks(acks).with_timeout_ms(TIMEOUT_MS).with_topic_data(vec![data]);
         let count = partitions.len();
         let counts = varint_bytes(2) + varint_bytes(name.len() + 1) + varint_bytes(count + 1);
+        let bytes = encode(ApiKey::Produce, PRODUCE, &request.into())?;
         Ok(Self {
-            bytes: encode(ApiKey::Produce, PRODUCE, &request.into())?,
+            batches: find_batches(&bytes, &batch.bytes, count)
+                .context("a batch is missing in the request")?,
+            is_idempotent: false,
+            bytes,
             records: batch.records * count as u64,
             batch_bytes: (batch.bytes.len() * count) as u64,
             first_result: RESPONSE_HEAD + counts + name.len(),
-            partitions: count,
         })
     }
 
-    /// Whether `response`, a complete frame, acknowledges every batch.
-    pub fn is_acked(&self, response: &[u8]) -> bool {
-        let end = self.first_result + self.partitions * PARTITION_RESULT + RESPONSE_TAIL;
+    /// Returns an error unless `response`, a complete frame, acknowledges every batch.
+    pub fn check(&self, response: &[u8]) -> Result<()> {
+        ensure!(self.is_acked(response), "Produce failed: {}", self.explain(response));
+        Ok(())
+    }
+
+    fn is_acked(&self, response: &[u8]) -> bool {
+        let end = self.first_result + self.batches.len() * PARTITION_RESULT + RESPONSE_TAIL;
         let code = |index: usize| {
             let at = self.first_result + index * PARTITION_RESULT + 4;
             response.get(at..at + 2)
         };
-        response.len() == end && (0..self.partitions).all(|index| code(index) == Some(&[0, 0]))
+        response.len() == end && (0..self.batches.len()).all(|index| code(index) == Some(&[0, 0]))
     }
 
     /// Decodes `response` for an error message.
-    pub fn explain(&self, frame: &[u8]) -> String {
+    fn explain(&self, frame: &[u8]) -> String {
         let body = frame.get(4..).unwrap_or_default().to_vec();
         match wire::client::decode_response(ApiKey::Produce, PRODUCE, body.into()) {
             Ok((_, response)) => format!("{response:?}").chars().take(1_000).collect(),
             Err(error) => error.to_string(),
         }
     }
+}
+
+/// Returns the positions of the first `count` copies of `batch` in `frame`.
+fn find_batches(frame: &[u8], batch: &[u8], count: usize) -> Option<Vec<Range<usize>>> {
+    let mut end = 0;
+    let find_next = |_| {
+        let start = end + frame[end..].windows(batch.len()).position(|part| part == batch)?;
+        end = start + batch.len();
+        Some(start..end)
+    };
+    (0..count).map(find_next).collect()
 }
 
 fn varint_bytes(value: usize) -> usize {

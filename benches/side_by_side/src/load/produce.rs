@@ -1,15 +1,18 @@
 //! Closed-loop produce load: each connection keeps a fixed number of requests in flight until the work is
 //! done.
 
-use std::collections::VecDeque;
-use std::io::{IoSlice, Read, Write};
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Barrier};
+use std::io::{IoSlice, Write};
+use std::ops::{AddAssign, Range};
+use std::sync::Barrier;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
+use records::batch::BatchProducer;
 
 use crate::load::frames::ProduceFrame;
+use crate::load::idempotent::append_sequenced;
+use crate::load::responses::ResponseBuffer;
 use crate::load::stream::LoadStream;
 use crate::server::BenchCluster;
 
@@ -30,10 +33,20 @@ pub struct ProduceConnection {
 pub struct RunBounds {
     /// Number of requests to send.
     pub requests: u64,
-    /// Minimum duration, because CPU time has a resolution of 10 ms.
+    /// Minimum duration, for which a fast server gets more requests.
     pub min_duration: Duration,
     /// Maximum duration.
     pub limit: Duration,
+}
+
+/// The rule by which a connection sends its next requests.
+#[derive(Clone, Copy, Debug)]
+pub enum Pipelining {
+    /// Replaces each completed request at once, to keep [`IN_FLIGHT`] in flight.
+    Continuous,
+    /// Sends this many with one write, and waits for all their responses. The server then finds the same
+    /// requests in each read, however slowly it runs.
+    Bursts(usize),
 }
 
 /// The totals of a run.
@@ -55,115 +68,166 @@ pub struct RunTotals {
 struct ProduceProgress {
     remaining: AtomicI64,
     barrier: Barrier,
-    min_duration: Duration,
-    limit: Duration,
-    requests: AtomicU64,
-    records: AtomicU64,
-    bytes: AtomicU64,
+    bounds: RunBounds,
+    pipelining: Pipelining,
 }
 
-impl ProduceProgress {
-    /// Claims one of the remaining requests. Returns whether to send it.
-    fn claim_request(&self, elapsed: Duration) -> bool {
-        elapsed < self.limit
-            && (self.remaining.fetch_sub(1, Ordering::Relaxed) > 0 || elapsed < self.min_duration)
+/// The sending side of one connection.
+struct RequestWriter<'a> {
+    stream: LoadStream,
+    frames: &'a [ProduceFrame],
+    /// Set if the frames are idempotent. Each run has new producers, whose sequence numbers start at 0.
+    producer: Option<BatchProducer>,
+    sequenced: Vec<u8>,
+}
+
+impl RunBounds {
+    /// Returns the bounds of a run that lasts `duration`.
+    pub fn lasting(duration: Duration) -> Self {
+        Self { requests: 0, min_duration: duration, limit: duration }
+    }
+}
+
+impl RunTotals {
+    /// Returns the completed requests per second.
+    pub fn requests_per_second(&self) -> f64 {
+        self.requests as f64 / self.seconds
+    }
+
+    /// Returns the server CPU time per request, in microseconds.
+    pub fn cpu_micros_per_request(&self) -> f64 {
+        self.cpu_seconds * 1e6 / self.requests as f64
+    }
+
+    /// Returns the server CPU time per GB of batches.
+    pub fn cpu_seconds_per_gigabyte(&self) -> f64 {
+        self.cpu_seconds * 1e9 / self.bytes as f64
+    }
+}
+
+impl AddAssign for RunTotals {
+    fn add_assign(&mut self, other: Self) {
+        self.requests += other.requests;
+        self.records += other.records;
+        self.bytes += other.bytes;
+        self.seconds += other.seconds;
+        self.cpu_seconds += other.cpu_seconds;
     }
 }
 
 /// Runs the load on all connections until `bounds` ends it.
 pub fn drive(
     cluster: &BenchCluster<'_>,
-    connections: Vec<ProduceConnection>,
+    connections: &[ProduceConnection],
     bounds: RunBounds,
 ) -> Result<RunTotals> {
-    let shared = Arc::new(ProduceProgress {
+    drive_with(cluster, connections, bounds, Pipelining::Continuous)
+}
+
+/// Runs like [`drive`], with the given pipelining.
+pub fn drive_with(
+    cluster: &BenchCluster<'_>,
+    connections: &[ProduceConnection],
+    bounds: RunBounds,
+    pipelining: Pipelining,
+) -> Result<RunTotals> {
+    let shared = &ProduceProgress {
         remaining: AtomicI64::new(i64::try_from(bounds.requests).unwrap_or(i64::MAX)),
         barrier: Barrier::new(connections.len() + 1),
-        min_duration: bounds.min_duration,
-        limit: bounds.limit,
-        requests: AtomicU64::new(0),
-        records: AtomicU64::new(0),
-        bytes: AtomicU64::new(0),
-    });
-    let streams =
-        connections.iter().map(|connection| cluster.dial(connection.port)).collect::<Result<Vec<_>>>()?;
-    let threads: Vec<_> = connections
-        .into_iter()
-        .zip(streams)
-        .map(|(connection, stream)| {
-            let shared = shared.clone();
-            std::thread::spawn(move || run(&connection, stream, &shared))
-        })
-        .collect();
-    let cpu_before = cluster.cpu_seconds()?;
-    shared.barrier.wait();
-    let start_time = Instant::now();
-    for thread in threads {
-        thread.join().expect("a produce thread does not panic")?;
-    }
-    let seconds = start_time.elapsed().as_secs_f64();
-    let totals = RunTotals {
-        requests: shared.requests.load(Ordering::Relaxed),
-        records: shared.records.load(Ordering::Relaxed),
-        bytes: shared.bytes.load(Ordering::Relaxed),
-        seconds,
-        cpu_seconds: cluster.cpu_seconds()? - cpu_before,
+        bounds,
+        pipelining,
     };
+    let writers = connections.iter().map(|connection| RequestWriter::connect(cluster, connection));
+    let writers = writers.collect::<Result<Vec<_>>>()?;
+    let mut totals = RunTotals::default();
+    let cpu_before = cluster.cpu_seconds()?;
+    std::thread::scope(|scope| -> Result<()> {
+        let threads: Vec<_> =
+            writers.into_iter().map(|writer| scope.spawn(move || run(writer, shared))).collect();
+        // Read first, because this thread may not get a CPU for a while after the barrier.
+        let start_time = Instant::now();
+        shared.barrier.wait();
+        for thread in threads {
+            totals += thread.join().expect("a produce thread does not panic")?;
+        }
+        totals.seconds = start_time.elapsed().as_secs_f64();
+        Ok(())
+    })?;
+    totals.cpu_seconds = cluster.cpu_seconds()? - cpu_before;
     ensure!(totals.requests > 0, "no request completed");
     Ok(totals)
 }
 
-fn run(connection: &ProduceConnection, mut stream: LoadStream, shared: &ProduceProgress) -> Result<()> {
+fn run(mut writer: RequestWriter<'_>, shared: &ProduceProgress) -> Result<RunTotals> {
+    let (mut responses, mut totals) = (ResponseBuffer::new(), RunTotals::default());
+    let (mut sent, mut acknowledged) = (0, 0);
     shared.barrier.wait();
     let start_time = Instant::now();
-    let mut next = 0;
-    let mut in_flight: VecDeque<usize> = VecDeque::new();
-    let mut buffer = vec![0; 64 << 10];
-    let mut filled = 0;
     loop {
-        let mut slices = Vec::new();
-        while in_flight.len() < IN_FLIGHT && shared.claim_request(start_time.elapsed()) {
-            slices.push(IoSlice::new(&connection.frames[next].bytes));
-            in_flight.push_back(next);
-            next = (next + 1) % connection.frames.len();
+        let free = match shared.pipelining {
+            Pipelining::Continuous => IN_FLIGHT - (sent - acknowledged),
+            Pipelining::Bursts(size) if sent == acknowledged => size,
+            Pipelining::Bursts(_) => 0,
+        };
+        let claimed = shared.claim_requests(free, start_time.elapsed());
+        writer.write(sent..sent + claimed)?;
+        sent += claimed;
+        if sent == acknowledged {
+            return Ok(totals);
         }
-        write_all(&mut stream, &mut slices)?;
-        if in_flight.is_empty() {
-            return Ok(());
+        responses.fill(&mut writer.stream)?;
+        while let Some(response) = responses.pop() {
+            ensure!(acknowledged < sent, "a response without a request");
+            let frame = &writer.frames[acknowledged % writer.frames.len()];
+            frame.check(response)?;
+            acknowledged += 1;
+            totals.requests += 1;
+            totals.records += frame.records;
+            totals.bytes += frame.batch_bytes;
         }
-        let read = stream.read(&mut buffer[filled..]).context("no response")?;
-        ensure!(read > 0, "the server closed a connection");
-        filled += read;
-        let mut consumed = 0;
-        while let Some(response) = complete_frame(&buffer[consumed..filled]) {
-            let sent = in_flight.pop_front().context("a response without a request")?;
-            record(&connection.frames[sent], response, shared)?;
-            consumed += response.len();
-        }
-        buffer.copy_within(consumed..filled, 0);
-        filled -= consumed;
     }
 }
 
-fn record(frame: &ProduceFrame, response: &[u8], shared: &ProduceProgress) -> Result<()> {
-    ensure!(frame.is_acked(response), "Produce failed: {}", frame.explain(response));
-    shared.requests.fetch_add(1, Ordering::Relaxed);
-    shared.records.fetch_add(frame.records, Ordering::Relaxed);
-    shared.bytes.fetch_add(frame.batch_bytes, Ordering::Relaxed);
-    Ok(())
-}
-
-/// Returns the first frame in `bytes`, including its length prefix, if it is complete.
-pub fn complete_frame(bytes: &[u8]) -> Option<&[u8]> {
-    let length = u32::from_be_bytes(*bytes.first_chunk()?) as usize;
-    bytes.get(..4 + length)
-}
-
-fn write_all(stream: &mut LoadStream, mut slices: &mut [IoSlice<'_>]) -> Result<()> {
-    while !slices.is_empty() {
-        let written = stream.write_vectored(slices)?;
-        ensure!(written > 0, "the server stopped reading");
-        IoSlice::advance_slices(&mut slices, written);
+impl ProduceProgress {
+    /// Claims up to `count` of the remaining requests, and returns the number to send.
+    fn claim_requests(&self, count: usize, elapsed: Duration) -> usize {
+        if elapsed >= self.bounds.limit {
+            return 0;
+        }
+        let remaining = self.remaining.fetch_sub(count as i64, Ordering::Relaxed);
+        if elapsed < self.bounds.min_duration { count } else { count.min(remaining.max(0) as usize) }
     }
-    Ok(())
+}
+
+impl<'a> RequestWriter<'a> {
+    fn connect(cluster: &BenchCluster<'_>, connection: &'a ProduceConnection) -> Result<Self> {
+        let is_idempotent = connection.frames.iter().any(|frame| frame.is_idempotent);
+        Ok(Self {
+            stream: cluster.dial(connection.port)?,
+            frames: &connection.frames,
+            producer: is_idempotent.then(|| cluster.new_producer()).transpose()?,
+            sequenced: Vec::new(),
+        })
+    }
+
+    /// Sends the requests with these numbers, with one write if the socket accepts it.
+    fn write(&mut self, numbers: Range<usize>) -> Result<()> {
+        let frame = |number: usize| &self.frames[number % self.frames.len()];
+        if let Some(producer) = self.producer {
+            self.sequenced.clear();
+            for number in numbers {
+                let repetition = (number / self.frames.len()) as u64;
+                append_sequenced(frame(number), producer, repetition, &mut self.sequenced);
+            }
+            return Ok(self.stream.write_all(&self.sequenced)?);
+        }
+        let mut slices: Vec<IoSlice<'_>> = numbers.map(|number| IoSlice::new(&frame(number).bytes)).collect();
+        let mut slices = slices.as_mut_slice();
+        while !slices.is_empty() {
+            let written = self.stream.write_vectored(slices)?;
+            ensure!(written > 0, "the server stopped reading");
+            IoSlice::advance_slices(&mut slices, written);
+        }
+        Ok(())
+    }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use rustix::net::RecvFlags;
-use rustls::{ClientConnection, StreamOwned};
+use rustls::{ClientConnection, Stream, StreamOwned};
 
 /// A server that does not respond for this long has failed.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
@@ -58,7 +58,8 @@ impl Write for LoadStream {
     fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> Result<usize> {
         match self {
             Self::Plain(stream) => stream.write_vectored(slices),
-            Self::Tls(stream) => stream.write_vectored(slices),
+            // `StreamOwned` would write only the first slice.
+            Self::Tls(stream) => Stream::new(&mut stream.conn, &mut stream.sock).write_vectored(slices),
         }
     }
 

@@ -61,8 +61,8 @@ fn run(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>
     let cpu_seconds = cluster.cpu_seconds()? - cpu_before;
     Ok(vec![
         Measurement::new("MB/s", rate / 1e6),
-        Measurement::new("CPU-s a GB", cpu_seconds / (missed as f64 / 1e9)),
-        Measurement::new("s from its start until in sync", total.as_secs_f64()),
+        Measurement::new("CPU-s per GB", cpu_seconds / (missed as f64 / 1e9)),
+        Measurement::new("s from startup until in the ISR", total.as_secs_f64()),
     ])
 }
 
@@ -82,7 +82,7 @@ fn write(cluster: &BenchCluster<'_>, scale: &Scale) -> Result<u64> {
         connections.push(ProduceConnection { port: node.port, frames: frames.collect::<Result<_>>()? });
     }
     let bounds = RunBounds { requests: scale.scaled(BATCHES), limit: FILL_TIMEOUT, ..RunBounds::default() };
-    Ok(drive(cluster, connections, bounds)?.bytes)
+    Ok(drive(cluster, &connections, bounds)?.bytes)
 }
 
 /// Waits until every partition's ISR has exactly `replicas` members.

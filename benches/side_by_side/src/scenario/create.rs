@@ -25,25 +25,31 @@ pub fn scenarios() -> Vec<Scenario> {
     ]
 }
 
+/// Waits until the first node has a directory for each of the `partitions` that `create_many` created.
+pub fn await_logs(cluster: &BenchCluster<'_>, partitions: usize) -> Result<()> {
+    let start_time = Instant::now();
+    loop {
+        let entries = fs::read_dir(&cluster.nodes[0].data)?;
+        let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+        let logs = names.filter(|name| name.starts_with("many-")).count();
+        if logs >= partitions {
+            return Ok(());
+        }
+        ensure!(start_time.elapsed() < TIMEOUT, "only {logs} of {partitions} logs exist after {TIMEOUT:?}");
+        std::thread::sleep(Duration::from_millis(2));
+    }
+}
+
 fn run(cluster: &mut BenchCluster<'_>, scale: &Scale, partitions: u64) -> Result<Vec<Measurement>> {
     let partitions = usize::try_from(scale.scaled(partitions))?;
     let cpu_before = cluster.cpu_seconds()?;
     let start_time = Instant::now();
     create_many(cluster, partitions)?;
-    let data = cluster.node(1)?.data.clone();
-    loop {
-        let names = fs::read_dir(&data)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
-        let logs = names.filter(|name| name.starts_with("many-")).count();
-        if logs >= partitions {
-            break;
-        }
-        ensure!(start_time.elapsed() < TIMEOUT, "only {logs} of {partitions} logs exist after {TIMEOUT:?}");
-        std::thread::sleep(Duration::from_millis(2));
-    }
+    await_logs(cluster, partitions)?;
     let elapsed = start_time.elapsed().as_secs_f64();
     let cpu_seconds = cluster.cpu_seconds()? - cpu_before;
     Ok(vec![
-        Measurement::new("s until all serve", elapsed),
+        Measurement::new("s until all are available", elapsed),
         Measurement::new("CPU-s", cpu_seconds),
         resident(cluster)?,
     ])

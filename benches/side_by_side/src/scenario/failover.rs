@@ -56,5 +56,5 @@ fn run(cluster: &mut BenchCluster<'_>, scale: &Scale, with_controller: bool) -> 
         std::thread::sleep(Duration::from_millis(2));
     }
     let value = start_time.elapsed().as_secs_f64() * 1e3;
-    Ok(vec![Measurement::new("ms to the last leader", value)])
+    Ok(vec![Measurement::new("ms until all partitions have a leader", value)])
 }

@@ -50,5 +50,5 @@ fn connections(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Meas
     }
     let cpu_seconds = cluster.cpu_seconds()? - cpu_before;
     let memory = resident(cluster)?;
-    Ok(vec![memory, Measurement::new("CPU µs a connection", cpu_seconds * 1e6 / open.len() as f64)])
+    Ok(vec![memory, Measurement::new("CPU µs per connection", cpu_seconds * 1e6 / open.len() as f64)])
 }

@@ -14,13 +14,12 @@ use wire::messages::{GroupId, OffsetCommitRequest, OffsetFetchRequest, ResponseK
 use crate::client::ControlClient;
 use crate::load::members::await_coordinator;
 use crate::report::Measurement;
-use crate::scenario::{Scale, Scenario};
+use crate::scenario::{Scale, Scenario, warm_up};
 use crate::server::BenchCluster;
 
 const COMMIT: i16 = 9;
 const FETCH: i16 = 9;
 const TOPIC: &str = "work";
-const ROUND_TRIPS: u64 = 40_000;
 const CONNECTIONS: u64 = 8;
 /// Partitions of the topic, and offsets per request.
 const PARTITIONS: i32 = 1_000;
@@ -34,7 +33,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(2);
 /// Returns the commit and the load scenario.
 pub fn scenarios() -> Vec<Scenario> {
     vec![
-        Scenario::exclusive(
+        Scenario::shared(
             "offset-commit",
             "one node, 8 connections, sequential OffsetCommit requests for one partition",
             1,
@@ -52,32 +51,37 @@ pub fn scenarios() -> Vec<Scenario> {
 fn commits(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>> {
     let port = cluster.create_topic(TOPIC, 1, &[])?[0];
     await_coordinator(port, "g0")?;
-    let per_connection = scale.scaled(ROUND_TRIPS) / CONNECTIONS;
-    // Warm up the JVM with a quarter of the work.
-    drive(port, per_connection / 4)?;
+    warm_up::until_steady(
+        cluster,
+        scale,
+        |_, window| Ok(drive(port, window)? as f64 / window.as_secs_f64()),
+    )?;
     let (cpu_before, start_time) = (cluster.cpu_seconds()?, Instant::now());
-    drive(port, per_connection)?;
+    let commit_count = drive(port, scale.min_duration())? as f64;
     let (elapsed, cpu) = (start_time.elapsed().as_secs_f64(), cluster.cpu_seconds()? - cpu_before);
-    let commit_count = (per_connection * CONNECTIONS) as f64;
+    cluster.delete_topic(TOPIC)?;
     Ok(vec![
         Measurement::new("commits/s", commit_count / elapsed),
-        Measurement::new("CPU µs a commit", cpu * 1e6 / commit_count),
+        Measurement::new("CPU µs per commit", cpu * 1e6 / commit_count),
     ])
 }
 
-/// Commits sequentially on each connection, for a separate group.
-fn drive(port: u16, per_connection: u64) -> Result<()> {
-    let connection = |number: u64| -> Result<()> {
-        let mut client = ControlClient::connect(port)?;
-        (0..per_connection)
-            .try_for_each(|offset| commit(&mut client, &format!("g{number}"), 1, offset as i64))
+/// Commits sequentially on each connection, for a separate group. Returns the number of commits.
+fn drive(port: u16, duration: Duration) -> Result<i64> {
+    let until = Instant::now() + duration;
+    let connection = |number: u64| -> Result<i64> {
+        let (mut client, group) = (ControlClient::connect(port)?, format!("g{number}"));
+        let mut offset = 0;
+        while Instant::now() < until {
+            commit(&mut client, &group, 1, offset)?;
+            offset += 1;
+        }
+        Ok(offset)
     };
     std::thread::scope(|scope| {
         let connections: Vec<_> =
             (0..CONNECTIONS).map(|number| scope.spawn(move || connection(number))).collect();
-        connections.into_iter().try_for_each(|connection| {
-            connection.join().map_err(|_| anyhow::anyhow!("a commit thread panicked"))?
-        })
+        connections.into_iter().map(|thread| thread.join().expect("a commit thread does not panic")).sum()
     })
 }
 
@@ -125,7 +129,7 @@ fn loads(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measuremen
         Measurement::new("s to start with all", full),
         Measurement::new("s to load them", (full - empty).max(0.001)),
         Measurement::new("CPU-s of the start", cpu),
-        Measurement::new("MiB resident then", cluster.resident_bytes()? as f64 / f64::from(1 << 20)),
+        Measurement::new("MiB resident after loading", cluster.resident_bytes()? as f64 / f64::from(1 << 20)),
     ])
 }
 

@@ -34,7 +34,7 @@ fn run(cluster: &mut BenchCluster<'_>, scale: &Scale, is_clean: bool) -> Result<
     let connection = ProduceConnection { port, frames: vec![ProduceFrame::new(TOPIC, &[0], &batch, 1)?] };
     drive(
         cluster,
-        vec![connection],
+        &[connection],
         RunBounds { requests: scale.scaled(BATCHES), limit: FILL_TIMEOUT, ..RunBounds::default() },
     )?;
     let mut metrics = Vec::new();
@@ -44,7 +44,7 @@ fn run(cluster: &mut BenchCluster<'_>, scale: &Scale, is_clean: bool) -> Result<
     if is_clean {
         let start_time = Instant::now();
         cluster.node(1)?.stop()?;
-        record("ms to the end", start_time.elapsed());
+        record("ms to shut down", start_time.elapsed());
     } else {
         cluster.node(1)?.kill()?;
     }

@@ -44,5 +44,5 @@ fn run(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>
             "{leaderless} partitions were left without a leader"
         );
     }
-    Ok(vec![Measurement::new("ms to the end", value)])
+    Ok(vec![Measurement::new("ms to shut down", value)])
 }

@@ -18,10 +18,12 @@ use wire::messages::{
 
 use crate::client::ControlClient;
 use crate::report::Measurement;
-use crate::scenario::{Scale, Scenario};
+use crate::scenario::{Scale, Scenario, warm_up};
 use crate::server::BenchCluster;
 
 const TOPIC: &str = "transactional";
+/// Minimum number of producers in the warm-up. One producer calls a JVM's methods too rarely to get them compiled.
+const WARM_UP_PRODUCERS: usize = 16;
 const VALUE_BYTES: usize = 100;
 const TRANSACTION_TIMEOUT_MS: i32 = 60_000;
 const PRODUCE_TIMEOUT_MS: i32 = 30_000;
@@ -47,9 +49,7 @@ const OLDER: TxnProtocol = TxnProtocol { produce: 11, end: 4, is_older: true };
 /// Returns scenarios with one producer and with many.
 pub fn scenarios() -> Vec<Scenario> {
     let scenario = |name, description, producers: usize, protocol| {
-        Scenario::exclusive(name, description, 1, move |cluster, scale| {
-            run(cluster, scale, producers, protocol)
-        })
+        Scenario::shared(name, description, 1, move |cluster, scale| run(cluster, scale, producers, protocol))
     };
     vec![
         scenario("txn-1", "one node, one producer, transactions of one record (KIP-890)", 1, NEWER),
@@ -67,18 +67,21 @@ fn run(
 ) -> Result<Vec<Measurement>> {
     let port = cluster.create_topic(TOPIC, 1, &[])?[0];
     let mut connections = Vec::with_capacity(producers);
-    for number in 0..producers {
+    for number in 0..producers.max(WARM_UP_PRODUCERS) {
         connections.push(TxnConnection::begin(port, &format!("transaction-{number}"), protocol)?);
     }
-    // Warm up the JVM.
-    drive(&mut connections, scale.min_duration())?;
+    warm_up::until_steady(cluster, scale, |_, window| {
+        Ok(drive(&mut connections, window)?.0 as f64 / window.as_secs_f64())
+    })?;
+    connections.truncate(producers);
     let (cpu_before, start_time) = (cluster.cpu_seconds()?, Instant::now());
-    let (committed, retries) = drive(&mut connections, scale.min_duration() * 2)?;
+    let (committed, retries) = drive(&mut connections, scale.min_duration())?;
     let (elapsed, cpu) = (start_time.elapsed().as_secs_f64(), cluster.cpu_seconds()? - cpu_before);
+    cluster.delete_topic(TOPIC)?;
     ensure!(committed > 0, "no transaction was committed");
     Ok(vec![
         Measurement::new("transactions/s", committed as f64 / elapsed),
-        Measurement::new("CPU µs a transaction", cpu * 1e6 / committed as f64),
+        Measurement::new("CPU µs per transaction", cpu * 1e6 / committed as f64),
         Measurement::note("retries per transaction", retries as f64 / committed as f64),
     ])
 }

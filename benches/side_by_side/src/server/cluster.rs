@@ -1,7 +1,7 @@
 //! A cluster of one kind of server, with its own ports and directories.
 //!
 //! Both brokers get the same `server.properties`. It has Kafka's defaults, except for replication, the group
-//! heartbeat interval, and a short file deletion delay that keeps one scenario's writeback out of the next.
+//! heartbeat interval, and short delays of file deletion, which keep one scenario's writeback out of the next.
 
 use std::fs;
 use std::net::TcpStream;
@@ -9,19 +9,41 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use model::{ProducerEpoch, ProducerId};
 use needs::ports::free_port;
+use records::batch::BatchProducer;
 
 use crate::client::{BenchTopic, ControlClient};
 use crate::load::stream::{LoadStream, dial};
 use crate::server::process::ServerProcess;
 use crate::server::security::{BenchSecurity, SecurePorts};
-use crate::server::{ServerKind, Software};
+use crate::server::{ServerKind, Software, Tracer};
 
 /// Time limit for a start, including metadata replay and log recovery.
 const START_TIMEOUT: Duration = Duration::from_secs(180);
 /// Time limit for a deleted topic's files to be removed.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// The features that a cluster has in addition to the defaults.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClusterProfile {
+    /// None.
+    Plain,
+    /// TLS, SASL and an authorizer.
+    Secure,
+    /// Compaction that starts without delay, and for Kastle the same with tiered storage in a directory.
+    Maintenance,
+}
+
+/// The result of one warm-up.
+#[derive(Clone, Copy, Debug)]
+pub struct WarmUpOutcome {
+    /// Its duration.
+    pub seconds: f64,
+    /// Whether the server became steady before the time limit.
+    pub is_steady: bool,
+}
 
 /// A node of a cluster.
 pub struct BenchNode {
@@ -45,9 +67,12 @@ pub struct BenchCluster<'a> {
     pub kind: ServerKind,
     /// The nodes, ordered by ID from 1.
     pub nodes: Vec<BenchNode>,
+    /// The warm-ups that have not been reported yet.
+    pub warm_ups: Vec<WarmUpOutcome>,
+    profile: ClusterProfile,
     security: Option<BenchSecurity>,
     software: &'a Software,
-    _dir: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 impl BenchNode {
@@ -88,13 +113,15 @@ impl<'a> BenchCluster<'a> {
         software: &'a Software,
         kind: ServerKind,
         nodes: i32,
-        is_secure: bool,
+        profile: ClusterProfile,
         dir: &Path,
     ) -> Result<Self> {
         let dir = tempfile::tempdir_in(dir)?;
-        let security = is_secure.then(|| BenchSecurity::new(dir.path())).transpose()?;
+        let security =
+            (profile == ClusterProfile::Secure).then(|| BenchSecurity::new(dir.path())).transpose()?;
         let nodes = (1..=nodes).map(|id| BenchNode::new(id, dir.path())).collect::<Result<Vec<_>>>()?;
-        let mut cluster = Self { kind, nodes, security, software, _dir: dir };
+        let mut cluster = Self { kind, nodes, warm_ups: Vec::new(), profile, security, software, dir };
+        fs::create_dir(cluster.remote_dir())?;
         for node in &cluster.nodes {
             fs::create_dir_all(&node.data)?;
             fs::write(&node.config, cluster.properties(node))?;
@@ -137,6 +164,8 @@ impl<'a> BenchCluster<'a> {
             format!("transaction.state.log.replication.factor={replicas}"),
             format!("transaction.state.log.min.isr={min_isr}"),
             "log.segment.delete.delay.ms=1000".to_owned(),
+            // By default, Kafka deletes no topic's files in its first 30 s.
+            "log.initial.task.delay.ms=1000".to_owned(),
             // A short heartbeat interval keeps the group scenarios from measuring mostly that interval.
             "group.consumer.min.heartbeat.interval.ms=500".to_owned(),
             "group.consumer.heartbeat.interval.ms=500".to_owned(),
@@ -146,7 +175,33 @@ impl<'a> BenchCluster<'a> {
             None => lines
                 .push("listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT".to_owned()),
         }
+        if self.profile == ClusterProfile::Maintenance {
+            lines.extend(self.maintenance_properties());
+        }
         lines.join("\n") + "\n"
+    }
+
+    fn maintenance_properties(&self) -> Vec<String> {
+        let mut lines = vec!["log.cleaner.backoff.ms=100".to_owned()];
+        // Kafka has no remote storage without a plugin.
+        if self.kind != ServerKind::Kafka {
+            lines.extend([
+                "remote.log.storage.system.enable=true".to_owned(),
+                format!("remote.log.storage.location={}", self.remote_dir().display()),
+                "remote.log.manager.task.interval.ms=100".to_owned(),
+            ]);
+        }
+        lines
+    }
+
+    /// Returns the directory that holds all its files.
+    pub fn dir(&self) -> &Path {
+        self.dir.path()
+    }
+
+    /// Returns the directory of its remote storage.
+    pub fn remote_dir(&self) -> PathBuf {
+        self.dir().join("remote")
     }
 
     /// Returns the node with the given ID.
@@ -161,6 +216,17 @@ impl<'a> BenchCluster<'a> {
         let command = software.node(kind, &node.config, node.port, &node.data);
         node.process = Some(ServerProcess::spawn(command, node.log.clone())?);
         Ok(())
+    }
+
+    /// Restarts a node under `tracer`, waits until it is ready, and returns its process ID.
+    pub fn restart_traced(&mut self, id: i32, tracer: &Tracer) -> Result<u32> {
+        let (software, kind) = (self.software, self.kind);
+        let node = self.node(id)?;
+        node.stop()?;
+        let command = tracer.wrap(&software.node(kind, &node.config, node.port, &node.data));
+        let pid = node.process.insert(ServerProcess::spawn(command, node.log.clone())?).id();
+        self.await_serving()?;
+        Ok(pid)
     }
 
     /// Waits until every running node has all running nodes in its metadata.
@@ -192,6 +258,24 @@ impl<'a> BenchCluster<'a> {
             Some(security) if is_for_tls => security.dial(port),
             _ => Ok(LoadStream::Plain(dial(port)?)),
         }
+    }
+
+    /// Returns the TLS port of the node whose plaintext port is `port`.
+    pub fn tls_port(&self, port: u16) -> Result<u16> {
+        let node = self.nodes.iter().find(|node| node.port == port);
+        Ok(node.with_context(|| format!("no node has port {port}"))?.secure_ports.tls)
+    }
+
+    /// Returns a new idempotent producer. The floor has no producer state, and accepts any ID.
+    pub fn new_producer(&self) -> Result<BatchProducer> {
+        if self.kind == ServerKind::Floor {
+            return Ok(BatchProducer {
+                id: ProducerId::new(0),
+                epoch: ProducerEpoch::new(0),
+                base_sequence: 0,
+            });
+        }
+        self.client()?.new_producer()
     }
 
     /// Connects to the first running node.
@@ -260,17 +344,31 @@ impl<'a> BenchCluster<'a> {
 
     /// Returns the total CPU time of all running nodes.
     pub fn cpu_seconds(&self) -> Result<f64> {
-        self.nodes.iter().filter_map(|node| node.process.as_ref()).map(ServerProcess::cpu_seconds).sum()
+        self.processes().map(ServerProcess::cpu_seconds).sum()
     }
 
     /// Returns the total resident memory of all running nodes.
     pub fn resident_bytes(&self) -> Result<u64> {
-        self.nodes.iter().filter_map(|node| node.process.as_ref()).map(ServerProcess::resident_bytes).sum()
+        self.processes().map(ServerProcess::resident_bytes).sum()
     }
 
     /// Returns the total bytes that all running nodes have read from disk.
     pub fn disk_read_bytes(&self) -> u64 {
-        self.nodes.iter().filter_map(|node| node.process.as_ref()).map(ServerProcess::disk_read_bytes).sum()
+        self.processes().map(ServerProcess::disk_read_bytes).sum()
+    }
+
+    /// Returns the total bytes that all running nodes have read, including from the page cache.
+    pub fn file_read_bytes(&self) -> u64 {
+        self.processes().map(ServerProcess::file_read_bytes).sum()
+    }
+
+    /// Returns the total CPU time of the JIT compilers of all running nodes.
+    pub fn compiler_cpu_seconds(&self) -> f64 {
+        self.processes().map(ServerProcess::compiler_cpu_seconds).sum()
+    }
+
+    fn processes(&self) -> impl Iterator<Item = &ServerProcess> {
+        self.nodes.iter().filter_map(|node| node.process.as_ref())
     }
 }
 

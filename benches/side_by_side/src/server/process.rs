@@ -1,4 +1,4 @@
-//! One server process: starting it, measuring it through `/proc`, and stopping it.
+//! One child process, usually a server: starting it, measuring it through `/proc`, and stopping it.
 
 use std::fs;
 use std::path::PathBuf;
@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
+
+use crate::server::cpu;
 
 /// Time limit for a controlled shutdown. Kafka retries it for a while on the last node.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -26,11 +28,16 @@ impl ServerProcess {
         Ok(Self { child, log })
     }
 
+    /// Returns its process ID.
+    pub fn id(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Returns an error if the process has exited.
     pub fn check(&mut self) -> Result<()> {
         match self.child.try_wait()? {
             None => Ok(()),
-            Some(status) => bail!("the server exited with {status}:\n{}", self.log_tail()),
+            Some(status) => bail!("the process exited with {status}:\n{}", self.log_tail()),
         }
     }
 
@@ -48,7 +55,12 @@ impl ServerProcess {
 
     /// Returns the user and system CPU time of all its threads.
     pub fn cpu_seconds(&self) -> Result<f64> {
-        cpu_seconds(&self.proc("stat")?)
+        cpu::process_seconds(self.child.id())
+    }
+
+    /// Returns the CPU time of its JIT compiler threads, if it is a JVM.
+    pub fn compiler_cpu_seconds(&self) -> f64 {
+        cpu::compiler_seconds(self.child.id())
     }
 
     /// Returns its resident memory.
@@ -60,8 +72,18 @@ impl ServerProcess {
 
     /// Returns the bytes that it has read from disk, or 0 if that is unavailable.
     pub fn disk_read_bytes(&self) -> u64 {
+        self.io_counter("read_bytes: ")
+    }
+
+    /// Returns the bytes that it has obtained with `read`, `sendfile` and similar calls, or 0 if that is
+    /// unavailable.
+    pub fn file_read_bytes(&self) -> u64 {
+        self.io_counter("rchar: ")
+    }
+
+    fn io_counter(&self, prefix: &str) -> u64 {
         let io = self.proc("io").unwrap_or_default();
-        let line = io.lines().find_map(|line| line.strip_prefix("read_bytes: "));
+        let line = io.lines().find_map(|line| line.strip_prefix(prefix));
         line.and_then(|bytes| bytes.parse().ok()).unwrap_or(0)
     }
 
@@ -77,13 +99,13 @@ impl ServerProcess {
         Ok(kill_process(Pid::from_child(&self.child), Signal::TERM)?)
     }
 
-    /// Waits for it to exit after SIGTERM.
+    /// Waits for it to exit, and kills it if that takes too long.
     pub fn await_exit(&mut self) -> Result<()> {
         let deadline = Instant::now() + STOP_TIMEOUT;
         while self.child.try_wait()?.is_none() {
             if Instant::now() > deadline {
                 self.kill()?;
-                bail!("the server did not stop within {STOP_TIMEOUT:?}:\n{}", self.log_tail());
+                bail!("the process did not stop within {STOP_TIMEOUT:?}:\n{}", self.log_tail());
             }
             std::thread::sleep(Duration::from_millis(1));
         }
@@ -95,31 +117,5 @@ impl Drop for ServerProcess {
     fn drop(&mut self) {
         // It may have exited already.
         let _ = self.kill();
-    }
-}
-
-/// Returns the CPU time of this program, to show that the load generator is not the bottleneck.
-pub fn own_cpu_seconds() -> Result<f64> {
-    cpu_seconds(&fs::read_to_string("/proc/self/stat")?)
-}
-
-/// Parses `utime` and `stime`, the 14th and 15th fields. The 2nd is a name that can contain any character.
-fn cpu_seconds(stat: &str) -> Result<f64> {
-    let (_, fields) = stat.rsplit_once(") ").context("no process status")?;
-    let mut ticks = fields.split(' ').skip(11).map(str::parse::<u64>);
-    let (user, system) = (ticks.next().context("no utime")??, ticks.next().context("no stime")??);
-    Ok((user + system) as f64 / rustix::param::clock_ticks_per_second() as f64)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::cpu_seconds;
-
-    #[test]
-    fn cpu_time_is_parsed_after_any_process_name() {
-        let ticks = rustix::param::clock_ticks_per_second() as f64;
-        let stat = "12 (a ) b) S 1 1 1 0 -1 4194304 1 2 3 4 700 300 9 9 20 0 1 0 5 6 7\n";
-        assert_eq!(cpu_seconds(stat).expect("a status") * ticks, 1_000.0);
-        assert!(cpu_seconds("nothing").is_err());
     }
 }

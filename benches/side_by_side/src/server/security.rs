@@ -71,10 +71,12 @@ impl BenchSecurity {
         ]
     }
 
-    /// Opens a TLS connection. The handshake happens with the first write.
+    /// Opens a TLS connection and completes the handshake, so that it is not part of a throughput run.
     pub fn dial(&self, port: u16) -> Result<LoadStream> {
-        let connection = ClientConnection::new(self.clients.clone(), ServerName::try_from(HOST)?)?;
-        Ok(LoadStream::Tls(Box::new(StreamOwned::new(connection, dial(port)?))))
+        let mut connection = ClientConnection::new(self.clients.clone(), ServerName::try_from(HOST)?)?;
+        let mut socket = dial(port)?;
+        connection.complete_io(&mut socket)?;
+        Ok(LoadStream::Tls(Box::new(StreamOwned::new(connection, socket))))
     }
 }
 

@@ -7,11 +7,9 @@ use anyhow::{Result, bail, ensure};
 use wire::messages::create_acls_request::AclCreation;
 use wire::messages::{CreateAclsRequest, ResponseKind, text};
 
-use crate::load::frames::{BatchSize, EncodedBatch, ProduceFrame};
-use crate::load::paced::{self, Pace};
-use crate::load::produce::{ProduceConnection, RunBounds, drive};
 use crate::report::Measurement;
-use crate::scenario::Scale;
+use crate::scenario::workload::{ProduceWorkload, WorkloadTopic};
+use crate::scenario::{Scale, latency};
 use crate::server::BenchCluster;
 
 const TOPIC: &str = "work";
@@ -19,7 +17,6 @@ const ACLS: u64 = 10_000;
 const ACLS_PER_REQUEST: usize = 500;
 const VERSION: i16 = 3;
 const REQUESTS: u64 = 200_000;
-const PER_SECOND: u32 = 500;
 
 // Kafka's wire values.
 const RESOURCE_TOPIC: i8 = 2;
@@ -29,8 +26,6 @@ const OPERATION_ALL: i8 = 2;
 const ALLOW: i8 = 3;
 
 pub fn run(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>> {
-    // The first run is a warm-up.
-    measure(cluster, scale)?;
     let without = measure(cluster, scale)?;
     let acls: Vec<AclCreation> = (0..ACLS).map(other_users_acl).collect();
     acls.chunks(ACLS_PER_REQUEST).try_for_each(|chunk| add(cluster, chunk))?;
@@ -39,8 +34,8 @@ pub fn run(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurem
     Ok(vec![
         Measurement::new("requests/s with none", without.per_second),
         Measurement::new("requests/s with 10,000", with.per_second),
-        Measurement::new("CPU µs a request with none", without.cpu_micros),
-        Measurement::new("CPU µs a request with 10,000", with.cpu_micros),
+        Measurement::new("CPU µs per request with none", without.cpu_micros),
+        Measurement::new("CPU µs per request with 10,000", with.cpu_micros),
         Measurement::new("p99 ms with none", without.p99_ms),
         Measurement::new("p99 ms with 10,000", with.p99_ms),
     ])
@@ -53,24 +48,15 @@ struct AclResults {
 }
 
 fn measure(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<AclResults> {
-    let port = cluster.create_topic(TOPIC, 1, &[])?[0];
-    let frame =
-        ProduceFrame::new(TOPIC, &[0], &EncodedBatch::new(BatchSize::Records(1), scale.value_bytes)?, 1)?;
-    let records = PER_SECOND * u32::try_from(scale.min_duration().as_secs())? * 2;
-    let pace = Pace { per_second: PER_SECOND, records, warm: records / 4 };
-    let paced = paced::drive(cluster, port, TOPIC, frame.clone(), pace)?;
-    let connections = vec![ProduceConnection { port, frames: vec![frame] }; 4];
-    let requests = scale.scaled(REQUESTS);
-    let totals = drive(
-        cluster,
-        connections,
-        RunBounds { requests, min_duration: scale.min_duration(), limit: scale.limit() },
-    )?;
-    cluster.delete_topic(TOPIC)?;
+    let mut topic = WorkloadTopic::create(cluster, TOPIC, ProduceWorkload::SINGLE, scale)?;
+    topic.warm_up(cluster, scale)?;
+    let totals = topic.measure(cluster, scale.bounds(REQUESTS))?;
+    let paced = latency::end_to_end(cluster, &topic, 2 * scale.min_duration(), scale)?;
+    topic.delete(cluster)?;
     Ok(AclResults {
-        per_second: totals.requests as f64 / totals.seconds,
-        cpu_micros: totals.cpu_seconds * 1e6 / totals.requests as f64,
-        p99_ms: paced.percentile_ms(0.99),
+        per_second: totals.requests_per_second(),
+        cpu_micros: totals.cpu_micros_per_request(),
+        p99_ms: paced.latencies.percentile_ms(0.99),
     })
 }
 

@@ -5,48 +5,87 @@ use wire::messages::ApiVersionsRequest;
 
 use crate::client::ControlClient;
 use crate::load::churn::{self, ChurnResult};
-use crate::load::frames::{BatchSize, EncodedBatch, ProduceFrame};
-use crate::load::produce::ProduceConnection;
+use crate::load::produce::{RunBounds, RunTotals};
 use crate::report::Measurement;
-use crate::scenario::{Scale, fetch, produce};
+use crate::scenario::workload::{ProduceWorkload, WorkloadTopic};
+use crate::scenario::{Scale, fetch, warm_up};
 use crate::server::BenchCluster;
 
 const TOPIC: &str = "secured";
 const REQUESTS: u64 = 24_000;
-/// Bytes to read from each partition, in repeated passes.
-const BYTES_EACH: u64 = 2 << 30;
-const CONNECTIONS: u64 = 10_000;
+/// Whether each run of the comparison uses TLS. In this order, a drift of the machine affects both alike.
+const ALTERNATION: [bool; 8] = [false, true, true, false, true, false, false, true];
 
 pub fn produce_batches(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>> {
-    cluster.create_topic(TOPIC, 1, &[])?;
-    let batch = EncodedBatch::new(BatchSize::Bytes(64 << 10), scale.value_bytes)?;
-    let frames = vec![ProduceFrame::new(TOPIC, &[0], &batch, 1)?];
-    let connections = vec![ProduceConnection { port: cluster.node(1)?.secure_ports.tls, frames }; 2];
-    let totals = produce::drive_after_warm_up(cluster, connections, scale.scaled(REQUESTS), scale)?;
-    cluster.delete_topic(TOPIC)?;
+    let mut topic = WorkloadTopic::create(cluster, TOPIC, ProduceWorkload::BATCHES, scale)?;
+    topic.uses_tls = true;
+    topic.warm_up(cluster, scale)?;
+    let totals = topic.measure(cluster, scale.bounds(REQUESTS))?;
+    topic.delete(cluster)?;
     Ok(fetch::metrics(&totals))
 }
 
+/// Compares the produce throughput per second of server CPU time with and without TLS.
+pub fn ratio(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>> {
+    let batches = alternate(cluster, ProduceWorkload::BATCHES, scale)?;
+    let [batches_plain, batches_tls] = batches.map(|totals| totals.bytes as f64 / 1e6 / totals.cpu_seconds);
+    let single = alternate(cluster, ProduceWorkload::SINGLE, scale)?;
+    let [single_plain, single_tls] = single.map(|totals| totals.records as f64 / totals.cpu_seconds);
+    Ok(vec![
+        Measurement::new("64 KiB batches: MB per CPU-s in plaintext", batches_plain),
+        Measurement::new("64 KiB batches: MB per CPU-s with TLS", batches_tls),
+        Measurement::note("64 KiB batches: TLS / plaintext", batches_tls / batches_plain),
+        Measurement::new("single records: records per CPU-s in plaintext", single_plain),
+        Measurement::new("single records: records per CPU-s with TLS", single_tls),
+        Measurement::note("single records: TLS / plaintext", single_tls / single_plain),
+    ])
+}
+
 pub fn fetch_hot(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>> {
-    let mut connections = fetch::fill(cluster, scale)?;
+    let mut connections = fetch::fill_topic(cluster, scale)?;
     let port = cluster.node(1)?.secure_ports.tls;
     connections.iter_mut().for_each(|connection| connection.port = port);
-    let totals = fetch::fetch_repeatedly(cluster, connections, scale.scaled(BYTES_EACH), scale)?;
-    Ok(fetch::metrics(&totals))
+    fetch::fetch_repeatedly(cluster, &connections, scale)
 }
 
 /// Measures new connections, each with a full handshake.
 pub fn connect(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>> {
     let port = cluster.node(1)?.secure_ports.tls;
-    let run_clients = |cluster: &BenchCluster<'_>, count| {
-        churn::drive(cluster, count, || {
+    let run_clients = |cluster: &BenchCluster<'_>, duration| {
+        churn::drive(cluster, duration, || {
             ControlClient::from_stream(cluster.dial(port)?).call(0, ApiVersionsRequest::default()).map(drop)
         })
     };
-    run_clients(cluster, scale.scaled(CONNECTIONS) / 4)?;
-    let ChurnResult { per_second, cpu_micros } = run_clients(cluster, scale.scaled(CONNECTIONS))?;
+    warm_up::until_steady(cluster, scale, |cluster, window| Ok(run_clients(cluster, window)?.per_second))?;
+    let ChurnResult { per_second, cpu_micros } = run_clients(cluster, scale.min_duration())?;
     Ok(vec![
         Measurement::new("connections/s", per_second),
-        Measurement::new("CPU µs a connection", cpu_micros),
+        Measurement::new("CPU µs per connection", cpu_micros),
     ])
+}
+
+/// Returns the totals of alternating runs in plaintext and with TLS.
+fn alternate(
+    cluster: &mut BenchCluster<'_>,
+    workload: ProduceWorkload,
+    scale: &Scale,
+) -> Result<[RunTotals; 2]> {
+    let mut topic = WorkloadTopic::create(cluster, TOPIC, workload, scale)?;
+    // Each window has both, because a JVM discards code that it compiled for only one of them.
+    warm_up::until_steady(cluster, scale, |cluster, window| {
+        let mut totals = RunTotals::default();
+        for uses_tls in [false, true] {
+            topic.uses_tls = uses_tls;
+            totals += topic.run(cluster, RunBounds::lasting(window / 2))?;
+        }
+        Ok(totals.requests_per_second())
+    })?;
+    let mut totals = [RunTotals::default(); 2];
+    for uses_tls in ALTERNATION {
+        topic.uses_tls = uses_tls;
+        totals[usize::from(uses_tls)] +=
+            topic.measure(cluster, RunBounds::lasting(scale.min_duration() / 3))?;
+    }
+    topic.delete(cluster)?;
+    Ok(totals)
 }

@@ -14,11 +14,10 @@ use wire::messages::{
 use crate::client::ControlClient;
 use crate::load::churn::{self, ChurnResult};
 use crate::report::Measurement;
-use crate::scenario::Scale;
 use crate::scenario::memory::resident;
+use crate::scenario::{Scale, warm_up};
 use crate::server::BenchCluster;
 
-const LOGINS: u64 = 5_000;
 const USERS: u64 = 10_000;
 const USERS_PER_REQUEST: usize = 500;
 const NAME: &str = "alice";
@@ -42,10 +41,11 @@ pub fn authenticate(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec
         ensure!(Instant::now() < deadline, "cannot authenticate after {PROPAGATION_TIMEOUT:?}: {error:#}");
         std::thread::sleep(RETRY_BACKOFF);
     }
-    let run_clients = |cluster: &BenchCluster<'_>, count| churn::drive(cluster, count, authenticate_once);
-    run_clients(cluster, scale.scaled(LOGINS) / 4)?;
-    let ChurnResult { cpu_micros, .. } = run_clients(cluster, scale.scaled(LOGINS))?;
-    Ok(vec![Measurement::new("CPU µs a login", cpu_micros)])
+    warm_up::until_steady(cluster, scale, |cluster, window| {
+        Ok(churn::drive(cluster, window, authenticate_once)?.per_second)
+    })?;
+    let ChurnResult { cpu_micros, .. } = churn::drive(cluster, scale.min_duration(), authenticate_once)?;
+    Ok(vec![Measurement::new("CPU µs per authentication", cpu_micros)])
 }
 
 fn authenticate_once(port: u16, nonce: String) -> Result<()> {

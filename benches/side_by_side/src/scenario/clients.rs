@@ -1,0 +1,61 @@
+//! Produce throughput of real clients: one idempotent producer with `acks=all` and otherwise default settings
+//! sends records without keys as fast as it can.
+//!
+//! The latency is the client's own, from the send call to the acknowledgement, so it includes the time in the
+//! client's buffer. The client shares the CPUs with the server, and often limits the throughput.
+
+mod java;
+mod librdkafka;
+
+use anyhow::Result;
+
+use crate::report::Measurement;
+use crate::scenario::{Scale, Scenario};
+use crate::server::BenchCluster;
+
+const TOPIC: &str = "clients";
+const PARTITIONS: i32 = 12;
+
+/// The result of a client's run.
+struct ClientRun {
+    records: u64,
+    seconds: f64,
+    /// Server CPU time for those records.
+    cpu_seconds: f64,
+    p99_ms: f64,
+}
+
+/// Warms up and measures a client that writes to `TOPIC` at the given port.
+type Measure = fn(&mut BenchCluster<'_>, u16, &Scale) -> Result<ClientRun>;
+
+/// Returns one scenario for each client.
+pub fn scenarios() -> Vec<Scenario> {
+    let scenario = |name, description, measure: Measure| {
+        Scenario::shared(name, description, 1, move |cluster, scale| run(cluster, scale, measure))
+    };
+    vec![
+        scenario(
+            "client-librdkafka",
+            "one node, 12 partitions, one librdkafka producer, idempotent, acks=all",
+            librdkafka::measure,
+        ),
+        scenario("client-java", "the same with Kafka's ProducerPerformance", java::measure),
+    ]
+}
+
+fn run(cluster: &mut BenchCluster<'_>, scale: &Scale, measure: Measure) -> Result<Vec<Measurement>> {
+    let port = cluster.create_topic(TOPIC, PARTITIONS, &[])?[0];
+    let run = measure(cluster, port, scale)?;
+    cluster.delete_topic(TOPIC)?;
+    Ok(vec![
+        Measurement::new("records/s", run.records as f64 / run.seconds),
+        Measurement::new("CPU µs per record", run.cpu_seconds * 1e6 / run.records as f64),
+        Measurement::new("p99 ms", run.p99_ms),
+    ])
+}
+
+/// Returns the number of records that the server has stored.
+fn stored_records(cluster: &BenchCluster<'_>) -> Result<u64> {
+    let partitions: Vec<i32> = (0..PARTITIONS).collect();
+    Ok(u64::try_from(cluster.client()?.total_end_offset(TOPIC, &partitions)?)?)
+}
