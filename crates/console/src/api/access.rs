@@ -4,7 +4,7 @@
 
 mod acl;
 mod acls;
-mod authorizer;
+pub(super) mod authorizer;
 mod change_client;
 mod check;
 mod principals;

@@ -2,7 +2,7 @@
 //!
 //! They must if any broker listener of the cluster requires SASL or a client certificate. Registrations show SASL, but
 //! neither its mechanisms nor `ssl.client.auth`. If its own listeners do not decide the question, a node therefore
-//! queries the brokers that have secured listeners. While the result is unknown, nobody gets access.
+//! queries the brokers that have secured listeners. While the result is unknown, all access is denied.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,7 +31,7 @@ pub enum LoginPolicy {
     NotRequired,
     /// Users must log in with one of these methods.
     Required(LoginMethods),
-    /// Nobody has access, for this reason.
+    /// All access is denied, for this reason.
     Unavailable(String),
 }
 

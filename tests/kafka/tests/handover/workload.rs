@@ -173,7 +173,7 @@ async fn create(admin: &AdminClient<DefaultClientContext>, topics: &[(&str, &[(&
 fn member(bootstrap: &str, group: &str, protocol: &str) -> Result<cluster::Member> {
     let mut config = client(bootstrap);
     config.set("group.id", group).set("group.protocol", protocol).set("enable.auto.commit", "false");
-    // The member never polls again, and on a busy machine its coordinator is away for longer than a default session.
+    // The member never polls again, and on a busy machine its coordinator is unavailable for longer than a default session.
     config.set("max.poll.interval.ms", "1800000");
     if protocol == "classic" {
         config.set("session.timeout.ms", "1800000");

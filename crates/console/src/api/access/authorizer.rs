@@ -42,17 +42,21 @@ pub(super) fn is_allowed(decision: AclDecision<'_>, is_open_by_default: bool) ->
     }
 }
 
-/// Returns all ACLs, or `None` if the cluster has no authorizer.
-pub(super) async fn read_acls(mut client: ClusterClient) -> ApiResult<Option<Vec<AccessControlEntryRecord>>> {
-    let request = DescribeAclsRequest::default()
+/// Returns the request that matches every ACL.
+pub(crate) fn all_acls() -> DescribeAclsRequest {
+    DescribeAclsRequest::default()
         .with_resource_type_filter(ANY)
         .with_resource_name_filter(None)
         .with_pattern_type_filter(ANY)
         .with_principal_filter(None)
         .with_host_filter(None)
         .with_operation(ANY)
-        .with_permission_type(ANY);
-    match describe_acl_records(&mut client, request).await.map_err(ApiError::from) {
+        .with_permission_type(ANY)
+}
+
+/// Returns all ACLs, or `None` if the cluster has no authorizer.
+pub(super) async fn read_acls(mut client: ClusterClient) -> ApiResult<Option<Vec<AccessControlEntryRecord>>> {
+    match describe_acl_records(&mut client, all_acls()).await.map_err(ApiError::from) {
         Err(error) if error.code == "SECURITY_DISABLED" => Ok(None),
         outcome => outcome.map(Some),
     }

@@ -19,10 +19,11 @@ use tools::transactions::{includes_partition, write_abort_marker};
 use wire::messages::describe_producers_request::TopicRequest;
 use wire::messages::describe_producers_response::ProducerState;
 use wire::messages::{
-    DescribeAclsRequest, DescribeProducersRequest, DescribeTransactionsRequest, ListTransactionsRequest,
-    ProducerId, RequestKind, ResponseKind, StrBytes, TransactionalId, text, topic,
+    DescribeProducersRequest, DescribeTransactionsRequest, ListTransactionsRequest, ProducerId, RequestKind,
+    ResponseKind, StrBytes, TransactionalId, text, topic,
 };
 
+use crate::api::access::authorizer::all_acls;
 use crate::api::groups::brokers::{Brokers, Topics};
 use crate::api::transactions::coordinators;
 use crate::caller::Caller;
@@ -32,8 +33,7 @@ use crate::policy::Capability;
 
 /// The number of transactions in a response.
 const TRANSACTIONS_MAX: usize = 1_000;
-/// The codes of DescribeAcls for any value, and for the resource type of transactional ids.
-const ANY: i8 = 1;
+/// The code of DescribeAcls for the resource type of transactional ids.
 const TRANSACTIONAL_ID: i8 = 5;
 
 #[derive(Serialize)]
@@ -268,14 +268,7 @@ async fn doubt(brokers: &mut Brokers, is_listing_complete: bool) -> Option<Strin
 
 /// Whether the user may describe each name and prefix that has an ACL. Without an authorizer, nothing is hidden.
 async fn may_describe_ids_with_acls(brokers: &mut Brokers) -> bool {
-    let request = DescribeAclsRequest::default()
-        .with_resource_type_filter(TRANSACTIONAL_ID)
-        .with_resource_name_filter(None)
-        .with_pattern_type_filter(ANY)
-        .with_principal_filter(None)
-        .with_host_filter(None)
-        .with_operation(ANY)
-        .with_permission_type(ANY);
+    let request = all_acls().with_resource_type_filter(TRANSACTIONAL_ID);
     let Ok(ResponseKind::DescribeAcls(response)) = brokers.client.send(Destination::Any, request).await
     else {
         return false;

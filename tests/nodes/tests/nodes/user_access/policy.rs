@@ -138,7 +138,7 @@ fn a_dedicated_controller_reaches_brokers_with_tls_and_scram() {
     );
     run(async {
         let cluster = start_separate(&config, &config).await;
-        // The nodes' SCRAM user does not exist yet, so nobody may assume that the cluster is open.
+        // The nodes' SCRAM user does not exist yet, so a node must not assume that the cluster is open.
         assert_unavailable(&cluster, 1, "cannot query broker 2").await;
         let login = ClientCredentials {
             mechanism: Mechanism::Plain,
