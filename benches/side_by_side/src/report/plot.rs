@@ -44,8 +44,9 @@ impl BenchReport {
             || format!("cannot draw the plot: there are no results of {SCENARIO}; run that scenario");
         let [slowest, fastest] = extremes(points().map(|point| point.per_second)).with_context(missing)?;
         let [lowest, highest] = extremes(points().flat_map(|point| point.range)).with_context(missing)?;
-        // Whole powers of ten, so that both ends of the axis have a label.
-        let latencies = 10_f64.powf(lowest.log10().floor())..10_f64.powf(highest.log10().floor() + 1.0);
+        // Just beyond whole powers of ten, so that both ends of the axis have a label.
+        let latencies =
+            10_f64.powf(lowest.log10().floor() - 0.01)..10_f64.powf(highest.log10().ceil() + 0.01);
         let mut svg = String::new();
         let area = SVGBackend::with_string(&mut svg, SIZE).into_drawing_area();
         area.fill(&WHITE)?;
@@ -81,7 +82,7 @@ impl BenchReport {
         }
         chart
             .configure_series_labels()
-            .position(SeriesLabelPosition::UpperLeft)
+            .position(SeriesLabelPosition::LowerRight)
             .label_font((FONT, 17))
             .background_style(WHITE)
             .border_style(BLACK.mix(0.3))

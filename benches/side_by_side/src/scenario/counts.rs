@@ -1,4 +1,4 @@
-//! Instructions and system calls per request on the hot paths. Unlike times, they are stable on a noisy machine.
+//! Instructions and system calls per request on the hot paths. They are stable on a noisy machine.
 //!
 //! One connection sends fixed bursts, so that the tools' slowdown does not change how requests are batched.
 //! Counting starts after a first run, which excludes startup and one-time work.

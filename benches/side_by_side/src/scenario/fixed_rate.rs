@@ -15,8 +15,9 @@ const TOPIC: &str = "fixed";
 const WORKLOAD: ProduceWorkload =
     ProduceWorkload { partitions: 12, connections: 2, ..ProduceWorkload::SINGLE_ALL };
 /// The rates of the curve, in requests per second.
-const RATES: [u32; 13] =
-    [500, 1_000, 2_000, 4_000, 8_000, 12_000, 16_000, 24_000, 32_000, 64_000, 128_000, 192_000, 256_000];
+const RATES: [u32; 14] = [
+    500, 1_000, 2_000, 3_000, 4_000, 6_000, 8_000, 12_000, 16_000, 32_000, 64_000, 128_000, 192_000, 256_000,
+];
 /// Median latency above which a rate is not sustained. An overload of 4 % builds such a backlog within a run,
 /// whereas a single pause hardly moves the median.
 const SUSTAINED_P50_MS_MAX: f64 = 50.0;

@@ -1,4 +1,8 @@
 //! The cost of idle partitions and connections: the throughput of the active 1 % with and without the rest.
+//!
+//! The machine's speed drifts by more than that cost while the partitions are created. So a second node has
+//! only the active ones, and the load alternates between the two nodes. The node without load is paused, or
+//! its background work would slow down the other.
 
 use std::time::{Duration, Instant};
 
@@ -18,6 +22,8 @@ const PARTITIONS: u64 = 100_000;
 const CONNECTIONS: u64 = 10_000;
 const ACTIVE: ProduceWorkload =
     ProduceWorkload { partitions: 1_000, per_request: 10, connections: 100, ..ProduceWorkload::SINGLE };
+/// Number of runs on each node. Together they include periodic work on every partition, such as checkpoints.
+const RUNS: u32 = 6;
 /// Share of the open file limit that Kastle grants to client connections, for limits up to 43,000.
 const CONNECTION_SHARE_PERCENT: u64 = 45;
 /// Connections that stay free for control requests, and for those of a finished run that are still closing.
@@ -36,8 +42,9 @@ pub fn scenarios(huge: bool) -> Vec<Scenario> {
 }
 
 fn run(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>> {
-    let mut topic = WorkloadTopic::create(cluster, "active", ACTIVE, scale)?;
-    let alone = measure(cluster, &mut topic, scale)?;
+    let mut reference = cluster.start_another()?;
+    let mut reference_topic = warm_topic(&mut reference, scale)?;
+    cluster.warm_ups.append(&mut reference.warm_ups);
     let idle_partitions = usize::try_from(scale.scaled(PARTITIONS - ACTIVE.partitions as u64))?;
     create_many(cluster, idle_partitions)?;
     await_logs(cluster, idle_partitions)?;
@@ -46,7 +53,13 @@ fn run(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>
     let mut idle = (0..scale.scaled(count)).map(|_| cluster.client()).collect::<Result<Vec<_>>>()?;
     send_request(&mut idle)?;
     await_idle(cluster)?;
-    let among = measure(cluster, &mut topic, scale)?;
+    let mut topic = warm_topic(cluster, scale)?;
+    let bounds = RunBounds::lasting(4 * scale.min_duration() / RUNS);
+    let (mut alone, mut among) = (RunTotals::default(), RunTotals::default());
+    for _ in 0..RUNS {
+        alone += cluster.while_paused(|| reference_topic.run(&mut reference, bounds))?;
+        among += reference.while_paused(|| topic.run(cluster, bounds))?;
+    }
     send_request(&mut idle).context("the server closed an idle connection")?;
     let rate = |totals: RunTotals| totals.records as f64 / totals.seconds;
     Ok(vec![
@@ -63,10 +76,11 @@ fn run(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>
     ])
 }
 
-fn measure(cluster: &mut BenchCluster<'_>, topic: &mut WorkloadTopic, scale: &Scale) -> Result<RunTotals> {
+fn warm_topic(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<WorkloadTopic> {
+    let mut topic = WorkloadTopic::create(cluster, "active", ACTIVE, scale)?;
     topic.warm_up(cluster, scale)?;
-    // Long enough to include periodic work that visits every partition, such as checkpoints.
-    topic.measure(cluster, RunBounds::lasting(4 * scale.min_duration()))
+    topic.clear_dirty_pages(cluster)?;
+    Ok(topic)
 }
 
 /// Returns the number of connections to open, which is lower than `CONNECTIONS` under a low open file limit.

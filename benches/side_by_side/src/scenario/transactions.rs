@@ -22,7 +22,7 @@ use crate::scenario::{Scale, Scenario, warm_up};
 use crate::server::BenchCluster;
 
 const TOPIC: &str = "transactional";
-/// Minimum number of producers in the warm-up. One producer calls a JVM's methods too rarely to get them compiled.
+/// Minimum number of producers in the warm-up. One makes too few calls for a JVM to compile the code.
 const WARM_UP_PRODUCERS: usize = 16;
 const VALUE_BYTES: usize = 100;
 const TRANSACTION_TIMEOUT_MS: i32 = 60_000;

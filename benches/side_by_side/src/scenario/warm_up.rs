@@ -37,7 +37,7 @@ pub fn until_steady(
     scale: &Scale,
     mut run: impl FnMut(&mut BenchCluster<'_>, Duration) -> Result<f64>,
 ) -> Result<f64> {
-    let start_time = Instant::now();
+    let (start_time, compiler_at_start) = (Instant::now(), cluster.compiler_cpu_seconds());
     let mut windows = Vec::new();
     loop {
         let (compiler_before, window_start) = (cluster.compiler_cpu_seconds(), Instant::now());
@@ -48,10 +48,11 @@ pub fn until_steady(
         let (is_steady, elapsed) = (is_steady(&windows), start_time.elapsed());
         if is_steady || elapsed >= scale.warm_up_max {
             eprintln!(
-                "    warm-up: {} after {elapsed:.0?}, from {:.0} to {per_second:.0} per second, JIT compiler at \
-                 {compiler_cores:.2} cores",
+                "    warm-up: {} after {elapsed:.0?}, from {:.0} to {per_second:.0} per second, {:.1} CPU-s of \
+                 JIT compilation",
                 if is_steady { "steady" } else { "NOT steady" },
                 windows[0].per_second,
+                (cluster.compiler_cpu_seconds() - compiler_at_start).max(0.0),
             );
             cluster.warm_ups.push(WarmUpOutcome { seconds: elapsed.as_secs_f64(), is_steady });
             return Ok(per_second);

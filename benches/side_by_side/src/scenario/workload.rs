@@ -107,9 +107,15 @@ impl WorkloadTopic {
 
     /// Runs closed-loop load, starting without dirty pages.
     pub fn measure(&mut self, cluster: &mut BenchCluster<'_>, bounds: RunBounds) -> Result<RunTotals> {
+        self.clear_dirty_pages(cluster)?;
+        self.run(cluster, bounds)
+    }
+
+    /// Recreates or syncs the topic, so that no writeback of earlier runs slows down the next one.
+    pub fn clear_dirty_pages(&mut self, cluster: &mut BenchCluster<'_>) -> Result<()> {
         self.recreate_above(cluster, SYNCED_BYTES_MAX)?;
         rustix::fs::sync();
-        self.run(cluster, bounds)
+        Ok(())
     }
 
     /// Runs closed-loop load.

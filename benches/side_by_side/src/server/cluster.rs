@@ -12,6 +12,7 @@ use anyhow::{Context, Result, ensure};
 use model::{ProducerEpoch, ProducerId};
 use needs::ports::free_port;
 use records::batch::BatchProducer;
+use rustix::process::Signal;
 
 use crate::client::{BenchTopic, ControlClient};
 use crate::load::stream::{LoadStream, dial};
@@ -102,7 +103,7 @@ impl BenchNode {
     /// Sends SIGTERM and waits for the node to exit.
     pub fn stop(&mut self) -> Result<()> {
         let mut process = self.process.take().context("the node is not running")?;
-        process.terminate()?;
+        process.signal(Signal::TERM)?;
         process.await_exit()
     }
 }
@@ -132,6 +133,11 @@ impl<'a> BenchCluster<'a> {
         }
         cluster.await_serving()?;
         Ok(cluster)
+    }
+
+    /// Starts an independent cluster of the same kind, on the same disk.
+    pub fn start_another(&self) -> Result<Self> {
+        Self::start(self.software, self.kind, i32::try_from(self.nodes.len())?, self.profile, self.dir())
     }
 
     fn properties(&self, node: &BenchNode) -> String {
@@ -227,6 +233,14 @@ impl<'a> BenchCluster<'a> {
         let pid = node.process.insert(ServerProcess::spawn(command, node.log.clone())?).id();
         self.await_serving()?;
         Ok(pid)
+    }
+
+    /// Runs `action` while all nodes are paused with SIGSTOP.
+    pub fn while_paused<T>(&self, action: impl FnOnce() -> Result<T>) -> Result<T> {
+        self.processes().try_for_each(|process| process.signal(Signal::STOP))?;
+        let result = action();
+        self.processes().try_for_each(|process| process.signal(Signal::CONT))?;
+        result
     }
 
     /// Waits until every running node has all running nodes in its metadata.

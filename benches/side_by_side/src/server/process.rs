@@ -94,9 +94,9 @@ impl ServerProcess {
         Ok(())
     }
 
-    /// Sends SIGTERM without waiting.
-    pub fn terminate(&self) -> Result<()> {
-        Ok(kill_process(Pid::from_child(&self.child), Signal::TERM)?)
+    /// Sends a signal without waiting.
+    pub fn signal(&self, signal: Signal) -> Result<()> {
+        Ok(kill_process(Pid::from_child(&self.child), signal)?)
     }
 
     /// Waits for it to exit, and kills it if that takes too long.
