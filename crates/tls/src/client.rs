@@ -45,7 +45,8 @@ impl Network for Client {
         let (read, write) = stream.split()?;
         let name = ServerName::try_from(host.to_owned())
             .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, "the host name is not valid for TLS"))?;
-        let stream = TlsConnector::from(self.config.get()).connect(name, JoinedHalves { read, write }).await;
+        let stream =
+            TlsConnector::from(self.config.get()).connect(name, JoinedHalves::new(read, write)).await;
         let stream = stream.map_err(|error| match error.kind() {
             io::ErrorKind::UnexpectedEof => io::Error::new(
                 error.kind(),

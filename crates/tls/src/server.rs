@@ -110,7 +110,7 @@ impl Server {
         let (peer, local) = (stream.peer_addr(), stream.local_addr());
         let (read, write) = stream.split()?;
         let context = self.context.get();
-        let stream = TlsAcceptor::from(context.config.clone()).accept(JoinedHalves { read, write }).await;
+        let stream = TlsAcceptor::from(context.config.clone()).accept(JoinedHalves::new(read, write)).await;
         let stream = stream.map_err(suites::explain)?;
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
         let validated = chain.first().filter(|_| !self.defers_validation);
