@@ -8,7 +8,7 @@
 pub struct VarintError;
 
 /// Reads a 32-bit zigzag varint and advances `input` past it.
-#[inline]
+#[inline(always)]
 pub fn read_i32(input: &mut &[u8]) -> Result<i32, VarintError> {
     let raw = read_unsigned(input, 5)?;
     let raw = u32::try_from(raw).map_err(|_| VarintError)?;
@@ -16,7 +16,7 @@ pub fn read_i32(input: &mut &[u8]) -> Result<i32, VarintError> {
 }
 
 /// Reads a 64-bit zigzag varint and advances `input` past it.
-#[inline]
+#[inline(always)]
 pub fn read_i64(input: &mut &[u8]) -> Result<i64, VarintError> {
     let raw = read_unsigned(input, 10)?;
     Ok((raw >> 1) as i64 ^ -((raw & 1) as i64))
@@ -63,7 +63,7 @@ fn zigzag(value: i64) -> u64 {
 }
 
 /// Reads an unsigned varint of at most `bytes_max` bytes.
-#[inline]
+#[inline(always)]
 fn read_unsigned(input: &mut &[u8], bytes_max: usize) -> Result<u64, VarintError> {
     // Fast path without a loop or a call: almost all lengths and deltas take one or two bytes.
     match **input {

@@ -23,3 +23,4 @@ pub mod throttle;
 pub mod upload_stalls;
 
 mod codec;
+mod produce;

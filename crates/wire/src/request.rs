@@ -9,6 +9,7 @@ use crate::api::{Api, ApiKey, ListenerKind, ZOOKEEPER_APIS, name};
 use crate::bounds::{self, BoundsError};
 use crate::header::RequestHeader;
 use crate::messages::RequestKind;
+use crate::produce;
 
 /// An invalid request, after which the connection is closed. Only an ApiVersions request in a version that is too new
 /// gets a response ([`crate::response::unsupported_api_versions`]).
@@ -75,6 +76,11 @@ pub fn decode(header: &RequestHeader, mut body: Bytes) -> Result<Box<RequestKind
         .ok_or(RequestError::UnknownApi { api_key, listener: ListenerKind::Broker })?;
     if !api.serves(version) {
         return Err(RequestError::UnsupportedVersion { api_key, version, min: api.min, max: api.max });
+    }
+    if api.key == ApiKey::Produce
+        && let Some(request) = produce::decode_request(&body, version)
+    {
+        return Ok(Box::new(request.into()));
     }
     bounds::check(api.key, version, &body).map_err(|source| RequestError::Bounds {
         api_key,

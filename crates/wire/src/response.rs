@@ -7,9 +7,9 @@ use model::ErrorCode;
 
 use crate::api::{ApiKey, ListenerKind, advertised};
 use crate::frame::OpenFrame;
-use crate::header;
 use crate::messages::api_versions_response::ApiVersion;
 use crate::messages::{ApiVersionsResponse, ResponseKind};
+use crate::{header, produce};
 
 /// A message that cannot be encoded. This indicates a bug in Kastle, not invalid input.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -50,7 +50,9 @@ pub fn encode(
     out: &mut Vec<u8>,
 ) -> Result<(), EncodeError> {
     let frame = begin(correlation_id, api as i16, version, out);
-    if let Err(reason) = response.encode(out, version) {
+    let is_encoded =
+        matches!(response, ResponseKind::Produce(it) if produce::encode_response(it, version, out));
+    if !is_encoded && let Err(reason) = response.encode(out, version) {
         frame.abandon(out);
         return Err(EncodeError::Message { api, version, reason });
     }

@@ -147,6 +147,8 @@ pub struct RecordIter<'a> {
 impl<'a> Iterator for RecordIter<'a> {
     type Item = Result<Record<'a>, RecordError>;
 
+    // Inlined, so that validation builds only the fields that it checks.
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         if self.ended {
             return None;
@@ -192,6 +194,7 @@ pub fn control_type(key: &[u8]) -> Option<i16> {
 }
 
 /// Parses one record. Every inconsistency is reported as the same error; the caller adds the record's index.
+#[inline(always)]
 fn read_record<'a>(header: &BatchHeader, rest: &mut &'a [u8]) -> Result<Record<'a>, VarintError> {
     let length = usize::try_from(varint::read_i32(rest)?).map_err(|_| VarintError)?;
     let mut body = rest.get(..length).ok_or(VarintError)?;
@@ -224,6 +227,7 @@ fn read_record<'a>(header: &BatchHeader, rest: &mut &'a [u8]) -> Result<Record<'
     })
 }
 
+#[inline(always)]
 fn read_headers<'a>(body: &mut &'a [u8]) -> Result<Headers<'a>, VarintError> {
     let count = usize::try_from(varint::read_i32(body)?).map_err(|_| VarintError)?;
     // Each header takes at least two bytes, so the record size bounds the loop below.
@@ -238,7 +242,7 @@ fn read_headers<'a>(body: &mut &'a [u8]) -> Result<Headers<'a>, VarintError> {
     Ok(Headers { count, bytes: &bytes[..bytes.len() - body.len()] })
 }
 
-#[inline]
+#[inline(always)]
 fn field<'a>(input: &mut &'a [u8]) -> Result<Option<&'a [u8]>, VarintError> {
     // Like Kafka, treat every negative length as null, not only -1.
     let Ok(length) = usize::try_from(varint::read_i32(input)?) else { return Ok(None) };
