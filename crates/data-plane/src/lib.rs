@@ -35,7 +35,7 @@ use model::{ProducerId, TopicId, TopicPartition};
 use net::{Faults, HandlerResult, NetworkThreads, Reply};
 use wire::inventory::Inventory;
 use wire::messages::{
-    FetchRequest, InitProducerIdRequest, RequestKind, ResponseKind, WriteTxnMarkersRequest,
+    FetchRequest, InitProducerIdRequest, ProduceRequest, RequestKind, ResponseKind, WriteTxnMarkersRequest,
 };
 
 use crate::apply::MetadataApplier;
@@ -208,32 +208,47 @@ impl DataPlane {
     /// their order. Waiting for replication is the second stage of the response.
     pub async fn handle(&self, ctx: RequestContext, request: Box<RequestKind>) -> HandlerResult {
         use RequestKind as K;
-        let plane = self.plane.clone();
+        let plane = &self.plane;
         // Rare or large requests are boxed, because this future is as large as its largest branch.
         match *request {
-            K::Produce(request) => requests::produce::handle(&plane, &ctx, request).await,
-            K::Fetch(request) => requests::fetch::handle(&plane, &self.sessions, &ctx, request).await,
+            K::Produce(request) => requests::produce::handle(plane, &ctx, request).await,
+            K::Fetch(request) => requests::fetch::handle(plane, &self.sessions, &ctx, request).await,
             K::ShareFetch(request) => {
-                Box::pin(requests::share::fetch(&plane, &self.shares, ctx, request)).await
+                Box::pin(requests::share::fetch(plane, &self.shares, ctx, request)).await
             }
             K::ShareAcknowledge(request) => {
-                Box::pin(requests::share::acknowledge(&plane, &self.shares, ctx, request)).await
+                Box::pin(requests::share::acknowledge(plane, &self.shares, ctx, request)).await
             }
-            K::ListOffsets(request) => respond_later(requests::list_offsets::handle(plane, ctx, request)),
-            K::DeleteRecords(request) => respond_later(requests::delete_records::handle(plane, ctx, request)),
-            K::DescribeLogDirs(request) => respond_later(requests::log_dirs::handle(plane, ctx, request)),
+            K::ListOffsets(request) => {
+                respond_later(requests::list_offsets::handle(plane.clone(), ctx, request))
+            }
+            K::DeleteRecords(request) => {
+                respond_later(requests::delete_records::handle(plane.clone(), ctx, request))
+            }
+            K::DescribeLogDirs(request) => {
+                respond_later(requests::log_dirs::handle(plane.clone(), ctx, request))
+            }
             K::AlterReplicaLogDirs(request) => {
-                respond_later(requests::alter_replica_log_dirs::handle(plane, ctx, request))
+                respond_later(requests::alter_replica_log_dirs::handle(plane.clone(), ctx, request))
             }
             K::OffsetForLeaderEpoch(request) => {
-                respond_later(requests::leader_epoch::handle(plane, ctx, request))
+                respond_later(requests::leader_epoch::handle(plane.clone(), ctx, request))
             }
             K::WriteTxnMarkers(request) => Box::pin(self.write_txn_markers(&ctx, request)).await,
             K::DescribeProducers(request) => {
-                respond_later(requests::describe_producers::handle(plane, ctx, request))
+                respond_later(requests::describe_producers::handle(plane.clone(), ctx, request))
             }
             wire::other_requests!(Records) => unreachable!("the API table routes only record requests here"),
         }
+    }
+
+    /// Handles consecutive Produce requests of one connection with one write per partition. None of them may
+    /// have a transactional ID.
+    pub async fn handle_pipelined(
+        &self,
+        requests: Vec<(RequestContext, ProduceRequest)>,
+    ) -> Vec<HandlerResult> {
+        requests::produce::handle_pipelined(&self.plane, requests).await
     }
 
     /// Handles the fetch of a throttled consumer: returns no records, but keeps its fetch session valid.

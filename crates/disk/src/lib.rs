@@ -20,7 +20,7 @@ pub mod open_files;
 mod power_loss;
 mod real;
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::os::fd::RawFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -111,12 +111,11 @@ pub trait DiskFile: Send + Sync {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize>;
     /// Writes all of `bytes` at `position`, extending the file if necessary.
     fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()>;
-    /// Writes `head` followed by `body`, as if by a single write.
-    fn write_parts_at(&self, head: &[u8], body: &[u8], position: u64) -> io::Result<()> {
-        if head.is_empty() {
-            self.write_at(body, position)
-        } else {
-            self.write_at(&[head, body].concat(), position)
+    /// Writes `parts` consecutively, as if by a single write. Their contents are unspecified afterwards.
+    fn write_parts_at(&self, parts: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
+        match parts {
+            [only] => self.write_at(only, position),
+            _ => self.write_at(&parts.iter().map(|part| &**part).collect::<Vec<_>>().concat(), position),
         }
     }
     /// Makes all writes durable.

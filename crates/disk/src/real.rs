@@ -1,10 +1,10 @@
 //! The [`Disk`] implementation for the operating system's file system.
 
 mod hard_links;
+mod page_cache;
 
 use std::fs::{self, File};
-use std::io::{self, IoSlice, IoSliceMut};
-use std::num::NonZeroU64;
+use std::io::{self, IoSlice};
 use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -13,8 +13,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use model::Timestamp;
-use rustix::fs::{Advice, FallocateFlags, FlockOperation, fadvise, fallocate, fcntl_lock, flock};
-use rustix::io::{Errno, ReadWriteFlags, preadv2, pwritev};
+use rustix::fs::{FallocateFlags, FlockOperation, fallocate, fcntl_lock, flock};
+use rustix::io::{Errno, pwritev};
 
 use self::hard_links::SharedFile;
 use crate::descriptors;
@@ -29,16 +29,6 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(10);
 /// One file may preallocate at most 1/32 of the free space. Otherwise thousands of partitions would fill the
 /// disk with empty segments.
 const PREALLOCATION_DIVISOR: u64 = 32;
-
-/// The distance between samples when checking whether a range is in the page cache.
-const SAMPLE_STEP: usize = 256 << 10;
-
-/// The size of each readahead hint. For a larger range, the kernel reads one disk request's worth and ignores
-/// the rest.
-const READAHEAD_STEP: usize = 256 << 10;
-/// The readahead size, as a multiple of the requested length. A sequential reader waits for the disk once per
-/// this many reads.
-const READAHEAD_FACTOR: usize = 8;
 
 /// The permission bits of users who are neither the owner nor in the group.
 const OTHERS: u32 = 0o007;
@@ -237,19 +227,22 @@ impl DiskFile for RealFile {
         self.file.write_all_at(bytes, position)
     }
 
-    fn write_parts_at(&self, head: &[u8], body: &[u8], position: u64) -> io::Result<()> {
+    fn write_parts_at(&self, mut parts: &mut [IoSlice<'_>], mut position: u64) -> io::Result<()> {
         self.begin_change(u64::MAX)?;
-        let parts = [IoSlice::new(head), IoSlice::new(body)];
-        let written = match pwritev(&self.file, &parts, position) {
-            Ok(written) => written,
-            Err(Errno::INTR) => 0,
-            Err(error) => return Err(error.into()),
-        };
+        IoSlice::advance_slices(&mut parts, 0);
         // A nearly full disk does a short write and returns the error only when the rest is written.
-        let (done, position) = (written.min(head.len()), position + written as u64);
-        let rest = &head[done..];
-        self.file.write_all_at(rest, position)?;
-        self.file.write_all_at(&body[written - done..], position + rest.len() as u64)
+        while !parts.is_empty() {
+            match pwritev(&self.file, parts, position) {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Ok(written) => {
+                    IoSlice::advance_slices(&mut parts, written);
+                    position += written as u64;
+                }
+                Err(Errno::INTR) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
     }
 
     fn sync(&self) -> io::Result<()> {
@@ -297,21 +290,11 @@ impl DiskFile for RealFile {
     }
 
     fn is_cached(&self, position: u64, len: usize) -> bool {
-        // Only EAGAIN means "not cached". Other errors are no reason to take the slow path.
-        samples(position, len)
-            .all(|position| self.sample(position, ReadWriteFlags::NOWAIT) != Err(Errno::AGAIN))
+        page_cache::contains(&self.file, position, len)
     }
 
     fn load(&self, position: u64, len: usize) {
-        let end = position + (READAHEAD_FACTOR * len) as u64;
-        for position in (position..end).step_by(READAHEAD_STEP) {
-            // Only a hint. The samples below wait for the data in any case.
-            let len = NonZeroU64::new((end - position).min(READAHEAD_STEP as u64));
-            let _ = fadvise(&self.file, position, len, Advice::WillNeed);
-        }
-        for position in samples(position, len) {
-            let _ = self.sample(position, ReadWriteFlags::empty());
-        }
+        page_cache::load(&self.file, position, len);
     }
 
     fn raw_fd(&self) -> Option<RawFd> {
@@ -335,11 +318,6 @@ impl RealFile {
     fn unshare(&self, kept_bytes: u64) -> io::Result<()> {
         self.shared.as_ref().map_or(Ok(()), |shared| shared.unshare(&self.file, kept_bytes))
     }
-
-    /// Reads and discards the byte at `position`.
-    fn sample(&self, position: u64, flags: ReadWriteFlags) -> Result<usize, Errno> {
-        preadv2(&self.file, &mut [IoSliceMut::new(&mut [0])], position, flags)
-    }
 }
 
 /// Converts a sync error so that it is never mistaken for a full disk.
@@ -350,12 +328,6 @@ fn sync_error(error: io::Error) -> io::Error {
     if is_full(&error) { io::Error::other(format!("written data was lost: {error}")) } else { error }
 }
 
-/// Returns the sample positions for a range: at regular intervals, and its last byte.
-fn samples(position: u64, len: usize) -> impl Iterator<Item = u64> {
-    let last = position + len.saturating_sub(1) as u64;
-    (position..last).step_by(SAMPLE_STEP).chain([last])
-}
-
 #[cfg(test)]
 mod tests {
     use std::io;
@@ -364,17 +336,21 @@ mod tests {
     use crate::{Disk, OpenMode, RealDisk, is_full, read_file};
 
     #[test]
-    fn two_parts_are_written_consecutively() {
+    fn parts_are_written_consecutively() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("file");
         let file = RealDisk.open(&path, OpenMode::ReadWrite).expect("a new file");
-        let written = |head: &[u8], body: &[u8], position| {
-            file.write_parts_at(head, body, position).expect("enough disk space");
-            read_file(&RealDisk, &path, 100).expect("it exists")
+        let written = |parts: &[&[u8]], position| {
+            let mut parts: Vec<_> = parts.iter().map(|part| io::IoSlice::new(part)).collect();
+            file.write_parts_at(&mut parts, position).expect("enough disk space");
+            read_file(&RealDisk, &path, 10_000).expect("it exists")
         };
-        assert_eq!(written(b"ab", b"cde", 0), b"abcde");
-        assert_eq!(written(b"", b"xy", 1), b"axyde");
-        assert_eq!(written(b"p", b"", 6), b"axyde\0p");
+        assert_eq!(written(&[b"ab", b"cde"], 0), b"abcde");
+        assert_eq!(written(&[b"", b"xy"], 1), b"axyde");
+        assert_eq!(written(&[b"p", b""], 6), b"axyde\0p");
+        assert_eq!(written(&[b""], 9), b"axyde\0p");
+        // One system call takes at most 1,024 parts.
+        assert_eq!(written(&[&b"abc"[..]; 3_000], 0), b"abc".repeat(3_000));
     }
 
     #[test]
@@ -419,27 +395,5 @@ mod tests {
         file.truncate(3).expect("no fault");
         assert!(blocks() <= blocks_before.max(8), "{} blocks are still allocated", blocks());
         assert_eq!(read_file(&RealDisk, &path, 100).expect("it exists"), b"abc");
-    }
-
-    #[test]
-    fn samples_cover_the_whole_range() {
-        let at = |at, len| super::samples(at, len).collect::<Vec<_>>();
-        assert_eq!(at(10, 0), [10]);
-        assert_eq!(at(10, 1), [10]);
-        assert_eq!(at(10, 100), [10, 109]);
-        assert_eq!(at(0, 600 << 10), [0, 256 << 10, 512 << 10, (600 << 10) - 1]);
-    }
-
-    #[test]
-    fn loaded_range_is_cached() {
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let file = RealDisk.open(&dir.path().join("file"), OpenMode::ReadWrite).expect("a new file");
-        let bytes = vec![7; 3 << 20];
-        file.write_at(&bytes, 0).expect("enough disk space");
-        file.load(0, bytes.len());
-        assert!(file.is_cached(0, bytes.len()));
-        // A range past the end of the file needs no disk read.
-        file.load(4 << 20, 100);
-        assert!(file.is_cached(4 << 20, 100));
     }
 }

@@ -16,6 +16,7 @@ mod options;
 mod partition;
 pub mod partition_metadata;
 pub mod producers;
+mod recent_writes;
 mod segment;
 pub mod set_aside;
 pub mod transactions;

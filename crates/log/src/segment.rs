@@ -14,6 +14,7 @@ use model::{Offset, Timestamp};
 use records::batch::{BatchError, BatchHeader, HEADER_BYTES};
 
 use crate::index::{IndexEntry, OffsetEntry, SparseIndex, TimeEntry};
+use crate::recent_writes::RecentWrites;
 use crate::transactions::TransactionIndex;
 
 /// The suffix of files that are scheduled for deletion.
@@ -45,8 +46,8 @@ pub struct LogSegment {
     pub max_timestamp: Option<TimeEntry>,
     /// The time of the first append, by this node's clock, or `None` if unknown.
     pub created_at: Option<Timestamp>,
-    /// The offset and position at which the last append started. Caught-up readers fetch from there.
-    pub last_write: Option<(Offset, u32)>,
+    /// The boundaries of the last writes. Empty unless the segment is active.
+    pub recent_writes: RecentWrites,
     file: Arc<FileSlot>,
     offsets: SparseIndex<OffsetEntry>,
     times: SparseIndex<TimeEntry>,
@@ -102,7 +103,7 @@ impl LogSegment {
             size,
             max_timestamp: None,
             created_at: None,
-            last_write: None,
+            recent_writes: RecentWrites::default(),
             file: Arc::default(),
             offsets: SparseIndex::default(),
             times: SparseIndex::default(),
@@ -171,8 +172,9 @@ impl LogSegment {
         Ok(())
     }
 
-    /// Whether `offset` can be looked up without disk access, estimated from a sample.
-    pub fn is_cached(&self, disk: &dyn Disk, dir: &Path, offset: Offset) -> bool {
+    /// Whether both ends of a read of `bytes_max` bytes from `offset` can be looked up without disk access,
+    /// estimated from samples.
+    pub fn is_cached(&self, disk: &dyn Disk, dir: &Path, offset: Offset, bytes_max: usize) -> bool {
         if !self.indexes_loaded {
             return false;
         }
@@ -182,8 +184,14 @@ impl LogSegment {
             return true;
         }
         let position = entry.map_or(0, |entry| entry.position);
-        let is_recent = position >= self.initial_size && self.size - position <= RECENT_BYTES;
-        is_recent || self.file(disk, dir).is_ok_and(|file| file.is_cached(u64::from(position), 1))
+        let is_cached = |position: u32| {
+            let is_recent = position >= self.initial_size && self.size - position <= RECENT_BYTES;
+            is_recent || self.file(disk, dir).is_ok_and(|file| file.is_cached(u64::from(position), 1))
+        };
+        // The read starts at the next index entry at the latest. Its end needs no lookup if it is the segment's.
+        let start = self.ceiling_by_position(position + 1).map_or(position, |entry| entry.position);
+        let end = u32::try_from(bytes_max).ok().and_then(|bytes| start.checked_add(bytes));
+        is_cached(position) && end.filter(|&end| end < self.size).is_none_or(is_cached)
     }
 
     /// Returns the first position in `begin..end` whose offset order is not yet verified, if any.
@@ -285,7 +293,7 @@ impl LogSegment {
     /// Removes the index entries at or after `position`, before the segment is truncated or rescanned.
     pub fn truncate_indexes(&mut self, position: u32) {
         self.initial_size = self.initial_size.min(position);
-        self.last_write = None;
+        self.recent_writes = RecentWrites::default();
         self.verified_range = 0..0;
         self.offsets.truncate(|entry| entry.position < position);
         let last = self.offsets.entries().last().map_or(0, |entry| entry.offset);
@@ -423,6 +431,8 @@ pub struct BatchCursor {
     end: u32,
     buffer: Vec<u8>,
     buffer_position: u32,
+    /// The size of the next read.
+    read_bytes: usize,
 }
 
 /// The reason a scan cannot continue.
@@ -444,7 +454,7 @@ pub enum ScanError {
 impl BatchCursor {
     /// Creates a cursor over `position..end`. A batch must start at `position`.
     pub fn new(file: Arc<dyn DiskFile>, position: u32, end: u32) -> Self {
-        Self { file, position, end, buffer: Vec::new(), buffer_position: 0 }
+        Self { file, position, end, buffer: Vec::new(), buffer_position: 0, read_bytes: CURSOR_BUFFER_BYTES }
     }
 
     /// Returns the next batch, or `None` at the end. An error does not advance the cursor.
@@ -461,6 +471,9 @@ impl BatchCursor {
             return Err(ScanError::Batch { position, error });
         }
         self.position += header.size_bytes as u32;
+        // After a large batch, a full buffer would probably hold only one header too.
+        self.read_bytes =
+            if header.size_bytes >= CURSOR_BUFFER_BYTES { HEADER_BYTES } else { CURSOR_BUFFER_BYTES };
         Ok(Some(FileBatch { position, header }))
     }
 
@@ -480,7 +493,7 @@ impl BatchCursor {
         let buffered = self.buffer_position..self.buffer_position + self.buffer.len() as u32;
         let needed = HEADER_BYTES.min((self.end - self.position) as usize) as u32;
         if !(buffered.contains(&self.position) && self.position + needed <= buffered.end) {
-            let len = CURSOR_BUFFER_BYTES.min((self.end - self.position) as usize);
+            let len = self.read_bytes.min((self.end - self.position) as usize);
             self.buffer.resize(len, 0);
             let read = self.file.read_at(&mut self.buffer, u64::from(self.position))?;
             self.buffer.truncate(read);
@@ -490,3 +503,6 @@ impl BatchCursor {
         Ok(&self.buffer[from..self.buffer.len().min(from + HEADER_BYTES)])
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -61,6 +61,8 @@ pub enum Mutant {
     ElectedUncleanly,
     /// Producer sequence numbers are not validated.
     SequenceUnchecked,
+    /// Batches that are appended with one write are all acknowledged with the offset of the first.
+    CoalescedOffsetsShared,
     /// Producer state is not restored when a log is reopened.
     ProducersForgotten,
     /// A follower appends fetched batches without verifying their CRC.
@@ -123,7 +125,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 55] = [
+    pub const ALL: [Self; 56] = [
         Self::PartitionSyncSkipped,
         Self::QuorumSyncSkipped,
         Self::VoteNotPersisted,
@@ -151,6 +153,7 @@ impl Mutant {
         Self::FenceIgnored,
         Self::ElectedUncleanly,
         Self::SequenceUnchecked,
+        Self::CoalescedOffsetsShared,
         Self::ProducersForgotten,
         Self::ChecksumUnchecked,
         Self::CleanShutdownClaimed,

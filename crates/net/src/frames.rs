@@ -69,7 +69,8 @@ pub struct FrameReader {
     max: usize,
     /// The largest frame that this peer has actually sent. Later frames are preallocated up to this size.
     preallocate_max: usize,
-    /// The size of the next read if no length is known: twice that of the last read.
+    /// The size of the next read if no length is known: twice that of the largest recent read. It shrinks slowly,
+    /// so that requests that are sent together are also read together.
     read_size: usize,
 }
 
@@ -117,7 +118,7 @@ impl FrameReader {
                 None => self.read_size,
             };
             let got = self.read(missing).await?;
-            self.read_size = (2 * got).clamp(IDLE_BYTES, BUSY_BYTES);
+            self.read_size = (2 * got).max(self.read_size - self.read_size / 8).clamp(IDLE_BYTES, BUSY_BYTES);
             if got == 0 {
                 let received = self.buffer.len();
                 return if received == 0 { Ok(None) } else { Err(FrameError::Truncated { received }) };
@@ -141,7 +142,18 @@ impl FrameReader {
 
     /// Whether another whole frame is already buffered.
     pub fn has_next(&self) -> bool {
-        matches!(self.claimed(), Ok(Some(length)) if self.buffer.len() >= 4 + length)
+        self.peek().is_some()
+    }
+
+    /// Returns the next frame's body if it is already buffered and `is_wanted` accepts it.
+    pub fn next_buffered_if(&mut self, is_wanted: impl FnOnce(&[u8]) -> bool) -> Option<Bytes> {
+        let length = self.peek().filter(|frame| is_wanted(frame))?.len();
+        Some(self.split_frame(length))
+    }
+
+    /// Returns the next frame's body if it is already buffered.
+    pub fn peek(&self) -> Option<&[u8]> {
+        self.buffer.get(4..4 + self.claimed().ok()??)
     }
 
     fn claimed(&self) -> Result<Option<usize>, FrameError> {
@@ -206,6 +218,26 @@ mod tests {
         for _ in 0..200 {
             assert_eq!(reader.next().await.expect("whole").as_deref(), Some(&[7; 200][..]));
         }
+    }
+
+    #[tokio::test]
+    async fn frames_that_are_sent_together_are_read_together_after_a_smaller_burst() {
+        let (mut peer, stream) = tokio::io::duplex(1 << 20);
+        let mut reader = FrameReader::new(Box::new(stream), 1_000);
+        let frame = [&200u32.to_be_bytes()[..], &[7; 200]].concat();
+        let mut read_together = Vec::new();
+        for count in [5, 5, 5, 1, 5] {
+            tokio::io::AsyncWriteExt::write_all(&mut peer, &frame.repeat(count))
+                .await
+                .expect("it has capacity");
+            reader.next().await.expect("whole");
+            let buffered = std::iter::from_fn(|| reader.next_buffered_if(|_| true)).count();
+            read_together.push(1 + buffered);
+            for _ in 1 + buffered..count {
+                reader.next().await.expect("whole");
+            }
+        }
+        assert_eq!(read_together[2..], [5, 1, 5]);
     }
 
     #[tokio::test]

@@ -45,6 +45,11 @@ pub trait WriteHalf: AsyncWrite + Send + Unpin {
         false
     }
 
+    /// Like `poll_write`, for bytes that may share a packet with the next write, which must follow at once.
+    fn poll_write_more(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write(cx, bytes)
+    }
+
     /// Sends up to `len` bytes of the open file `file` from `offset` without copying them through this
     /// process, and returns the number sent. 0 means the end of the file; `Unsupported` means that this file
     /// must be copied.

@@ -96,15 +96,28 @@ impl Chunk {
         self.len() == 0
     }
 
-    /// Writes the chunk. A file range that is not in the page cache is first loaded through `blocking`, so
-    /// that this thread's other connections do not wait for the disk.
-    pub async fn write(&self, to: &mut dyn WriteHalf, blocking: &Blocking) -> io::Result<()> {
+    /// Writes `head` and then the chunk. A file range that is not in the page cache is first loaded through
+    /// `blocking`, so that this thread's other connections do not wait for the disk.
+    pub async fn write(
+        &self,
+        mut head: &[u8],
+        to: &mut dyn WriteHalf,
+        blocking: &Blocking,
+    ) -> io::Result<()> {
         if let Self::File { file, offset, len } = self
             && !file.is_cached(*offset, *len)
         {
+            // `head` may hold earlier responses, which must not wait for the disk.
+            to.write_all(std::mem::take(&mut head)).await?;
+            to.flush().await?;
             let (file, offset, len) = (file.clone(), *offset, *len);
             blocking.run(move || file.load(offset, len)).await;
         }
+        if !self.is_empty() && !head.is_empty() {
+            let written = poll_fn(|cx| Pin::new(&mut *to).poll_write_more(cx, head)).await?;
+            head = &head[written..];
+        }
+        to.write_all(head).await?;
         match self {
             Self::Bytes(bytes) => to.write_all(bytes).await,
             Self::File { file, offset, len } => {
@@ -256,8 +269,9 @@ mod tests {
         for sendfile in [0, 100_000, usize::MAX] {
             let mut client = Client { got: Vec::new(), sendfile };
             let chunk = Chunk::File { file: Arc::new(FakeFile), offset: 1_000, len: 590_000 };
-            chunk.write(&mut client, &Blocking::Inline).await.expect("the client reads");
-            assert!(client.got == content()[1_000..591_000], "{sendfile} bytes by sendfile");
+            chunk.write(b"head", &mut client, &Blocking::Inline).await.expect("the client reads");
+            let expected = [b"head", &content()[1_000..591_000]].concat();
+            assert!(client.got == expected, "{sendfile} bytes by sendfile");
         }
     }
 }

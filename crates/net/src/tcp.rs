@@ -5,13 +5,13 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
+use std::os::fd::{AsFd, BorrowedFd, RawFd};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use async_trait::async_trait;
 use rustix::io::Errno;
-use rustix::net::sockopt;
+use rustix::net::{SendFlags, sockopt};
 use tokio::io::{AsyncWrite, Interest};
 use tokio::net::tcp::OwnedWriteHalf;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -203,6 +203,11 @@ impl WriteHalf for TcpWrite {
         true
     }
 
+    fn poll_write_more(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let flags = SendFlags::MORE | SendFlags::NOSIGNAL;
+        self.poll_send(cx, |to| Ok(rustix::net::send(to, bytes, flags)?))
+    }
+
     fn poll_send_file(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -210,20 +215,29 @@ impl WriteHalf for TcpWrite {
         offset: u64,
         len: usize,
     ) -> Poll<io::Result<usize>> {
+        self.poll_send(cx, |to| {
+            // SAFETY: the caller holds the file open for the call.
+            let from = unsafe { BorrowedFd::borrow_raw(file) };
+            let mut at = offset;
+            rustix::fs::sendfile(to, from, Some(&mut at), len).map_err(|errno| match errno {
+                errno if lacks_sendfile(errno) => io::ErrorKind::Unsupported.into(),
+                errno => errno.into(),
+            })
+        })
+    }
+}
+
+impl TcpWrite {
+    /// Calls `send` with the socket when it is writable.
+    fn poll_send(
+        &self,
+        cx: &mut Context<'_>,
+        send: impl Fn(BorrowedFd<'_>) -> io::Result<usize>,
+    ) -> Poll<io::Result<usize>> {
         let stream: &TcpStream = self.0.as_ref();
         loop {
             ready!(stream.poll_write_ready(cx))?;
-            let sent = stream.try_io(Interest::WRITABLE, || {
-                // SAFETY: the caller holds the file open for the call, and the stream is ours.
-                let (from, to) =
-                    unsafe { (BorrowedFd::borrow_raw(file), BorrowedFd::borrow_raw(stream.as_raw_fd())) };
-                let mut at = offset;
-                rustix::fs::sendfile(to, from, Some(&mut at), len).map_err(|errno| match errno {
-                    errno if lacks_sendfile(errno) => io::ErrorKind::Unsupported.into(),
-                    errno => errno.into(),
-                })
-            });
-            match sent {
+            match stream.try_io(Interest::WRITABLE, || send(stream.as_fd())) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 outcome => return Poll::Ready(outcome),
             }

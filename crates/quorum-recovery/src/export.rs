@@ -105,7 +105,7 @@ pub fn write(
     let message = node.encode_to_vec();
     let written = disk.open_private(path).and_then(|file| {
         file.truncate(0)?;
-        file.write_parts_at(MAGIC, &message, 0)?;
+        file.write_parts_at(&mut [MAGIC, &message[..]].map(io::IoSlice::new), 0)?;
         file.write_at(&crc32c::crc32c(&message).to_be_bytes(), (MAGIC.len() + message.len()) as u64)?;
         file.sync()
     });

@@ -24,6 +24,7 @@ fn injected_bugs_are_caught() {
         Mutant::MinIsrIgnored,
         Mutant::IsrCountedBeforeCommitted,
         Mutant::SequenceUnchecked,
+        Mutant::CoalescedOffsetsShared,
         Mutant::MissingLogLeads,
         Mutant::SharedRecordsConfused,
         Mutant::ShareDeliveryUncounted,

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use log::transactions::AbortedTxn;
-use log::{AppendError, CompletedSync, FileSlice, Log, LogAppendInfo, LogError, LogPrefetcher, PendingSync};
+use log::{AppendError, CompletedSync, FileSlice, Log, LogError, LogPrefetcher, PendingSync};
 use model::{
     BrokerEpoch, ErrorCode, LeaderEpoch, Millis, Mutant, NodeId, Offset, PartitionIndex, TopicId,
     TopicPartition,
@@ -194,6 +194,8 @@ pub struct PartitionActions {
     pub wake: bool,
     /// Whether the log grew, which wakes the waiters for appends.
     pub has_grown: bool,
+    /// Whether the high watermark advanced, which wakes the waiters for commits.
+    pub has_committed: bool,
 }
 
 impl PartitionActions {
@@ -203,7 +205,7 @@ impl PartitionActions {
         for effect in effects {
             match effect {
                 LeaderEffect::ProposeIsr(proposal) => actions.proposal = Some(proposal),
-                LeaderEffect::HighWatermark(_) => actions.wake = true,
+                LeaderEffect::HighWatermark(_) => actions.has_committed = true,
             }
         }
         actions
@@ -403,27 +405,23 @@ impl PartitionState {
         }
     }
 
-    /// Checks that a client may append now, and returns the settings and the log directory. The append
-    /// repeats the check.
-    pub fn check_append(
-        &mut self,
-        is_acks_all: bool,
-    ) -> Result<(Arc<TopicSettings>, usize), LeaderAppendError> {
+    /// Checks that a client may append now. The append repeats the check.
+    pub fn check_append(&mut self, is_acks_all: bool) -> Result<(), LeaderAppendError> {
         let (_, leader) = self.as_leader()?;
         if is_acks_all {
             leader.check_min_isr()?;
         }
-        Ok((self.settings.clone(), self.dir))
+        Ok(())
     }
 
     /// Runs `write` as the leader, in `epoch` if given. For `acks=all`, the ISR must be large enough.
-    pub fn append_with(
+    pub fn append_with<T>(
         &mut self,
         now: Millis,
         epoch: Option<LeaderEpoch>,
         is_acks_all: bool,
-        write: impl FnOnce(&mut Log, LeaderEpoch) -> Result<LogAppendInfo, AppendError>,
-    ) -> Result<(LogAppendInfo, LeaderEpoch, PartitionActions), LeaderAppendError> {
+        write: impl FnOnce(&mut Log, LeaderEpoch) -> Result<T, AppendError>,
+    ) -> Result<(T, LeaderEpoch, PartitionActions), LeaderAppendError> {
         let (log, leader) = self.as_leader_in(epoch)?;
         if is_acks_all {
             leader.check_min_isr()?;
@@ -637,7 +635,9 @@ fn read(
     let upper = if params.is_read_committed { upper.min(last_stable) } else { upper };
     let has_records =
         diverging.is_none() && params.offset < upper && (params.bytes_max > 0 || params.at_least_one);
-    let is_cold = has_records && !params.may_block && !log.is_cached(params.offset, params.is_read_committed);
+    let is_cold = has_records
+        && !params.may_block
+        && !log.is_cached(params.offset, params.bytes_max, params.is_read_committed);
     let (records, aborted) = match params.is_read_committed {
         _ if is_cold || diverging.is_some() => (None, Vec::new()),
         true => {

@@ -26,7 +26,7 @@ use crate::partitions::stalls::Stalls;
 use crate::partitions::traffic::RemovedPartitionStats;
 use crate::partitions::transactions::TxnHooks;
 use crate::partitions::txn_coordinator_client::TxnCoordinatorClient;
-use crate::partitions::waiters::Waiter;
+use crate::partitions::waiters::{Waiter, WakeOn};
 use crate::storage::dirs::{DirOptions, LogDirs};
 use crate::throttle::Throttles;
 
@@ -181,12 +181,18 @@ impl PlaneState {
         if let Some(proposal) = actions.proposal {
             self.isr.propose(partition.clone(), proposal);
         }
-        if actions.wake {
+        let (has_grown, has_committed) =
+            (actions.has_grown || actions.wake, actions.has_committed || actions.wake);
+        let skipped = match (has_grown, has_committed) {
+            (false, false) => return,
+            (true, false) => Some(WakeOn::Commits),
+            (false, true) => Some(WakeOn::Appends),
+            (true, true) => None,
+        };
+        if has_committed {
             partition.trace_commits(&self.tracer);
-            partition.waiters.wake_except(subscriber);
-        } else if actions.has_grown {
-            partition.waiters.wake_appended();
         }
+        partition.waiters.wake_except(skipped, subscriber);
     }
 
     /// Schedules the deletion of a log's retired segment files, after a delay for reads in progress.

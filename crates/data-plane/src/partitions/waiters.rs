@@ -2,8 +2,9 @@
 //!
 //! A waiter may wait for many partitions at once. Each partition holds it weakly and wakes it on an append, a
 //! higher high watermark or a role change. The request then rechecks its condition, so a spurious wakeup is
-//! harmless and only a missed one is a bug. One wakeup is skipped because it would be spurious for every
-//! batch: an append that commits nothing does not wake waiters for commits.
+//! harmless and only a missed one is a bug. Two wakeups are skipped because they would be spurious for every
+//! batch: an append that commits nothing does not wake waiters for commits, and a commit without an append does
+//! not wake waiters for appends.
 
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
@@ -32,6 +33,8 @@ impl Waiter {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WakeOn {
     /// Any progress.
+    Any,
+    /// Any progress except commits that append nothing.
     Appends,
     /// Any progress except appends that commit nothing.
     Commits,
@@ -79,35 +82,32 @@ impl Waiters {
 
     /// Wakes all waiters.
     pub fn wake(&self) {
-        self.wake_except(None);
+        self.wake_except(None, None);
     }
 
-    /// Wakes all waiters except the subscriber that caused the progress.
-    pub fn wake_except(&self, own: Option<&Arc<Waiter>>) {
+    /// Wakes all waiters except those of the kind `skipped`, and the subscriber that caused the progress.
+    pub fn wake_except(&self, skipped: Option<WakeOn>, own: Option<&Arc<Waiter>>) {
         let is_own = |it: &Arc<Waiter>| own.is_some_and(|own| Arc::ptr_eq(own, it));
-        let list = {
-            let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-            waiting.subscribers.retain(|(weak, _)| {
-                let weak = weak.upgrade();
-                weak.iter().filter(|it| !is_own(it)).for_each(|it| it.woken.notify_one());
-                weak.is_some()
-            });
-            std::mem::take(&mut waiting.list)
-        };
-        for waiter in list.iter().filter_map(|(weak, _)| weak.upgrade()) {
-            waiter.woken.notify_one();
-        }
-    }
-
-    /// Wakes the waiters for appends, after an append that committed nothing.
-    pub fn wake_appended(&self) {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_selected = |wake_on: WakeOn| wake_on == WakeOn::Appends;
-        for (weak, _) in waiting.subscribers.iter().filter(|(_, wake_on)| is_selected(*wake_on)) {
-            weak.upgrade().inspect(|it| it.woken.notify_one());
+        waiting.subscribers.retain(|(weak, wake_on)| {
+            if Some(*wake_on) == skipped {
+                return true;
+            }
+            let weak = weak.upgrade();
+            weak.iter().filter(|it| !is_own(it)).for_each(|it| it.woken.notify_one());
+            weak.is_some()
+        });
+        if waiting.list.is_empty() {
+            return;
         }
-        for (weak, _) in waiting.list.extract_if(.., |(_, wake_on)| is_selected(*wake_on)) {
-            weak.upgrade().inspect(|it| it.woken.notify_one());
+        // Waking a task on another thread takes a system call, so most are woken outside the lock.
+        let woken = match waiting.list.iter().any(|(_, wake_on)| Some(*wake_on) == skipped) {
+            true => waiting.list.extract_if(.., |(_, wake_on)| Some(*wake_on) != skipped).collect(),
+            false => std::mem::take(&mut waiting.list),
+        };
+        drop(waiting);
+        for waiter in woken.iter().filter_map(|(weak, _)| weak.upgrade()) {
+            waiter.woken.notify_one();
         }
     }
 }
@@ -161,7 +161,7 @@ mod tests {
         let (own, other) = (Waiter::new(), Waiter::new());
         waiters.subscribe(&own, WakeOn::Commits);
         waiters.subscribe(&other, WakeOn::Commits);
-        waiters.wake_except(Some(&own));
+        waiters.wake_except(None, Some(&own));
         assert!(is_woken(&other).await && !is_woken(&own).await);
         waiters.wake();
         assert!(is_woken(&own).await);
@@ -177,7 +177,7 @@ mod tests {
             [once, subscribers]
         };
         let (readers, followers) = (both(WakeOn::Commits), both(WakeOn::Appends));
-        waiters.wake_appended();
+        waiters.wake_except(Some(WakeOn::Commits), None);
         for (reader, follower) in readers.iter().zip(&followers) {
             assert!(is_woken(follower).await && !is_woken(reader).await);
         }
@@ -185,6 +185,19 @@ mod tests {
         assert!(is_woken(&readers[0]).await && is_woken(&readers[1]).await);
         assert!(!is_woken(&followers[0]).await, "a registration lasts for one wakeup");
         assert!(is_woken(&followers[1]).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_commit_wakes_all_but_the_waiters_for_appends() {
+        let waiters = Waiters::default();
+        let all = [WakeOn::Any, WakeOn::Commits, WakeOn::Appends].map(|wake_on| (Waiter::new(), wake_on));
+        all.iter().for_each(|(waiter, wake_on)| waiters.register(waiter, *wake_on));
+        waiters.wake_except(Some(WakeOn::Appends), None);
+        for (waiter, wake_on) in &all {
+            assert_eq!(is_woken(waiter).await, *wake_on != WakeOn::Appends, "{wake_on:?}");
+        }
+        waiters.wake_except(Some(WakeOn::Commits), None);
+        assert!(is_woken(&all[2].0).await, "a skipped waiter stays registered");
     }
 
     #[test]

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use auth::RequestContext;
 use cluster_link::VersionedImage;
 use metadata::Image;
 use model::{PartitionIndex, TopicId};
@@ -93,6 +94,12 @@ impl NamesPartitions for ProduceRequest {
         for topic in &self.topic_data {
             keys.by_either(&topic.name, topic.topic_id, topic.partition_data.iter().map(|it| it.index));
         }
+    }
+}
+
+impl NamesPartitions for Vec<(RequestContext, ProduceRequest)> {
+    fn collect(&self, keys: &mut RequestPartitions<'_>) {
+        self.iter().for_each(|(_, request)| request.collect(keys));
     }
 }
 

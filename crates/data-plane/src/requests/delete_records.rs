@@ -189,7 +189,7 @@ async fn wait(
 ) -> Result<Offset, ErrorCode> {
     loop {
         let waiter = Waiter::new();
-        deletion.partition.waiters.register(&waiter, WakeOn::Appends);
+        deletion.partition.waiters.register(&waiter, WakeOn::Any);
         if let Some(low) = low_watermark(plane, &deletion.partition)?.filter(|&low| low >= deletion.below) {
             return Ok(low);
         }

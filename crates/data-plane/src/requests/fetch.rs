@@ -15,6 +15,7 @@ mod sessions;
 mod throttle;
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -63,10 +64,11 @@ pub async fn handle(
     }
     let (deadline, cold) = (Instant::now() + wait, attempt.cold);
     HandlerResult::Later(Box::pin(async move {
-        if !cold.is_empty() {
+        let is_current = cold.is_empty();
+        if !is_current {
             fetch.plane.options.blocking.run(move || cold.iter().for_each(ColdRead::prefetch)).await;
         }
-        poll(fetch, deadline).await
+        poll(fetch, is_current, deadline).await
     }))
 }
 
@@ -97,18 +99,27 @@ fn without_topics(version: i16, error: ErrorCode, session: i32) -> HandlerResult
     HandlerResult::Now(Reply::Body(encode(&head, Vec::new(), std::iter::empty())))
 }
 
-async fn poll(mut fetch: FetchContext, deadline: Instant) -> Reply {
+/// Reads at each progress until there is enough data. `is_current` is whether the first read was complete.
+async fn poll(mut fetch: FetchContext, mut is_current: bool, deadline: Instant) -> Reply {
+    let mut timeout = pin!(tokio::time::sleep_until(deadline));
     loop {
-        let waiter = fetch.register();
-        let attempt = fetch.read_all(false);
-        if attempt.is_enough {
-            return fetch.reply(attempt);
-        }
-        // Release the open files while waiting.
-        drop(attempt);
-        if tokio::time::timeout_at(deadline, waiter.progress()).await.is_err() {
+        let (waiter, is_new) = fetch.register();
+        // A waiter that was registered before the first read has seen all progress since then.
+        if is_new || !is_current {
+            // The attempt is dropped before the wait, which releases its open files.
             let attempt = fetch.read_all(false);
-            return fetch.reply(attempt);
+            if attempt.is_enough {
+                return fetch.reply(attempt);
+            }
+        }
+        is_current = false;
+        tokio::select! {
+            biased;
+            () = &mut timeout => {
+                let attempt = fetch.read_all(false);
+                return fetch.reply(attempt);
+            }
+            () = waiter.progress() => {}
         }
     }
 }
@@ -158,14 +169,22 @@ impl PartitionRead {
 }
 
 impl FetchContext {
-    /// Returns a waiter that is woken by progress of any requested partition.
-    fn register(&mut self) -> Arc<Waiter> {
+    /// Returns a waiter that is woken by progress of any requested partition, and whether it was registered with
+    /// any of them only now.
+    fn register(&mut self) -> (Arc<Waiter>, bool) {
         // A consumer reads committed records, and a follower reads all records.
-        let wake_on = if self.reader.is_some() { WakeOn::Appends } else { WakeOn::Commits };
+        let wake_on = match self.reader {
+            None => WakeOn::Commits,
+            Some(_) if self.propagates_high_watermark => WakeOn::Any,
+            Some(_) => WakeOn::Appends,
+        };
         if self.session != SessionMode::None {
-            let waiter = self.partitions.waiter.clone();
-            self.partitions.entries.iter_mut().for_each(|fetched| fetched.subscribe(&waiter, wake_on));
-            return waiter;
+            let (waiter, mut is_new) = (self.partitions.waiter.clone(), false);
+            self.partitions
+                .entries
+                .iter_mut()
+                .for_each(|fetched| is_new |= fetched.subscribe(&waiter, wake_on));
+            return (waiter, is_new);
         }
         // A new waiter each time invalidates the leftover registrations of the previous one.
         let waiter = Waiter::new();
@@ -173,7 +192,7 @@ impl FetchContext {
         {
             partition.waiters.register(&waiter, wake_on);
         }
-        waiter
+        (waiter, true)
     }
 
     /// Reads every partition that may have changed. A follower's position is updated only on the `first`

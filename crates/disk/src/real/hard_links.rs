@@ -110,7 +110,8 @@ mod tests {
     fn change_never_reaches_another_hard_link() {
         check(|file| file.sync().expect("no fault"), "abcdef", 2);
         check(|file| file.write_at(b"XY", 5).expect("no fault"), "abcdeXY", 1);
-        check(|file| file.write_parts_at(b"X", b"Y", 0).expect("no fault"), "XYcdef", 1);
+        let parts = || [b"X", b"Y"].map(|part| std::io::IoSlice::new(part));
+        check(|file| file.write_parts_at(&mut parts(), 0).expect("no fault"), "XYcdef", 1);
         check(|file| file.truncate(2).and_then(|()| file.write_at(b"Z", 2)).expect("no fault"), "abZ", 1);
         check(|file| file.set_modified(Timestamp::new(1)).expect("no fault"), "abcdef", 1);
         check(|file| file.reserve(1 << 20), "abcdef", 1);

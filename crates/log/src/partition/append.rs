@@ -1,6 +1,9 @@
 //! Appends to a log: as leader, which assigns offsets, and as follower, which preserves the leader's offsets.
 
+mod coalesce;
+
 use std::borrow::Cow;
+use std::io::IoSlice;
 use std::time::Duration;
 
 use disk::is_full;
@@ -13,6 +16,7 @@ use records::batch::{
 use crate::error::LogError;
 use crate::partition::{AppendError, Log};
 use crate::producers::{AppendOrigin, TxnVerification};
+use crate::recent_writes::RecentWrites;
 use crate::segment::{BatchCursor, LogSegment};
 
 /// Index space reserved for the entries of one more append and the final entry that is added at a roll.
@@ -63,6 +67,36 @@ impl<'a> ValidatedBatch<'a> {
             return Err(ValidationError::NotOneBatch);
         }
         Ok(Self { bytes, valid, origin })
+    }
+
+    /// Returns the header as the producer sent it.
+    pub fn header(&self) -> &BatchHeader {
+        &self.valid.header
+    }
+}
+
+/// A batch with the values that the leader assigns. Only its header is copied, so that the records are written
+/// directly from the request buffer.
+struct StampedBatch<'a> {
+    head: [u8; HEADER_BYTES],
+    bytes: Cow<'a, [u8]>,
+}
+
+impl<'a> StampedBatch<'a> {
+    fn new(
+        batch: &ValidatedBatch<'a>,
+        base_offset: Offset,
+        epoch: LeaderEpoch,
+        log_append_time: Option<Timestamp>,
+    ) -> Self {
+        let bytes = with_final_timestamp(batch.bytes, batch.valid, log_append_time);
+        let mut head = *bytes.first_chunk().expect("a validated batch has a header");
+        patch::set_offset_and_epoch(&mut head, base_offset, epoch);
+        Self { head, bytes }
+    }
+
+    fn parts(&self) -> [IoSlice<'_>; 2] {
+        [IoSlice::new(&self.head), IoSlice::new(&self.bytes[HEADER_BYTES..])]
     }
 }
 
@@ -126,9 +160,9 @@ impl Log {
         rules: &LeaderAppendRules,
     ) -> Result<LogAppendInfo, AppendError> {
         self.prepare_write()?;
-        let ValidatedBatch { bytes, valid, origin } = *batch;
+        let ValidatedBatch { valid, origin, .. } = batch;
         let log_append_time = rules.log_append_time.then_some(now);
-        if let Some(duplicate) = self.producers.validate(&valid.header, origin, &self.verifications)? {
+        if let Some(duplicate) = self.producers.validate(&valid.header, *origin, &self.verifications)? {
             let log_append_time = rules.log_append_time.then_some(duplicate.timestamp);
             let (first, last) = (duplicate.first_offset, duplicate.last_offset);
             return Ok(LogAppendInfo {
@@ -138,14 +172,9 @@ impl Log {
                 is_duplicate: true,
             });
         }
-        let bytes = with_final_timestamp(bytes, valid, log_append_time);
-        // Copy only the header. The records are written directly from the request buffer.
-        let (head, body) = bytes.split_first_chunk::<HEADER_BYTES>().expect("a validated batch has a header");
-        let mut head = *head;
-        patch::set_offset_and_epoch(&mut head, self.end_offset, epoch);
-        let header = BatchHeader::parse(&head)?;
-        let first = self.end_offset;
-        self.write(&head, body, &[header], now)?;
+        let stamped = StampedBatch::new(batch, self.end_offset, epoch, log_append_time);
+        let (header, first) = (BatchHeader::parse(&stamped.head)?, self.end_offset);
+        self.write(&mut stamped.parts(), &[header], now)?;
         self.check_invariants();
         Ok(LogAppendInfo {
             first_offset: first,
@@ -174,7 +203,7 @@ impl Log {
             log_append_time: None,
             is_duplicate: false,
         };
-        self.write(&[], &bytes[..len], &headers, now)?;
+        self.write(&mut [IoSlice::new(&bytes[..len])], &headers, now)?;
         self.advance_start_offset(start)?;
         self.check_invariants();
         Ok(Some(appended))
@@ -225,36 +254,34 @@ impl Log {
         Ok((headers, len))
     }
 
-    /// Writes batches to the end of the log, into a single segment. The data is `head` followed by `bytes`.
-    /// `head` must be empty if any batch is a control batch.
+    /// Writes batches to the end of the log, into a single segment. There must be only one part if any batch is
+    /// a control batch.
     pub(super) fn write(
         &mut self,
-        head: &[u8],
-        bytes: &[u8],
+        parts: &mut [IoSlice<'_>],
         headers: &[BatchHeader],
         now: Timestamp,
     ) -> Result<(), AppendError> {
         let last = headers.last().expect("at least one batch");
-        let is_split = !head.is_empty();
-        assert!(
-            !is_split || !headers.iter().any(BatchHeader::is_control),
-            "control batches must be contiguous in `bytes`"
-        );
+        let has_markers = headers.iter().any(BatchHeader::is_control);
+        assert!(!has_markers || parts.len() == 1, "control batches must be contiguous");
+        let first_part = parts[0];
         self.persist_topic_id()?;
         self.load_active_start_time(now)?;
-        if self.should_roll(head.len() + bytes.len(), last, now) {
+        if self.should_roll(parts.iter().map(|part| part.len()).sum(), last, now) {
             // Roll at the log end offset even if compaction on the leader left a gap there. Segments must be
             // contiguous, or recovery would mistake the gap for lost records.
             let fits = last.last_offset().since(self.end_offset) <= i64::from(i32::MAX);
             self.roll(if fits { self.end_offset } else { headers[0].base_offset })?;
         }
-        if headers.iter().any(BatchHeader::is_control) {
+        if has_markers {
             self.load_txn_index(self.segments.len() - 1)?;
         }
-        self.write_bytes(head, bytes)?;
-        self.active_segment_mut().last_write = Some((self.end_offset, self.active_segment().size));
+        self.write_bytes(parts)?;
+        let (offset, segment) = (self.end_offset, self.active_segment_mut());
+        segment.recent_writes.push(offset, segment.size);
         let interval = self.config.index_interval_bytes;
-        let (index, mut rest) = (self.segments.len() - 1, bytes);
+        let (index, mut rest) = (self.segments.len() - 1, &*first_part);
         for header in headers {
             self.epochs.on_append(header);
             let marker = if header.is_control() { EndMarker::read(&BatchRef::parse(rest)?) } else { None };
@@ -298,7 +325,7 @@ impl Log {
 
     /// Appends bytes to the active segment. A failed write either leaves the file unchanged or poisons the
     /// log.
-    fn write_bytes(&mut self, head: &[u8], bytes: &[u8]) -> Result<(), LogError> {
+    fn write_bytes(&mut self, parts: &mut [IoSlice<'_>]) -> Result<(), LogError> {
         let segment = self.active_segment();
         // Build the path only on error: doing so for every append would cost two allocations.
         let failed = |action, source| LogError::Io { action, path: segment.path(&self.dir), source };
@@ -312,7 +339,7 @@ impl Log {
             }
         }
         let position = u64::from(segment.size);
-        let Err(source) = file.write_parts_at(head, bytes, position) else { return Ok(()) };
+        let Err(source) = file.write_parts_at(parts, position) else { return Ok(()) };
         // A full disk is recoverable once the partial write is removed. After any other error the file cannot
         // be trusted.
         let restored = is_full(&source) && file.truncate(position).is_ok();
@@ -376,6 +403,10 @@ impl Log {
         if self.active_segment().size == 0 {
             self.segments.pop();
         }
+        self.segments
+            .last_mut()
+            .into_iter()
+            .for_each(|closed| closed.recent_writes = RecentWrites::default());
         self.segments.push(segment);
         Ok(())
     }

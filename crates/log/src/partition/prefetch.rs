@@ -13,12 +13,12 @@ use crate::partition::read::FileSlice;
 pub struct LogPrefetcher(Log);
 
 impl Log {
-    /// Whether a read at `from` needs no disk access, estimated from a sample. With `read_committed`, the
+    /// Whether locating a read needs no disk access, estimated from samples. With `read_committed`, the
     /// transaction indexes must be loaded too.
-    pub fn is_cached(&self, from: Offset, read_committed: bool) -> bool {
+    pub fn is_cached(&self, from: Offset, bytes_max: usize, read_committed: bool) -> bool {
         let index = self.segment_index(from);
         let has_txn_indexes = || self.segments[index..].iter().all(|segment| segment.txn_index.is_loaded());
-        self.segments[index].is_cached(self.disk.as_ref(), &self.dir, from)
+        self.segments[index].is_cached(self.disk.as_ref(), &self.dir, from, bytes_max)
             && (!read_committed || has_txn_indexes())
     }
 

@@ -101,7 +101,7 @@ impl Log {
         }
         let upper = upper.min(self.end_offset);
         let mut index = self.segment_index(from);
-        if let Some(slice) = self.read_last_append(index, from..upper, max_bytes)? {
+        if let Some(slice) = self.read_recent_writes(index, from..upper, max_bytes)? {
             return Ok(Some((index, slice)));
         }
         while from < upper && index < self.segments.len() && self.segments[index].base_offset < upper {
@@ -141,22 +141,31 @@ impl Log {
         Ok(None)
     }
 
-    /// Fast path for a read of exactly the last append, if that is in segment `index`. Most reads are of this
-    /// kind, and they need no file access to locate their batches.
-    fn read_last_append(
+    /// Fast path for a read of whole recent writes to the active segment, if that is segment `index`. Most reads
+    /// are of this kind, and they need no file access to locate their batches.
+    fn read_recent_writes(
         &self,
         index: usize,
         range: Range<Offset>,
         max_bytes: usize,
     ) -> Result<Option<FileSlice>, LogError> {
         let segment = &self.segments[index];
-        let Some((start, position)) = segment.last_write else { return Ok(None) };
-        let len = (segment.size - position) as usize;
-        if index + 1 < self.segments.len() || range != (start..self.end_offset) || len > max_bytes {
+        if index + 1 < self.segments.len() || range.is_empty() {
             return Ok(None);
         }
-        let (file, position) = (self.segment_file(index)?, u64::from(position));
-        Ok(Some(FileSlice { file, position, len, has_more: false, end_offset: self.end_offset }))
+        let end = match range.end == self.end_offset {
+            true => Some(segment.size),
+            false => segment.recent_writes.position_of(range.end),
+        };
+        let Some((start, end)) = segment.recent_writes.position_of(range.start).zip(end) else {
+            return Ok(None);
+        };
+        let len = (end - start) as usize;
+        if len > max_bytes {
+            return Ok(None);
+        }
+        let (file, position) = (self.segment_file(index)?, u64::from(start));
+        Ok(Some(FileSlice { file, position, len, has_more: false, end_offset: range.end }))
     }
 
     /// Returns the first record with a timestamp at or after `timestamp`.

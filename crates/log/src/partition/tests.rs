@@ -13,6 +13,7 @@ use crate::error::LogError;
 use crate::options::LogConfig;
 
 mod closed;
+mod coalesce;
 mod corruption;
 mod descriptors;
 mod disk_full;

@@ -57,7 +57,7 @@ impl Log {
         let marker = EndMarker { commit: end.commit, coordinator_epoch: end.coordinator_epoch };
         let batch = marker.to_batch(end.producer, end.epoch, now, (first, epoch));
         let header = BatchHeader::parse(&batch)?;
-        self.write(&[], &batch, &[header], now)?;
+        self.write(&mut [std::io::IoSlice::new(&batch)], &[header], now)?;
         self.producers.record_attempt(end);
         self.check_invariants();
         Ok(LogAppendInfo {

@@ -162,6 +162,22 @@ impl ProducerStateManager {
         }
     }
 
+    /// Whether a batch certainly passes [`Self::validate`] once `previous`, which passed it, is appended.
+    pub fn is_valid_after(
+        &self,
+        previous: &BatchHeader,
+        header: &BatchHeader,
+        verifications: &PendingVerifications,
+    ) -> bool {
+        let Some(batch) = header.producer() else { return true };
+        let base_sequence = next_sequence(previous.last_sequence());
+        previous.producer().is_some_and(|previous| BatchProducer { base_sequence, ..previous } == batch)
+            && !previous.is_transactional()
+            && !header.is_transactional()
+            && verifications.get(batch.id).is_none()
+            && self.entries.get(&batch.id).is_none_or(|entry| entry.find_duplicate(header, &batch).is_none())
+    }
+
     /// Validates a marker before it is appended.
     pub fn validate_marker(&self, end: &TransactionEnd) -> Result<(), ProducerError> {
         let Some(entry) = self.entries.get(&end.producer) else { return Ok(()) };

@@ -10,14 +10,16 @@
 //!
 //! Responses to requests that arrived together are written together, because a system call is most of the
 //! cost of a small request. A response never waits for a future request, or for one whose first stage is
-//! slow.
+//! slow, except that Produce requests that arrived together share their first stage.
 
 mod authentication;
 mod console;
+mod pipelined;
 mod throttling;
 
 use std::io;
 use std::net::SocketAddr;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex};
 
 use auth::{ListenerSpec, Peer, RequestContext};
@@ -45,6 +47,8 @@ use crate::{audit, console_protocol, dispatch};
 
 /// Buffered responses are flushed when they reach this size.
 const WRITE_BUFFER_BYTES: usize = 16 << 10;
+/// The initial size of that buffer, which holds the responses to a few small requests.
+const WRITE_BUFFER_BYTES_MIN: usize = 1 << 10;
 
 /// The state that all connections of a listener share.
 #[derive(Clone)]
@@ -150,6 +154,8 @@ struct ResponseMeta {
     /// The request's timing, or `None` for a raw SASL message.
     timing: Option<RequestTiming>,
 }
+
+type DecodedRequest = (ResponseMeta, RequestContext, Body);
 
 impl ResponseMeta {
     /// Creates the header of a request of `bytes` bytes that was read at `now`.
@@ -332,6 +338,22 @@ impl ClientConnection {
         if !matches!(self.auth, AuthState::NotRequired) && self.is_sasl_frame(&frame)? {
             return Box::pin(self.authenticate(frame)).await;
         }
+        let (meta, ctx, body) = self.decode(frame, now)?;
+        if let Some(field) = console_protocol::request_field(&body) {
+            return Box::pin(self.handle_console_request(meta, ctx, field)).await;
+        }
+        if self.shared.context.quotas.applies_to_peer(&self.peer) {
+            return Box::pin(self.handle_with_quotas(meta, ctx, body, bytes)).await;
+        }
+        if self.starts_pipeline(&body) {
+            return Box::pin(self.handle_pipelined((meta, ctx, body), now)).await;
+        }
+        self.handle_unthrottled(meta, ctx, body).await
+    }
+
+    /// Decodes a frame that was read at `now`.
+    fn decode(&self, frame: Bytes, now: Instant) -> Result<DecodedRequest, CloseReason> {
+        let bytes = frame.len();
         let request = match self.shared.listener.kind {
             wire::api::ListenerKind::Broker if self.shared.context.zookeeper.is_some() => {
                 wire::server::read_on_zookeeper(frame)
@@ -346,13 +368,7 @@ impl ClientConnection {
             client_id: request.client_id,
             peer: self.peer.clone(),
         };
-        if let Some(field) = console_protocol::request_field(&request.body) {
-            return Box::pin(self.handle_console_request(meta, ctx, field)).await;
-        }
-        if self.shared.context.quotas.applies_to_peer(&self.peer) {
-            return Box::pin(self.handle_with_quotas(meta, ctx, request.body, bytes)).await;
-        }
-        self.handle_unthrottled(meta, ctx, request.body).await
+        Ok((meta, ctx, request.body))
     }
 
     async fn handle_unthrottled(
@@ -361,7 +377,10 @@ impl ClientConnection {
         ctx: RequestContext,
         body: Body,
     ) -> Result<(), CloseReason> {
-        let answer = self.run_first_stage(ctx, meta.correlation_id, body).await?;
+        let answer = {
+            let dispatching = pin!(dispatch::dispatch(&self.shared.context, ctx, meta.correlation_id, body));
+            run_first_stage(dispatching, &mut self.outgoing, self.write.as_mut()).await?
+        };
         self.enqueue(meta, answer).await
     }
 
@@ -387,22 +406,6 @@ impl ClientConnection {
         self.is_change_pending = audit::is_change(request.api_key);
     }
 
-    /// Runs a request's first stage. If it does not complete at once, earlier responses are flushed first.
-    async fn run_first_stage(
-        &mut self,
-        ctx: RequestContext,
-        id: i32,
-        body: Body,
-    ) -> Result<HandlerResult, CloseReason> {
-        let dispatching = dispatch::dispatch(&self.shared.context, ctx, id, body);
-        tokio::pin!(dispatching);
-        if let Some(answer) = dispatching.as_mut().now_or_never() {
-            return Ok(answer);
-        }
-        flush(&mut self.outgoing, self.write.as_mut()).await?;
-        Ok(dispatching.await)
-    }
-
     /// Sends a response, and all following ones that are ready.
     async fn send_ready(&mut self, meta: ResponseMeta, reply: Reply) -> Result<(), CloseReason> {
         self.send(meta, reply).await?;
@@ -419,6 +422,9 @@ impl ClientConnection {
             self.mute.start_delay(meta.throttle_ms, &self.shared.context.quotas);
         }
         let before = self.outgoing.len();
+        if before == 0 && !matches!(reply, Reply::NoResponse) {
+            self.outgoing.reserve(WRITE_BUFFER_BYTES_MIN);
+        }
         let (bytes, sent) = match reply {
             Reply::NoResponse => (0, None),
             Reply::Close(reason) => return Err(CloseReason::Rejected(reason)),
@@ -462,14 +468,27 @@ impl ClientConnection {
                     self.outgoing.extend_from_slice(bytes);
                 }
                 chunk => {
-                    flush(&mut self.outgoing, self.write.as_mut()).await?;
-                    chunk.write(self.write.as_mut(), &self.shared.context.blocking).await?;
+                    let head = std::mem::take(&mut self.outgoing);
+                    chunk.write(&head, self.write.as_mut(), &self.shared.context.blocking).await?;
                 }
             }
         }
         self.write.flush().await?;
         Ok(length)
     }
+}
+
+/// Runs the first stage of a request. If it does not complete at once, earlier responses are flushed first.
+async fn run_first_stage<T>(
+    mut stage: Pin<&mut impl Future<Output = T>>,
+    outgoing: &mut Vec<u8>,
+    write: &mut dyn WriteHalf,
+) -> io::Result<T> {
+    if let Some(result) = stage.as_mut().now_or_never() {
+        return Ok(result);
+    }
+    flush(outgoing, write).await?;
+    Ok(stage.await)
 }
 
 /// Writes the buffered responses.

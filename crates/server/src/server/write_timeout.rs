@@ -78,6 +78,15 @@ impl WriteHalf for WriteTimeout {
         self.inner.sends_files()
     }
 
+    fn poll_write_more(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let outcome = Pin::new(&mut *self.inner).poll_write_more(cx, bytes);
+        self.check_progress(cx, outcome)
+    }
+
     fn poll_send_file(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

@@ -26,6 +26,7 @@ mod lost_metadata;
 mod malformed_batches;
 mod oauth;
 mod permissions;
+mod pipelined_produce;
 mod quotas;
 mod records;
 mod replication;

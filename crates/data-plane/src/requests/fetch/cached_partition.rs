@@ -88,14 +88,14 @@ impl CachedPartition {
         self.idle_at = version;
     }
 
-    /// Subscribes `waiter` to the partition, once.
-    pub(super) fn subscribe(&mut self, waiter: &Arc<Waiter>, wake_on: WakeOn) {
-        if let Ok(partition) = &self.partition
-            && !self.is_subscribed
-        {
-            partition.waiters.subscribe(waiter, wake_on);
-            self.is_subscribed = true;
-        }
+    /// Subscribes `waiter` to the partition, once. Returns whether the subscription is new.
+    pub(super) fn subscribe(&mut self, waiter: &Arc<Waiter>, wake_on: WakeOn) -> bool {
+        let Some(partition) = self.partition.as_ref().ok().filter(|_| !self.is_subscribed) else {
+            return false;
+        };
+        partition.waiters.subscribe(waiter, wake_on);
+        self.is_subscribed = true;
+        true
     }
 }
 

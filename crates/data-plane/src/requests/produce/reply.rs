@@ -2,22 +2,25 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
-use auth::ListenerSpec;
+use auth::{ListenerSpec, RequestContext};
 use log::AppendError;
-use metadata::Image;
-use model::{ErrorCode, NodeId, Offset, Timestamp};
-use net::Reply;
+use model::{ErrorCode, Offset, Timestamp};
+use net::{HandlerResult, Reply};
 use records::batch::{RecordError, ValidationError};
+use tokio::time::Instant;
 use wire::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
 };
-use wire::messages::{BrokerId, ProduceResponse, StrBytes, TopicName, WireUuid, text};
+use wire::messages::{BrokerId, ProduceRequest, ProduceResponse, StrBytes, text};
 
 use crate::partitions::partition::{LeaderAppendError, PartitionKey};
-use crate::partitions::plane::{CurrentLeader, PlaneState};
+use crate::partitions::plane::PlaneState;
 use crate::requests::hints;
-use crate::requests::produce::{PendingAppend, ProduceError, try_complete};
+use crate::requests::produce::Acks;
+use crate::requests::produce::pending::{PendingAppend, wait};
+use crate::storage::disk_space::LowDiskSpace;
 
 /// The first version with error messages and record errors.
 const MESSAGES_FROM: i16 = 8;
@@ -26,110 +29,183 @@ const LEADERS_FROM: i16 = 10;
 /// The first version with the log start offset.
 const LOG_START_FROM: i16 = 5;
 
-/// An append's result.
-pub(super) struct AppendedBatch {
-    pub(super) base: Offset,
-    pub(super) log_append_time: Option<Timestamp>,
-    pub(super) log_start: Offset,
-    pub(super) pending: PendingAppend,
+/// The reason for rejecting a batch.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ProduceError {
+    #[error("{}", .0.name())]
+    Code(ErrorCode),
+    #[error(transparent)]
+    Append(#[from] LeaderAppendError),
+    #[error(transparent)]
+    DiskFull(#[from] LowDiskSpace),
 }
 
-/// The response for one partition.
-pub(super) struct PartitionReply {
-    /// The append that must complete before the response is sent.
-    pub(super) waits_for: Option<PendingAppend>,
-    response: PartitionProduceResponse,
-    /// The partition, for a leader hint if leadership changes during the wait.
-    key: Option<PartitionKey>,
-    leader: Option<CurrentLeader>,
-}
-
-/// The responses for one topic.
-pub(super) struct TopicReply {
-    pub(super) name: TopicName,
-    pub(super) id: WireUuid,
-    pub(super) partitions: Vec<PartitionReply>,
-}
-
-/// The responses for one request.
-pub(super) struct ProduceReplies {
-    pub(super) topics: Vec<TopicReply>,
-    version: i16,
-    listener: Arc<ListenerSpec>,
-}
-
-impl PartitionReply {
-    pub(super) fn new(index: i32, result: Result<AppendedBatch, ProduceError>) -> Self {
-        let response = PartitionProduceResponse::default().with_index(index);
-        match result {
-            Ok(appended) => Self {
-                key: Some(appended.pending.partition.key),
-                waits_for: Some(appended.pending),
-                response: response
-                    .with_base_offset(appended.base.get())
-                    .with_log_append_time_ms(appended.log_append_time.map_or(-1, Timestamp::get))
-                    .with_log_start_offset(appended.log_start.get()),
-                leader: None,
-            },
-            Err(error) => {
-                let message = match &error {
-                    ProduceError::Code(_) => None,
-                    other => Some(text(&other.to_string())),
-                };
-                let response = with_error(response, error.code())
-                    .with_error_message(message.clone())
-                    .with_record_errors(record_errors(&error, message));
-                Self { key: None, waits_for: None, response, leader: None }
-            }
-        }
+impl From<AppendError> for ProduceError {
+    fn from(error: AppendError) -> Self {
+        LeaderAppendError::Append(error).into()
     }
+}
 
-    pub(super) fn with_leader(self, leader: Option<CurrentLeader>) -> Self {
-        Self { leader, ..self }
+impl From<ValidationError> for ProduceError {
+    fn from(error: ValidationError) -> Self {
+        AppendError::from(error).into()
     }
+}
 
+impl From<ErrorCode> for ProduceError {
+    fn from(code: ErrorCode) -> Self {
+        Self::Code(code)
+    }
+}
+
+impl ProduceError {
     pub(super) fn code(&self) -> ErrorCode {
-        ErrorCode::from_code(self.response.error_code)
-    }
-
-    /// Replaces a successful append's response with an error.
-    pub(super) fn fail(&mut self, code: ErrorCode) {
-        self.response = with_error(std::mem::take(&mut self.response), code);
-    }
-
-    /// Adds the leader hint if leadership changed during the wait.
-    fn add_leader_hint(&mut self, image: &Image) {
-        if self.leader.is_none() && self.code() == ErrorCode::NotLeaderOrFollower {
-            self.leader =
-                self.key.and_then(|(topic, index)| PlaneState::current_leader(image, topic, index.get()));
-        }
-    }
-
-    fn finish(self, version: i16) -> PartitionProduceResponse {
-        let mut response = self.response;
-        if version < MESSAGES_FROM {
-            response = response.with_error_message(None).with_record_errors(Vec::new());
-        }
-        if version < LOG_START_FROM {
-            response = response.with_log_start_offset(-1);
-        }
-        match self.leader.filter(|_| version >= LEADERS_FROM) {
-            None => response,
-            Some(leader) => response.with_current_leader(
-                LeaderIdAndEpoch::default()
-                    .with_leader_id(BrokerId(leader.node.get()))
-                    .with_leader_epoch(leader.epoch.get()),
-            ),
+        match self {
+            Self::Code(code) => *code,
+            Self::Append(error) => error.code(),
+            // Clients refresh their metadata and retry until their delivery timeout.
+            Self::DiskFull(_) => ErrorCode::KafkaStorageError,
         }
     }
 }
 
-fn with_error(response: PartitionProduceResponse, code: ErrorCode) -> PartitionProduceResponse {
-    response
-        .with_error_code(code.code())
-        .with_base_offset(-1)
-        .with_log_append_time_ms(-1)
-        .with_log_start_offset(-1)
+/// The position of a partition in a request and in its response.
+#[derive(Clone, Copy)]
+pub(super) struct ResultSlot {
+    pub(super) topic: usize,
+    pub(super) partition: usize,
+}
+
+/// The response to one request, while its results are filled in.
+pub(super) struct ProduceReply {
+    response: ProduceResponse,
+    version: i16,
+    acks: Acks,
+    timeout: Duration,
+    /// The appends that must complete before the response is sent.
+    pending: Vec<(ResultSlot, PendingAppend)>,
+    /// The partitions that this broker does not lead, which get a leader hint.
+    moved: Vec<(ResultSlot, PartitionKey)>,
+}
+
+impl ProduceReply {
+    /// Creates a response in which every partition has failed, until its result is set.
+    pub(super) fn new(request: &ProduceRequest, version: i16, acks: Acks, timeout: Duration) -> Self {
+        let topics = request.topic_data.iter().map(|topic| {
+            let partitions = topic.partition_data.iter().map(|data| {
+                let mut response = PartitionProduceResponse::default().with_index(data.index);
+                set_code(&mut response, ErrorCode::UnknownServerError);
+                response
+            });
+            TopicProduceResponse::default()
+                .with_name(topic.name.clone())
+                .with_topic_id(topic.topic_id)
+                .with_partition_responses(partitions.collect())
+        });
+        let response = ProduceResponse::default().with_responses(topics.collect());
+        Self { response, version, acks, timeout, pending: Vec::new(), moved: Vec::new() }
+    }
+
+    /// Records a successful append.
+    pub(super) fn set_appended(
+        &mut self,
+        slot: ResultSlot,
+        base: Offset,
+        log_append_time: Option<Timestamp>,
+        log_start: Offset,
+    ) {
+        let log_start = if self.version >= LOG_START_FROM { log_start.get() } else { -1 };
+        let response = self.partition(slot);
+        response.error_code = ErrorCode::None.code();
+        response.base_offset = base.get();
+        response.log_append_time_ms = log_append_time.map_or(-1, Timestamp::get);
+        response.log_start_offset = log_start;
+    }
+
+    /// Delays the response until an append is replicated or synced.
+    pub(super) fn wait_for(&mut self, slot: ResultSlot, pending: PendingAppend) {
+        self.pending.push((slot, pending));
+    }
+
+    /// Records an error without details.
+    pub(super) fn set_code(&mut self, slot: ResultSlot, code: ErrorCode) {
+        set_code(self.partition(slot), code);
+    }
+
+    /// Records an error of the partition `key`.
+    pub(super) fn set_error(&mut self, slot: ResultSlot, key: PartitionKey, error: &ProduceError) {
+        self.set_code(slot, error.code());
+        if self.version >= MESSAGES_FROM && !matches!(error, ProduceError::Code(_)) {
+            let (message, response) = (Some(text(&error.to_string())), self.partition(slot));
+            response.record_errors = record_errors(error, message.clone());
+            response.error_message = message;
+        }
+        if self.version >= LEADERS_FROM && error.code() == ErrorCode::NotLeaderOrFollower {
+            self.moved.push((slot, key));
+        }
+    }
+
+    /// Returns the response, at once or when the pending appends have completed.
+    pub(super) fn finish(mut self, plane: &Arc<PlaneState>, ctx: &RequestContext) -> HandlerResult {
+        if self.acks == Acks::None {
+            // As in Kafka, an error with `acks=0` closes the connection.
+            let mut partitions = self.response.responses.iter().flat_map(|topic| &topic.partition_responses);
+            return HandlerResult::Now(match partitions.any(|it| it.error_code != ErrorCode::None.code()) {
+                true => Reply::Close("a batch with acks=0 was rejected"),
+                false => Reply::NoResponse,
+            });
+        }
+        if self.pending.is_empty() {
+            return HandlerResult::Now(self.into_reply(plane, &ctx.peer.listener));
+        }
+        let (plane, peer, deadline) = (plane.clone(), ctx.peer.clone(), Instant::now() + self.timeout);
+        HandlerResult::Later(Box::pin(async move {
+            for (slot, pending) in std::mem::take(&mut self.pending) {
+                if let Err(code) = wait(&plane, &pending, self.acks == Acks::All, deadline).await {
+                    self.set_error(slot, pending.partition.key, &code.into());
+                }
+            }
+            self.into_reply(&plane, &peer.listener)
+        }))
+    }
+
+    fn into_reply(mut self, plane: &PlaneState, listener: &ListenerSpec) -> Reply {
+        if !self.moved.is_empty() {
+            self.add_leader_hints(plane, listener);
+        }
+        Reply::message(self.response)
+    }
+
+    fn add_leader_hints(&mut self, plane: &PlaneState, listener: &ListenerSpec) {
+        let versioned = plane.options.published.get();
+        let mut leaders = BTreeSet::new();
+        for (slot, (topic, index)) in std::mem::take(&mut self.moved) {
+            let Some(leader) = PlaneState::current_leader(&versioned.image, topic, index.get()) else {
+                continue;
+            };
+            leaders.insert(leader.node);
+            self.partition(slot).current_leader = LeaderIdAndEpoch::default()
+                .with_leader_id(BrokerId(leader.node.get()))
+                .with_leader_epoch(leader.epoch.get());
+        }
+        let endpoints = hints::endpoints(&versioned.image, &listener.name, &leaders).map(|endpoint| {
+            NodeEndpoint::default()
+                .with_node_id(BrokerId(endpoint.node.get()))
+                .with_host(text(endpoint.host))
+                .with_port(i32::from(endpoint.port))
+                .with_rack(endpoint.rack.map(text))
+        });
+        self.response.node_endpoints = endpoints.collect();
+    }
+
+    fn partition(&mut self, slot: ResultSlot) -> &mut PartitionProduceResponse {
+        &mut self.response.responses[slot.topic].partition_responses[slot.partition]
+    }
+}
+
+fn set_code(response: &mut PartitionProduceResponse, code: ErrorCode) {
+    response.error_code = code.code();
+    (response.base_offset, response.log_append_time_ms, response.log_start_offset) = (-1, -1, -1);
 }
 
 fn record_errors(error: &ProduceError, message: Option<StrBytes>) -> Vec<BatchIndexAndErrorMessage> {
@@ -147,58 +223,4 @@ fn record_errors(error: &ProduceError, message: Option<StrBytes>) -> Vec<BatchIn
             .with_batch_index_error_message(message.clone())
     });
     errors.collect()
-}
-
-impl ProduceReplies {
-    pub(super) fn new(version: i16, listener: Arc<ListenerSpec>) -> Self {
-        Self { topics: Vec::new(), version, listener }
-    }
-
-    pub(super) fn partitions(&self) -> impl Iterator<Item = &PartitionReply> {
-        self.topics.iter().flat_map(|topic| &topic.partitions)
-    }
-
-    pub(super) fn partitions_mut(&mut self) -> impl Iterator<Item = &mut PartitionReply> {
-        self.topics.iter_mut().flat_map(|topic| &mut topic.partitions)
-    }
-
-    /// Completes the partitions that need no waiting.
-    pub(super) fn try_complete(&mut self, is_acks_all: bool) {
-        for reply in self.partitions_mut() {
-            let result = reply.waits_for.as_ref().and_then(|pending| try_complete(pending, is_acks_all));
-            if let Some(result) = result {
-                reply.waits_for = None;
-                if let Err(code) = result {
-                    reply.fail(code);
-                }
-            }
-        }
-    }
-
-    /// Builds the response.
-    pub(super) fn finish(mut self, plane: &PlaneState) -> Reply {
-        let version = self.version;
-        let versioned = plane.options.published.get();
-        self.partitions_mut().for_each(|reply| reply.add_leader_hint(&versioned.image));
-        let leaders: BTreeSet<NodeId> = match version {
-            LEADERS_FROM.. => self.partitions().filter_map(|reply| reply.leader).map(|it| it.node).collect(),
-            _ => BTreeSet::new(),
-        };
-        let endpoints = hints::endpoints(&versioned.image, &self.listener.name, &leaders).map(|endpoint| {
-            NodeEndpoint::default()
-                .with_node_id(BrokerId(endpoint.node.get()))
-                .with_host(text(endpoint.host))
-                .with_port(i32::from(endpoint.port))
-                .with_rack(endpoint.rack.map(text))
-        });
-        let response = ProduceResponse::default().with_node_endpoints(endpoints.collect());
-        let topics = self.topics.into_iter().map(|topic| {
-            let partitions = topic.partitions.into_iter().map(|reply| reply.finish(version));
-            TopicProduceResponse::default()
-                .with_name(topic.name)
-                .with_topic_id(topic.id)
-                .with_partition_responses(partitions.collect())
-        });
-        Reply::message(response.with_responses(topics.collect()))
-    }
 }

@@ -1,0 +1,303 @@
+//! Validates and appends the batches of one or more Produce requests, partition by partition.
+//!
+//! The batches of one partition keep their order. There is no order between partitions.
+
+use std::sync::Arc;
+
+use auth::RequestContext;
+use bytes::Bytes;
+use log::producers::{AppendOrigin, TxnVerification};
+use log::{AppendError, LeaderAppendRules, LogAppendInfo, ValidatedBatch};
+use metadata::Image;
+use model::{ErrorCode, LeaderEpoch, Millis, Mutant, Offset, Timestamp};
+use records::batch::{BatchHeader, single_batch};
+use records::codec::Codec;
+use replica::AckState;
+use tokio::time::Instant;
+
+use crate::partitions::batch_traces::AppendTiming;
+use crate::partitions::partition::{LeaderAppendError, Partition, PartitionActions, PartitionKey};
+use crate::partitions::plane::PlaneState;
+use crate::partitions::traffic::TrafficCounter;
+use crate::requests::produce::pending::PendingAppend;
+use crate::requests::produce::reply::{ProduceError, ProduceReply, ResultSlot};
+use crate::requests::produce::{Acks, recompress};
+
+/// The maximum number of batches of one partition that are handled together. It bounds the time under the
+/// partition lock, and the memory for recompressed batches.
+const COALESCED_MAX: usize = 32;
+
+/// A batch of a request, before its validation.
+pub(super) struct QueuedBatch<'a> {
+    pub(super) key: PartitionKey,
+    pub(super) records: Bytes,
+    pub(super) verification: Result<TxnVerification, ErrorCode>,
+    pub(super) acks: Acks,
+    pub(super) ctx: &'a RequestContext,
+    /// The number of its request in the queue.
+    pub(super) request: usize,
+    pub(super) slot: ResultSlot,
+}
+
+/// The batches to append, and the responses that receive their results.
+pub(super) struct AppendQueue<'a> {
+    plane: &'a PlaneState,
+    batches: Vec<QueuedBatch<'a>>,
+    replies: Vec<ProduceReply>,
+    /// The expected number of requests.
+    requests: usize,
+    /// The arrival time of the requests, if tracing is enabled.
+    requested_at: Option<Instant>,
+}
+
+/// The state of one pass over a queue.
+struct Appender<'a> {
+    plane: &'a PlaneState,
+    replies: Vec<ProduceReply>,
+    now: Millis,
+    wall: Timestamp,
+    requested_at: Option<Instant>,
+}
+
+/// The result of one write, which holds one or more batches.
+struct Written {
+    info: LogAppendInfo,
+    batches: usize,
+    epoch: LeaderEpoch,
+    log_start: Offset,
+    needs_sync: bool,
+    /// Whether the batches can be acknowledged without waiting.
+    is_complete: bool,
+    actions: PartitionActions,
+}
+
+impl<'a> AppendQueue<'a> {
+    /// Creates a queue for `requests` requests that have just arrived.
+    pub(super) fn new(plane: &'a PlaneState, requests: usize) -> Self {
+        let (batches, replies) = (Vec::new(), Vec::with_capacity(requests));
+        Self { plane, batches, replies, requests, requested_at: plane.tracer.now() }
+    }
+
+    /// Makes space for the next request, which has `batches` batches. Returns its number.
+    pub(super) fn reserve(&mut self, batches: usize) -> usize {
+        self.batches.reserve(batches.max(self.requests - self.replies.len()));
+        self.replies.len()
+    }
+
+    /// Adds a batch of the next request.
+    pub(super) fn push(&mut self, batch: QueuedBatch<'a>) {
+        self.batches.push(batch);
+    }
+
+    /// Adds the response of the next request, after its batches.
+    pub(super) fn push_reply(&mut self, reply: ProduceReply) {
+        self.replies.push(reply);
+    }
+
+    /// Appends all batches, and returns the responses in request order.
+    pub(super) fn append_all(self, image: &Image) -> Vec<ProduceReply> {
+        let Self { plane, mut batches, replies, requested_at, .. } = self;
+        if replies.len() > 1 {
+            // The sort is stable.
+            batches.sort_by_key(|batch| batch.key);
+        }
+        let clock = &plane.options.clock;
+        let mut appender = Appender { plane, replies, now: clock.now(), wall: clock.wall(), requested_at };
+        for same in batches.chunk_by_mut(|one, other| (one.key, one.acks) == (other.key, other.acks)) {
+            let (topic, index) = same[0].key;
+            match plane.find(image, topic, index.get()) {
+                Ok(partition) => {
+                    same.chunks_mut(COALESCED_MAX).for_each(|batches| appender.append(&partition, batches));
+                }
+                Err(code) => {
+                    for batch in same {
+                        appender.replies[batch.request].set_error(batch.slot, batch.key, &code.into());
+                    }
+                }
+            }
+        }
+        appender.replies
+    }
+}
+
+impl Appender<'_> {
+    /// Appends batches that have the same `acks`.
+    fn append(&mut self, partition: &Arc<Partition>, batches: &mut [QueuedBatch<'_>]) {
+        partition.traffic.add(TrafficCounter::Produced, batches.len());
+        let appending = self.requested_at.map(|_| Instant::now());
+        let (rules, codec, dir) = match self.check_partition(partition, batches[0].acks) {
+            Ok(settings) => settings,
+            Err(error) => {
+                for batch in batches {
+                    // An error of the batch itself takes precedence, because a retry would not help.
+                    let own = batch.parse().err();
+                    self.fail(partition, batch, own.as_ref().unwrap_or(&error));
+                }
+                return;
+            }
+        };
+        // Validate outside the lock, so that other requests do not wait for it.
+        let mut validated = Vec::with_capacity(batches.len());
+        let mut accepted = Vec::with_capacity(batches.len());
+        for batch in batches.iter_mut() {
+            let prepared = batch.prepare(&rules, codec);
+            let batch = &*batch;
+            let validate = |(origin, bytes_in)| {
+                Ok((ValidatedBatch::validate(origin, &batch.records, &rules.batch)?, bytes_in))
+            };
+            match prepared.and_then(validate) {
+                Ok((valid, bytes_in)) => {
+                    validated.push(valid);
+                    accepted.push((batch, bytes_in));
+                }
+                Err(error) => self.fail(partition, batch, &error),
+            }
+        }
+        let mut next = 0;
+        while let Some(&(first, _)) = accepted.get(next) {
+            match self.write(partition, &validated[next..], first.acks, &rules, dir) {
+                Ok(written) => {
+                    let range = next..next + written.batches;
+                    next = range.end;
+                    self.acknowledge(
+                        partition,
+                        &accepted[range.clone()],
+                        &validated[range],
+                        written,
+                        appending,
+                    );
+                }
+                Err(error) => {
+                    self.fail(partition, first, &error.into());
+                    next += 1;
+                }
+            }
+        }
+        // Release the memory of recompressed batches.
+        batches.iter_mut().for_each(|batch| batch.records = Bytes::new());
+    }
+
+    /// Checks that a client may append now. Returns the validation rules, the topic's codec and the log
+    /// directory.
+    fn check_partition(
+        &self,
+        partition: &Partition,
+        acks: Acks,
+    ) -> Result<(LeaderAppendRules, Option<TopicCodec>, usize), ProduceError> {
+        let mut state = partition.peek();
+        state.check_append(acks == Acks::All)?;
+        let (rules, codec, dir) = (state.settings.rules(self.wall), state.settings.codec(), state.dir);
+        drop(state);
+        self.plane.dirs.space.check_append(dir)?;
+        Ok((rules, codec, dir))
+    }
+
+    /// Appends the first batch and those that fit into the same write, under the partition lock.
+    fn write(
+        &self,
+        partition: &Partition,
+        batches: &[ValidatedBatch<'_>],
+        acks: Acks,
+        rules: &LeaderAppendRules,
+        dir: usize,
+    ) -> Result<Written, LeaderAppendError> {
+        let mut state = partition.write();
+        let result = state.append_with(self.now, None, acks == Acks::All, |log, epoch| {
+            log.append_coalesced(batches, epoch, self.wall, rules)
+        });
+        if matches!(&result, Err(LeaderAppendError::Append(error)) if error.is_full()) {
+            self.plane.dirs.space.record_full(dir);
+        }
+        let ((info, count), epoch, actions) = result?;
+        let (log_start, needs_sync) = (state.log_start_offset(), state.is_sync_due());
+        let is_replicated = acks != Acks::All
+            || state.as_leader().is_ok_and(|(_, it)| it.ack_state(info.last_offset.next()) == AckState::Done);
+        drop(state);
+        let bytes = batches[..count].iter().map(|batch| batch.header().size_bytes).sum();
+        self.plane.dirs.space.record_append(dir, bytes);
+        let actions = PartitionActions { has_grown: !info.is_duplicate, ..actions };
+        let is_complete = is_replicated && !needs_sync;
+        Ok(Written { info, batches: count, epoch, log_start, needs_sync, is_complete, actions })
+    }
+
+    /// Records the result of one write for each of its batches, and wakes the readers.
+    fn acknowledge(
+        &mut self,
+        partition: &Arc<Partition>,
+        batches: &[(&QueuedBatch<'_>, usize)],
+        validated: &[ValidatedBatch<'_>],
+        written: Written,
+        appending: Option<Instant>,
+    ) {
+        let Written { info, epoch, log_start, needs_sync, is_complete, actions, .. } = written;
+        let mut base = info.first_offset;
+        for (&(batch, _), valid) in batches.iter().zip(validated) {
+            let end = match info.is_duplicate {
+                true => info.last_offset.next(),
+                false => base.plus(i64::from(valid.header().count)),
+            };
+            let reply = &mut self.replies[batch.request];
+            let reported = if Mutant::CoalescedOffsetsShared.is_planted() { info.first_offset } else { base };
+            reply.set_appended(batch.slot, reported, info.log_append_time, log_start);
+            if !is_complete {
+                reply.wait_for(
+                    batch.slot,
+                    PendingAppend { partition: partition.clone(), epoch, end, needs_sync },
+                );
+            }
+            if let (Some(requested_at), Some(appending)) = (self.requested_at, appending)
+                && !info.is_duplicate
+                && let Some(sampled) = self.plane.tracer.sample(&batch.records)
+            {
+                let trace =
+                    sampled.into_trace(partition.name.clone(), base..end, batch.ctx.client_id.as_deref());
+                let (appended, acks_all) = (Instant::now(), batch.acks == Acks::All);
+                let timing = AppendTiming { requested_at, appending, appended, committed: None, acks_all };
+                self.plane.tracer.begin((partition.key, &partition.traced), trace, timing);
+                partition.trace_commits(&self.plane.tracer);
+            }
+            base = end;
+        }
+        assert!(base == info.last_offset.next(), "the batches of a write do not add up to its offsets");
+        if !info.is_duplicate {
+            partition.traffic.add(TrafficCounter::RecordsIn, base.since(info.first_offset) as usize);
+            partition.traffic.add(TrafficCounter::BytesIn, batches.iter().map(|(_, bytes)| bytes).sum());
+        }
+        self.plane.run_actions(partition, actions);
+    }
+
+    fn fail(&mut self, partition: &Partition, batch: &QueuedBatch<'_>, error: &ProduceError) {
+        partition.traffic.add(TrafficCounter::ProduceFailed, 1);
+        let is_reported = matches!(error, ProduceError::DiskFull(_));
+        if error.code() == ErrorCode::KafkaStorageError && !is_reported {
+            tracing::error!(partition = %partition.name, error = %error, "cannot append a batch");
+            partition.waiters.wake();
+        }
+        self.replies[batch.request].set_error(batch.slot, batch.key, error);
+    }
+}
+
+/// A topic's `compression.type` and level, unless it is `producer`.
+type TopicCodec = (Codec, Option<i32>);
+
+impl QueuedBatch<'_> {
+    /// Returns the header of the only batch in the records, and its origin.
+    fn parse(&self) -> Result<(BatchHeader, AppendOrigin), ProduceError> {
+        let header = BatchHeader::parse_unchecked(single_batch(&self.records)?).map_err(AppendError::from)?;
+        Ok((header, AppendOrigin::Client(self.verification?)))
+    }
+
+    /// Reduces the records to exactly one batch in the topic's codec. Returns its origin, and its size as sent.
+    fn prepare(
+        &mut self,
+        rules: &LeaderAppendRules,
+        codec: Option<TopicCodec>,
+    ) -> Result<(AppendOrigin, usize), ProduceError> {
+        let (header, origin) = self.parse()?;
+        self.records.truncate(header.size_bytes);
+        if let Some((codec, level)) = codec.filter(|&(codec, _)| header.codec() != Some(codec)) {
+            self.records = recompress::recompress(&self.records, rules, codec, level)?.into();
+        }
+        Ok((origin, header.size_bytes))
+    }
+}

@@ -1,0 +1,61 @@
+//! Tests for the estimate of whether a lookup needs disk access.
+
+use std::io;
+use std::os::fd::RawFd;
+use std::path::Path;
+use std::sync::Arc;
+
+use disk::{DiskFile, MemDisk};
+use model::Offset;
+
+use super::LogSegment;
+use crate::index::OffsetEntry;
+
+const BATCH_BYTES: u32 = 10_000;
+
+/// A file of which only this many leading bytes are in the page cache.
+struct PartlyCached(u64);
+
+impl DiskFile for PartlyCached {
+    fn read_at(&self, _: &mut [u8], _: u64) -> io::Result<usize> {
+        panic!("the estimate must not read")
+    }
+    fn write_at(&self, _: &[u8], _: u64) -> io::Result<()> {
+        Err(io::ErrorKind::ReadOnlyFilesystem.into())
+    }
+    fn sync(&self) -> io::Result<()> {
+        Ok(())
+    }
+    fn truncate(&self, _: u64) -> io::Result<()> {
+        Err(io::ErrorKind::ReadOnlyFilesystem.into())
+    }
+    fn len(&self) -> io::Result<u64> {
+        Ok(100 * u64::from(BATCH_BYTES))
+    }
+    fn is_cached(&self, position: u64, len: usize) -> bool {
+        position + len as u64 <= self.0
+    }
+    fn raw_fd(&self) -> Option<RawFd> {
+        None
+    }
+}
+
+#[test]
+fn a_read_is_cold_if_the_lookup_of_its_start_or_its_end_needs_the_disk() {
+    let mut segment = LogSegment::new(Offset::ZERO, 100 * BATCH_BYTES);
+    segment.indexes_loaded = true;
+    (1..100).for_each(|offset| segment.offsets.push(OffsetEntry { offset, position: offset * BATCH_BYTES }));
+    segment.file.get(None, || Ok(Arc::new(PartlyCached(50 * u64::from(BATCH_BYTES))))).expect("no fault");
+    let is_cached = |offset, batches: usize| {
+        segment.is_cached(
+            &MemDisk::new(),
+            Path::new("/"),
+            Offset::new(offset),
+            batches * BATCH_BYTES as usize,
+        )
+    };
+    assert!(is_cached(10, 20));
+    assert!(!is_cached(60, 20), "the start is cold");
+    assert!(!is_cached(40, 20), "the end is cold");
+    assert!(is_cached(40, 200), "the end of the segment needs no lookup");
+}

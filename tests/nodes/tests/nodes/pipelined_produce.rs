@@ -1,0 +1,140 @@
+//! Produce requests that arrive together share writes, and have the results of requests sent one at a time.
+
+use futures_util::future::join_all;
+use model::ErrorCode;
+use wire::api::ApiKey;
+use wire::messages::produce_request::PartitionProduceData;
+use wire::messages::{Bytes, ProduceRequest, ResponseKind, text};
+
+use crate::support::records::{batch, create, create_on, fetch, leader, offset_at, produce, produce_request};
+use crate::support::{Client, Cluster, run};
+
+/// Returns requests for partitions 0 to 2 of `name`, of which about a third have some error.
+fn random_requests(seed: u64, name: &str) -> Vec<(i16, ProduceRequest)> {
+    let mut rng = fastrand::Rng::with_seed(seed);
+    let mut sequences = [0; 3];
+    let mut request = |number: usize| {
+        let mut request = produce_request(name, [-1, -1, -1, 1][rng.usize(..4)], Bytes::new());
+        let partitions = (0..rng.usize(1..4)).map(|_| {
+            let index = rng.usize(..3);
+            let (value, sequence) = (format!("v{number}"), &mut sequences[index]);
+            let with_sequence = |sequence| batch(&[&value], Some((7, sequence)));
+            let records = match rng.u8(..16) {
+                0 => batch(&[&value, "second"], None),
+                1 => with_sequence(*sequence + 1_000),
+                2 => with_sequence((*sequence - rng.i32(1..8)).max(0)),
+                3 => with_sequence(*sequence).slice(..70),
+                4 => batch(&[&"x".repeat(500)], None),
+                _ => with_sequence(std::mem::replace(sequence, *sequence + 1)),
+            };
+            PartitionProduceData::default().with_index(index as i32).with_records(Some(records))
+        });
+        request.topic_data[0].partition_data = partitions.collect();
+        let unknown = PartitionProduceData::default().with_index(9).with_records(Some(batch(&["a"], None)));
+        match rng.u8(..16) {
+            0 => request.topic_data[0].partition_data.push(unknown),
+            1 => request.transactional_id = Some(text("txn").into()),
+            2 => return (9, produce_request("missing", -1, batch(&["a"], None))),
+            3 => return (9, produce_request(name, 5, batch(&["a"], None))),
+            _ => {}
+        }
+        (rng.i16(3..=12), request)
+    };
+    (0..60).map(&mut request).collect()
+}
+
+/// Sends a request, and returns the index, error, base offset and error message of each partition.
+async fn results(client: &Client, (version, request): (i16, ProduceRequest)) -> Vec<String> {
+    let ResponseKind::Produce(response) = client.send(version, request).await else { panic!("another API") };
+    let partitions = response.responses.into_iter().flat_map(|topic| topic.partition_responses);
+    partitions
+        .map(|it| format!("{} {} {} {:?}", it.index, it.error_code, it.base_offset, it.error_message))
+        .collect()
+}
+
+#[test]
+fn results_and_records_equal_those_of_requests_sent_one_at_a_time() {
+    run(async {
+        let cluster = Cluster::start(1).await;
+        let client = cluster.client(1).await;
+        let variants = [("flush.messages", "1000"), ("flush.messages", "1"), ("compression.type", "lz4")];
+        for (seed, variant) in (0..9).zip(variants.into_iter().cycle()) {
+            let [together, separate] = ["together", "separate"].map(|name| format!("{name}-{seed}"));
+            let mut ids = Vec::new();
+            for name in [&together, &separate] {
+                create(&client, name, 3, 1, &[("max.message.bytes", "300"), variant]).await;
+                ids.push(leader(&client, name).await.1);
+            }
+            let pipelined =
+                join_all(random_requests(seed, &together).into_iter().map(|it| results(&client, it))).await;
+            for (request, pipelined) in random_requests(seed, &separate).into_iter().zip(pipelined) {
+                assert_eq!(pipelined, results(&client, request).await, "seed {seed}");
+            }
+            assert!(offset_at(&client, &together, -1).await > 5, "most batches are valid");
+            assert_eq!(fetch(&client, ids[0], 0, 0).await, fetch(&client, ids[1], 0, 0).await, "seed {seed}");
+        }
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn requests_that_arrive_together_share_disk_writes() {
+    run(async {
+        let cluster = Cluster::start(1).await;
+        let client = cluster.client(1).await;
+        create(&client, "t", 1, 1, &[]).await;
+        leader(&client, "t").await;
+        let send = |sequence| produce(&client, "t", -1, batch(&["a"], Some((7, sequence))));
+        assert_eq!(send(0).await, Ok(0));
+        let before = cluster.disk(1).operations();
+        assert_eq!(join_all((1..=50).map(send)).await, (1..=50).map(Ok).collect::<Vec<_>>());
+        let writes = cluster.disk(1).operations() - before;
+        assert!(writes <= 20, "{writes} disk operations for 50 requests");
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_shared_write_is_not_acknowledged_with_acks_all_before_it_is_replicated() {
+    run(async {
+        let mut cluster = Cluster::start(3).await;
+        let client = cluster.client(1).await;
+        create_on(&client, "t", &[1, 2], &[("min.insync.replicas", "2")]).await;
+        leader(&client, "t").await;
+        let send = |acks| produce(&client, "t", acks, batch(&["a"], None));
+        assert!(join_all([-1; 20].map(send)).await.iter().all(Result::is_ok));
+        cluster.kill(2);
+        let acks = [1, -1, -1, 1, -1];
+        let requests = acks.map(|acks| produce_request("t", acks, batch(&["b"], None)).with_timeout_ms(500));
+        let responses = join_all(requests.map(|request| results(&client, (9, request)))).await;
+        for (acks, response) in acks.into_iter().zip(responses) {
+            let is_acknowledged = response[0].starts_with(&format!("0 {} ", ErrorCode::None.code()));
+            assert_eq!(is_acknowledged, acks == 1, "acks={acks}: {response:?}");
+        }
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn requests_before_a_malformed_one_are_appended_and_later_ones_are_not() {
+    run(async {
+        let cluster = Cluster::start(1).await;
+        let client = cluster.client(1).await;
+        create(&client, "t", 1, 1, &[]).await;
+        let (_, id) = leader(&client, "t").await;
+        let frame = |value| {
+            let (request, mut frame) = (produce_request("t", 1, batch(&[value], None)).into(), Vec::new());
+            wire::client::encode_request(1, None, ApiKey::Produce, 9, &request, &mut frame)
+                .expect("it is valid");
+            frame
+        };
+        // A Produce header without a body.
+        let malformed = [&11u32.to_be_bytes()[..], &frame("")[4..15]].concat();
+        let received = cluster
+            .send_until_closed(1, 9092, &[frame("a"), frame("b"), malformed, frame("c")].concat())
+            .await;
+        assert!(received > 0, "the valid requests get their responses");
+        assert_eq!(fetch(&client, id, 0, 0).await, "@0 a @1 b hw=2");
+        cluster.stop_all().await;
+    });
+}
