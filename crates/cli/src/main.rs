@@ -17,6 +17,7 @@ mod reference;
 mod run;
 mod spellings;
 mod start;
+mod startup_code;
 mod usage;
 
 use std::process::ExitCode;

@@ -18,7 +18,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::JoinSet;
 
 use crate::live_start::KafkaLeaderWatch;
-use crate::log_format;
+use crate::{log_format, startup_code};
 use tools::failure::{CommandResult, Failure};
 use tools::log_output::LogOutput;
 
@@ -123,6 +123,7 @@ async fn serve(node: &Node, ready_line: impl FnOnce(&Node) -> String) -> Command
     node.ready().await.map_err(node_error)?;
     LogOutput::new(io::stdout()).write_line(format!("{}\n", ready_line(node)).as_bytes());
     notify_systemd(NotifyState::Ready);
+    startup_code::release();
     Err(node_error(node.failed().await))
 }
 
