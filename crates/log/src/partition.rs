@@ -47,6 +47,7 @@ use crate::error::LogError;
 use crate::options::LogConfig;
 use crate::partition_metadata;
 use crate::producers::{PendingVerifications, ProducerError, ProducerStateManager};
+use crate::recent_writes::RecentWrites;
 use crate::segment::{LogSegment, ScanError};
 
 /// A sync round adds no more segments once it holds this many files. Any number of segments may be unsynced
@@ -366,6 +367,8 @@ impl Log {
     pub fn release(&mut self) {
         for segment in &mut self.segments {
             segment.close_file_if_idle();
+            // Their pages may leave the page cache, so later reads must check what the disk returns.
+            segment.recent_writes = RecentWrites::default();
         }
         let older = self.segments.len() - 1;
         self.segments[..older].iter_mut().for_each(LogSegment::unload_indexes);

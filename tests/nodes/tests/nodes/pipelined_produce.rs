@@ -14,6 +14,11 @@ fn random_requests(seed: u64, name: &str) -> Vec<(i16, ProduceRequest)> {
     let mut rng = fastrand::Rng::with_seed(seed);
     let mut sequences = [0; 3];
     let mut request = |number: usize| {
+        match rng.u8(..16) {
+            0 => return (9, produce_request("missing", -1, batch(&["a"], None))),
+            1 => return (9, produce_request(name, 5, batch(&["a"], None))),
+            _ => {}
+        }
         let mut request = produce_request(name, [-1, -1, -1, 1][rng.usize(..4)], Bytes::new());
         let partitions = (0..rng.usize(1..4)).map(|_| {
             let index = rng.usize(..3);
@@ -21,7 +26,7 @@ fn random_requests(seed: u64, name: &str) -> Vec<(i16, ProduceRequest)> {
             let with_sequence = |sequence| batch(&[&value], Some((7, sequence)));
             let records = match rng.u8(..16) {
                 0 => batch(&[&value, "second"], None),
-                1 => with_sequence(*sequence + 1_000),
+                1 if *sequence > 0 => with_sequence(*sequence + 1_000),
                 2 => with_sequence((*sequence - rng.i32(1..8)).max(0)),
                 3 => with_sequence(*sequence).slice(..70),
                 4 => batch(&[&"x".repeat(500)], None),
@@ -34,8 +39,6 @@ fn random_requests(seed: u64, name: &str) -> Vec<(i16, ProduceRequest)> {
         match rng.u8(..16) {
             0 => request.topic_data[0].partition_data.push(unknown),
             1 => request.transactional_id = Some(text("txn").into()),
-            2 => return (9, produce_request("missing", -1, batch(&["a"], None))),
-            3 => return (9, produce_request(name, 5, batch(&["a"], None))),
             _ => {}
         }
         (rng.i16(3..=12), request)

@@ -204,6 +204,8 @@ fn batch_with_an_offset_past_the_log_end_is_reported_as_corrupt() {
     let mut log = new_log(&disk, 10_000);
     (0..3).for_each(|_| append(&mut log, 2, 0).expect("no fault"));
     let path = Path::new(DIR).join(file_name(Offset::ZERO, LOG_SUFFIX));
+    // Reads of recent writes trust the page cache until the log has been idle.
+    log.release();
     disk.flip(&path, 1, 1).expect("exists");
     let error =
         log.read(Offset::ZERO, 1_000, log.end_offset(), true).err().expect("the read fails").to_string();
