@@ -45,10 +45,16 @@ fn check_console(address: &str, source: &str, phase: &str) -> Result<()> {
         let overview = get("overview")?;
         let migration = &overview["migration"];
         ensure!(migration["source"] == source && migration["phase"] == phase, "{overview}");
-        for route in ["topics", "groups"] {
-            let list = get(route)?;
-            ensure!(list["total"].as_u64() > Some(0), "{list}");
-        }
+        let topics = get("topics")?;
+        ensure!(topics["total"].as_u64() > Some(0), "{topics}");
+
+        // The ZooKeeper cluster has an authorizer, so a notice replaces the groups of each Kafka broker.
+        // Kafka assigns the coordinators at random, and a Kastle broker may have none of the groups.
+        let groups = get("groups")?;
+        let length = |list: &Value| list.as_array().map_or(0, Vec::len);
+        let hidden = if source == "zookeeper" { length(&migration["kafka_brokers"]) } else { 0 };
+        ensure!(length(&groups["notices"]) == hidden, "{groups}");
+        ensure!(hidden > 0 || groups["total"].as_u64() > Some(0), "{groups}");
         Ok(())
     };
     await_until(|| check().map_err(|error| format!("the console: {error:#}")))
