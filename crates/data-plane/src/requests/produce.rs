@@ -70,7 +70,7 @@ pub async fn handle(plane: &Arc<PlaneState>, ctx: &RequestContext, request: Prod
 }
 
 /// Handles consecutive requests of one connection, none of which has a transactional ID. The results are those
-/// of [`handle`] for one after the other.
+/// of calling [`handle`] for each in order.
 pub async fn handle_pipelined(
     plane: &Arc<PlaneState>,
     requests: Vec<(RequestContext, ProduceRequest)>,
