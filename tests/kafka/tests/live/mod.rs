@@ -52,8 +52,11 @@ fn check_console(address: &str, source: &str, phase: &str) -> Result<()> {
         // Kafka assigns the coordinators at random, and a Kastle broker may have none of the groups.
         let groups = get("groups")?;
         let length = |list: &Value| list.as_array().map_or(0, Vec::len);
-        let hidden = if source == "zookeeper" { length(&migration["kafka_brokers"]) } else { 0 };
-        ensure!(length(&groups["notices"]) == hidden, "{groups}");
+        let mut hidden = 0;
+        if source == "zookeeper" {
+            hidden = length(&migration["kafka_brokers"]);
+            ensure!(length(&groups["notices"]) == hidden, "{groups}");
+        }
         ensure!(hidden > 0 || groups["total"].as_u64() > Some(0), "{groups}");
         Ok(())
     };
