@@ -121,11 +121,25 @@ pub enum Mutant {
     MissingStateSynthesized,
     /// On ZooKeeper, a coordinator treats a topic that is missing from its image as deleted.
     AbsenceProvesDeletion,
+    /// A node without a metadata log founds a new cluster although its log directories hold partitions.
+    FoundedBesideLogs,
+    /// A broker that starts without one of its log directories serves that directory's partitions empty.
+    MissingDirServedEmpty,
+    /// A change of `min.insync.replicas` clears the ELR of a partition that has no leader.
+    LeaderlessElrCleared,
+    /// An unclean election chooses the first available replica without comparing the logs.
+    UncleanElectsFirstReplica,
+    /// A remote segment is assumed to hold the local records because their epochs and offsets are equal.
+    RemoteContentAssumed,
+    /// Tiering that is enabled again after a quorum recovery deletes the topic's remote segments.
+    RecoveredTieringPurged,
+    /// A quorum recovery elects a replica that it saw only in the copy of a lost disk.
+    RecoveryElectsCopy,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 56] = [
+    pub const ALL: [Self; 63] = [
         Self::PartitionSyncSkipped,
         Self::QuorumSyncSkipped,
         Self::VoteNotPersisted,
@@ -182,6 +196,13 @@ impl Mutant {
         Self::ReplicaRunsUnactivated,
         Self::MissingStateSynthesized,
         Self::AbsenceProvesDeletion,
+        Self::FoundedBesideLogs,
+        Self::MissingDirServedEmpty,
+        Self::LeaderlessElrCleared,
+        Self::UncleanElectsFirstReplica,
+        Self::RemoteContentAssumed,
+        Self::RecoveredTieringPurged,
+        Self::RecoveryElectsCopy,
     ];
 
     /// Whether this mutant is planted on the current thread.
