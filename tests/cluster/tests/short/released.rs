@@ -7,6 +7,9 @@
 //! `released-2.tar.gz` is format 2, from bb91da3: a dynamic voter; a user with ACLs and a quota; `clicks`, with 400 records
 //! from two leader epochs in remote storage and ten local ones; and `jobs`, of whose eight records the share group
 //! `workers` has acknowledged five.
+//!
+//! `released-3.tar.gz` is format 3, from 25205794: a recovered quorum; recorded causes; a CLI profile; and `clicks` as
+//! above, in a location with a marker, with half of its remote records from before the recovery.
 
 use std::fs;
 use std::path::Path;
@@ -14,14 +17,14 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use kastle_cluster::{Node, free_ports, run};
+use kastle_cluster::{Node, binary, free_ports, run};
 use tempfile::TempDir;
 
 /// A node that runs on an unpacked archive.
 struct RestoredNode {
     node: Node,
     server: String,
-    _dir: TempDir,
+    dir: TempDir,
 }
 
 impl RestoredNode {
@@ -51,7 +54,7 @@ impl RestoredNode {
             ),
         )?;
         let node = Node::from_config(1, config, clients);
-        Ok(Self { node, server: format!("localhost:{clients}"), _dir: dir })
+        Ok(Self { node, server: format!("localhost:{clients}"), dir })
     }
 
     /// Rebuilds the quorum of a new copy of `archive` before its first start.
@@ -96,9 +99,27 @@ fn data_of_the_second_release_is_readable_and_tiering_continues() -> Result<()> 
 }
 
 #[test]
-fn data_of_both_releases_survives_a_quorum_recovery() -> Result<()> {
+fn data_of_the_third_release_is_readable_and_tiering_continues() -> Result<()> {
+    let restored = RestoredNode::start("released-3.tar.gz", second_settings)?;
+    let history = restored.run("explain partition clicks:0")?;
+    ensure!(
+        history.contains(
+            "2026-12-27T12:20:39.447Z  clicks-0  isr 1 -> none; elr none -> 1\n  cause: broker 1 restarted"
+        ),
+        "{history}"
+    );
+    let mut profile = Command::new(binary()?);
+    profile.args(["profile", "show"]).env("KASTLE_PROFILES_FILE", restored.dir.path().join("profiles"));
+    let profile = String::from_utf8(profile.output()?.stdout)?;
+    ensure!(profile.starts_with("profile prod\n") && profile.contains("sasl.username=alice"), "{profile}");
+    check_clicks(restored)
+}
+
+#[test]
+fn data_of_every_release_survives_a_quorum_recovery() -> Result<()> {
     check_first(&RestoredNode::recover("released.tar.gz", first_settings)?)?;
-    check_second(RestoredNode::recover("released-2.tar.gz", second_settings)?)
+    check_second(RestoredNode::recover("released-2.tar.gz", second_settings)?)?;
+    check_clicks(RestoredNode::recover("released-3.tar.gz", second_settings)?)
 }
 
 fn first_settings(_: &Path, port: u16) -> String {
@@ -139,7 +160,7 @@ fn second_settings(dir: &Path, port: u16) -> String {
     )
 }
 
-fn check_second(mut restored: RestoredNode) -> Result<()> {
+fn check_second(restored: RestoredNode) -> Result<()> {
     assert_eq!(restored.rows("users list")?, ["alice SCRAM-SHA-256,SCRAM-SHA-512"]);
     let acls = ["User:alice allow Read Topic clicks *", "User:alice allow Write Topic clicks *"];
     assert_eq!(restored.rows("acls list")?, acls);
@@ -147,7 +168,10 @@ fn check_second(mut restored: RestoredNode) -> Result<()> {
     let quorum = restored.rows("quorum describe")?;
     ensure!(quorum[1].starts_with("1 esUif4pSS5Sjqe0RaOu6sw leader"), "{quorum:?}");
     restored.await_rows("groups lag workers --no-seconds", &["workers jobs 0 0 8 3 3 - -"])?;
+    check_clicks(restored)
+}
 
+fn check_clicks(mut restored: RestoredNode) -> Result<()> {
     let clicks: String = (1..=410).map(|number| format!("{number}\n")).collect();
     restored.await_rows("topics offsets clicks", &["0 0 400 400 410"])?;
     assert_eq!(restored.run("consume clicks --from-beginning --exit-at-end")?, clicks);
