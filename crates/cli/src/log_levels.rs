@@ -4,8 +4,9 @@
 //! the process exits.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 
+use locks::Mutex;
 use server::loggers::{Loggers, ROOT};
 use tracing_subscriber::EnvFilter;
 

@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Stderr, Write};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
+use locks::Mutex;
 use tools::log_output::LogOutput;
 use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;

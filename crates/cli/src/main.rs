@@ -18,6 +18,7 @@ mod run;
 mod spellings;
 mod start;
 mod startup_code;
+mod supervisor;
 mod usage;
 
 use std::process::ExitCode;

@@ -9,14 +9,14 @@
 
 use std::net::IpAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use auth::{Peer, RequestContext};
 use bytes::Bytes;
+use locks::{Mutex, watch};
 use model::{ErrorCode, NodeId};
 use net::{ConnectError, ConnectOptions, Connection, Dialer, Network, SendError};
-use tokio::sync::watch;
 use tokio::time::Instant;
 use wire::api::{ApiKey, ListenerKind};
 use wire::messages::{EnvelopeRequest, RequestKind, ResponseKind};
@@ -361,10 +361,10 @@ mod tests {
     use std::sync::atomic::AtomicBool;
     use std::time::Duration;
 
+    use locks::watch;
     use model::NodeId;
     use net::pipe::{PipeNetwork, serve_api_versions};
     use net::{ConnectOptions, Network};
-    use tokio::sync::watch;
     use tokio::time::{Instant, sleep};
     use wire::messages::{ApiVersionsRequest, ResponseKind};
 

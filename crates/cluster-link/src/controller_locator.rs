@@ -4,10 +4,10 @@
 //! static voter comes from `controller.quorum.voters`: the host name that it registers may not resolve here. The address
 //! of a dynamic voter comes from its registration.
 
+use locks::watch;
 use metadata::Image;
 use model::NodeId;
 use quorum::{QuorumStatus, Voters};
-use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::{ControllerLocation, PublishedMetadata};

@@ -17,10 +17,10 @@ mod handover;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use locks::watch;
 use model::{BrokerEpoch, ClusterId, DirectoryId, ErrorCode, IncarnationId, NodeId, Offset};
 use net::LogLimiter;
 use quorum::migration::KASTLE_BROKER_FEATURE;
-use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use wire::inventory::Inventory;

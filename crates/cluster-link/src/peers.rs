@@ -4,8 +4,9 @@
 //! transaction markers. A closed connection is reopened on the next use. Requests are not retried here.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 
+use locks::{Mutex, MutexGuard};
 use metadata::Image;
 use model::NodeId;
 use net::{ConnectError, ConnectOptions, Connection, Network};

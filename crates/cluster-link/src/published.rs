@@ -5,13 +5,14 @@
 //! batch that cannot be replayed stops the node, because its metadata would otherwise diverge from the
 //! cluster's.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use locks::{Mutex, watch};
 use metadata::{Image, MetadataDelta, ReplayError};
 use model::{LeaderEpoch, Offset, Timestamp, TopicId};
 use quorum::{CommittedBatch, LoadedSnapshot, StateMachine};
 use record_schemas::metadata::MetadataRecord;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 
 use crate::zookeeper::{DeletionCheck, ZooKeeperView};
 

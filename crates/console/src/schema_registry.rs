@@ -5,10 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use config::SchemaRegistryConfig;
+use locks::{Mutex, MutexGuard};
 use record_formats::{Decoded, Reference, Schema};
 use reqwest::{StatusCode, Url};
 use serde::Deserialize;

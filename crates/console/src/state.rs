@@ -2,9 +2,10 @@
 
 use std::any::{Any, TypeId};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 
 use config::{ConsoleConfig, NodeConfig};
+use locks::Mutex;
 use observability::HttpAcceptor;
 use server::Node;
 

@@ -11,9 +11,10 @@ use controller::batches::{BatchSize, MetadataBatch};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
+use locks::watch;
 use model::{LeaderEpoch, Offset};
 use quorum::{Quorum, QuorumStatus};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 use wire::messages::ResponseKind;
 
 use crate::liveness::LivenessMonitor;

@@ -22,7 +22,7 @@ mod streams_topics;
 mod topics;
 mod txn_offsets;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 
 use auth::RequestContext;
 use cluster_link::{BrokerConnections, ControllerLink, MetadataUpdate, PublishedMetadata};
@@ -30,6 +30,7 @@ use config::{GroupsConfig, NodeConfig};
 use coordinator::Route;
 use coordinator::groups::{GroupShard, route};
 use data_plane::DataPlane;
+use locks::Mutex;
 use model::{ErrorCode, Uuid};
 use net::{HandlerResult, Reply};
 pub use share_offsets::SharePosition;

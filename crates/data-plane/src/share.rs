@@ -18,10 +18,11 @@ pub mod settings;
 pub mod stats;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use auth::ConnectionInfo;
+use locks::{Mutex, MutexGuard, RwLock};
 use metadata::Image;
 use metrics::Counter;
 use model::{ErrorCode, PartitionIndex, TopicId};

@@ -12,6 +12,7 @@ use cluster_link::{
 };
 use config::{NodeConfig, Properties};
 use disk::{Disk, MemDisk, OpenMode};
+use locks::watch;
 use log::dirs::{DirGuard, RunningMarker};
 use model::{LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, TopicId, Uuid};
 use net::pipe::PipeNetwork;
@@ -22,7 +23,6 @@ use record_schemas::metadata::{
 };
 use records::batch::{BatchBuilder, NewRecord};
 use replica::ReplicaRole;
-use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use wire::api::{ApiKey, ListenerKind};
 

@@ -12,10 +12,11 @@
 //! that are being added to it.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::PoisonError;
 use std::time::Duration;
 
 use config::Overrides;
+use locks::{Mutex, MutexGuard};
 use model::{Millis, NodeId, PartitionIndex};
 
 /// Unused quota accumulates for at most this long, which limits the burst after a pause.

@@ -30,7 +30,7 @@ pub use lent::LentFiles;
 pub use mem::{Crash, MemDisk};
 use model::Timestamp;
 pub use power_loss::{PowerLossModel, PowerLossStats};
-pub use real::RealDisk;
+pub use real::{RealDisk, has_marked_calls, mark_calls};
 
 use crate::descriptors::is_exhausted;
 use crate::open_files::OpenFileCache;

@@ -7,8 +7,9 @@ use std::io;
 use std::os::fd::RawFd;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, TryLockError};
+use std::sync::{Arc, TryLockError};
 
+use locks::{Mutex, MutexGuard};
 use model::Timestamp;
 
 use crate::mem_state::{DirRef, FileRef, FsNode, MemDiskState, contains_dir, locked};

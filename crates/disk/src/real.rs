@@ -1,6 +1,7 @@
 //! The [`Disk`] implementation for the operating system's file system.
 
 mod hard_links;
+mod in_flight;
 mod page_cache;
 
 use std::fs::{self, File};
@@ -17,6 +18,8 @@ use rustix::fs::{FallocateFlags, FlockOperation, fallocate, fcntl_lock, flock};
 use rustix::io::{Errno, pwritev};
 
 use self::hard_links::SharedFile;
+use self::in_flight::Call;
+pub use self::in_flight::{has_marked_calls, mark_calls};
 use crate::descriptors;
 use crate::open_files::OpenFileCache;
 use crate::{DirEntry, DirLock, Disk, DiskFile, OpenMode, is_full};
@@ -60,6 +63,7 @@ struct RealLock {
 
 impl DirLock for RealLock {
     fn is_in_place(&self) -> io::Result<bool> {
+        let _call = Call::begin();
         let current = match fs::metadata(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
             current => current?,
@@ -71,6 +75,7 @@ impl DirLock for RealLock {
 
 impl Disk for RealDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
+        let _call = Call::begin();
         let (writes, creates) = (mode != OpenMode::Read, mode == OpenMode::ReadWrite);
         let mut options = File::options();
         options.read(true).write(writes).create(creates).truncate(false);
@@ -80,6 +85,7 @@ impl Disk for RealDisk {
     }
 
     fn open_private(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        let _call = Call::begin();
         let mut options = File::options();
         options.read(true).write(true).create(true).truncate(false).mode(0o666 & !OTHERS);
         let file = retry_on_emfile(|| options.open(path))?;
@@ -107,6 +113,7 @@ impl Disk for RealDisk {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
+        let _call = Call::begin();
         let mut entries = Vec::new();
         for entry in retry_on_emfile(|| fs::read_dir(dir))? {
             let entry = entry?;
@@ -126,36 +133,44 @@ impl Disk for RealDisk {
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
+        let _call = Call::begin();
         fs::create_dir_all(dir)
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
+        let _call = Call::begin();
         fs::remove_file(path)
     }
 
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()> {
+        let _call = Call::begin();
         retry_on_emfile(|| fs::remove_dir_all(dir))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let _call = Call::begin();
         fs::rename(from, to)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        let _call = Call::begin();
         // The parent of a bare file name is the empty path.
         let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
         retry_on_emfile(|| File::open(dir))?.sync_all().map_err(sync_error)
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
+        let _call = Call::begin();
         path.try_exists()
     }
 
     fn file_len(&self, path: &Path) -> io::Result<u64> {
+        let _call = Call::begin();
         Ok(fs::metadata(path)?.len())
     }
 
     fn modified(&self, path: &Path) -> io::Result<Timestamp> {
+        let _call = Call::begin();
         let since = fs::metadata(path)?.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
         Ok(Timestamp::new(i64::try_from(since.as_millis()).unwrap_or(i64::MAX)))
     }
@@ -172,6 +187,7 @@ impl Disk for RealDisk {
     }
 
     fn free_bytes(&self, path: &Path) -> io::Result<u64> {
+        let _call = Call::begin();
         let stat = rustix::fs::statvfs(path)?;
         Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
     }
@@ -181,6 +197,7 @@ impl Disk for RealDisk {
     }
 
     fn total_bytes(&self, path: &Path) -> io::Result<u64> {
+        let _call = Call::begin();
         let stat = rustix::fs::statvfs(path)?;
         Ok(stat.f_blocks.saturating_mul(stat.f_frsize))
     }
@@ -210,6 +227,7 @@ fn retry_on_emfile<T>(open: impl Fn() -> io::Result<T>) -> io::Result<T> {
 
 impl DiskFile for RealFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        let _call = Call::begin();
         let mut filled = 0;
         while filled < buffer.len() {
             match self.file.read_at(&mut buffer[filled..], position + filled as u64) {
@@ -223,11 +241,13 @@ impl DiskFile for RealFile {
     }
 
     fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
+        let _call = Call::begin();
         self.begin_change(u64::MAX)?;
         self.file.write_all_at(bytes, position)
     }
 
     fn write_parts_at(&self, mut parts: &mut [IoSlice<'_>], mut position: u64) -> io::Result<()> {
+        let _call = Call::begin();
         self.begin_change(u64::MAX)?;
         IoSlice::advance_slices(&mut parts, 0);
         // A nearly full disk does a short write and returns the error only when the rest is written.
@@ -246,6 +266,7 @@ impl DiskFile for RealFile {
     }
 
     fn sync(&self) -> io::Result<()> {
+        let _call = Call::begin();
         if self.sync_failed.load(Ordering::Relaxed) {
             return Err(io::Error::other("an earlier fsync of this file failed, so written data was lost"));
         }
@@ -263,11 +284,13 @@ impl DiskFile for RealFile {
     }
 
     fn truncate(&self, len: u64) -> io::Result<()> {
+        let _call = Call::begin();
         self.begin_change(len)?;
         self.file.set_len(len)
     }
 
     fn reserve(&self, len: u64) {
+        let _call = Call::begin();
         if self.unshare(u64::MAX).is_err() {
             return;
         }
@@ -280,12 +303,14 @@ impl DiskFile for RealFile {
     }
 
     fn set_modified(&self, time: Timestamp) -> io::Result<()> {
+        let _call = Call::begin();
         self.unshare(u64::MAX)?;
         let since = Duration::from_millis(u64::try_from(time.get()).unwrap_or(0));
         self.file.set_modified(UNIX_EPOCH.checked_add(since).unwrap_or_else(SystemTime::now))
     }
 
     fn len(&self) -> io::Result<u64> {
+        let _call = Call::begin();
         Ok(self.file.metadata()?.len())
     }
 
@@ -294,6 +319,7 @@ impl DiskFile for RealFile {
     }
 
     fn load(&self, position: u64, len: usize) {
+        let _call = Call::begin();
         page_cache::load(&self.file, position, len);
     }
 

@@ -8,10 +8,10 @@
 //! attempt runs beside one that is overdue, and is restarted whenever it is overdue itself. The first to succeed wins.
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
+use locks::{Mutex, MutexGuard, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 

@@ -14,16 +14,18 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
 use futures_util::FutureExt;
-use tokio::sync::watch;
+use locks::watch;
+
+use crate::stalls::monitored;
 
 /// Records the first component of a node that panicked. Clones share the record.
 #[derive(Clone, Debug, Default)]
 pub struct Faults(Arc<watch::Sender<Option<String>>>);
 
 impl Faults {
-    /// Runs `work` as the named component of the node. A panic is recorded and then resumed.
+    /// Runs `work` as the named component of the node. A panic is recorded and then resumed, and a stall names it.
     pub async fn watch<F: Future>(self, component: &'static str, work: F) -> F::Output {
-        match caught(work).await {
+        match monitored(component, caught(work)).await {
             Ok(done) => done,
             Err(panic) => {
                 // Keep only the first panic; later ones are usually its consequence.

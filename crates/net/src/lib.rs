@@ -19,6 +19,7 @@ pub mod pipe;
 mod reply;
 mod sasl;
 mod security_error;
+pub mod stalls;
 pub mod task;
 mod tcp;
 mod threads;

@@ -16,10 +16,11 @@
 mod balance;
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use locks::Mutex;
 use tokio::runtime::{Builder, Handle};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -92,6 +93,7 @@ impl NetworkThreads {
         let start = |number| {
             let runtime = Builder::new_current_thread().enable_all().build()?;
             let (handle, stop) = (runtime.handle().clone(), stop.clone());
+            runtime.spawn(crate::stalls::heartbeat());
             let thread = std::thread::Builder::new().name(format!("connections-{number}"));
             thread.spawn(move || runtime.block_on(stop.cancelled()))?;
             Ok(Thread { runtime: handle, assigned: AtomicUsize::new(0), active: AtomicUsize::new(0) })

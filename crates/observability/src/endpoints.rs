@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::{Instant, SystemTime};
 
 use ::metrics::Counter;
 use disk::Disk;
 use hyper::StatusCode;
+use locks::{Mutex, watch};
 use server::{ClientMetricsStats, LagMonitor, Node, NodeInspection};
 
 use crate::metrics::{self, LogDirSpace, Scrape, SlidingWindow};
@@ -19,7 +20,7 @@ const METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-
 const INDEX: &str = "\
 /                     web console, unless console.enable is false
 /metrics              metrics for Prometheus
-/livez                liveness probe
+/livez                liveness probe, with the stalled threads if it fails
 /readyz               readiness probe, with the reason if the node is not ready
 /readyz?for=restart   whether the node is safe to stop now, with the reason if it is not
 ";
@@ -34,6 +35,8 @@ pub struct Endpoints {
     lag: LagMonitor,
     /// TLS configuration of the HTTP listener, whose certificate expiry is also reported.
     tls: Option<Arc<tls::Server>>,
+    /// Describes the node's stalled threads, if there are any.
+    stalled: watch::Receiver<Option<String>>,
     /// Spans that were not delivered to the collector.
     pub(crate) lost_spans: Counter,
     /// Client pushes that were not delivered to the collector.
@@ -68,7 +71,12 @@ impl EndpointResponse {
 impl Endpoints {
     /// Creates the endpoints of `node`, whose log directories are on `disk`. `tls` belongs to the HTTP
     /// listener.
-    pub fn new(node: Arc<Node>, disk: Arc<dyn Disk>, tls: Option<Arc<tls::Server>>) -> Self {
+    pub fn new(
+        node: Arc<Node>,
+        disk: Arc<dyn Disk>,
+        tls: Option<Arc<tls::Server>>,
+        stalled: watch::Receiver<Option<String>>,
+    ) -> Self {
         let inspection = Arc::new(Mutex::new(node.inspect()));
         let (lost_spans, lost_pushes) = (Counter::default(), Counter::default());
         Self {
@@ -78,6 +86,7 @@ impl Endpoints {
             recent: Arc::default(),
             lag: LagMonitor::default(),
             tls,
+            stalled,
             lost_spans,
             lost_pushes,
         }
@@ -92,7 +101,7 @@ impl Endpoints {
         let purpose = query.split('&').find_map(|parameter| parameter.strip_prefix("for="));
         match path {
             "/" => EndpointResponse::text(StatusCode::OK, INDEX),
-            "/livez" => EndpointResponse::text(StatusCode::OK, "alive\n"),
+            "/livez" => EndpointResponse::health("alive", self.stalled.borrow().clone()),
             // With a typo here, a 200 would allow a restart that is not safe.
             "/readyz" if purpose.is_some_and(|purpose| purpose != "restart") => {
                 EndpointResponse::error(StatusCode::BAD_REQUEST, "the only valid value of `for` is `restart`")
@@ -184,7 +193,7 @@ impl Endpoints {
     }
 
     /// Refreshes and returns the snapshot of the node's state.
-    fn inspect(&self) -> std::sync::MutexGuard<'_, NodeInspection> {
+    fn inspect(&self) -> locks::MutexGuard<'_, NodeInspection> {
         let mut inspection = self.inspection.lock().unwrap_or_else(PoisonError::into_inner);
         self.node.inspect_into(&mut inspection);
         inspection

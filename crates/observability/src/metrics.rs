@@ -20,9 +20,10 @@ mod writer;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use locks::Mutex;
 use metrics::HistogramSnapshot;
 use model::TopicPartition;
 use prometheus_client::collector::Collector;

@@ -4,10 +4,10 @@
 //! persistent, and its requests can occupy at most half of all connections.
 //!
 //! A liveness probe is always accepted. At the connection limit an older connection is closed to make room, and
-//! `/livez` waits for nothing that other requests hold.
+//! `/livez` waits for nothing that other requests hold: all other handlers run on another runtime, because they take
+//! the node's locks.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -21,8 +21,11 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use net::Stream;
+use net::stalls::monitored;
+use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::application::{HttpApplication, HttpBody, HttpPeer};
 use crate::connection::{Activity, HalfClosable, Phase, TrackedBody};
@@ -45,11 +48,12 @@ const PUBLIC_PATH: &str = "/livez";
 /// The application's first page. Load balancers probe this path by default, so it is treated like a health check.
 const ROOT_PATH: &str = "/";
 
-/// Serves connections until the future is dropped.
+/// Serves connections until the future is dropped. Handlers run on `workers`.
 pub async fn serve(
     acceptor: HttpAcceptor,
     endpoints: Arc<Endpoints>,
     application: Option<Box<dyn HttpApplication>>,
+    workers: Handle,
 ) {
     let HttpAcceptor { mut listener, security, .. } = acceptor;
     let limit = connections_max();
@@ -57,6 +61,7 @@ pub async fn serve(
         security,
         endpoints,
         application,
+        workers,
         application_requests: Arc::new(Semaphore::new(limit / 2)),
         scrapes: Arc::new(Semaphore::new(SCRAPES_MAX)),
         authentications: Semaphore::new(AUTHENTICATIONS_MAX),
@@ -115,6 +120,7 @@ struct HttpHandler {
     security: HttpSecurity,
     endpoints: Arc<Endpoints>,
     application: Option<Box<dyn HttpApplication>>,
+    workers: Handle,
     application_requests: Arc<Semaphore>,
     scrapes: Arc<Semaphore>,
     authentications: Semaphore,
@@ -131,7 +137,7 @@ impl HttpHandler {
         }
     }
 
-    async fn exchange(&self, stream: Box<dyn Stream>, activity: &Activity) -> io::Result<()> {
+    async fn exchange(self: &Arc<Self>, stream: Box<dyn Stream>, activity: &Activity) -> io::Result<()> {
         let address = stream.peer_addr().ip().to_canonical();
         let (stream, certificates) = self.security.handshake(stream).await.inspect_err(|error| {
             tracing::info!(peer = %address, %error, "TLS handshake failed on http.listener");
@@ -140,16 +146,28 @@ impl HttpHandler {
         let (read, write) = stream.split()?;
         let read = HalfClosable { read, activity: activity.clone() };
         let service = service_fn(|request: Request<Incoming>| {
-            let application = self.application.as_deref();
-            let application = application.filter(|it| it.serves(request.method(), request.uri().path()));
+            let path = request.uri().path();
+            let is_delegated = self.application.as_ref().is_some_and(|it| it.serves(request.method(), path));
             // The phase must be set before hyper reads again.
-            let is_probe = application.is_none() || request.uri().path() == ROOT_PATH;
+            let is_probe = !is_delegated || path == ROOT_PATH;
             activity.enter(if is_probe { Phase::Monitoring } else { Phase::Idle });
-            let peer = peer.clone();
+            let is_inline = path == PUBLIC_PATH;
+            let (this, peer, activity) = (self.clone(), peer.clone(), activity.clone());
+            let handling = Box::pin(async move {
+                match this.application.as_deref().filter(|_| is_delegated) {
+                    Some(application) => this.delegate(application, request, peer, &activity).await,
+                    None => this.respond(request, peer.address).await,
+                }
+            });
             async move {
-                Ok::<_, Infallible>(match application {
-                    Some(application) => self.delegate(application, request, peer, activity).await,
-                    None => self.respond(request, peer.address).await,
+                if is_inline {
+                    return Ok(handling.await);
+                }
+                let task = AbortOnDropHandle::new(self.workers.spawn(monitored("an HTTP request", handling)));
+                task.await.inspect_err(|error| {
+                    if error.is_panic() {
+                        tracing::error!(%error, "closed a connection on http.listener: its handler panicked");
+                    }
                 })
             }
         });

@@ -22,7 +22,7 @@ mod status;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -32,6 +32,7 @@ use kube::runtime::controller::{self, Action, Controller};
 use kube::runtime::reflector::ObjectRef;
 use kube::runtime::watcher;
 use kube::{Api, Client};
+use locks::{Mutex, MutexGuard};
 use model::NodeId;
 use operator_resources::{Kastle, Role, names};
 use tracing::Instrument;

@@ -4,13 +4,13 @@
 //! entries after it once they are known to be committed.
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use futures_util::{Stream, StreamExt};
+use locks::{Mutex, watch};
 use model::{Offset, Timestamp};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot};
 use record_schemas::metadata::MetadataRecord;
-use tokio::sync::watch;
 
 use crate::machine::{CommittedBatch, LoadedSnapshot, StateMachine};
 use crate::metadata_version::MetadataVersionTracker;

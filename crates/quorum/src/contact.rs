@@ -1,8 +1,9 @@
 //! Tracks the last contact with a leader of the metadata quorum, and warns when there has been none for long.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use locks::Mutex;
 use model::NodeId;
 use net::LogLimiter;
 use tokio::time::Instant;

@@ -26,12 +26,10 @@
 mod marker;
 mod survey;
 
-use std::sync::{Mutex, MutexGuard};
-
+use locks::{Mutex, MutexGuard, watch};
 pub(crate) use marker::MetadataLogMarker;
 use model::{LeaderEpoch, Mutant, NodeId};
 pub(crate) use survey::{CatchUpLimits, ReportedVoterState, SurveyOutcome, evaluate_survey, has_history};
-use tokio::sync::watch;
 
 use crate::raft::types::LogId;
 

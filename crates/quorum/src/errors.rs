@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use locks::watch;
 use model::{DirectoryId, ErrorCode, LeaderEpoch, NodeId, Offset};
-use tokio::sync::watch;
 
 use crate::snapshot_id::SnapshotId;
 use crate::status::QuorumStatus;

@@ -6,10 +6,11 @@
 
 use std::collections::BTreeMap;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use locks::{Mutex, MutexGuard};
 use model::NodeId;
 use net::{ConnectError, Dialer, SendError};
 use wire::api::quorum as keys;

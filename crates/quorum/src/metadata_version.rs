@@ -4,8 +4,9 @@
 //! that it sets itself. Failing that, it uses the level set by an earlier batch of the same leader, committed
 //! or in flight, and otherwise the applied level.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::PoisonError;
 
+use locks::{Mutex, MutexGuard};
 use model::LeaderEpoch;
 use record_schemas::metadata::MetadataRecord;
 

@@ -27,12 +27,12 @@ use std::time::Duration;
 use disk::Disk;
 use follow::ObserverLoop;
 pub(crate) use leader_connection::{FollowError, LeaderConnection, is_leader, probe_epoch};
+use locks::watch;
 use model::{ClusterId, DirectoryId, NodeId};
 use net::{Clock, Faults, Network};
 use openraft::base::BoxFuture;
 use replica::ObserverReplica;
 pub(crate) use requests::MetadataFetchResult;
-use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::contact::LeaderContact;

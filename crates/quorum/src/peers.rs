@@ -1,10 +1,11 @@
 //! Peer addresses and request routing, shared by the transport's client and server.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use locks::{Mutex, MutexGuard};
 use model::recovery::is_metadata_gap;
 use model::{ClusterId, DirectoryId, LeaderEpoch, Mutant, NodeId, Offset, Timestamp};
 use net::{Clock, ConnectError, ConnectOptions, Connection, Dialer, LogLimiter, Network};

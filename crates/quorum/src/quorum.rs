@@ -24,12 +24,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use describe::Observers;
 use driver::{Command, MetricsReceiver, VoterChangeRequest};
+use locks::watch;
 use model::{DirectoryId, LeaderEpoch, NodeId, Offset};
 use net::Clock;
 use openraft::async_runtime::WatchReceiver;
 pub use read::{MetadataRead, MetadataReadParams, ReadOutcome, SnapshotChunk};
 use record_schemas::metadata::MetadataRecord;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use crate::change::{VoterChange, VoterError};

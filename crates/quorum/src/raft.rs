@@ -3,3 +3,4 @@
 pub(crate) mod config;
 pub(crate) mod runtime;
 pub(crate) mod types;
+mod watch;

@@ -25,7 +25,7 @@ mod tests;
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 pub(crate) use batch::{BatchError, BatchStamp, check as check_batch, read as read_batch, total_length};
 use bytes::Bytes;
@@ -35,6 +35,7 @@ pub(crate) use encode::{
     voters_in, voters_of_record, voters_records,
 };
 use flush::FlushWaiter;
+use locks::{Mutex, MutexGuard};
 use metrics::{Histogram, HistogramSnapshot};
 use model::{DirectoryId, LeaderEpoch, NodeId, Offset, Timestamp};
 use net::Clock;

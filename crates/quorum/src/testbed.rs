@@ -2,11 +2,12 @@
 //! and network, and a listener that serves voters and observers.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
 use disk::{Crash, Disk, MemDisk, OpenMode};
+use locks::Mutex;
 use model::{LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
 use net::pipe::PipeNetwork;
 use net::{Faults, Network, SystemClock};

@@ -28,6 +28,7 @@ fn run<T>(
         Ok(runtime) => runtime,
         Err(error) => return drop(opened.send(Err(OpenError::Thread(error.to_string())))),
     };
+    runtime.spawn(net::stalls::heartbeat());
     let local = tokio::task::LocalSet::new();
     runtime.block_on(local.run_until(async move {
         let outcome = opening.await;

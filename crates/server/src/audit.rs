@@ -12,11 +12,12 @@ mod search;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 
 use auth::audit::{AuditLimiter, Event, EventKind, Summary};
 use auth::{Operation, Principal, RequestContext, Resource};
 use cluster_link::PublishedMetadata;
+use locks::{Mutex, MutexGuard};
 use model::NodeId;
 use net::{Blocking, Clock, HandlerResult, Reply};
 use record_schemas::diagnosis::{AuditEntry, AuditPage, AuditQuery};

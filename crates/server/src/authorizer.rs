@@ -6,12 +6,13 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError};
 
 use auth::acl::{self, Acl, AclDecision, Acls};
 use auth::{Authorizer, Operation, Principal, Resource, ResourceType, Unrestricted};
 use cluster_link::PublishedMetadata;
 use config::AuthorizerConfig;
+use locks::RwLock;
 use metadata::{Image, MetadataDelta};
 
 use crate::audit::AuditLog;

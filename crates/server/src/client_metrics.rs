@@ -5,13 +5,14 @@
 //! client never waits for the collector: a push that does not fit is dropped and counted.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 
 use auth::RequestContext;
 use bytes::Bytes;
 use client_metrics::{ClientMetricsRegistry, ClientSubscription, PushInfo, TelemetryClient, TelemetryError};
 use cluster_link::PublishedMetadata;
 use config::{ClientAttribute, ClientMetricsConfig, NodeConfig};
+use locks::{Mutex, MutexGuard};
 use metadata::{Image, MetadataDelta, ResourceKind};
 use metrics::Counter;
 use model::{ErrorCode, Uuid};

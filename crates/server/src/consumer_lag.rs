@@ -10,11 +10,11 @@ mod query;
 mod timestamps;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use locks::{Mutex, MutexGuard, watch};
 use model::{NodeId, PartitionIndex};
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 

@@ -3,7 +3,7 @@
 //! `node` creates the context once, and all connections share it. It owns no tasks.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock, PoisonError};
 
 use auth::Authorizer;
 use auth::delegation::TokenSecret;
@@ -18,11 +18,11 @@ use coordinator_runtime::transactions::TransactionCoordinator;
 use data_plane::DataPlane;
 use diagnosis::statistics::{LagHistory, TrafficHistory};
 use disk::Disk;
+use locks::{Mutex, MutexGuard, watch};
 use metrics::Counter;
 use model::{ClusterId, NodeId};
 use net::{Blocking, Clock, Network};
 use quorum::{Quorum, QuorumStatus};
-use tokio::sync::watch;
 
 use crate::audit::AuditLog;
 use crate::bootstrap_credentials::BootstrapCredentials;

@@ -19,7 +19,7 @@ mod start;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock, PoisonError};
 
 use auth::Authorizer;
 use cluster_link::{LifecycleError, VersionedImage};
@@ -27,6 +27,7 @@ use config::NodeConfig;
 use data_plane::DataPlaneError;
 use disk::Disk;
 use futures_util::future::BoxFuture;
+use locks::{Mutex, watch};
 use log::dirs::identity::IdentityError;
 use log::dirs::{DirGuard, clean_shutdown};
 use model::ClusterId;
@@ -34,7 +35,6 @@ use net::task::Tasks;
 use net::{Blocking, Clock, Faults, Network, NetworkThreads};
 use quorum::{Observer, OpenError, Quorum};
 use remote_storage::RemoteStorage;
-use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 

@@ -6,13 +6,14 @@
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use auth::quota::{QuotaStatus, QuotaType, Quotas, Window};
 use auth::{ListenerSpec, Peer, RequestContext};
 use cluster_link::PublishedMetadata;
 use config::NodeConfig;
+use locks::{Mutex, MutexGuard};
 use metadata::{Image, MetadataDelta};
 use net::Clock;
 use wire::api::ListenerKind;

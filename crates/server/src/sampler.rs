@@ -9,9 +9,9 @@ use std::time::Duration;
 use data_plane::TrafficCounter;
 use diagnosis::statistics::{OffsetLag, STEP_MS};
 use futures_util::future::BoxFuture;
+use locks::watch;
 use metrics::HistogramSnapshot;
 use record_schemas::diagnosis::{LatencyBucket, StatisticsSample};
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::consumer_lag::{ConsumerLag, LagMonitor};

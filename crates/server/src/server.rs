@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
 
 use auth::ListenerSpec;
@@ -27,6 +27,7 @@ pub(crate) use authenticators::{Authenticators, SaslSession, SaslVerifier};
 use futures_util::FutureExt;
 use kerberos::Acceptor;
 pub use limits::{ConnectionQuotas, ServerLimits};
+use locks::Mutex;
 use net::faults::caught;
 use net::task::Tasks;
 use net::{Faults, Listener, Network, NetworkThreads, Stream, ThreadPlacement};

@@ -3,10 +3,11 @@
 //! The files are checked when the state is used. If a reload fails, the previous state stays in use.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use config::TlsConfig;
+use locks::Mutex;
 
 use crate::{TlsError, revocation};
 

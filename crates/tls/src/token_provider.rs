@@ -6,13 +6,14 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use config::{TokenLocation, TokenSource};
+use locks::{Mutex, MutexGuard};
 use net::http::{HttpResponse, PostRequest};
 use net::{Clock, LogLimiter, Network, SecurityError, SystemClock};
 use serde_json::Value;

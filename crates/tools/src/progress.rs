@@ -3,10 +3,11 @@
 //! One bar is visible at a time. The printing functions of `failure` erase it around their output, and it
 //! disappears when it is dropped, so it leaves nothing in the terminal.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle, WeakProgressBar};
+use locks::Mutex;
 use model::escape_controls;
 
 /// The interval at which a bar is redrawn while nothing advances.

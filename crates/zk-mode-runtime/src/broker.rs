@@ -27,12 +27,13 @@ use cluster_link::{
 use config::NodeConfig;
 use controller::MutationQuotas;
 use controller_runtime::ControllerLoopConfig;
+use locks::watch;
 use metadata::Image;
 use metrics::Counter;
 use model::{BrokerEpoch, DirectoryId, NodeId, Offset};
 use net::task::Tasks;
 use net::{Blocking, Clock, ConnectOptions, LogLimiter, Network};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use zk_mode::{ControllerKind, Mirror, StaleZnodes, Switch};
 use zookeeper::{ZkError, ZkEvent};

@@ -3,3 +3,4 @@
 mod monitoring;
 mod records;
 mod short;
+mod threads;

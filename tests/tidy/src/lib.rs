@@ -31,6 +31,7 @@ pub const MAP: &[(&str, Kind)] = &[
     ("zk-mode", Kind::Pure),
     ("operator-plan", Kind::Pure),
     ("operator-resources", Kind::Pure),
+    ("locks", Kind::Shell),
     ("disk", Kind::Files),
     ("log", Kind::Files),
     ("net", Kind::Shell),

@@ -111,6 +111,22 @@ fn the_log_crate_does_not_use_tokio() {
 }
 
 #[test]
+fn locks_come_from_the_crate_that_checks_their_order() {
+    let mut found = Vec::new();
+    for member in crates("crates").iter().filter(|member| member.name != "locks") {
+        for (place, line) in member.product_lines() {
+            let has = |names: &[&str]| names.iter().any(|name| line.contains(name));
+            if has(&["std::sync::"]) && has(&["Mutex", "RwLock"])
+                || has(&["tokio::sync::"]) && has(&["watch"])
+            {
+                found.push(format!("{place}: use the type of the `locks` crate"));
+            }
+        }
+    }
+    none_found(&found);
+}
+
+#[test]
 fn openraft_and_kafka_protocol_are_each_used_by_one_crate() {
     let mut found = Vec::new();
     for &(name, owner) in CONFINED_LIBRARIES {
@@ -126,7 +142,7 @@ fn openraft_and_kafka_protocol_are_each_used_by_one_crate() {
 #[test]
 fn the_release_profile_fully_optimizes_the_request_path() {
     /// Crates that a record passes through in a node.
-    const REQUEST_PATH: &str = "kastle kastle-server kastle-data-plane kastle-disk kastle-log kastle-records kastle-wire kastle-net \
+    const REQUEST_PATH: &str = "kastle kastle-server kastle-data-plane kastle-disk kastle-locks kastle-log kastle-records kastle-wire kastle-net \
         kastle-replica kastle-auth kastle-metrics kastle-model kastle-metadata kastle-cluster-link kastle-tls \
         kastle-coordinator kastle-coordinator-runtime kastle-share-partition kastle-tiering kastle-remote-storage kafka-protocol tokio mio \
         bytes imbl rustls aws-lc-rs aws-lc-sys object_store crc32c lz4-sys lz4_flex snap zlib-rs zstd-sys libmimalloc-sys";

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use locks::watch;
 use model::DirectoryId;
-use tokio::sync::watch;
 
 /// Completes when an `offline` directory has not been `reported` to a controller for `timeout`.
 pub(super) async fn unreported_for(
@@ -33,8 +33,8 @@ mod tests {
     use std::collections::BTreeSet;
     use std::time::Duration;
 
+    use locks::watch;
     use model::{DirectoryId, Uuid};
-    use tokio::sync::watch;
     use tokio::time::{Instant, sleep, timeout};
 
     use super::unreported_for;

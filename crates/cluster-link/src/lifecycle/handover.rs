@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use locks::watch;
 use model::{BrokerEpoch, DirectoryId, Offset};
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::{BrokerDescription, BrokerLifecycle, RegistrationState};

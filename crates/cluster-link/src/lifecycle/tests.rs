@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use locks::watch;
 use model::{BrokerEpoch, NodeId, Offset, Uuid};
 use net::ConnectOptions;
 use net::pipe::PipeNetwork;
-use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 

@@ -11,9 +11,10 @@
 //! the connection, the timeout is therefore extended by the duration of the last setup.
 
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use locks::Mutex;
 use net::{ConnectError, ConnectOptions, Connection, Dialer, Network, SendError};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};

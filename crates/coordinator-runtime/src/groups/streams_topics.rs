@@ -6,11 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use auth::{Operation, RequestContext, Resource};
 use cluster_link::ControllerLink;
+use locks::{Mutex, MutexGuard};
 use model::{ErrorCode, TopicName, is_internal_topic};
 use net::Faults;
 use net::faults::caught;

@@ -4,11 +4,12 @@
 //! if this broker leads the partition again in a later epoch, a new shard is loaded from the log.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use cluster_link::MetadataUpdate;
 use data_plane::{DataPlane, LeaderHandle};
+use locks::{Mutex, MutexGuard};
 use net::task::Tasks;
 use tokio_util::sync::CancellationToken;
 

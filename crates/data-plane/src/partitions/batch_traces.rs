@@ -9,8 +9,9 @@ mod table;
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 
+use locks::{Mutex, MutexGuard};
 use model::{NodeId, Offset, PartitionIndex, TopicId, TopicPartition};
 use tokio::time::Instant;
 

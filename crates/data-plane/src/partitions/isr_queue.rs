@@ -1,8 +1,9 @@
 //! Queues the ISR changes that leaders propose until the next AlterPartition request.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 
+use locks::Mutex;
 use metrics::Counter;
 use replica::IsrProposal;
 use tokio::sync::Notify;

@@ -2,9 +2,10 @@
 //!
 //! They are recorded after the work, without holding a partition lock.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 use std::time::Duration;
 
+use locks::Mutex;
 use log::cleaner::{CleanableRange, CleanerStats};
 use metrics::{Counter, Histogram, HistogramSnapshot};
 use tokio::time::Instant;

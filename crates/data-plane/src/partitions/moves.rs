@@ -1,8 +1,9 @@
 //! Tracks the requested moves of replicas between log directories.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::PoisonError;
 
+use locks::{Mutex, MutexGuard};
 use model::{Offset, TopicPartition};
 use tokio::sync::Notify;
 

@@ -7,8 +7,9 @@
 mod tiered;
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 
+use locks::{Mutex, MutexGuard};
 use log::transactions::AbortedTxn;
 use log::{AppendError, CompletedSync, FileSlice, Log, LogError, LogPrefetcher, PendingSync};
 use model::{

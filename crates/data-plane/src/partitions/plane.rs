@@ -5,13 +5,14 @@
 //! only when replicas are added or removed, and requests hold its read lock only for a lookup.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError};
 
 use disk::LentFiles;
+use locks::{RwLock, watch};
 use metadata::Image;
 use model::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
 use net::task::Tasks;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::options::DataPlaneOptions;

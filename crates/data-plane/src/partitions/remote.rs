@@ -20,12 +20,13 @@ use std::collections::BTreeSet;
 use std::io;
 use std::os::fd::RawFd;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use config::RemoteConfig;
 use disk::DiskFile;
+use locks::{Mutex, MutexGuard};
 use log::FileSlice;
 use log::transactions::AbortedTxn;
 use model::{ClusterId, LeaderEpoch, Millis, Offset, PartitionIndex, TopicId, TopicPartition};

@@ -1,8 +1,9 @@
 //! Tracks why uploads to the remote storage are stalled, for the log, the metrics and `kastle cluster check`.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::PoisonError;
 
+use locks::{Mutex, MutexGuard};
 use metrics::Counter;
 use model::{LeaderEpoch, Offset, TopicPartition};
 

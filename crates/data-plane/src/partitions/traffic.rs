@@ -4,8 +4,9 @@
 //! systems interpret a decreasing total as a restart followed by a burst of traffic.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 
+use locks::Mutex;
 use metrics::Counter;
 use model::TopicName;
 

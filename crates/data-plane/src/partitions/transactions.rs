@@ -5,9 +5,10 @@
 //! started. Until then, verification goes over the network and markers are appended directly.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError};
 
 use futures_util::future::BoxFuture;
+use locks::RwLock;
 use log::producers::TransactionEnd;
 use model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicPartition};
 use tokio::time::Instant;

@@ -6,8 +6,9 @@
 //! batch: an append that commits nothing does not wake waiters for commits, and a commit without an append does
 //! not wake waiters for appends.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, PoisonError, Weak};
 
+use locks::Mutex;
 use tokio::sync::Notify;
 
 /// One waiting request.

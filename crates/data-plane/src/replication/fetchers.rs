@@ -16,8 +16,9 @@ mod throttle;
 mod topic_names;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 
+use locks::{Mutex, MutexGuard};
 use model::{LeaderEpoch, Millis, NodeId};
 use tokio::sync::Notify;
 

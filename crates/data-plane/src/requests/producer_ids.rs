@@ -4,12 +4,12 @@
 //! twice: after a crash, the rest of the block is discarded.
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use auth::{Operation, RequestContext, Resource, ResourceType};
+use locks::{Mutex, MutexGuard, watch};
 use model::{ErrorCode, ProducerId};
-use tokio::sync::watch;
 use tokio::time::Instant;
 use wire::messages::{
     AllocateProducerIdsRequest, BrokerId, InitProducerIdRequest, InitProducerIdResponse,

@@ -17,9 +17,10 @@ mod load;
 mod persist;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use locks::{Mutex, MutexGuard};
 use log::LogError;
 use model::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use net::faults::caught;

@@ -8,9 +8,10 @@
 //! At the session limit no more sessions are opened, and a member without one gets no records.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, PoisonError, Weak};
 
 use auth::ConnectionInfo;
+use locks::{Mutex, MutexGuard};
 use model::ErrorCode;
 use wire::messages::WireUuid;
 

@@ -3,8 +3,9 @@
 //! The number of groups is unbounded, so groups beyond a limit share one set of counters.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 
+use locks::Mutex;
 use metrics::{Counter, Histogram, HistogramSnapshot};
 use model::TopicPartition;
 use share_partition::{AcknowledgeType, Acknowledgement};

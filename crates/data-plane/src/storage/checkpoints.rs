@@ -8,11 +8,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::PoisonError;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use disk::Disk;
+use locks::{Mutex, MutexGuard};
 use log::checkpoint::{self, CLEANER_OFFSET, CheckpointOffsets, PER_LOG_CHECKPOINTS};
 use model::{Offset, TopicPartition};
 

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
 use disk::Disk;
+use locks::watch;
 use log::LogError;
 use log::dirs::{DirGuard, RunningMarker};
 use model::{DirectoryId, NodeId};
-use tokio::sync::watch;
 
 use crate::storage::checkpoints::Checkpoints;
 use crate::storage::disk_space::DiskSpace;

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use locks::watch;
 use log::dirs::RunningMarker;
-use tokio::sync::watch;
 
 /// The set of failed directories, by index in `log.dirs`. Cheap to clone.
 #[derive(Clone)]

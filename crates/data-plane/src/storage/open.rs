@@ -7,9 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 
 use disk::Disk;
+use locks::Mutex;
 use log::checkpoint::{
     self, CLEANER_OFFSET, CheckpointOffsets, HIGH_WATERMARK, PER_LOG_CHECKPOINTS, RECOVERY_POINT,
 };

@@ -5,9 +5,10 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 
 use disk::Disk;
+use locks::Mutex;
 use model::{Millis, TopicPartition};
 
 /// The suffix of a directory that is scheduled for deletion.

@@ -10,8 +10,9 @@ use std::mem::ManuallyDrop;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 
+use locks::Mutex;
 use rustix::io::{DupFlags, dup3};
 
 use super::{retry_on_emfile, sync_error};

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use locks::Mutex;
 use model::{LeaderEpoch, NodeId, Offset};
 use server::{LogMetricsInspection, NodeInspection, QuorumDescription, RemoteInspection};
 

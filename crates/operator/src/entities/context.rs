@@ -1,10 +1,10 @@
 //! The state that the watches and the workers share, and bounded calls to the API server.
 
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
+use locks::{Mutex, MutexGuard};
 use operator_resources::entity::Problem;
 use tokio::sync::Notify;
 

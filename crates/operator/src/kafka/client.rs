@@ -3,11 +3,12 @@
 //! Requests stay with one node until it fails, so that successive reads do not go back in time.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use config::Properties;
 use futures_util::future::select_ok;
+use locks::{Mutex, MutexGuard};
 use net::{ConnectOptions, Connection, Network, TcpNetwork};
 use wire::api::Api;
 use wire::messages::{RequestKind, ResponseKind};

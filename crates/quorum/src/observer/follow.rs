@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use disk::is_full;
+use locks::watch;
 use model::{NodeId, Offset};
-use tokio::sync::watch;
 
 use super::ObserverOptions;
 use super::leader_connection::{FollowError, LeaderConnection};

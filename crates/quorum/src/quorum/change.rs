@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use locks::watch;
 use model::{DirectoryId, Mutant, NodeId};
 use openraft::ChangeMembers;
 use openraft::async_runtime::{AsyncRuntime, WatchReceiver};
@@ -18,7 +19,7 @@ use openraft::entry::RaftPayload;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::network::RaftNetworkFactory;
 use openraft::raft::Precondition;
-use tokio::sync::{Mutex, OwnedMutexGuard, watch};
+use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::Instant;
 
 use super::describe::{Observers, since_acked};

@@ -8,9 +8,9 @@
 //! affect a voter's health.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use locks::{Mutex, MutexGuard};
 use model::{DirectoryId, LeaderEpoch, NodeId, Offset};
 use openraft::async_runtime::Instant as _;
 use openraft::metrics::RaftMetrics;

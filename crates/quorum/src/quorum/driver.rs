@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use locks::watch;
 use model::{LeaderEpoch, NodeId, Offset};
 use net::faults::caught;
 use openraft::ServerState;
@@ -18,7 +19,7 @@ use openraft::impls::ProgressResponder;
 use openraft::metrics::RaftMetrics;
 use openraft::raft::ClientWriteResult;
 use report::VoterProgress;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::Shared;

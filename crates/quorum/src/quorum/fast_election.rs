@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use locks::watch;
 use model::{LeaderEpoch, NodeId};
 use openraft::network::RaftNetworkFactory;
-use tokio::sync::watch;
 
 use crate::peers::{FAST_ELECTIONS_MAX, Peers};
 use crate::raft::types::VoterId;

@@ -23,11 +23,10 @@ impl Quorum {
         let mut log = self.store().inspect();
         log.snapshot = self.last_snapshot();
         log.catching_up = self.is_catching_up();
-        let metrics = self.shared.metrics.borrow_watched();
-        let membership = metrics.membership_config.membership();
-        let voter = membership.get_node(&self.shared.node.into());
+        let voters = self.shared.metrics.borrow_watched().membership_config.clone();
+        let voter = voters.membership().get_node(&self.shared.node.into());
         log.votes = voter.is_some_and(|voter| voter.is_in(self.shared.directory_id));
-        log.voters_index = metrics.membership_config.log_id().as_ref().map(LogId::index);
+        log.voters_index = voters.log_id().as_ref().map(LogId::index);
         let status = self.current();
         let silence_max = self.shared.election_timeout * SILENT_TIMEOUTS_MAX;
         let has_live_leader = match status.leader {

@@ -10,14 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use locks::watch;
 use model::recovery::{is_metadata_gap, is_recovered_start};
 use model::{LeaderEpoch, Offset};
 use openraft::ServerState;
 use openraft::async_runtime::{Instant as _, WatchReceiver};
 use openraft::raft::{AppendEntriesRequest, AppendError};
 use openraft::vote::{RaftVote, leader_id_std};
-
-use tokio::sync::watch;
 
 use super::catch_up::logged_voters;
 use crate::applier::AppliedState;

@@ -3,11 +3,12 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use locks::watch;
 use model::Offset;
 use model::recovery::is_recovered_start;
 use openraft::async_runtime::AsyncRuntime;
 use openraft::base::BoxFuture;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::announce::Announcer;

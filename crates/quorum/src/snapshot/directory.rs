@@ -6,10 +6,11 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use disk::{Disk, OpenMode};
+use locks::Mutex;
 use model::{LeaderEpoch, Offset, Timestamp};
 use record_schemas::metadata::MetadataRecord;
 
@@ -125,7 +126,7 @@ impl SnapshotDirectory {
         Ok(if bytes > max_bytes { 1 } else { RETAINED })
     }
 
-    fn snapshots(&self) -> std::sync::MutexGuard<'_, Vec<SnapshotFile>> {
+    fn snapshots(&self) -> locks::MutexGuard<'_, Vec<SnapshotFile>> {
         self.snapshots.lock().expect("the lock is not poisoned")
     }
 

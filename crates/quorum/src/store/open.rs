@@ -6,9 +6,10 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use disk::Disk;
+use locks::Mutex;
 use metrics::Histogram;
 use model::{DirectoryId, LeaderEpoch, NodeId, Offset};
 use net::Clock;

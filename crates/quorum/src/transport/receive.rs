@@ -5,9 +5,10 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use disk::DiskFile;
+use locks::Mutex;
 use model::{LeaderEpoch, NodeId, Offset};
 use openraft::type_config::alias::SnapshotOf;
 use record_schemas::quorum::SnapshotRequest;

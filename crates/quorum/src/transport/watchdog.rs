@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use locks::watch;
 use model::{LeaderEpoch, NodeId};
-use tokio::sync::watch;
 
 use crate::peers::Peers;
 

@@ -5,10 +5,11 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_link::VersionedImage;
+use locks::Mutex;
 use model::{ErrorCode, NodeId, TopicId};
 use tokio::time::Instant;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};

@@ -8,7 +8,7 @@ mod zookeeper;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use auth::delegation::TokenSecret;
 use cluster_link::{
@@ -16,6 +16,7 @@ use cluster_link::{
     QueuedControllerRequest, controller_queue,
 };
 use config::{ClientSecurity, NodeConfig};
+use locks::{Mutex, watch};
 use log::dirs::identity::{self, NodeIdentity};
 use log::dirs::{DirGuard, RunningMarker};
 use metrics::Counter;
@@ -23,7 +24,7 @@ use model::Offset;
 use net::task::Tasks;
 use net::{ConnectOptions, Faults, Network};
 use quorum::{Observer, QuorumStatus};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use wire::api::ListenerKind;
 

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, PoisonError, Weak};
 
 use auth::Principal;
 use auth::sasl::{Client, ClientCredentials, CredentialStore, SaslStep, Scram, Server};
 use config::{ClientAuth, SaslConfig};
+use locks::Mutex;
 use model::{Mechanism, Timestamp};
 use tls::PeerCertificates;
 

@@ -20,13 +20,14 @@ mod throttling;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use auth::{ListenerSpec, Peer, RequestContext};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt, StreamExt};
+use locks::Mutex;
 use net::{Chunk, FrameError, FrameReader, HandlerResult, LogLimiter, Reply, ThreadPlacement, WriteHalf};
 use tls::AcceptedTls;
 use tokio::io::AsyncWriteExt;

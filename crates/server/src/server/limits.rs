@@ -11,11 +11,12 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use auth::ListenerSpec;
+use locks::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use wire::api::ListenerKind;
 

@@ -10,8 +10,9 @@
 //! as sent when it is buffered, although it is written together with the next ones.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{OnceLock, PoisonError};
 
+use locks::Mutex;
 use metrics::{Counter, Histogram, HistogramSnapshot};
 use model::ErrorCode;
 use tokio::time::Instant;

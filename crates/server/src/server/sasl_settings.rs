@@ -1,8 +1,9 @@
 //! The SASL settings of an open listener, which dynamic configs can replace.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, PoisonError};
 
 use config::SaslConfig;
+use locks::RwLock;
 
 /// The current SASL settings of one listener, shared by its connections.
 pub struct SaslSettings(RwLock<Arc<SaslConfig>>);

@@ -2,9 +2,10 @@
 //! hashes.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::PoisonError;
 
 use auth::sasl::{Credential, Scram};
+use locks::{Mutex, MutexGuard};
 
 /// The capacity of the cache.
 const CREDENTIALS_MAX: usize = 1_000;

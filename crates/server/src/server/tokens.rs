@@ -9,16 +9,16 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use std::{fmt, io};
 
 use auth::token::{Keys, Token, TokenError, TokenRules};
 use config::{TokenConfig, TokenLocation};
+use locks::{Mutex, MutexGuard, watch};
 use model::Timestamp;
 use net::{LogLimiter, Network};
 use tls::{Endpoint, TlsError};
-use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 

@@ -6,10 +6,11 @@
 //! Invariant: a connection is lent only to clients with the same [`Connector::identity`] as the one that opened it.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use locks::{Mutex, MutexGuard};
 use net::Connection;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;

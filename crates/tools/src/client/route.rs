@@ -4,8 +4,9 @@
 //! advertised address failed, and that cause is added to the command's failure.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 
+use locks::{Mutex, MutexGuard};
 use model::{ErrorCode, escape_controls};
 use wire::messages::{DescribeClusterRequest, ResponseKind};
 

@@ -4,10 +4,11 @@
 //! stalled broker therefore shows in the latency of every record that it delayed.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use locks::{Mutex, MutexGuard};
 use model::Timestamp;
 use net::{Clock, SystemClock};
 use records::batch::NewRecord;

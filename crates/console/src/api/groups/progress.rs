@@ -4,8 +4,9 @@
 //! or the user's previous request. That one also saves reading the same timestamps again. Each user has separate entries.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 
+use locks::Mutex;
 use record_schemas::diagnosis::CommitPosition;
 use tools::groups::selection::NamedPartition;
 

@@ -4,10 +4,11 @@
 //! and address, and it is rebuilt after any ACL change. A request may be canceled between any two pages.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 use diagnosis::history::{Event, History, ReadPlan, ResourceFilter, ResourceKind};
+use locks::Mutex;
 use model::ErrorCode;
 use record_schemas::diagnosis::{
     DiagnosisRequest, DiagnosisResponse, MetadataFile, MetadataListing, MetadataPage, operation,

@@ -2,9 +2,10 @@
 //!
 //! A migration runs while ZooKeeper or Kafka's controllers store the metadata.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 use std::time::Duration;
 
+use locks::Mutex;
 use serde::Serialize;
 use tokio::time::Instant;
 use tools::client::{ClusterClient, within};

@@ -4,12 +4,12 @@
 //! `request_id`, so the leader also recognizes a request that the client repeats.
 
 use std::collections::VecDeque;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
 use bytes::Bytes;
+use locks::Mutex;
 use model::{ErrorCode, LeaderEpoch, Offset};
 use net::{Clock, SystemClock};
 use records::batch::{BatchBuilder, BatchProducer, NewRecord};

@@ -3,7 +3,9 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{Ordering, fence};
-use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
+use std::sync::{PoisonError, TryLockError};
+
+use locks::{Mutex, MutexGuard};
 
 /// Maximum number of queued items that one thread runs in a row, so that it can return to its own work.
 const DRAIN_MAX: usize = 64;

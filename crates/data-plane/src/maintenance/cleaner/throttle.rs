@@ -1,8 +1,9 @@
 //! Limits the cleaner's IO across all logs to `log.cleaner.io.max.bytes.per.second`.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 use std::time::Duration;
 
+use locks::Mutex;
 use tokio::time::Instant;
 
 /// The longest single delay, because the rate may be raised in the meantime.

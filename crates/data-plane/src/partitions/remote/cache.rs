@@ -8,10 +8,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use locks::{Mutex, MutexGuard};
 use model::{Millis, Offset, PartitionIndex, TopicId};
 use tiering::names::SegmentId;
 use tiering::{CHUNK_BYTES, RemoteSegment, RemoteSegmentIndex};

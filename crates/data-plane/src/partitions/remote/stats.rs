@@ -1,8 +1,9 @@
 //! Tiered storage metrics.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 use std::time::Duration;
 
+use locks::Mutex;
 use metrics::Counter;
 use model::Timestamp;
 use tiering::{Manifest, UploadBacklog};

@@ -10,9 +10,10 @@
 //! full fetches.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use locks::{Mutex, MutexGuard};
 use metadata::Image;
 use model::{ErrorCode, Millis};
 

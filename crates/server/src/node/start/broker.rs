@@ -14,11 +14,11 @@ use coordinator_runtime::shares::{ShareCoordinator, SharePersister};
 use coordinator_runtime::transactions::TransactionCoordinator;
 use data_plane::{DataPlane, DataPlaneOptions, DirOptions};
 use futures_util::FutureExt;
+use locks::watch;
 use log::dirs::DirGuard;
 use model::recovery::is_metadata_gap;
 use model::{BrokerEpoch, DirectoryId, Offset};
 use remote_storage::RemoteStorage;
-use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 

@@ -3,8 +3,9 @@
 use cluster_link::controller_registration::{self, ControllerDescription};
 use cluster_link::voting::{self, VoterDescription};
 use cluster_link::{ControllerLocation, ControllerLocator, PublishedMetadata, QueuedControllerRequest};
+use locks::watch;
 use quorum::{Quorum, QuorumStatus};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 
 use crate::bootstrap_credentials::BootstrapCredentials;
 use crate::context::{ControllerComponents, NodeContext};

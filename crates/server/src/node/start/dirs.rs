@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use data_plane::DataPlane;
 use disk::Disk;
+use locks::watch;
 use log::dirs::{DirGuard, RunningMarker, clean_shutdown};
 use model::{BrokerEpoch, DirectoryId};
-use tokio::sync::watch;
 
 use super::NodeStartup;
 use crate::node::{NodeFailure, StartError};

@@ -1,12 +1,12 @@
 //! Opens the metadata log, as a controller or as an observer.
 
 use cluster_link::MetadataLoader;
+use locks::watch;
 use log::partition_metadata;
 use model::{DirectoryId, METADATA_TOPIC};
 use quorum::{
     ControllerSource, Endpoint, Observer, ObserverOptions, Quorum, QuorumOptions, QuorumStatus, VoterSource,
 };
-use tokio::sync::watch;
 
 use crate::node::start::NodeStartup;
 use crate::node::{StartError, setup};

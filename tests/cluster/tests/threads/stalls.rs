@@ -1,0 +1,146 @@
+//! A thread without progress fails `/livez` and does not prevent an exit. A slow disk and a pause do not fail it.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+use std::{fs, io, ptr, thread};
+
+use anyhow::{Result, ensure};
+use kastle_cluster::{Cluster, ClusterSpec, Disk, Node, get, http_address, run};
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::until;
+
+/// Longer than a node takes to report a stall.
+const LONGER_THAN_A_STALL: Duration = Duration::from_secs(25);
+
+fn spec() -> ClusterSpec {
+    ClusterSpec::new(1).with("http.listener=127.0.0.1:0")
+}
+
+/// Stops the threads of `node` that are called `name`, as a debugger would, and returns their IDs.
+fn stop_threads(node: &Node, name: &str) -> Result<Vec<libc::pid_t>> {
+    let mut stopped = Vec::new();
+    for task in fs::read_dir(format!("/proc/{}/task", node.pid().expect("it runs")))? {
+        let task = task?;
+        // A thread for blocking work may have ended.
+        if fs::read_to_string(task.path().join("comm")).is_ok_and(|comm| comm.trim_end() == name) {
+            let id: libc::pid_t = task.file_name().to_string_lossy().parse()?;
+            let none = ptr::null_mut::<libc::c_void>();
+            // SAFETY: these requests access no memory.
+            let is_stopped = unsafe {
+                libc::ptrace(libc::PTRACE_SEIZE, id, none, none) == 0
+                    && libc::ptrace(libc::PTRACE_INTERRUPT, id, none, none) == 0
+            };
+            stopped.extend(is_stopped.then_some(id));
+        }
+    }
+    ensure!(!stopped.is_empty(), "cannot stop a thread called {name}: {}", io::Error::last_os_error());
+    Ok(stopped)
+}
+
+fn check_stopped_thread(name: &str) -> Result<()> {
+    let mut cluster = Cluster::start(spec())?;
+    run(&["topics", "create", "before", "-b", &cluster.bootstrap()])?;
+    let node = cluster.node(1);
+    let (address, pid) = (http_address(node)?, node.pid().expect("it runs"));
+    let expected = format!("thread {name} has made no progress");
+    // The end of this thread releases the stopped ones, also if it fails.
+    thread::scope(|scope| {
+        let tracer = scope.spawn(|| {
+            stop_threads(node, name)?;
+            until(|| {
+                let (status, body) = get(&address, "/livez")?;
+                ensure!(status == 503 && body.contains(&expected), "{status} {body}");
+                ensure!(node.log().contains(&expected), "{}", node.log());
+                Ok(())
+            })?;
+            kill_process(Pid::from_raw(pid.try_into()?).expect("not zero"), Signal::TERM)?;
+            until(|| {
+                let state = fs::read_to_string(format!("/proc/{pid}/stat"))?;
+                ensure!(state.contains(") Z "), "the node has not exited:\n{}", node.log());
+                Ok(())
+            })
+        });
+        tracer.join().expect("it does not panic")
+    })?;
+    ensure!(
+        node.stop()?.code() == Some(1) && node.log().contains("cannot shut down gracefully"),
+        "{}",
+        node.log()
+    );
+    node.start()?;
+    ensure!(run(&["topics", "list", "-b", &cluster.bootstrap()])?.contains("before"));
+    Ok(())
+}
+
+#[test]
+fn a_stalled_thread_is_named_and_the_node_still_exits_on_a_signal() {
+    thread::scope(|scope| {
+        for name in ["quorum", "connections-0", "worker"] {
+            scope.spawn(move || {
+                check_stopped_thread(name).unwrap_or_else(|error| panic!("{name}: {error:#}"))
+            });
+        }
+    });
+}
+
+#[test]
+fn a_paused_process_is_not_stalled() -> Result<()> {
+    let mut cluster = Cluster::start(spec())?;
+    let node = cluster.node(1);
+    node.pause()?;
+    thread::sleep(LONGER_THAN_A_STALL);
+    node.resume()?;
+    for _ in 0..30 {
+        assert_eq!(get(&http_address(node)?, "/livez")?.0, 200);
+        thread::sleep(Duration::from_millis(100));
+    }
+    ensure!(node.stop()?.success() && !node.log().contains("no progress"), "{}", node.log());
+    Ok(())
+}
+
+/// A file system whose writes block until this is dropped.
+struct Frozen<'a>(&'a Path);
+
+impl<'a> Frozen<'a> {
+    fn new(dir: &'a Path) -> Result<Self> {
+        ensure!(Command::new("fsfreeze").arg("--freeze").arg(dir).status()?.success(), "fsfreeze failed");
+        Ok(Self(dir))
+    }
+}
+
+impl Drop for Frozen<'_> {
+    fn drop(&mut self) {
+        // The rest of the test fails if this does.
+        let _ = Command::new("fsfreeze").arg("--unfreeze").arg(self.0).status();
+    }
+}
+
+#[test]
+#[ignore = "needs loop mounts (run as root); run with --include-ignored"]
+fn a_thread_that_waits_for_a_disk_is_logged_and_does_not_fail_the_liveness_probe() -> Result<()> {
+    Disk::find()?;
+    let cluster = Cluster::start(spec().with_disks().with("log.dirs={disk}"))?;
+    let (node, servers) = (&cluster.nodes[0], cluster.bootstrap());
+    let input = tempfile::NamedTempFile::new()?;
+    fs::write(&input, "a\n")?;
+    let produce = || run(&["produce", "t", "--file", &input.path().to_string_lossy(), "-b", &servers]);
+    run(&["topics", "create", "t", "-b", &servers])?;
+    produce()?;
+    let address = http_address(node)?;
+    thread::scope(|scope| {
+        let _frozen = Frozen::new(cluster.disks[0].dir())?;
+        scope.spawn(produce);
+        until(|| {
+            // Each of these blocks a worker on the partition's lock.
+            scope.spawn(|| get(&address, "/readyz"));
+            assert_eq!(get(&address, "/livez").expect("it responds").0, 200, "{}", node.log());
+            ensure!(node.log().contains("a disk is not responding"), "{}", node.log());
+            Ok(())
+        })
+    })?;
+    until(|| Ok(ensure!(node.log().contains("all threads make progress again"), "{}", node.log())))?;
+    ensure!(!node.log().contains("restart the node"), "{}", node.log());
+    produce().map(drop)
+}
