@@ -12,6 +12,7 @@ use model::Mutant;
 
 use crate::faults::FaultKind;
 use crate::migration::MigrationFault;
+use crate::operator::OperatorAction;
 use crate::run::{RunOptions, RunOutcome, run};
 
 /// A range of seeds to run.
@@ -133,7 +134,10 @@ pub fn test_mutants(
         let needed = required_migration_faults(mutant);
         let zookeeper = campaign.options.zookeeper || needed.is_some();
         let migration_faults = campaign.options.migration_faults.clone().or(needed);
+        let needed = required_action(mutant);
         let options = RunOptions {
+            operator: campaign.options.operator || needed.is_some(),
+            actions: campaign.options.actions.clone().or(needed.map(|action| vec![action])),
             mutant: Some(mutant),
             zookeeper,
             migration_faults,
@@ -179,7 +183,23 @@ fn needs_tiering(mutant: Mutant) -> bool {
             | Mutant::MissingManifestTrusted
             | Mutant::IncompleteListingTrusted
             | Mutant::LocationUnchecked
+            | Mutant::RemoteContentAssumed
+            | Mutant::RecoveredTieringPurged
     )
+}
+
+/// Returns the action that exposes a mutant which needs an operator, or `None` for any other mutant.
+fn required_action(mutant: Mutant) -> Option<OperatorAction> {
+    Some(match mutant {
+        Mutant::FoundedBesideLogs => OperatorAction::MetadataOmitted,
+        Mutant::MissingDirServedEmpty => OperatorAction::DiskOmitted,
+        Mutant::LeaderlessElrCleared => OperatorAction::MinIsr,
+        Mutant::UncleanElectsFirstReplica => OperatorAction::UncleanElection,
+        Mutant::RemoteContentAssumed => OperatorAction::ClusterRestored,
+        Mutant::RecoveredTieringPurged => OperatorAction::MetadataLost,
+        Mutant::RecoveryElectsCopy => OperatorAction::MachinesLost,
+        _ => return None,
+    })
 }
 
 /// Returns the faults that expose a mutant of ZooKeeper mode, or `None` for any other mutant.
@@ -277,6 +297,29 @@ pub fn minimums(seeds: u64) -> MinimumCoverage {
         },
         percent_ok_under_faults: 30,
         operations_under_faults: scaled(50.0),
+    }
+}
+
+/// Like [`minimums`], for a campaign with an operator.
+pub fn operator_minimums(seeds: u64) -> MinimumCoverage {
+    let per_seed = [
+        (Event::ConfigChanged, 0.2),
+        (Event::MinIsrChangedOffline, 0.03),
+        (Event::StartRefused, 0.1),
+        (Event::AdviceFollowed, 0.03),
+        (Event::RecoveredWithCopies, 0.03),
+        (Event::RecordSacrificed, 5.0),
+        (Event::RecordDisplaced, 1.0),
+        (Event::LocalStartAdvanced, 2.0),
+        (Event::AckedSend, 50.0),
+        (Event::Poll, 50.0),
+    ];
+    let scaled = |rate: f64| (rate * seeds as f64) as u64;
+    MinimumCoverage {
+        events: per_seed.iter().map(|&(event, rate)| (event, scaled(rate))).collect(),
+        faults: OperatorAction::ALL.iter().filter(|_| seeds >= 100).map(ToString::to_string).collect(),
+        percent_ok_under_faults: 30,
+        operations_under_faults: scaled(20.0),
     }
 }
 

@@ -23,10 +23,9 @@ use world::disk::{SimDisk, TornWrites};
 use world::network::{LinkQuality, SimNetwork};
 use world::{SimClock, SimProcess, SimStore, trace};
 
+pub use crate::layout::DATA_DIR;
+use crate::layout::DiskLayout;
 use crate::spec::{CONTROLLER_PORTS, SimClusterSpec};
-
-/// The log directory on every machine.
-pub const DATA_DIR: &str = "/data";
 
 /// The ID of every simulated cluster.
 pub const CLUSTER_ID: Uuid = Uuid::from_u128(0x6b61_7374_6c65);
@@ -61,6 +60,8 @@ pub struct SimCluster {
     on_step: StepHook,
     seed: u64,
     starts: Cell<u64>,
+    /// Number of directories other than [`DATA_DIR`] that were formatted.
+    formatted: Cell<u32>,
     clock_error_ms: Cell<u64>,
     exits: Rc<RefCell<Vec<(NodeId, String)>>>,
 }
@@ -73,6 +74,8 @@ pub struct Machine {
     pub name: String,
     /// Its disk, which outlives every process.
     pub disk: SimDisk,
+    /// The directories of its node, from the next boot on.
+    pub layout: RefCell<DiskLayout>,
     /// Its clocks.
     pub clock: SimClock,
     process: RefCell<Option<SimProcess>>,
@@ -109,14 +112,11 @@ impl SimCluster {
         let machines = spec.nodes().map(|id| {
             let name = SimClusterSpec::host(id);
             let disk = SimDisk::new(seed ^ u64::from(id.get().unsigned_abs()) << 32);
-            format(&disk, id, 0);
-            if spec.is_dynamic && id.get() <= spec.voters {
-                write_initial_voters(&disk, &spec);
-            }
             let machine = Machine {
                 id,
                 name,
                 disk,
+                layout: RefCell::new(spec.layout.clone()),
                 clock: SimClock::starting_at(spec.wall_at_start),
                 process: RefCell::default(),
                 node: Rc::default(),
@@ -130,7 +130,7 @@ impl SimCluster {
             (id, machine)
         });
         let machines = machines.collect();
-        Self {
+        let cluster = Self {
             network,
             store: SimStore::new(seed),
             spec,
@@ -139,8 +139,50 @@ impl SimCluster {
             on_step,
             seed,
             starts: Cell::new(0),
+            formatted: Cell::new(0),
             clock_error_ms: Cell::new(0),
             exits: Rc::default(),
+        };
+        cluster.spec.nodes().for_each(|id| cluster.format_all(id));
+        cluster.write_initial_voters();
+        cluster
+    }
+
+    /// Formats a new directory of the stopped node `id`.
+    pub fn format_dir(&self, id: NodeId, dir: &str) {
+        let machine = self.machine(id);
+        let directory = if dir == DATA_DIR {
+            machine.directory()
+        } else {
+            self.formatted.set(self.formatted.get() + 1);
+            Uuid::from_u128(u128::from(self.formatted.get()) << 64)
+        };
+        let (disk, dir) = (machine.disk.raw(), Path::new(dir));
+        disk.create_dir_all(dir).expect("an empty disk accepts directories");
+        disk.sync_dir(Path::new("/")).expect("an empty disk syncs");
+        let meta = MetaProperties { cluster: ClusterId::from(CLUSTER_ID), node: id, directory };
+        write_atomically(disk, &dir.join(META_PROPERTIES), meta.to_text().as_bytes())
+            .expect("the disk is empty");
+    }
+
+    fn format_all(&self, id: NodeId) {
+        let dirs = self.machine(id).layout.borrow().all_dirs();
+        dirs.iter().for_each(|dir| self.format_dir(id, &dir.to_string_lossy()));
+    }
+
+    /// Writes the initial voters of a dynamic quorum, as `--initial-controllers` does.
+    pub fn write_initial_voters(&self) {
+        let machines = || self.spec.voters().map(|id| self.machine(id));
+        let voters = machines().map(Machine::voter).collect::<Vec<_>>().join(",");
+        let voters = Voters::parse_initial(&voters, "CONTROLLER").expect("well-formed");
+        for machine in machines().filter(|_| self.spec.is_dynamic) {
+            quorum::format::write_voters(
+                machine.disk.raw(),
+                Path::new(DATA_DIR),
+                &voters,
+                machine.clock.wall(),
+            )
+            .expect("there is no metadata log");
         }
     }
 
@@ -156,11 +198,9 @@ impl SimCluster {
 
     /// Starts the stopped node `id`, powering on its machine if necessary.
     pub fn boot(&self, id: NodeId) {
-        self.start(
-            id,
-            self.spec.config(id, self.machine(id).controller_port()),
-            self.machine(id).node.clone(),
-        );
+        let machine = self.machine(id);
+        let config = self.spec.config(id, machine.controller_port(), &machine.layout.borrow());
+        self.start(id, config, machine.node.clone());
     }
 
     /// Starts only the controller of `id`, hidden from the checkers and from [`Machine::node`].
@@ -223,21 +263,18 @@ impl SimCluster {
     pub fn lose_disk(&self, id: NodeId) {
         self.kill(id);
         trace!("replace disk {id}");
-        let disk = &self.machine(id).disk;
-        disk.replace();
-        format(disk, id, disk.counts().replaced);
+        self.machine(id).disk.replace();
+        self.format_all(id);
     }
 
     /// Kills a node, replaces its disk, and formats the new one with `--standalone`.
     pub fn format_standalone(&self, id: NodeId) {
         self.lose_disk(id);
         let machine = self.machine(id);
-        let voter = format!("{id}@{}:{}:{}", machine.name, machine.controller_port(), machine.directory());
-        let voters = Voters::parse_initial(&voter, "CONTROLLER").expect("well-formed");
         quorum::format::write_voters(
             &machine.disk.process(),
             Path::new(DATA_DIR),
-            &voters,
+            &machine.sole_voter(),
             machine.clock.wall(),
         )
         .expect("the disk is empty");
@@ -454,7 +491,17 @@ impl Machine {
 
     /// Returns the ID of its metadata directory.
     pub fn directory(&self) -> DirectoryId {
-        directory_of(self.id, self.disk.counts().replaced)
+        let generation = u128::from(self.disk.counts().replaced);
+        Uuid::from_u128(1_000 * (1 + generation) + u128::from(self.id.get().unsigned_abs()))
+    }
+
+    /// Returns a quorum of only its node.
+    pub fn sole_voter(&self) -> Voters {
+        Voters::parse_initial(&self.voter(), "CONTROLLER").expect("well-formed")
+    }
+
+    fn voter(&self) -> String {
+        format!("{}@{}:{}:{}", self.id, self.name, self.controller_port(), self.directory())
     }
 
     /// Moves its controller listener to the other port, from the next boot on.
@@ -501,30 +548,4 @@ async fn run_node(
             Ok(())
         }
     }
-}
-
-/// Formats the `generation`th disk of a node.
-fn format(disk: &SimDisk, node: NodeId, generation: u64) {
-    let cluster = ClusterId::from(CLUSTER_ID);
-    let disk = disk.process();
-    let dir = Path::new(DATA_DIR);
-    disk.create_dir_all(dir).expect("an empty disk accepts directories");
-    disk.sync_dir(Path::new("/")).expect("an empty disk syncs");
-    let meta = MetaProperties { cluster, node, directory: directory_of(node, generation) };
-    write_atomically(&disk, &dir.join(META_PROPERTIES), meta.to_text().as_bytes())
-        .expect("the disk is empty");
-}
-
-fn directory_of(node: NodeId, generation: u64) -> DirectoryId {
-    Uuid::from_u128(1_000 * (1 + u128::from(generation)) + u128::from(node.get().unsigned_abs()))
-}
-
-/// Writes the initial voters, as `--initial-controllers` does.
-fn write_initial_voters(disk: &SimDisk, spec: &SimClusterSpec) {
-    let voter = |id: NodeId| format!("{id}@{}:9093:{}", SimClusterSpec::host(id), directory_of(id, 0));
-    let voters = spec.voters().map(voter).collect::<Vec<_>>().join(",");
-    let voters = Voters::parse_initial(&voters, "CONTROLLER").expect("well-formed");
-    let disk = disk.process();
-    quorum::format::write_voters(&disk, Path::new(DATA_DIR), &voters, spec.wall_at_start)
-        .expect("the disk is empty");
 }

@@ -97,7 +97,7 @@ pub struct Nemesis {
 
 /// An injected fault, to be healed at the end of its episode.
 #[derive(Debug)]
-struct ActiveFault {
+pub(crate) struct ActiveFault {
     kind: FaultKind,
     nodes: Vec<NodeId>,
 }
@@ -150,16 +150,7 @@ impl Nemesis {
     /// Injects and heals faults until `end`, and leaves everything healed.
     pub async fn run(&mut self, end: Instant) {
         while Instant::now() < end {
-            self.wait_random(300, 5_000, end).await;
-            let count = [1, 1, 1, 2, 2, 3][self.rng.usize(..6)];
-            let mut active = Vec::new();
-            for _ in 0..count.min(self.kinds.len()) {
-                let kind = self.kinds[self.rng.usize(..self.kinds.len())];
-                if active.iter().all(|fault: &ActiveFault| fault.kind != kind) {
-                    active.extend(self.inject(kind).await);
-                    self.wait_random(0, 500, end).await;
-                }
-            }
+            let active = self.begin_episode(end).await;
             let longest = if self.rng.u8(..4) == 0 { 20_000 } else { 6_000 };
             self.wait_random(200, longest, end).await;
             for fault in active {
@@ -168,6 +159,21 @@ impl Nemesis {
             self.restart_exited().await;
         }
         self.heal_everything().await;
+    }
+
+    /// Injects the faults of one episode, after a quiet period.
+    pub(crate) async fn begin_episode(&mut self, end: Instant) -> Vec<ActiveFault> {
+        self.wait_random(300, 5_000, end).await;
+        let count = [1, 1, 1, 2, 2, 3][self.rng.usize(..6)];
+        let mut active = Vec::new();
+        for _ in 0..count.min(self.kinds.len()) {
+            let kind = self.kinds[self.rng.usize(..self.kinds.len())];
+            if active.iter().all(|fault: &ActiveFault| fault.kind != kind) {
+                active.extend(self.inject(kind).await);
+                self.wait_random(0, 500, end).await;
+            }
+        }
+        active
     }
 
     async fn wait_random(&mut self, min_ms: u64, max_ms: u64, end: Instant) {
@@ -194,7 +200,7 @@ impl Nemesis {
     }
 
     /// Clears all faults and boots every node that is down.
-    async fn heal_everything(&mut self) {
+    pub(crate) async fn heal_everything(&mut self) {
         trace!("heal everything");
         self.cluster.network.heal_all();
         self.cluster.store.heal();

@@ -5,10 +5,13 @@
 pub mod campaign;
 pub mod cluster;
 pub mod faults;
+mod kinds;
+pub mod layout;
 pub mod logs;
 pub mod migration;
 mod monitor;
 pub mod observe;
+pub mod operator;
 mod panics;
 pub mod remote_storage;
 mod report;

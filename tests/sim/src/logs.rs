@@ -1,7 +1,7 @@
-//! The nodes' log output: printed if `KASTLE_LOG` is set, and searched for advice that a checker verifies.
+//! The nodes' log output: printed if `KASTLE_LOG` is set, and searched for advice and reports that checkers verify.
 
 use std::cell::RefCell;
-use std::fmt;
+use std::fmt::{self, Write};
 use std::sync::Once;
 
 use model::NodeId;
@@ -16,7 +16,11 @@ use tracing_subscriber::{EnvFilter, Layer};
 /// The command that a log line names when it advises replacing a voter; the node id follows.
 const REPLACE: &str = "kastle quorum replace ";
 
+/// The words with which a log line reports remote records that belong to another history of the log.
+const DIVERGENCES: [&str; 2] = ["diverge", "written by another leader"];
+
 thread_local! {
+    static REPORTS: RefCell<Vec<(Instant, String)>> = const { RefCell::new(Vec::new()) };
     static ADVICE: RefCell<Vec<(Instant, NodeId)>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -40,15 +44,23 @@ pub(crate) fn take_advice() -> Vec<(Instant, NodeId)> {
     ADVICE.take()
 }
 
+/// Takes the log lines on this thread that reported a divergence, each with its time.
+pub(crate) fn take_reports() -> Vec<(Instant, String)> {
+    REPORTS.take()
+}
+
 struct AdviceLayer;
 
 impl<S: Subscriber> Layer<S> for AdviceLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        event.record(&mut |_: &Field, value: &dyn fmt::Debug| {
-            if let Some(node) = advised(&format!("{value:?}")) {
-                ADVICE.with_borrow_mut(|advice| advice.push((Instant::now(), node)));
-            }
-        });
+        let mut line = String::new();
+        event.record(&mut |_: &Field, value: &dyn fmt::Debug| write!(line, "{value:?} ").expect("memory"));
+        if let Some(node) = advised(&line) {
+            ADVICE.with_borrow_mut(|advice| advice.push((Instant::now(), node)));
+        }
+        if DIVERGENCES.iter().any(|words| line.contains(words)) {
+            REPORTS.with_borrow_mut(|reports| reports.push((Instant::now(), line)));
+        }
     }
 }
 

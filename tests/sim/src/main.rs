@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use kastle_sim::campaign::{
-    Campaign, CampaignProgress, MutantResult, migration_minimums, minimums, test_mutants,
+    Campaign, CampaignProgress, MutantResult, migration_minimums, minimums, operator_minimums, test_mutants,
 };
+use kastle_sim::faults::FaultKind;
 use kastle_sim::run::RunOptions;
 use model::Mutant;
 
@@ -44,6 +45,12 @@ struct Args {
     /// Inject only these faults of ZooKeeper and Kafka, for example `--migration-faults kafka-pause`, or `none`.
     #[arg(long, value_delimiter = ',', requires = "zookeeper")]
     migration_faults: Vec<String>,
+    /// Let an operator work on the cluster in every run instead of one in nineteen.
+    #[arg(long, conflicts_with_all = ["shares", "zookeeper", "idle"])]
+    operator: bool,
+    /// Limit the operator to these actions, for example `--actions disk-added,min-isr`.
+    #[arg(long, value_delimiter = ',', requires = "operator")]
+    actions: Vec<String>,
     /// Run no clients, so that nothing but the faults writes metadata.
     #[arg(long)]
     idle: bool,
@@ -88,13 +95,19 @@ fn campaign(args: &Args) -> Result<Campaign, String> {
     if args.trace && count != 1 {
         return Err("--trace needs a single run; select one with --seed S".to_owned());
     }
+    let faults: Option<Vec<FaultKind>> = parse_kinds(&args.faults)?;
+    if let Some(kind) = faults.iter().flatten().find(|kind| args.operator && !kind.suits_operator()) {
+        return Err(format!("--operator cannot be combined with the fault {kind}, which can lose data"));
+    }
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     Ok(Campaign {
         first: args.seed.unwrap_or(0),
         count,
         options: RunOptions {
             length: Duration::from_secs(args.seconds),
-            faults: parse_kinds(&args.faults)?,
+            faults,
+            operator: args.operator,
+            actions: parse_kinds(&args.actions)?,
             zookeeper: args.zookeeper,
             migration_faults: parse_kinds(&args.migration_faults)?,
             shares: args.shares,
@@ -154,9 +167,14 @@ fn run_seeds(campaign: &Campaign, trace: bool) -> bool {
     );
     // A short campaign, or one with selected faults, is not expected to cover everything.
     let options = &campaign.options;
-    let has_all_faults = options.faults.is_none() && options.migration_faults.is_none();
+    let has_all_faults =
+        options.faults.is_none() && options.migration_faults.is_none() && options.actions.is_none();
     let needs_coverage = report.seeds >= COVERAGE_SEEDS_MIN && has_all_faults && !options.is_idle;
-    let required = if options.zookeeper { migration_minimums(report.seeds) } else { minimums(report.seeds) };
+    let required = match options {
+        RunOptions { zookeeper: true, .. } => migration_minimums(report.seeds),
+        RunOptions { operator: true, .. } => operator_minimums(report.seeds),
+        _ => minimums(report.seeds),
+    };
     let shortfalls = match report.coverage.require(&required) {
         Err(shortfalls) if needs_coverage => shortfalls,
         _ => Vec::new(),

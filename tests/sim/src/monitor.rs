@@ -51,7 +51,7 @@ pub struct RunMonitor {
     keys: BTreeMap<String, PartitionId>,
     /// The faults that affect durability.
     durability_faults: DurabilityFaults,
-    /// Present only with a dynamic quorum.
+    /// Present only with a dynamic quorum that no operator recovers or restores.
     voters: Option<VoterHistory>,
     checker: Option<Rc<RefCell<dyn ViewChecker>>>,
     violations: Vec<String>,
@@ -84,7 +84,7 @@ impl RunMonitor {
                 voters: spec.voters().collect(),
                 ..DurabilityFaults::default()
             },
-            voters: spec.is_dynamic.then(VoterHistory::default),
+            voters: (spec.is_dynamic && !spec.has_operator).then(VoterHistory::default),
             checker: None,
             violations: Vec::new(),
             failure_views: Vec::new(),
@@ -193,7 +193,14 @@ impl RunMonitor {
         self.invariants.quorum_recovered();
     }
 
-    /// Records that a node's metadata log was destroyed, but none of its partition logs.
+    /// Records that all nodes were restored from a backup.
+    pub fn cluster_restored(&mut self) {
+        self.process_acks();
+        self.invariants.cluster_restored();
+        self.durability_faults.is_restored = true;
+    }
+
+    /// Records that a node's metadata log was destroyed or rolled back.
     pub fn lost_metadata_log(&mut self, node: NodeId) {
         self.invariants.lost_disk(node);
     }

@@ -32,6 +32,7 @@ use crate::faults::{FaultKind, FaultLog, Nemesis};
 use crate::logs;
 use crate::migration::{Migration, MigrationFault};
 use crate::monitor::{RunMonitor, RunVerdict};
+use crate::operator::{Operator, OperatorAction};
 use crate::panics;
 use crate::remote_storage;
 use crate::report::FailureReport;
@@ -73,6 +74,10 @@ pub struct RunOptions {
     pub zookeeper: bool,
     /// The faults of such a migration, or `None` to choose them from the seed.
     pub migration_faults: Option<Vec<MigrationFault>>,
+    /// Whether to force an operator, which otherwise only some seeds have.
+    pub operator: bool,
+    /// The operator's actions, or `None` to choose them from the seed.
+    pub actions: Option<Vec<OperatorAction>>,
     /// Whether no client runs, so that nothing but the faults writes metadata.
     pub is_idle: bool,
     /// Whether to record a trace.
@@ -90,10 +95,19 @@ impl Default for RunOptions {
             tiered: false,
             zookeeper: false,
             migration_faults: None,
+            operator: false,
+            actions: None,
             is_idle: false,
             is_traced: false,
             mutant: None,
         }
+    }
+}
+
+impl RunOptions {
+    /// Whether the seed alone chooses the faults and the workload.
+    fn is_unconstrained(&self) -> bool {
+        self.faults.is_none() && self.mutant.is_none() && !(self.shares || self.tiered || self.is_idle)
     }
 }
 
@@ -163,8 +177,9 @@ pub fn run(seed: u64, options: &RunOptions) -> RunOutcome {
     Mutant::plant(options.mutant);
     panics::collect();
     logs::install();
-    // Discard advice left by an earlier run that was aborted.
+    // Discard the log lines that an earlier run has left.
     logs::take_advice();
+    logs::take_reports();
     let mut bytes = [0; 32];
     bytes[..8].copy_from_slice(&seed.to_be_bytes());
     let mut builder = Builder::new_current_thread();
@@ -202,6 +217,9 @@ fn choose_spec(seed: u64, options: &RunOptions, rng: &mut fastrand::Rng) -> SimC
         }
         return spec;
     }
+    if options.operator || options.is_unconstrained() && SimClusterSpec::has_operator_by_default(seed) {
+        spec = spec.with_operator(rng);
+    }
     spec.is_dynamic |= options.faults.iter().flatten().any(|kind| FaultKind::VOTER_FAULTS.contains(kind));
     spec.splits |= options.faults.as_ref().is_some_and(|faults| faults.contains(&FaultKind::SplitFailover));
     if options.faults.iter().flatten().any(|kind| *kind == FaultKind::FormattedStandalone) {
@@ -213,11 +231,20 @@ fn choose_spec(seed: u64, options: &RunOptions, rng: &mut fastrand::Rng) -> SimC
     spec
 }
 
+/// Chooses the faults of a run that must not damage disks. For any other run, the nemesis chooses.
+fn choose_faults(spec: &SimClusterSpec, rng: &mut fastrand::Rng) -> Option<Vec<FaultKind>> {
+    let mut kinds =
+        (spec.zookeeper.is_some() || spec.has_operator).then(|| FaultKind::random_lossless_subset(rng))?;
+    kinds.extend(FaultKind::STORE_FAULTS.into_iter().filter(|kind| spec.tiered && kind.suits_operator()));
+    Some(kinds)
+}
+
 /// A run in progress.
 struct SimRun {
     seed: u64,
     length: Duration,
     is_idle: bool,
+    actions: Option<Vec<OperatorAction>>,
     start_time: Instant,
     cluster: Rc<SimCluster>,
     monitor: Rc<RefCell<RunMonitor>>,
@@ -232,9 +259,7 @@ impl SimRun {
         let mut rng = fastrand::Rng::with_seed(seed);
         let start_time = Instant::now();
         let spec = choose_spec(seed, options, &mut rng);
-        let kinds = options.faults.clone();
-        let kinds =
-            kinds.or_else(|| options.zookeeper.then(|| FaultKind::random_subset_on_zookeeper(&mut rng)));
+        let kinds = options.faults.clone().or_else(|| choose_faults(&spec, &mut rng));
         let network = SimNetwork::new(rng.u64(..), spec.links);
         let monitor = Rc::new(RefCell::new(RunMonitor::new(start_time, &spec)));
         let on_step = {
@@ -272,6 +297,7 @@ impl SimRun {
             seed,
             length: options.length,
             is_idle: options.is_idle,
+            actions: options.actions.clone(),
             start_time,
             cluster,
             monitor,
@@ -291,10 +317,20 @@ impl SimRun {
             self.cluster.boot(id);
         }
         if self.await_healthy(BOOT_TIMEOUT, "a new cluster").await {
-            self.run_phases().await;
+            match self.cluster.spec.has_operator {
+                true => self.run_operator().await,
+                false => self.run_phases().await,
+            }
         }
         network.abort();
         self.finish()
+    }
+
+    async fn run_operator(&mut self) {
+        let (cluster, monitor, log) = (self.cluster.clone(), self.monitor.clone(), self.faults.clone());
+        let operator = Operator::new(cluster, monitor, log, &mut self.nemesis, &self.workload);
+        Box::pin(operator.run(self.actions.as_deref(), self.length)).await;
+        self.monitor.borrow_mut().check_images(&self.cluster);
     }
 
     /// Runs all phases between the boot and the final checks.
@@ -426,7 +462,8 @@ impl SimRun {
         for panic in panics::collected() {
             monitor.report(format!("panicked: {panic}"));
         }
-        let verdict = monitor.verdict(&self.faults.borrow(), self.cluster.spec.has_default_timeouts);
+        let spec = &self.cluster.spec;
+        let verdict = monitor.verdict(&self.faults.borrow(), spec.has_default_timeouts && !spec.has_operator);
         let report = (!verdict.violations.is_empty()).then(|| {
             FailureReport::new(
                 self.seed,

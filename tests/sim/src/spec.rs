@@ -11,6 +11,8 @@ use config::{NodeConfig, Properties};
 use model::{NodeId, Timestamp};
 use world::network::LinkQuality;
 
+use crate::layout::DiskLayout;
+
 /// One seed in this many uses compaction.
 const COMPACTS_EVERY: u64 = 5;
 /// One seed in this many has a share group. No regression seed is among them.
@@ -26,6 +28,8 @@ const REMOVES_EVERY: (u64, u64) = (13, 11);
 /// Modulus and remainder of the seeds that split the controller's decisions. No regression seed is among
 /// them.
 const SPLITS_EVERY: (u64, u64) = (14, 7);
+/// Modulus and remainder of the seeds with an operator. No regression seed is among them.
+const OPERATOR_EVERY: (u64, u64) = (19, 13);
 /// A metadata batch holds one or two partition changes.
 const SPLITTING: &str = "internal.metadata.max.batch.size.in.bytes=80\n";
 /// The ports between which a controller listener moves; it starts on the first.
@@ -131,6 +135,10 @@ pub struct SimClusterSpec {
     pub splits: bool,
     /// Whether the nodes are in different regions at times.
     pub has_slow_links: bool,
+    /// Whether an operator works on the cluster.
+    pub has_operator: bool,
+    /// The initial directories of every node.
+    pub layout: DiskLayout,
     /// Link quality without faults.
     pub links: LinkQuality,
     /// The initial wall-clock time.
@@ -161,6 +169,8 @@ impl SimClusterSpec {
             removes_logs: seed % REMOVES_EVERY.0 == REMOVES_EVERY.1,
             splits: seed % SPLITS_EVERY.0 == SPLITS_EVERY.1,
             has_slow_links: seed % SLOW_LINKS_EVERY.0 == SLOW_LINKS_EVERY.1,
+            has_operator: false,
+            layout: DiskLayout::default(),
             links: LinkQuality {
                 latency_min: Duration::ZERO,
                 latency_max: Duration::from_millis(pick(rng, &[1, 2, 10])),
@@ -168,6 +178,29 @@ impl SimClusterSpec {
             },
             wall_at_start: Timestamp::new(1_700_000_000_000),
             zookeeper: None,
+        }
+    }
+
+    /// Whether `seed` has an operator even without `--operator`.
+    pub fn has_operator_by_default(seed: u64) -> bool {
+        seed % OPERATOR_EVERY.0 == OPERATOR_EVERY.1
+    }
+
+    /// Returns this cluster with an operator. Most have brokers without a controller, so that all replicas of a
+    /// partition can be down while the quorum works.
+    pub fn with_operator(self, rng: &mut fastrand::Rng) -> Self {
+        Self {
+            voters: 3,
+            nodes: [3, 4, 5, 5, 5][rng.usize(..5)],
+            compacts: false,
+            is_dynamic: rng.bool(),
+            shares: false,
+            tiered: rng.u8(..3) > 0,
+            removes_logs: false,
+            has_slow_links: false,
+            has_operator: true,
+            layout: DiskLayout::random(rng),
+            ..self
         }
     }
 
@@ -243,7 +276,7 @@ impl SimClusterSpec {
     }
 
     /// Returns a node's configuration.
-    pub fn config(&self, id: NodeId, controller_port: u16) -> NodeConfig {
+    pub fn config(&self, id: NodeId, controller_port: u16, layout: &DiskLayout) -> NodeConfig {
         let host = Self::host(id);
         let voters: Vec<String> =
             self.voters().map(|voter| format!("{voter}@{}:9093", Self::host(voter))).collect();
@@ -286,9 +319,9 @@ impl SimClusterSpec {
         let sharing = if self.shares { sharing.as_str() } else { "" };
         let tiering = if self.tiered { TIERING } else { "" };
         let splitting = if self.splits { SPLITTING } else { "" };
-        let zookeeper = self.zookeeper_config(id);
+        let (zookeeper, dirs) = (self.zookeeper_config(id), layout.properties());
         let text = format!(
-            "process.roles={roles}\nnode.id={id}\nlog.dirs=/data\nlisteners={listeners}\n\
+            "process.roles={roles}\nnode.id={id}\n{dirs}listeners={listeners}\n\
              controller.listener.names=CONTROLLER\n\
              listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n\
              {voters}\n{timeouts}\

@@ -137,13 +137,15 @@ pub fn find(history: &History, guarantees: &Guarantees) -> Findings {
     let mut findings = Findings::default();
     for partition in &index.partitions {
         find_in(&index, partition, &mut findings);
+        if !guarantees.reuses_epochs() {
+            forked_epoch::find(partition, &mut findings);
+        }
     }
     findings
 }
 
 fn find_in(index: &HistoryIndex<'_>, partition: &PartitionHistory<'_>, findings: &mut Findings) {
     inconsistent_offsets::find(partition, findings);
-    forked_epoch::find(partition, findings);
     duplicate::find(partition, findings);
     lost_write::find(index, partition, findings);
     lost_start::find(partition, findings);

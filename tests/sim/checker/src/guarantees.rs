@@ -19,7 +19,22 @@
 //! rewritten, and during it an isolated leader may still serve the old log. Two observations therefore do not
 //! conflict if a window overlaps one of them or is between them. The final log, read after all faults are
 //! healed, is after every window and is checked in full. No window exempts two values in one *leader epoch*,
-//! records that were never sent, rejected values, or a response that contradicts itself.
+//! records that were never sent, rejected values, or a response that contradicts itself. The exception is a restore of
+//! the whole cluster, which uses the epochs after its backup again.
+//!
+//! With an operator, [`crate::copies`] also checks each acknowledged record, without any loss window:
+//!
+//! 6. The cluster **never destroys** the record: a disk or the remote storage always has an intact copy. It
+//!    **never serves other data** at its offset, and serves the record again once the operator has corrected
+//!    any mistake. No config change, no added, omitted or reordered disk, and no start without the metadata
+//!    logs weakens this, nor does a quorum recovery by itself.
+//! 7. Only a *sacrifice* ends that guarantee, and only for records that **no remaining replica has**: the
+//!    operator destroys or restores disks, or orders an unclean election. Backups and copies of lost disks are
+//!    not replicas.
+//! 8. In an unclean election, the remaining replicas are the **available** ones. Destroying or restoring the
+//!    only complete replica of a partition counts as ordering one.
+//! 9. A sacrificed record that a manifest lists is **still never destroyed**, and other data is served at its
+//!    offset only if a node **reports** the divergence of that partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -74,6 +89,8 @@ pub struct DurabilityFaults {
     pub damage_events: Vec<DamageEvent>,
     /// Partitions with an unclean leader election, each until it had fully recovered.
     pub unclean_elections: Vec<(TopicPartition, TimeSpan)>,
+    /// Whether the whole cluster was restored from a backup.
+    pub is_restored: bool,
 }
 
 /// The topic settings that determine its guarantees.
@@ -148,6 +165,11 @@ impl Guarantees {
         losses.extend(self.flips(partition).map(|event| event.span));
         losses.extend(self.metadata_lost.map(|from| TimeSpan { from, until: None }));
         merged(losses)
+    }
+
+    /// Whether a leader epoch may have been used twice.
+    pub fn reuses_epochs(&self) -> bool {
+        self.faults.is_restored
     }
 
     /// Returns a topic's `retention.bytes`, if it has one.

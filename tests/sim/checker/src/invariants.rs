@@ -218,6 +218,13 @@ impl Invariants {
         self.brokers.quorum_recovered();
     }
 
+    /// Records that all nodes were restored from a backup, so that nothing that was observed holds any more.
+    pub fn cluster_restored(&mut self) {
+        let violations = std::mem::take(&mut self.ctx.violations);
+        *self = Self::new();
+        self.ctx.violations = violations;
+    }
+
     /// Records that a batch whose last record is at `offset` was acknowledged with `acks=all`. Writes with
     /// fewer acks have no guarantee and must not be recorded.
     pub fn acked(&mut self, at: Millis, partition: PartitionId, offset: Offset) {

@@ -4,6 +4,7 @@
 //! The crate is pure. It takes histories and node views and returns violations, without any IO or clock.
 
 pub mod anomalies;
+pub mod copies;
 pub mod coverage;
 pub mod groups;
 pub mod guarantees;

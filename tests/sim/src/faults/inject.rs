@@ -395,7 +395,7 @@ impl Nemesis {
     }
 
     /// Heals an injected fault.
-    pub(super) fn heal(&mut self, fault: ActiveFault) {
+    pub(crate) fn heal(&mut self, fault: ActiveFault) {
         let ActiveFault { kind, nodes } = fault;
         for &node in &nodes {
             self.heal_node(kind, node);

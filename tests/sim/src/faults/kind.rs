@@ -126,8 +126,8 @@ impl FaultKind {
     /// Kinds that need a dynamic quorum.
     pub const VOTER_FAULTS: [Self; 3] = [Self::VoterLeaves, Self::VoterChanges, Self::VoterMoves];
 
-    /// Kinds after which ZooKeeper mode guarantees as much as the quorum.
-    const ON_ZOOKEEPER: [Self; 16] = [
+    /// Kinds that leave the disks intact. After them, ZooKeeper mode guarantees as much as the quorum.
+    const LOSSLESS: [Self; 16] = [
         Self::KillOne,
         Self::KillMajority,
         Self::KillAll,
@@ -196,10 +196,15 @@ impl FaultKind {
         kinds
     }
 
-    /// Chooses the kinds of a run in ZooKeeper mode.
-    pub fn random_subset_on_zookeeper(rng: &mut fastrand::Rng) -> Vec<Self> {
+    /// Whether a run with an operator can have this kind.
+    pub fn suits_operator(self) -> bool {
+        Self::LOSSLESS.contains(&self) || matches!(self, Self::StoreAway | Self::StoreFails)
+    }
+
+    /// Chooses the kinds of a run in ZooKeeper mode or with an operator.
+    pub fn random_lossless_subset(rng: &mut fastrand::Rng) -> Vec<Self> {
         let mut kinds = Self::random_subset(rng);
-        kinds.retain(|kind| Self::ON_ZOOKEEPER.contains(kind));
+        kinds.retain(|kind| Self::LOSSLESS.contains(kind));
         kinds
     }
 

@@ -13,7 +13,6 @@ use checker::voters::VoterRequest;
 use disk::Disk;
 use model::NodeId;
 use net::Clock;
-use quorum::Voters;
 use quorum::recovery::log_dir;
 use quorum_recovery::{NodeDirs, RecoveryError, RecoveryOptions, RecoveryPlan, Survivor};
 use tokio::time::{Instant, sleep};
@@ -101,9 +100,7 @@ impl Nemesis {
         };
         let survivors = cluster.spec.nodes().map(read).collect::<Result<Vec<_>, _>>()?;
         let machine = cluster.machine(voter);
-        let voters =
-            format!("{voter}@{}:{}:{}", machine.name, machine.controller_port(), machine.directory());
-        let voters = Voters::parse_initial(&voters, "CONTROLLER").expect("well-formed");
+        let voters = machine.sole_voter();
         let options =
             RecoveryOptions { voters, lost: BTreeSet::new(), log_from: None, now: machine.clock.wall() };
         let plan = RecoveryPlan::new(&survivors, &options)?;
@@ -131,7 +128,7 @@ impl Nemesis {
     }
 
     /// Waits until all nodes serve and all controllers vote. Those of a static configuration are added one by one.
-    async fn await_rejoin(&self, survivor: NodeId) {
+    pub(crate) async fn await_rejoin(&self, survivor: NodeId) {
         let (cluster, deadline) = (&self.cluster, Instant::now() + REJOIN_TIMEOUT);
         loop {
             let is_missing = |id: &NodeId| {

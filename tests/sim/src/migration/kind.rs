@@ -1,26 +1,10 @@
 //! The kinds of fault that only a migration from ZooKeeper has.
 
-use std::fmt;
-
-macro_rules! kinds {
-    ($($(#[$doc:meta])* $kind:ident = $name:literal,)*) => {
-        /// A fault of ZooKeeper or Kafka, or a scenario that involves them.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub enum MigrationFault { $($(#[$doc])* $kind,)* }
-
-        impl MigrationFault {
-            /// All kinds.
-            pub const ALL: [Self; [$($name),*].len()] = [$(Self::$kind),*];
-
-            /// Returns its name on the command line and in reports.
-            pub fn name(self) -> &'static str {
-                match self { $(Self::$kind => $name,)* }
-            }
-        }
-    };
-}
+use crate::kinds::kinds;
 
 kinds! {
+    /// A fault of ZooKeeper or Kafka, or a scenario that involves them.
+    MigrationFault, "migration fault":
     /// Kafka brokers are killed, shut down or started. This moves the cluster between the phases.
     KafkaComesAndGoes = "kafka-comes-and-goes",
     /// Kafka's controller is paused, often for longer than its session.
@@ -71,22 +55,5 @@ impl MigrationFault {
             _ => rng.f64() < probability,
         };
         Self::ALL.into_iter().filter(is_chosen).collect()
-    }
-}
-
-impl fmt::Display for MigrationFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
-impl std::str::FromStr for MigrationFault {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        Self::ALL.into_iter().find(|kind| kind.name() == text).ok_or_else(|| {
-            let names = Self::ALL.map(Self::name).join(", ");
-            format!("unknown migration fault '{text}'; valid faults are {names}")
-        })
     }
 }

@@ -370,7 +370,7 @@ impl SimAdmin {
 
 /// Classifies a response by its first error. An error that can occur after the controller has started the
 /// change leaves the outcome unknown.
-fn outcome_of(response: &ResponseKind) -> AdminOutcome {
+pub(crate) fn outcome_of(response: &ResponseKind) -> AdminOutcome {
     let code = match response {
         ResponseKind::CreateTopics(it) => it.topics.first().map(|result| result.error_code),
         ResponseKind::DeleteTopics(it) => it.responses.first().map(|result| result.error_code),

@@ -5,6 +5,8 @@
 //! end one member reads the remainder. Transactions have their own topic, group and readers, and are also
 //! read to the end, as is the compacted topic if there is one. A share group has its own final member.
 
+mod plain;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -302,20 +304,7 @@ impl Workload {
         let mut hosts = (1..).map(|number| format!("c{number}"));
         let mut host = || hosts.next().expect("the range is infinite");
         let mut tasks = vec![self.start_admin(&host(), stop)];
-        let idempotent = (0..self.options.idempotent_producers).map(|_| true);
-        let plain = (0..self.options.plain_producers).map(|_| false);
-        for is_idempotent in idempotent.chain(plain) {
-            let options = SimProducerOptions { is_idempotent, think: self.options.producer_think };
-            let (client, recorder) = self.client(&host());
-            let clock = self.env.clock.clone();
-            let producer = SimProducer::new(client, recorder, self.shared.clone(), clock, options);
-            tasks.push(net::task::spawn(Box::pin(producer.run(stop.clone()))));
-        }
-        for _ in 0..self.options.consumers {
-            let (client, recorder) = self.client(&host());
-            let consumer = SimConsumer::new(client, recorder, self.shared.clone());
-            tasks.push(net::task::spawn(Box::pin(consumer.run(stop.clone()))));
-        }
+        tasks.extend(self.start_producers_and_consumers(&mut host, stop));
         for _ in 0..self.options.members {
             let member = self.member(&host());
             tasks.push(net::task::spawn(Box::pin(member.run(stop.clone()))));
@@ -355,6 +344,29 @@ impl Workload {
         for number in 1..=self.options.share_members {
             let share_member = self.share_member(&format!("sharer-{number}"));
             tasks.push(net::task::spawn(Box::pin(share_member.run(stop.clone()))));
+        }
+        tasks
+    }
+
+    fn start_producers_and_consumers(
+        &self,
+        host: &mut dyn FnMut() -> String,
+        stop: &StopSignal,
+    ) -> Vec<JoinHandle<()>> {
+        let mut tasks = Vec::new();
+        let idempotent = (0..self.options.idempotent_producers).map(|_| true);
+        let plain = (0..self.options.plain_producers).map(|_| false);
+        for is_idempotent in idempotent.chain(plain) {
+            let options = SimProducerOptions { is_idempotent, think: self.options.producer_think };
+            let (client, recorder) = self.client(&host());
+            let clock = self.env.clock.clone();
+            let producer = SimProducer::new(client, recorder, self.shared.clone(), clock, options);
+            tasks.push(net::task::spawn(Box::pin(producer.run(stop.clone()))));
+        }
+        for _ in 0..self.options.consumers {
+            let (client, recorder) = self.client(&host());
+            let consumer = SimConsumer::new(client, recorder, self.shared.clone());
+            tasks.push(net::task::spawn(Box::pin(consumer.run(stop.clone()))));
         }
         tasks
     }
@@ -569,7 +581,8 @@ impl Workload {
         }))
     }
 
-    fn client(&self, host: &str) -> (SimClient, Recorder) {
+    /// Creates a client on `host`, with its recorder.
+    pub(crate) fn client(&self, host: &str) -> (SimClient, Recorder) {
         let seed = host.bytes().fold(self.seed, |seed, byte| Rng::with_seed(seed ^ u64::from(byte)).u64(..));
         let mut client = SimClient::new(SimClientOptions {
             name: host.to_owned(),

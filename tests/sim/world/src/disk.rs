@@ -203,9 +203,25 @@ impl SimDisk {
         let removed =
             dirs.filter(|dir| filter(dir)).map(|dir| self.mem.remove_dir_all(&dir).expect("memory"));
         let count = removed.count() as u64;
-        self.mem.sync_dir(parent).expect("memory");
+        if self.mem.exists(parent).expect("memory") {
+            self.mem.sync_dir(parent).expect("memory");
+        }
         state.counts.removed += count;
         count
+    }
+
+    /// Replaces the contents of `dir` with those in `snapshot`. No process may be running.
+    pub fn restore(&self, snapshot: &MemDisk, dir: &Path) {
+        self.remove_dirs(dir, |_| true);
+        for (path, _) in self.files().iter().filter(|(path, _)| path.starts_with(dir)) {
+            self.mem.remove_file(path).expect("memory");
+        }
+        for (path, _) in snapshot.files().iter().filter(|(path, _)| path.starts_with(dir)) {
+            self.mem.create_dir_all(path.parent().expect("a file has a directory")).expect("memory");
+            let bytes = disk::read_file(snapshot, path, u64::MAX).expect("memory");
+            disk::write_atomically(&self.mem, path, &bytes).expect("memory");
+            path.ancestors().skip(2).for_each(|above| self.mem.sync_dir(above).expect("memory"));
+        }
     }
 
     /// Flips a random bit in one of the files that match `filter`. Returns `None` if all of them are empty.

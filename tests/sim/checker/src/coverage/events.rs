@@ -95,6 +95,20 @@ events! {
     TieringStopped = "topics with tiering disabled",
     /// A topic was deleted while offsets for it were pending in a transaction or had just been committed.
     TopicRecreated = "topics deleted with offsets",
+    /// The operator changed the configs of a topic or the cluster.
+    ConfigChanged = "config changes by the operator",
+    /// The operator changed `min.insync.replicas` while a partition had no leader.
+    MinIsrChangedOffline = "min ISR changes while offline",
+    /// A node refused to start with the operator's directories.
+    StartRefused = "refused starts",
+    /// The operator followed the advice of an error.
+    AdviceFollowed = "errors whose advice was followed",
+    /// The quorum was recovered with copies of lost disks among the sources.
+    RecoveredWithCopies = "recoveries with copies of disks",
+    /// The operator gave up an acknowledged record that the remote storage did not have.
+    RecordSacrificed = "records given up by the operator",
+    /// The operator gave up an acknowledged record that the remote storage still has.
+    RecordDisplaced = "records left in remote storage",
     /// A Kafka broker became the controller in ZooKeeper mode.
     KafkaElected = "elections of Kafka's controller",
     /// A node became the interim controller.

@@ -25,6 +25,7 @@ struct LeaderSnapshot {
     partition_epoch: Option<PartitionEpoch>,
     high_watermark: Offset,
     isr_size: usize,
+    min_isr: usize,
 }
 
 #[derive(Debug, Default)]
@@ -110,6 +111,7 @@ impl IsrChecker {
             partition_epoch: replica.partition_epoch,
             high_watermark: replica.high_watermark,
             isr_size: isr.len(),
+            min_isr: min,
         };
         let Some(previous) = self
             .leaders
@@ -121,6 +123,8 @@ impl IsrChecker {
         // The ISR may have shrunk in the same step, after the high watermark advanced. If the step applied
         // several changes, it may also have expanded before it shrank.
         let max_isr_size = previous.isr_size.max(isr.len());
+        // Likewise, the minimum may have been raised.
+        let min = min.min(previous.min_isr);
         let steps = |epoch: Option<PartitionEpoch>| epoch.map_or(0, PartitionEpoch::get);
         let skipped_epochs = steps(replica.partition_epoch) > steps(previous.partition_epoch) + 1;
         if replica.high_watermark > previous.high_watermark && max_isr_size < min && !skipped_epochs {

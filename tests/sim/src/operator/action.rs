@@ -1,0 +1,41 @@
+//! The operator's actions, and the random choice of those that a run uses.
+
+use crate::kinds::kinds;
+
+kinds! {
+    /// A procedure of the operator, with its usual mistakes and their correction.
+    OperatorAction, "action":
+    /// Topic configs change, such as the segment size and the tiering configs.
+    TopicConfigs = "topic-configs",
+    /// `min.insync.replicas` of a topic or the cluster changes, mostly while a partition is offline.
+    MinIsr = "min-isr",
+    /// A partition loses its complete replicas for a while, and the operator orders an unclean election.
+    UncleanElection = "unclean-election",
+    /// One node or all get another disk, which may be listed first.
+    DiskAdded = "disk-added",
+    /// The order of `log.dirs` changes on one node or on all.
+    DisksReordered = "disks-reordered",
+    /// One node or all start without one of their disks, which is listed again later.
+    DiskOmitted = "disk-omitted",
+    /// A disk of one node is removed for good, or replaced with an empty one.
+    DiskRemoved = "disk-removed",
+    /// All nodes start without their metadata logs, which are put back later.
+    MetadataOmitted = "metadata-omitted",
+    /// One node is restored from an older snapshot of its disks.
+    NodeRestored = "node-restored",
+    /// All nodes are restored from a cold backup, and the remote storage stays newer.
+    ClusterRestored = "cluster-restored",
+    /// Most voters' machines are lost, and the quorum is recovered with or without copies of their disks.
+    MachinesLost = "machines-lost",
+    /// All metadata logs are lost, and the quorum is recovered from a backup that is older than a topic.
+    MetadataLost = "metadata-lost",
+}
+
+impl OperatorAction {
+    /// Chooses the actions of a run, each with the same probability.
+    pub(super) fn random_subset(rng: &mut fastrand::Rng) -> Vec<Self> {
+        let (probability, certain) =
+            ([0.1, 0.3, 1.0][rng.usize(..3)], Self::ALL[rng.usize(..Self::ALL.len())]);
+        Self::ALL.into_iter().filter(|action| *action == certain || rng.f64() < probability).collect()
+    }
+}

@@ -1,0 +1,67 @@
+//! Config changes, none of which permits the loss of a record.
+
+use checker::coverage::Event;
+
+use super::Operator;
+
+const MIN_ISR: &str = "min.insync.replicas";
+
+/// Changes that apply to any topic.
+const LOG_CHANGES: [&[(&str, Option<&str>)]; 4] = [
+    &[("internal.segment.bytes", Some("1024"))],
+    &[("internal.segment.bytes", Some("8192"))],
+    &[("segment.ms", Some("2000"))],
+    &[("segment.ms", None)],
+];
+
+/// Enables uploads, with minimal local retention.
+pub(super) const TIERING_ON: &[(&str, Option<&str>)] = &[
+    ("remote.storage.enable", Some("true")),
+    ("remote.log.copy.disable", Some("false")),
+    ("local.retention.bytes", Some("1")),
+];
+
+/// Changes that need the remote storage. The last must be rejected for a tiered topic.
+const TIERING_CHANGES: [&[(&str, Option<&str>)]; 4] = [
+    TIERING_ON,
+    &[("remote.log.copy.disable", Some("true")), ("local.retention.bytes", Some("-2"))],
+    &[("local.retention.bytes", Some("8192"))],
+    &[("remote.storage.enable", Some("false"))],
+];
+
+impl Operator<'_> {
+    pub(super) async fn change_topic_configs(&mut self) -> bool {
+        let mut is_changed = false;
+        for _ in 0..self.rng.u8(1..=4) {
+            let Some(partition) = self.rng.choice(self.partitions()) else { continue };
+            let changes =
+                if self.cluster.spec.tiered && self.rng.bool() { TIERING_CHANGES } else { LOG_CHANGES };
+            let change = changes[self.rng.usize(..changes.len())];
+            is_changed |= self.alter(Some(partition.topic.as_str()), change).await;
+            self.pause(0, 2_000).await;
+        }
+        is_changed
+    }
+
+    /// Changes `min.insync.replicas` while replicas are down. When they are back, the partition must have a leader.
+    pub(super) async fn change_min_isr(&mut self) -> bool {
+        let Some((partition, mut replicas)) = self.choose_partition() else { return false };
+        if self.rng.u8(..4) == 0 {
+            replicas.pop();
+        }
+        self.stop_in_turn(&replicas).await;
+        let (topic, mut is_changed) = (partition.topic.as_str(), false);
+        for _ in 0..self.rng.u8(1..=2) {
+            let value = [None, Some("1"), Some("1"), Some("2"), Some("3")][self.rng.usize(..5)];
+            let is_offline = self.state(&partition).is_some_and(|state| state.leader.is_none());
+            let is_done = match self.rng.bool() {
+                true => self.alter(Some(topic), &[(MIN_ISR, value)]).await,
+                false => self.alter(None, &[(MIN_ISR, value.or(Some("2")))]).await,
+            };
+            self.coverage.count_many(Event::MinIsrChangedOffline, u64::from(is_done && is_offline));
+            is_changed |= is_done;
+        }
+        self.start(&replicas).await;
+        is_changed
+    }
+}

@@ -1,0 +1,94 @@
+//! Restores one node or the whole cluster from older snapshots of the disks.
+
+use std::path::Path;
+
+use model::{NodeId, TopicPartition};
+use tokio::time::Instant;
+use world::disk::TornWrites;
+
+use super::{Operator, Step};
+
+impl Operator<'_> {
+    /// Takes a snapshot of a stopped or a running node, and rolls the machine back to it later.
+    pub(super) async fn restore_node(&mut self) -> bool {
+        let (cluster, node) = (self.cluster.clone(), self.any_node());
+        let disk = &cluster.machine(node).disk;
+        if self.rng.bool() {
+            self.stop(&[node]).await;
+        }
+        self.note(format!("takes a snapshot of node {node}"));
+        let snapshot = disk.raw().deep_copy();
+        self.start(&[node]).await;
+        self.pause(1_000, 6_000).await;
+        if self.rng.u8(..3) == 0 {
+            self.restart_some().await;
+            self.pause(1_000, 3_000).await;
+        }
+        let Some(sole_copies) = self.stop_for_damage(node).await else { return false };
+        self.note(format!("restores node {node}"));
+        cluster.cut_power(node, TornWrites::No);
+        disk.restore(&snapshot, Path::new("/"));
+        self.monitor.borrow_mut().lost_metadata_log(node);
+        self.sacrifice_missing_records(&sole_copies);
+        self.start(&[node]).await;
+        true
+    }
+
+    /// Stops `node`, whose logs are about to be damaged, and returns the partitions of which it is the only complete
+    /// replica. Those face an unclean election, so all their other replicas are made available first.
+    pub(super) async fn stop_for_damage(&mut self, node: NodeId) -> Option<Vec<TopicPartition>> {
+        self.stop_until_fenced(node).await.then_some(())?;
+        let (mut sole_copies, mut has_stale_replicas) = (Vec::new(), false);
+        for partition in self.partitions() {
+            let state = self.state(&partition)?;
+            if state.replicas.contains(&node)
+                && state.isr.iter().chain(state.elr.iter()).all(|it| *it == node)
+            {
+                has_stale_replicas |= state.replicas.len() > 1;
+                sole_copies.push(partition);
+            }
+        }
+        if has_stale_replicas {
+            self.heal_faults();
+            self.cluster.kill(node);
+            let others: Vec<NodeId> = self.cluster.spec.nodes().filter(|other| *other != node).collect();
+            self.start_until_available(&others).await.then_some(())?;
+        }
+        self.take_inventory().await;
+        Some(sole_copies)
+    }
+
+    /// Takes a cold backup of all nodes, and restores it after the cluster has written and uploaded more.
+    pub(super) async fn restore_cluster(&mut self) -> Step {
+        let (cluster, nodes) = (self.cluster.clone(), self.all_nodes());
+        self.stop(&nodes).await;
+        self.note("takes a backup".to_owned());
+        let backup: Vec<_> =
+            cluster.machines.values().map(|machine| machine.disk.raw().deep_copy()).collect();
+        self.start(&nodes).await;
+        self.pause(3_000, 10_000).await;
+        if self.rng.bool() {
+            self.restart_some().await;
+            self.pause(1_000, 4_000).await;
+        }
+        // Clients remember leader epochs and producer IDs of the lost history, so they are restarted too.
+        self.stop_applications();
+        self.stop(&nodes).await;
+        self.take_inventory().await;
+        self.note("restores the backup".to_owned());
+        for (machine, snapshot) in cluster.machines.values().zip(&backup) {
+            machine.disk.restore(snapshot, Path::new("/"));
+        }
+        self.restored_at = Some(Instant::now());
+        self.monitor.borrow_mut().cluster_restored();
+        self.sacrifice_missing_records(&self.partitions());
+        self.start(&nodes).await;
+        self.start_applications();
+        for _ in 0..self.rng.u8(..3) {
+            self.pause(2_000, 6_000).await;
+            self.restart_some().await;
+        }
+        self.pause(1_000, 4_000).await;
+        Ok(())
+    }
+}

@@ -1,0 +1,51 @@
+//! The workload of a run with an operator: only producers and consumers, on the topics that the operator creates.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+use super::{FINAL_WAIT_MS, StopSignal, TopicPlan, Workload};
+use crate::workload::client::PartitionName;
+use crate::workload::consumer::SimConsumer;
+use crate::workload::shared::TopicEntry;
+
+impl Workload {
+    /// Starts the producers and consumers, which run until they are aborted.
+    pub(crate) fn start_plain(&self) -> Vec<JoinHandle<()>> {
+        let mut hosts = (1..).map(|number| format!("c{number}"));
+        let mut host = || hosts.next().expect("the range is infinite");
+        self.start_producers_and_consumers(&mut host, &StopSignal::new())
+    }
+
+    /// Makes a topic available to the clients.
+    pub(crate) fn add_topic(&self, name: &str, plan: &TopicPlan) {
+        self.recorder("administrator").topic(name, plan);
+        let TopicPlan { partitions, replicas, .. } = *plan;
+        let entry = TopicEntry {
+            partitions,
+            replicas,
+            is_deleting: false,
+            has_retention: false,
+            is_temporary: false,
+        };
+        self.lock().add(name, entry);
+    }
+
+    /// Reads every partition from its start to its current end. Returns those that were not read within `bound`.
+    pub(crate) async fn read_all(&self, bound: Duration) -> Vec<PartitionName> {
+        let deadline = Instant::now() + bound;
+        let (client, recorder) = self.client("verifier");
+        let mut reader = SimConsumer::new(client, recorder, self.shared.clone());
+        let (mut unread, mut ends) = (self.lock().partitions(), BTreeMap::new());
+        reader.assign(unread.iter().cloned());
+        while !unread.is_empty() && Instant::now() < deadline {
+            reader.poll(FINAL_WAIT_MS).await;
+            let unknown: Vec<_> = unread.iter().filter(|key| !ends.contains_key(*key)).cloned().collect();
+            ends.extend(reader.ends(&unknown).await);
+            unread.retain(|key| ends.get(key).zip(reader.position(key)).is_none_or(|(end, at)| at < *end));
+        }
+        unread
+    }
+}
