@@ -5,6 +5,7 @@ mod invariants;
 mod kinds;
 mod migration;
 mod mutants;
+mod operator;
 mod regions;
 mod replay;
 mod seeds;

@@ -73,3 +73,21 @@ fn bugs_of_quorum_recovery_are_caught() {
         assert!(result.detected_by.is_some(), "{:?} survived 40 seeds", result.mutant);
     }
 }
+
+#[test]
+fn bugs_that_need_an_operator_are_caught() {
+    let options = RunOptions { length: Duration::from_secs(10), ..RunOptions::default() };
+    let campaign = Campaign { first: 0, count: 30, options, threads: 1, stop_at_failure: true };
+    let mutants = [
+        Mutant::FoundedBesideLogs,
+        Mutant::MissingDirServedEmpty,
+        Mutant::LeaderlessElrCleared,
+        Mutant::UncleanElectsFirstReplica,
+        Mutant::RemoteContentAssumed,
+        Mutant::RecoveredTieringPurged,
+        Mutant::RecoveryElectsCopy,
+    ];
+    for result in test_mutants(&mutants, &campaign, |_| ()) {
+        assert!(result.detected_by.is_some(), "{:?} survived 30 seeds", result.mutant);
+    }
+}

@@ -11,7 +11,7 @@ fn traced(seed: u64) -> RunOutcome {
 
 #[test]
 fn a_seed_replays_bit_for_bit() {
-    for seed in [0, 7, 12, 14] {
+    for seed in [0, 7, 12, 13, 14] {
         // Run another seed concurrently, to show that threads do not affect each other.
         let (first, second) = std::thread::scope(|scope| {
             let other = scope.spawn(move || traced(seed + 1_000));

@@ -116,6 +116,11 @@ fn twelve_seeds_with_quorum_recoveries_pass() {
 }
 
 #[test]
+fn twenty_seeds_with_an_operator_pass() {
+    check(6_000_000, 20, RunOptions { operator: true, ..RunOptions::default() });
+}
+
+#[test]
 fn two_hundred_seeds_pass_and_reach_the_minimum_coverage() {
     let report = check(1_000_000, 200, RunOptions::default());
     let coverage = report.coverage.require(&minimums(report.seeds));

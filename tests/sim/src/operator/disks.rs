@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use checker::coverage::Event;
 use model::NodeId;
 
 use super::Operator;
@@ -103,8 +102,7 @@ impl Operator<'_> {
             return;
         }
         self.pause(3_000, 8_000).await;
-        let refusals = wrong.iter().filter(|node| cluster.machine(**node).exit_error().is_some());
-        self.coverage.count_many(Event::StartRefused, refusals.count() as u64);
+        self.count_refusals(&wrong);
         self.stop(&wrong).await;
         self.edit(&wrong, |layout| layout.metadata_dir = Some(DATA_DIR.to_owned()));
         self.start(&wrong).await;

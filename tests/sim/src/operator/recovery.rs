@@ -134,6 +134,7 @@ impl Operator<'_> {
         self.cluster.write_initial_voters();
         self.start(&nodes).await;
         self.pause(4_000, 8_000).await;
+        self.count_refusals(&nodes);
         self.stop(&nodes).await;
         self.remove_metadata_logs();
     }
