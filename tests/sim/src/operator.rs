@@ -45,6 +45,8 @@ const CONVERGE_TIMEOUT: Duration = Duration::from_secs(120);
 const WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time after which the operator looks for the cause of a read that does not end.
 const READ_TIMEOUT: Duration = Duration::from_secs(8);
+/// Time limit for reporting a divergence: above the longest backoff of uploads, 30 s.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(40);
 /// Interval for restarting nodes that have exited.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -108,10 +110,7 @@ impl<'a> Operator<'a> {
         let actions = only.map_or_else(|| OperatorAction::random_subset(&mut self.rng), <[_]>::to_vec);
         let result = Box::pin(self.run_actions(&actions, Instant::now() + length)).await;
         self.stop_applications();
-        let start_time = self.cluster.start_time;
-        let reports = logs::take_reports().into_iter();
-        self.copies.reports =
-            reports.map(|(at, line)| (Millis::default().after(at - start_time), line)).collect();
+        self.collect_reports();
         let mut monitor = self.monitor.borrow_mut();
         let histories = monitor.history();
         let histories = histories.lock().expect("the lock is not poisoned");
@@ -186,11 +185,29 @@ impl<'a> Operator<'a> {
         }
     }
 
-    /// Gives the leaders time to compare their logs with the remote storage, if that has records that they lack.
+    /// Resumes the uploads of partitions with displaced records, because a leader compares its log with the remote
+    /// storage only before it uploads or deletes a segment.
     async fn await_reports(&mut self) {
-        if self.copies.sacrifices.iter().any(|sacrifice| !sacrifice.remote.is_empty()) {
-            sleep(Duration::from_secs(5)).await;
+        self.collect_reports();
+        for partition in self.copies.unreported() {
+            self.alter(
+                Some(partition.topic.as_str()),
+                &[configs::TIERING_ON, configs::SMALL_SEGMENTS].concat(),
+            )
+            .await;
         }
+        let deadline = Instant::now() + REPORT_TIMEOUT;
+        while !self.copies.unreported().is_empty() && Instant::now() < deadline {
+            sleep(RETRY_INTERVAL).await;
+            self.collect_reports();
+        }
+    }
+
+    fn collect_reports(&mut self) {
+        let since_start = |at: Instant| Millis::default().after(at - self.cluster.start_time);
+        self.copies
+            .reports
+            .extend(logs::take_reports().into_iter().map(|(at, line)| (since_start(at), line)));
     }
 
     /// Lists all copies, and reads every partition.

@@ -70,9 +70,9 @@ struct Read {
     completed: Millis,
 }
 
-impl LogCopy {
-    fn has(&self, record: RecordId) -> bool {
-        record.0 < self.start || self.records.contains(&record)
+impl Sacrifice {
+    fn spares(&self, record: RecordId) -> bool {
+        self.survivors.iter().any(|log| record.0 < log.start || log.records.contains(&record))
     }
 }
 
@@ -105,10 +105,17 @@ impl CopyHistory {
         (lost.len() as u64, displaced.len() as u64)
     }
 
+    /// Returns the partitions with displaced records that no node has reported yet.
+    pub fn unreported(&self) -> BTreeSet<TopicPartition> {
+        let displaces = |it: &&Sacrifice| it.remote.iter().any(|record| !it.spares(*record));
+        let unreported = self.sacrifices.iter().filter(displaces).filter(|it| !self.is_reported(it));
+        unreported.map(|sacrifice| sacrifice.partition.clone()).collect()
+    }
+
     fn sacrifice_of(&self, record: &AckedRecord<'_>) -> Option<&Sacrifice> {
         let mut later =
             self.sacrifices.iter().filter(|it| it.partition == *record.partition && it.at >= record.sent);
-        later.find(|sacrifice| !sacrifice.survivors.iter().any(|log| log.has(record.id)))
+        later.find(|sacrifice| !sacrifice.spares(record.id))
     }
 
     /// Returns the rule that is violated for a record, and the time. `reads` are those of its offset.

@@ -34,7 +34,8 @@
 //! 8. In an unclean election, the remaining replicas are the **available** ones. Destroying or restoring the
 //!    only complete replica of a partition counts as ordering one.
 //! 9. A sacrificed record that a manifest lists is **still never destroyed**, and other data is served at its
-//!    offset only if a node **reports** the divergence of that partition.
+//!    offset only if a node **reports** the divergence of that partition. The report may come later, but no
+//!    later than the partition's next upload or local deletion at that offset.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -74,9 +74,10 @@ impl Operator<'_> {
         for stall in stalls.iter().filter(|_| self.restored_at.is_some()).collect::<Vec<_>>() {
             match stall.cause {
                 StallCause::Fenced => self.remove_manifests(&stall.partition, stall.epoch).await,
-                StallCause::Gap(_) => self.request_rebuild(&stall.partition).await,
+                StallCause::Gap(_) => {}
                 _ => continue,
             }
+            self.request_rebuild(&stall.partition).await;
             self.note(format!("follows this advice: {}", stall.reason));
             self.coverage.count(Event::AdviceFollowed);
         }

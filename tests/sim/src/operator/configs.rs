@@ -6,9 +6,11 @@ use super::Operator;
 
 const MIN_ISR: &str = "min.insync.replicas";
 
+pub(super) const SMALL_SEGMENTS: &[(&str, Option<&str>)] = &[("internal.segment.bytes", Some("1024"))];
+
 /// Changes that apply to any topic.
 const LOG_CHANGES: [&[(&str, Option<&str>)]; 4] = [
-    &[("internal.segment.bytes", Some("1024"))],
+    SMALL_SEGMENTS,
     &[("internal.segment.bytes", Some("8192"))],
     &[("segment.ms", Some("2000"))],
     &[("segment.ms", None)],
