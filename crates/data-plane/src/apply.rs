@@ -269,7 +269,16 @@ impl MetadataApplier {
         for (id, name) in topics {
             let settings = self.settings.for_topic(image, name.as_str());
             for partition in self.plane.partitions_of(id) {
-                partition.write().set_settings(settings.clone(), self.is_up_to_date);
+                let epoch = image.partition(id, partition.key.1).map(|it| it.leader_epoch);
+                let mut state = partition.write();
+                let previous = state.settings.leader;
+                state.set_settings(settings.clone(), self.is_up_to_date);
+                // A leader that this step deposes must not commit under a lower min ISR meanwhile: the ELR that the
+                // controller kept would lack those records.
+                if let Some(leader) = state.replica.leader_mut().filter(|it| Some(it.leader_epoch()) != epoch)
+                {
+                    leader.set_options(previous);
+                }
             }
         }
     }
