@@ -107,7 +107,8 @@ fn check_formatted(config: &NodeConfig, arguments: &Arguments) -> CommandResult 
     };
     let ignore_formatted = if cluster.is_some() { " --ignore-formatted" } else { "" };
     Err(Failure::rejected(format!(
-        "cannot start the node: not formatted, there is no {}; run: kastle storage format -t {id} -c {}{voters}{ignore_formatted}",
+        "cannot start the node: not formatted, there is no {}; if a disk is not mounted or a path is wrong, \
+         correct that; for a new directory, run: kastle storage format -t {id} -c {}{voters}{ignore_formatted}",
         missing.join(" and no "),
         arguments.file.display()
     )))

@@ -46,7 +46,7 @@ fn ambiguity_problem(properties: &Properties, key: &str, dir: &str, java_name: &
         cause: format!(
             "both {dir} and {java_name} (as Kafka decodes this file) exist, and either may hold data"
         ),
-        advice: "rename or remove the directory that this node should not use".to_owned(),
+        advice: "rename the directory that this node should not use".to_owned(),
     }
 }
 
@@ -81,7 +81,7 @@ mod tests {
         assert_eq!(
             error,
             "f:1: log.dirs=/é: both /é and /Ã© (as Kafka decodes this file) exist, and either may \
-             hold data; rename or remove the directory that this node should not use"
+             hold data; rename the directory that this node should not use"
         );
     }
 }

@@ -60,7 +60,7 @@ struct NewReplica {
     dir: usize,
     path: PathBuf,
     settings: Arc<TopicSettings>,
-    /// Whether its log is in an offline log directory.
+    /// Whether its log is in an offline or missing log directory.
     is_dir_offline: bool,
 }
 
@@ -290,12 +290,18 @@ impl MetadataApplier {
         changes: &MetadataDelta,
     ) -> (Vec<Arc<Partition>>, Vec<PartitionKey>, Vec<Arc<Partition>>) {
         let (mut retained, mut new_replicas, mut removed) = (Vec::new(), Vec::new(), Vec::new());
-        let node_id = self.plane.options.node;
+        let (node_id, dirs) = (self.plane.options.node, &self.plane.dirs);
         for &key in &changes.partitions {
             let Some(topic) = image.topic_by_id(key.0) else { continue };
-            let is_assigned =
-                topic.partition(key.1).is_some_and(|partition| partition.replicas.contains(&node_id));
-            match (self.plane.partition(key), is_assigned) {
+            let registration =
+                topic.partition(key.1).filter(|partition| partition.replicas.contains(&node_id));
+            let has_dir =
+                || registration.and_then(|it| it.directory(node_id)).is_some_and(|it| dirs.contains(it));
+            match (self.plane.partition(key), registration.is_some()) {
+                (Some(without_log), true) if dirs.missing.contains(key) && has_dir() => {
+                    removed.push(without_log);
+                    new_replicas.push(key);
+                }
                 (Some(partition), true) => retained.push(partition),
                 (Some(partition), false) => removed.push(partition),
                 (None, true) if !self.backlog.will_create(key) => new_replicas.push(key),
@@ -309,7 +315,7 @@ impl MetadataApplier {
         let name = TopicPartition { topic: topic.clone(), partition: key.1 };
         let assigned_dir = image.partition(key.0, key.1).and_then(|it| it.directory(self.plane.options.node));
         let is_dir_offline = !self.loaded.contains_key(&name)
-            && assigned_dir.is_some_and(|assigned_dir| self.plane.dirs.is_offline(assigned_dir));
+            && assigned_dir.is_some_and(|dir| self.plane.dirs.keeps_offline(dir, key, &name));
         let dir = match self.loaded.get(&name) {
             Some(loaded) => loaded.dir,
             None => {
@@ -430,6 +436,7 @@ impl MetadataApplier {
     /// Takes a replica out of service, and queues its log for renaming.
     fn remove_replica(&mut self, partition: &Partition) {
         self.plane.remove(partition.key);
+        self.plane.dirs.missing.remove(partition.key);
         let mut state = partition.write();
         state.replica.go_offline();
         self.dir_counts[state.dir] -= 1;
@@ -514,7 +521,6 @@ fn open_partition(plane: &PlaneState, new_replica: NewReplica, loaded: Option<Lo
     let (dir_and_failed, remote) =
         ((dir, plane.dirs.failed.clone()), RemoteLog::new(key, plane.remote_logs.clone()));
     if is_dir_offline {
-        tracing::error!(partition = %name, "a partition is offline: its log directory cannot be used");
         let state =
             PartitionState::new(plane.options.node, None, Offset::ZERO, settings, remote, dir_and_failed);
         return Partition::new(key, name, state);

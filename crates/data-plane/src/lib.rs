@@ -111,7 +111,7 @@ impl DataPlane {
         };
         let opened = options.blocking.run(move || storage::open::open_all(&plan)).await?;
         let inventory = opened.inventory(dirs.absent.is_empty());
-        let LoadedLogs { logs, failed } = opened;
+        let LoadedLogs { logs, failed, .. } = opened;
         let damaged = logs.iter().filter(|(_, found)| found.has_lost_records);
         let damaged_logs: Vec<_> = damaged.map(|(partition, _)| partition.clone()).collect();
         if !damaged_logs.is_empty() {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cluster_link::{BrokerState, ControllerLink, PublishedMetadata};
 use config::NodeConfig;
-use model::{ClusterId, NodeId, TopicPartition};
+use model::{ClusterId, NodeId};
 use net::{Blocking, Clock, Faults, Network, NetworkThreads};
 use remote_storage::RemoteStorage;
 
@@ -57,14 +57,13 @@ pub enum DataPlaneError {
     /// The process has too many open files. The log directories may be sound, so none is marked as failed.
     #[error("cannot open the logs in {}: too many open files; raise the limit (ulimit -n, LimitNOFILE) and start again", .0.display())]
     OutOfDescriptors(PathBuf),
-    /// Two directories have a replica of the same partition.
-    #[error("{partition} is both in {} and in {}; remove the one that is older", .dirs[0].display(), .dirs[1].display())]
-    DuplicateLog {
-        /// The partition.
-        partition: TopicPartition,
-        /// The two directories.
-        dirs: [PathBuf; 2],
-    },
+    /// Partitions have logs in several directories. The text describes each of them.
+    #[error(
+        "cannot open the logs: these partitions are in two log directories, and either log may have records that exist \
+         nowhere else:\n{0}\nChoose the log to serve, and add .old-stray to the name of the other, which keeps its files. \
+         If another broker leads the partition, serve the log with the later leader epoch"
+    )]
+    DuplicateLogs(String),
 }
 
 impl DataPlaneError {

@@ -5,7 +5,9 @@
 pub mod checkpoints;
 pub mod dirs;
 pub mod disk_space;
+pub mod duplicates;
 pub mod failed_dirs;
+pub mod missing;
 pub mod moved;
 pub mod open;
 pub mod pending_deletes;

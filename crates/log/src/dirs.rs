@@ -1,7 +1,8 @@
-//! Log directory management: identity (`meta.properties`), locking, shutdown markers, and the directories of logs.
+//! Log directory management: identity (`meta.properties`), locking, shutdown markers, headroom, and the directories of logs.
 
 pub mod clean_shutdown;
 mod guard;
+pub mod headroom;
 pub mod identity;
 pub mod log_dir;
 mod running;

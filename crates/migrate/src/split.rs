@@ -107,7 +107,10 @@ fn return_voter(disk: &dyn Disk, outer: &Path, inner: &Path) -> io::Result<()> {
     let (log, voter_log) = (outer.join(METADATA_LOG), inner.join(METADATA_LOG));
     if disk.exists(&voter_log)? {
         if disk.exists(&log.join(VOTE_FILE))? && !is_copy(disk, &log)? {
-            let cause = format!("{} is a voter's log too; remove the one that is not in use", log.display());
+            let cause = format!(
+                "{} is a voter's log too; move the one that is not in use to another place",
+                log.display()
+            );
             return Err(io::Error::other(cause));
         }
         if disk.exists(&log)? {

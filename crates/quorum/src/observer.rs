@@ -107,6 +107,11 @@ impl Drop for StopOnDrop {
 }
 
 impl Observer {
+    /// Whether the controller at this address belongs to a quorum of this cluster that has held an election.
+    pub async fn finds_quorum(options: &ObserverOptions, host: &str, port: u16) -> bool {
+        probe_epoch(options, host, port).await.is_some_and(|epoch| epoch.get() > 0)
+    }
+
     /// Opens the log, restores the latest snapshot and starts fetching. Must be called inside a `LocalSet`.
     pub async fn open(options: ObserverOptions, machine: impl StateMachine) -> Result<Self, OpenError> {
         open(options, Box::new(machine)).await

@@ -84,14 +84,33 @@ pub enum StartError {
         /// The IO error.
         source: io::Error,
     },
-    /// The only voter would start an empty metadata log, in which its partitions do not exist.
+    /// The metadata log is not in the configured directory.
     #[error(
-        "cannot start a new metadata quorum: {} is a partition of an existing cluster, but the metadata log is empty. If the \
-         cluster has other controllers, format this one with --no-initial-controllers instead of --standalone. Otherwise \
-         restore the metadata log, or move the partitions out of log.dirs to start without them",
-        .0.display()
+        "cannot start the node: the metadata log is in {found}, but the configured metadata location is {configured}, \
+         which has none; set metadata.log.dir={found}. Without that key, the location is the first entry of log.dirs",
+        found = .found.display(), configured = .configured.display()
     )]
-    PartitionsWithoutMetadata(PathBuf),
+    MetadataElsewhere {
+        /// The directory with the metadata log.
+        found: PathBuf,
+        /// `metadata.log.dir`.
+        configured: PathBuf,
+    },
+    /// A voter would start an empty metadata log, in which its partitions do not exist.
+    #[error(
+        "cannot start a new metadata quorum: {} is a partition of an existing cluster, but {} has no metadata log; {advice}. \
+         Otherwise point metadata.log.dir at the directory that has __cluster_metadata-0, or rebuild the quorum from a \
+         broker's copy or a backup with `kastle quorum recover`. To start an empty cluster instead, use other log.dirs",
+        .partition.display(), .dir.display()
+    )]
+    PartitionsWithoutMetadata {
+        /// One of the partitions.
+        partition: PathBuf,
+        /// `metadata.log.dir`.
+        dir: PathBuf,
+        /// The way to join the other controllers.
+        advice: &'static str,
+    },
     /// A listener's address cannot be bound.
     #[error("cannot listen on {address} (listener {listener}): {source}; {advice}")]
     Bind {

@@ -3,12 +3,16 @@
 //! The controller needs this to move leadership away from a failed directory. With a single directory it
 //! infers the assignment, except for replicas that were in another directory before this startup. Reports are
 //! derived from the difference to the metadata, so a lost response only causes a retry.
+//!
+//! A replica whose directory is missing is reported in another one before it gets a log there (`storage::missing`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::{BrokerEpoch, DirectoryId, ErrorCode, Offset, TopicId};
+use log::Log;
+use metadata::{Image, PartitionRegistration};
+use model::{BrokerEpoch, DirectoryId, ErrorCode, NodeId, Offset, TopicId};
 use tokio::time::Instant;
 use wire::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 use wire::messages::{AssignReplicasToDirsRequest, BrokerId, ResponseKind, to_wire_uuid};
@@ -40,7 +44,7 @@ pub async fn run(plane: Arc<PlaneState>) {
             while has_quorum && let Some(epoch) = plane.options.broker.get().epoch {
                 let misplaced = misplaced(&plane);
                 let is_caught_up = applied.borrow().get() > epoch.get();
-                if misplaced.is_empty() && has_one_dir && is_caught_up {
+                if misplaced.is_empty() && has_one_dir && is_caught_up && plane.dirs.missing.is_empty() {
                     return;
                 }
                 if misplaced.is_empty() || report(&plane, epoch, misplaced).await {
@@ -67,12 +71,19 @@ fn misplaced(plane: &PlaneState) -> Misplaced {
     for partition in plane.partitions() {
         let (topic, index) = partition.key;
         let Some(registration) = versioned.image.partition(topic, index) else { continue };
-        let (dir, has_records) = {
+        let (dir, end, allows_unclean) = {
             let state = partition.peek();
-            // A replica without a log cannot lead from that directory.
-            let Some(log) = &state.log else { continue };
-            (state.dir, log.end_offset() > Offset::ZERO)
+            (state.dir, state.log.as_ref().map(Log::end_offset), state.settings.topic.unclean_leader_election)
         };
+        let is_recreated = || {
+            plane.dirs.missing.contains(partition.key)
+                && may_recreate(&versioned.image, registration, plane.options.node, allows_unclean)
+        };
+        // Any other replica without a log cannot lead from that directory.
+        if end.is_none() && !is_recreated() {
+            continue;
+        }
+        let has_records = end.is_some_and(|end| end > Offset::ZERO);
         let Some((_, actual)) = plane.dirs.all.get(dir) else { continue };
         if registration.directory(plane.options.node).is_some_and(|assigned| assigned != *actual) {
             let replica = PartitionData::default().with_partition_index(index.get());
@@ -86,6 +97,22 @@ fn misplaced(plane: &PlaneState) -> Misplaced {
         }
     }
     misplaced
+}
+
+/// Whether the replica on `node` may start again empty: a leader can refill it, or the topic accepts data loss and no
+/// other replica could be elected instead.
+fn may_recreate(
+    image: &Image,
+    partition: &PartitionRegistration,
+    node: NodeId,
+    allows_unclean: bool,
+) -> bool {
+    let is_online = |&other: &NodeId| {
+        let broker = image.broker(other).filter(|broker| other != node && !broker.fenced);
+        broker.zip(partition.directory(other)).is_some_and(|(broker, dir)| broker.has_online_dir(dir))
+    };
+    partition.leader.as_ref().is_some_and(is_online)
+        || (allows_unclean && !partition.replicas.iter().any(is_online))
 }
 
 /// Sends one report, and returns whether the controller responded.

@@ -8,12 +8,13 @@ use std::sync::{Arc, Weak};
 use disk::Disk;
 use log::LogError;
 use log::dirs::{DirGuard, RunningMarker};
-use model::{DirectoryId, NodeId};
+use model::{DirectoryId, Mutant, NodeId, TopicPartition};
 use tokio::sync::watch;
 
 use crate::storage::checkpoints::Checkpoints;
 use crate::storage::disk_space::DiskSpace;
 use crate::storage::failed_dirs::FailedDirs;
+use crate::storage::missing::{MissingReplicas, Replica};
 use crate::storage::pending_deletes::PendingDeletes;
 
 /// The log directories at startup.
@@ -44,7 +45,9 @@ pub struct LogDirs {
     pub disk: Arc<dyn Disk>,
     /// The failed directories.
     pub failed: FailedDirs,
-    /// Their free space.
+    /// The replicas of directories that are no longer in `log.dirs`.
+    pub missing: MissingReplicas,
+    /// The free space of the directories.
     pub space: DiskSpace,
     /// Files and directories scheduled for deletion.
     pub pending_deletes: PendingDeletes,
@@ -63,6 +66,7 @@ impl LogDirs {
         space.measure(disk.as_ref());
         Self {
             failed: FailedDirs::new(running),
+            missing: MissingReplicas::default(),
             pending_deletes: PendingDeletes::new(seed),
             checkpoints: Checkpoints::default(),
             all,
@@ -86,13 +90,35 @@ impl LogDirs {
         Err(LogError::Io { action: "use", path: path.clone(), source: io::Error::other(reason) })
     }
 
-    /// Whether `directory`, to which the metadata assigns a replica, is offline. Such a replica is not
-    /// recreated in another directory, because it would be empty and might become the leader.
-    pub fn is_offline(&self, directory: DirectoryId) -> bool {
+    /// Whether `directory` is one of the usable entries of `log.dirs` at startup.
+    pub fn contains(&self, directory: DirectoryId) -> bool {
+        self.all.iter().any(|(_, id)| *id == directory)
+    }
+
+    /// Whether a replica without a log must stay offline, because the metadata assigns it to a `directory` that is
+    /// offline or missing. An empty log in another directory might become the leader.
+    pub fn keeps_offline(
+        &self,
+        directory: DirectoryId,
+        replica: Replica,
+        partition: &TopicPartition,
+    ) -> bool {
         match self.all.iter().position(|(_, id)| *id == directory) {
-            Some(at) => self.failed.contains(at),
-            None => !directory.is_reserved() && !self.absent.is_empty(),
+            Some(at) if !self.failed.contains(at) => return false,
+            None if directory.is_reserved() => return false,
+            None if self.absent.is_empty() && Mutant::MissingDirServedEmpty.is_planted() => return false,
+            None if self.absent.is_empty() => {
+                self.missing.insert(replica);
+                tracing::warn!(
+                    %partition, %directory,
+                    "a replica is offline until another one leads: its log directory is not in log.dirs, or was formatted \
+                     again. If it has the only copy, mount its disk or correct log.dirs, and restart the broker. If the \
+                     disk is lost, unclean.leader.election.enable=true on the topic gives up its records"
+                );
+            }
+            _ => tracing::error!(%partition, "a partition is offline: its log directory cannot be used"),
         }
+        true
     }
 
     /// Returns the number of directories that failed or were unavailable at startup.

@@ -15,11 +15,11 @@ use log::checkpoint::{
 };
 use log::dirs::log_dir::{self, DirName};
 use log::{Log, LogConfig, LogError, RecoveryParams, RecoveryReport, set_aside};
-use model::{Offset, TopicPartition};
+use model::{Mutant, Offset, TopicPartition};
 use wire::inventory::{Coverage, Inventory};
 
 use crate::options::DataPlaneError;
-use crate::storage::moved;
+use crate::storage::{duplicates, moved};
 
 /// A log loaded at startup.
 pub struct LoadedLog {
@@ -81,64 +81,70 @@ struct LoadJob {
     high_watermark: Offset,
 }
 
+/// The logs found in the directories so far.
+#[derive(Default)]
+struct FoundLogs {
+    jobs: Vec<LoadJob>,
+    paths: BTreeMap<TopicPartition, PathBuf>,
+    /// The destination directories of interrupted moves.
+    moving: BTreeMap<TopicPartition, usize>,
+    /// The logs of partitions that have several.
+    duplicates: BTreeSet<PathBuf>,
+}
+
 /// The result of loading all log directories.
 pub struct LoadedLogs {
     /// The logs.
     pub logs: BTreeMap<TopicPartition, LoadedLog>,
     /// The unusable log directories and their errors.
     pub failed: BTreeMap<usize, DataPlaneError>,
+    /// Whether no broker has used any of the directories.
+    is_new: bool,
 }
 
 impl LoadedLogs {
     /// Returns the inventory for the broker's registration. `saw_all_dirs` is false if some `log.dirs` were
     /// unavailable.
+    ///
+    /// Only a broker whose directories are all new declares its former ones lost. Otherwise one may just be missing from
+    /// `log.dirs`, and its replicas must remain eligible, or a replica with fewer records would be elected.
     pub fn inventory(&self, saw_all_dirs: bool) -> Inventory {
         let present = self.logs.iter().filter(|(_, loaded)| !loaded.is_emptied);
-        let coverage =
-            if saw_all_dirs && self.failed.is_empty() { Coverage::Complete } else { Coverage::Partial };
+        let is_new = self.is_new || Mutant::MissingDirServedEmpty.is_planted();
+        let is_complete = is_new && saw_all_dirs && self.failed.is_empty();
+        let coverage = if is_complete { Coverage::Complete } else { Coverage::Partial };
         Inventory::new(&present.map(|(partition, _)| partition).collect::<Vec<_>>(), coverage)
     }
 }
 
 /// Opens every log in the log directories, and finishes the deletions that were pending at shutdown.
 pub fn open_all(load_options: &LoadOptions) -> Result<LoadedLogs, DataPlaneError> {
-    let (mut jobs, mut seen, mut moving) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
+    let (disk, mut found) = (load_options.disk.as_ref(), FoundLogs::default());
     let (mut checkpointed, mut failed) = (Vec::new(), BTreeMap::new());
     for (index, dir) in load_options.dirs.iter().enumerate() {
-        let lines = read_checkpoints(load_options.disk.as_ref(), dir)?;
-        match collect(load_options, (index, dir), &lines, &mut seen, &mut moving, &mut jobs) {
+        let lines = read_checkpoints(disk, dir)?;
+        match collect(load_options, (index, dir), &lines, &mut found) {
             Err(error @ DataPlaneError::LogDir { .. }) => {
-                seen.retain(|_, path: &mut PathBuf| !path.starts_with(dir));
+                found.paths.retain(|_, path| !path.starts_with(dir));
                 failed.insert(index, error);
             }
             collected => collected?,
         }
         checkpointed.push(lines);
     }
+    let FoundLogs { mut jobs, moving, duplicates, .. } = found;
+    if !duplicates.is_empty() {
+        return Err(DataPlaneError::DuplicateLogs(duplicates::describe(disk, &duplicates)));
+    }
+    let is_used = |dir: &PathBuf| disk.exists(&dir.join(HIGH_WATERMARK)).unwrap_or(true);
+    let is_new = jobs.is_empty() && !load_options.dirs.iter().any(is_used);
     for job in jobs.iter().filter(|_| load_options.dirs.len() > 1) {
-        if let Err(error) = moved::unmark(load_options.disk.as_ref(), &job.path) {
+        if let Err(error) = moved::unmark(disk, &job.path) {
             failed.insert(job.dir, DataPlaneError::for_dir(&job.path, &error));
         }
     }
     jobs.retain(|job| !failed.contains_key(&job.dir));
-    let next = AtomicUsize::new(0);
-    let loaded = Mutex::new(BTreeMap::new());
-    let work = || {
-        while let Some(job) = jobs.get(next.fetch_add(1, Ordering::Relaxed)) {
-            let opened = open(load_options, job);
-            loaded.lock().unwrap_or_else(PoisonError::into_inner).insert(job.partition.clone(), opened);
-        }
-    };
-    if load_options.threads <= 1 || jobs.len() <= 1 {
-        work();
-    } else {
-        std::thread::scope(|scope| {
-            for _ in 0..load_options.threads.min(jobs.len()) {
-                scope.spawn(work);
-            }
-        });
-    }
-    let mut loaded = loaded.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let mut loaded = open_in_parallel(load_options, &jobs);
     if let Some(loaded) =
         loaded.values().find(|loaded| loaded.log.as_ref().is_err_and(LogError::is_exhausted))
     {
@@ -167,7 +173,28 @@ pub fn open_all(load_options: &LoadOptions) -> Result<LoadedLogs, DataPlaneError
     {
         return Err(error);
     }
-    Ok(LoadedLogs { logs: loaded, failed })
+    Ok(LoadedLogs { logs: loaded, failed, is_new })
+}
+
+fn open_in_parallel(load_options: &LoadOptions, jobs: &[LoadJob]) -> BTreeMap<TopicPartition, LoadedLog> {
+    let next = AtomicUsize::new(0);
+    let loaded = Mutex::new(BTreeMap::new());
+    let work = || {
+        while let Some(job) = jobs.get(next.fetch_add(1, Ordering::Relaxed)) {
+            let opened = open(load_options, job);
+            loaded.lock().unwrap_or_else(PoisonError::into_inner).insert(job.partition.clone(), opened);
+        }
+    };
+    if load_options.threads <= 1 || jobs.len() <= 1 {
+        work();
+    } else {
+        std::thread::scope(|scope| {
+            for _ in 0..load_options.threads.min(jobs.len()) {
+                scope.spawn(work);
+            }
+        });
+    }
+    loaded.into_inner().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The checkpoint entries of one log directory, in the order of [`PER_LOG_CHECKPOINTS`].
@@ -237,9 +264,7 @@ fn collect(
     load_options: &LoadOptions,
     (index, dir): (usize, &Path),
     [recovery, high_watermarks, start]: &CheckpointEntries,
-    seen: &mut BTreeMap<TopicPartition, PathBuf>,
-    moving: &mut BTreeMap<TopicPartition, usize>,
-    jobs: &mut Vec<LoadJob>,
+    FoundLogs { jobs, paths, moving, duplicates }: &mut FoundLogs,
 ) -> Result<(), DataPlaneError> {
     let disk = load_options.disk.as_ref();
     let failed = |error: std::io::Error| DataPlaneError::for_dir(dir, &error);
@@ -277,13 +302,14 @@ fn collect(
             }
             DirName::Stray | DirName::Metadata | DirName::Other => continue,
         };
-        if let Some(other) = seen.insert(partition.clone(), path.clone()) {
+        if let Some(other) = paths.insert(partition.clone(), path.clone()) {
             let Some(current) = moved::recover(disk, &other, &path, &load_options.dirs).map_err(failed)?
             else {
-                return Err(DataPlaneError::DuplicateLog { partition, dirs: [other, path] });
+                duplicates.extend([other, path]);
+                continue;
             };
             if current == other {
-                seen.insert(partition, other);
+                paths.insert(partition, other);
                 continue;
             }
             jobs.retain(|job| job.path != other);

@@ -50,7 +50,7 @@ pub struct NodeIdentity {
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// The directory has no `meta.properties`.
-    #[error("{} is missing: the directory is not formatted, or its disk is not mounted; mount it, or run `kastle storage format -t CLUSTER-ID -c FILE` (`kastle storage random-uuid` prints a new id)", .0.display())]
+    #[error("{} is missing: the directory is not formatted, or its disk is not mounted; mount it or correct the path, or if it is new, run `kastle storage format -t CLUSTER-ID -c FILE` (`kastle storage random-uuid` prints a new id)", .0.display())]
     Unformatted(PathBuf),
     /// The file cannot be read or parsed.
     #[error("cannot read {}: {reason}; it is written by `kastle storage format` and must contain version, \
@@ -85,8 +85,8 @@ pub enum IdentityError {
         expected: ClusterId,
     },
     /// Two directories have the same id, so one is a copy of the other.
-    #[error("{} and {} both have directory.id {id}; one is a copy of the other, so remove one of them from \
-         log.dirs", .path.display(), .first.display())]
+    #[error("{} and {} both have directory.id {id}; one is a copy of the other, so list only the one that the node \
+         last used in log.dirs", .path.display(), .first.display())]
     DuplicateDirectoryId {
         /// The file.
         path: PathBuf,

@@ -154,6 +154,7 @@ impl ReturningNode {
             SWITCH_FILES
                 .iter()
                 .chain(&KASTLE_MARKERS)
+                .chain(&[log::dirs::headroom::FILE_NAME])
                 .try_for_each(|marker| remove(disk, &dir.join(marker)))?;
         }
         // Until here, a repeated attempt needs this file to find the directories that Kastle used.

@@ -47,8 +47,9 @@ pub(crate) enum RaftStoreError {
     Io { path: PathBuf, source: io::Error },
     #[error(
         "the log in {path} starts at offset {log_start}, but no readable snapshot reaches up to it (the \
-         newest ends at {}); restore the missing checkpoint file or, if other voters are up, empty this \
-         directory and format it again to replicate the log from them",
+         newest ends at {}); restore the missing checkpoint file or, if other voters are up, move \
+         __cluster_metadata-0 and meta.properties aside and format their directory again to replicate \
+         the log from them",
         .snapshot_end.map_or_else(|| "none".to_owned(), |end| end.to_string())
     )]
     SnapshotMissing { path: PathBuf, log_start: Offset, snapshot_end: Option<Offset> },

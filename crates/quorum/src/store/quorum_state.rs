@@ -29,8 +29,8 @@ pub(crate) enum QuorumStateError {
     Io { path: PathBuf, source: std::io::Error },
     #[error(
         "{path} does not hold a vote: {cause}; a voter without its vote could vote twice, so it cannot \
-         start: restore the file or, if other voters are up, empty this directory and format it again to \
-         replicate the log from them"
+         start: restore the file or, if other voters are up, move __cluster_metadata-0 and meta.properties \
+         aside and format their directory again to replicate the log from them"
     )]
     Malformed { path: PathBuf, cause: String },
 }

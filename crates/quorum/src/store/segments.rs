@@ -29,14 +29,15 @@ pub(crate) enum SegmentsError {
     Io { path: PathBuf, source: io::Error },
     #[error(
         "{path} is damaged at byte {position}: {cause}; this is not a torn write, so acknowledged metadata \
-         is lost on this disk: restore the file or, if other voters are up, empty this directory and format \
-         it again to replicate the log from them"
+         is lost on this disk: restore the file or, if other voters are up, move __cluster_metadata-0 and \
+         meta.properties aside and format their directory again to replicate the log from them"
     )]
     Damaged { path: PathBuf, position: u64, cause: String },
     #[error(
         "the log in {dir} ends at offset {end}, but was written up to offset {synced}; acknowledged \
-         metadata is lost on this disk: restore the files or, if other voters are up, empty this directory \
-         and format it again to replicate the log from them"
+         metadata is lost on this disk: restore the files or, if other voters are up, move \
+         __cluster_metadata-0 and meta.properties aside and format their directory again to replicate \
+         the log from them"
     )]
     Short { dir: PathBuf, end: Offset, synced: Offset },
     #[error("{path} starts at offset {got}, the log before it ends at {expected}: a segment is missing")]

@@ -3,6 +3,7 @@
 mod broker;
 mod controller;
 mod dirs;
+mod founding;
 mod metadata;
 mod zookeeper;
 
@@ -33,6 +34,7 @@ use crate::client_metrics::ClientMetricsManager;
 use crate::context::{BrokerComponents, ControllerComponents, DiagnosisSources, NodeContext};
 use crate::node::listeners::DynamicListeners;
 use crate::node::security::{DynamicSecurity, TlsClients};
+use crate::node::start::founding::UnconfirmedTopics;
 use crate::node::start::metadata::MetadataLog;
 use crate::node::start::zookeeper::PendingZooKeeper;
 use crate::node::{Node, NodeFailure, NodeOptions, StartError, connection_quotas, setup};
@@ -63,6 +65,8 @@ struct NodeStartup {
     token_secret: Option<TokenSecret>,
     /// Whether ZooKeeper held the metadata when the node started.
     is_on_zookeeper: bool,
+    /// Set if the metadata log began empty, and may not be that of the partitions.
+    unconfirmed: Option<UnconfirmedTopics>,
 }
 
 /// The connections from the quorum to the rest of the node, before the quorum runs.
@@ -121,6 +125,7 @@ pub(super) async fn start(options: NodeOptions) -> Result<Node, StartError> {
         stop: CancellationToken::new(),
         addresses,
         is_on_zookeeper: false,
+        unconfirmed: None,
     };
     tokio::select! {
         biased;
@@ -132,10 +137,11 @@ pub(super) async fn start(options: NodeOptions) -> Result<Node, StartError> {
 
 impl NodeStartup {
     async fn run(mut self, bound: Vec<BoundListener>) -> Result<Node, StartError> {
+        self.use_headroom();
         let session = self.open_zookeeper().await?;
         self.is_on_zookeeper = session.is_some();
         if !self.is_on_zookeeper {
-            self.check_new_quorum_has_no_partitions()?;
+            self.unconfirmed = self.check_founding().await?;
         }
         let markers = self.check_dirs()?;
         let guard = self.guard();

@@ -1,8 +1,10 @@
 //! Full disks. Produce requests are rejected while there is still space for internal writes, replication
 //! pauses when there is less, and both resume automatically when space is freed.
 
+use std::path::Path;
 use std::time::Duration;
 
+use disk::Disk;
 use model::ErrorCode;
 use wire::messages::{Bytes, ResponseKind};
 
@@ -199,4 +201,46 @@ fn completely_full_disk_takes_no_log_offline() {
         assert!(fetch(&third, id, end - 1, 0).await.ends_with(&format!("hw={end}")));
         cluster.stop_all().await;
     });
+}
+
+/// Node 1 is the only voter and leads `t`, and node 2 is a broker that follows it.
+#[test]
+fn a_node_starts_on_a_disk_without_free_bytes_and_retention_frees_space() {
+    for (full, is_killed) in [(1, false), (1, true), (2, false), (2, true)] {
+        run(async {
+            let mut cluster = Cluster::start_configured(1, 2, WITH_RESERVE).await;
+            cluster.stop(full).await;
+            cluster.disk(full).set_capacity(Some(2_000_000));
+            cluster.boot(full).await;
+            cluster.ready(full).await;
+            let client = cluster.client(1).await;
+            create_on(&client, "t", &[1, 2], &SMALL).await;
+            wait_for_isr(&client, "t", "1 [1, 2]").await;
+            for offset in 0..40 {
+                assert_eq!(produce(&client, "t", -1, large("x")).await, Ok(offset));
+            }
+            // Lets the high watermark reach the checkpoints.
+            tokio::time::sleep(Duration::from_secs(6)).await;
+            match is_killed {
+                true => cluster.kill_for_restart(full),
+                false => cluster.stop(full).await,
+            }
+            let disk = cluster.disk(full).clone();
+            disk.set_capacity(Some(2_000_000));
+            let filler = vec![0; usize::try_from(2_000_000 - disk.used_bytes()).expect("in range")];
+            disk::write_atomically(&disk, Path::new("/filler"), &filler).expect("it just fits");
+
+            cluster.boot(full).await;
+            cluster.ready(full).await;
+            configure(&cluster.client(1).await, 2, "t", "retention.bytes", "20000").await;
+            tokio::time::sleep(Duration::from_secs(15)).await;
+            let free = disk.free_bytes(Path::new("/data")).expect("no fault");
+            assert!(free > 300_000, "node {full}, killed: {is_killed}: {free} bytes are free");
+            let client = cluster.client(1).await;
+            let (leader, _) = leader(&client, "t").await;
+            wait_for_isr(&client, "t", &format!("{leader} [1, 2]")).await;
+            assert_eq!(produce_with_retries(&cluster.client(leader).await, "t").await, 40);
+            cluster.stop_all().await;
+        });
+    }
 }

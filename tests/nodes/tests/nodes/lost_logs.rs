@@ -112,8 +112,8 @@ fn only_nonempty_replica_is_elected_in_any_start_order() {
 }
 
 #[test]
-fn partition_restarts_empty_if_all_replicas_are_empty() {
-    check("2", &[(2, replaced), (3, directory_removed), (4, replaced)], [2, 3, 4], "hw=0");
+fn partition_restarts_empty_if_all_its_logs_were_removed() {
+    check("2", &[(2, files_removed), (3, directory_removed), (4, directory_removed)], [2, 3, 4], "hw=0");
 }
 
 #[test]

@@ -24,6 +24,7 @@ mod large_decisions;
 mod lost_logs;
 mod lost_metadata;
 mod malformed_batches;
+mod missing_dirs;
 mod oauth;
 mod permissions;
 mod pipelined_produce;

@@ -25,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 use crate::context::{BrokerComponents, NodeContext};
 use crate::node::start::NodeStartup;
 use crate::node::start::dirs::ShutdownState;
+use crate::node::start::founding::UnconfirmedTopics;
 use crate::node::start::zookeeper::PendingZooKeeper;
 use crate::node::{NodeFailure, StartError, setup};
 
@@ -114,7 +115,7 @@ impl NodeStartup {
     /// Registers the broker and applies metadata changes. The returned task ends when the broker has left the
     /// cluster.
     pub(super) fn join(
-        self,
+        mut self,
         context: &Arc<NodeContext>,
         pending_broker: UnregisteredBroker,
         zookeeper: Option<Box<PendingZooKeeper>>,
@@ -122,7 +123,8 @@ impl NodeStartup {
     ) -> JoinHandle<Result<(), LifecycleError>> {
         let UnregisteredBroker { lifecycle, applied, offline_dirs, shutdown } = pending_broker;
         let (updates, stop) = (context.published.subscribe(), self.stop.clone());
-        let applier = apply_metadata(updates, context.clone(), applied, failed.clone());
+        let applier =
+            apply_metadata(updates, context.clone(), self.unconfirmed.take(), applied, failed.clone());
         self.tasks.spawn("the metadata applier", async move {
             tokio::select! {
                 () = applier => {}
@@ -277,6 +279,7 @@ impl NodeStartup {
 async fn apply_metadata(
     updates: MetadataSubscription,
     context: Arc<NodeContext>,
+    unconfirmed: Option<UnconfirmedTopics>,
     applied: watch::Sender<Offset>,
     failed: watch::Sender<Option<NodeFailure>>,
 ) {
@@ -287,6 +290,10 @@ async fn apply_metadata(
     let (mut registration, mut published) = (registration.clone(), context.published.clone());
     let Some(epoch) = registration.registered().await else { return };
     if published.wait_for(|versioned| versioned.end_offset.get() > epoch.get()).await.is_none() {
+        return;
+    }
+    if let Some(Err(failure)) = unconfirmed.map(|topics| topics.confirm(&published.get().image)) {
+        failed.send_replace(Some(failure));
         return;
     }
     // Positions in ZooKeeper mode are not offsets of the metadata log.

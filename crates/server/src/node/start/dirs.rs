@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use data_plane::DataPlane;
 use disk::Disk;
-use log::dirs::{DirGuard, RunningMarker, clean_shutdown};
+use log::dirs::{DirGuard, RunningMarker, clean_shutdown, headroom};
 use model::{BrokerEpoch, DirectoryId};
 use tokio::sync::watch;
 
@@ -23,6 +23,9 @@ use crate::node::{NodeFailure, StartError};
 
 /// The interval of the check that the directories are still mounted.
 const GUARD_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The interval between attempts to refill the headroom files.
+const HEADROOM_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The result of the previous shutdown.
 pub(super) struct ShutdownState {
@@ -33,20 +36,63 @@ pub(super) struct ShutdownState {
 }
 
 impl NodeStartup {
+    /// Frees space on full disks for the writes of the startup, and takes it back once there is enough.
+    pub(super) fn use_headroom(&self) {
+        let (disk, blocking, stop) =
+            (self.options.disk.clone(), self.options.blocking.clone(), self.stop.clone());
+        let mut dirs: Vec<PathBuf> = self.identity.directories.iter().map(|(dir, _)| dir.clone()).collect();
+        for dir in &dirs {
+            match headroom::release_if_full(disk.as_ref(), dir) {
+                Ok(0) => {}
+                Ok(bytes) => {
+                    tracing::warn!(dir = %dir.display(), bytes, "the disk is full; freed a part of {} to start", headroom::FILE_NAME)
+                }
+                Err(error) => {
+                    tracing::warn!(dir = %dir.display(), %error, "cannot free space in {}", headroom::FILE_NAME)
+                }
+            }
+        }
+        self.tasks.spawn("the headroom writer", async move {
+            loop {
+                let disk = disk.clone();
+                let refill = move || {
+                    // The logs report a failing disk.
+                    let is_short = |dir: &PathBuf| {
+                        headroom::refill(disk.as_ref(), dir)
+                            .map_or_else(|error| disk::is_temporary(&error), |is_whole| !is_whole)
+                    };
+                    dirs.into_iter().filter(is_short).collect::<Vec<_>>()
+                };
+                dirs = if blocking.has_threads() { blocking.run(refill).await } else { refill() };
+                if dirs.is_empty()
+                    || stop.run_until_cancelled(tokio::time::sleep(HEADROOM_INTERVAL)).await.is_none()
+                {
+                    return;
+                }
+            }
+        });
+    }
+
     /// Excludes failed directories, and reads and removes the clean shutdown markers of the others.
     pub(super) fn check_dirs(&mut self) -> Result<ShutdownState, StartError> {
         for (dir, error) in std::mem::take(&mut self.identity.offline) {
             self.exclude_dir(&dir, error.into())?;
         }
         let mut markers = ShutdownState { clean: true, epoch: None };
+        let mut epochs = Vec::new();
         for dir in self.config.log_dirs.clone() {
             match take_marker(self.options.disk.as_ref(), &dir) {
                 Ok(found) => {
                     markers.clean &= found.is_some();
-                    markers.epoch = found.flatten();
+                    epochs.push(found.flatten());
                 }
                 Err(source) => self.exclude_dir(&dir, StartError::Marker { dir: dir.clone(), source })?,
             }
+        }
+        // A directory with another epoch missed a run, or was restored from a backup, so its logs may lack records.
+        epochs.dedup();
+        if let [epoch] = epochs[..] {
+            markers.epoch = epoch;
         }
         let (disk, dirs) = (self.options.disk.clone(), self.config.log_dirs.clone());
         self.running = RunningMarker::new(disk, dirs, self.options.boot.clone());

@@ -1,8 +1,7 @@
 //! Opens the metadata log, as a controller or as an observer.
 
 use cluster_link::MetadataLoader;
-use log::partition_metadata;
-use model::{DirectoryId, METADATA_TOPIC};
+use model::DirectoryId;
 use quorum::{
     ControllerSource, Endpoint, Observer, ObserverOptions, Quorum, QuorumOptions, QuorumStatus, VoterSource,
 };
@@ -19,32 +18,6 @@ pub(super) struct MetadataLog {
 }
 
 impl NodeStartup {
-    /// A sole voter with an empty metadata log elects itself, and its broker would then set every partition aside as stray.
-    /// Directories that cannot be read are reported later in the start.
-    pub(super) fn check_new_quorum_has_no_partitions(&self) -> Result<(), StartError> {
-        let (disk, config) = (self.options.disk.as_ref(), &self.config);
-        let is_combined = config.roles.is_controller() && config.roles.is_broker();
-        if !is_combined || !quorum::format::is_unused(disk, &config.metadata_log_dir).unwrap_or(false) {
-            return Ok(());
-        }
-        let formatted = quorum::format::read_voters(disk, &config.metadata_log_dir).ok().flatten();
-        if formatted.unwrap_or_else(|| setup::voters(config)).0.len() != 1 {
-            return Ok(());
-        }
-        for dir in &config.log_dirs {
-            for entry in disk.list(dir).unwrap_or_default() {
-                let has_index =
-                    entry.name.rsplit_once('-').is_some_and(|(_, index)| index.parse::<u32>().is_ok());
-                let path = dir.join(&entry.name);
-                let has_topic_id = || disk.exists(&path.join(partition_metadata::FILE_NAME)).unwrap_or(false);
-                if entry.is_dir && has_index && !entry.name.starts_with(METADATA_TOPIC) && has_topic_id() {
-                    return Err(StartError::PartitionsWithoutMetadata(path));
-                }
-            }
-        }
-        Ok(())
-    }
-
     pub(super) async fn open_metadata(&mut self, replay: MetadataLoader) -> Result<MetadataLog, StartError> {
         let threads = self.options.blocking.has_threads();
         if self.config.roles.is_controller() {

@@ -333,7 +333,15 @@ pub fn formatted(id: i32) -> MemDisk {
 
 /// Formats `disk` for node `id` with the directory id `directory`.
 pub fn format(disk: &MemDisk, id: i32, directory: Uuid) {
-    let dir = Path::new("/data");
+    write_identity(disk, id, Path::new("/data"), directory);
+}
+
+/// Formats another directory of node `id`. Each needs its own `number`, from 10 on.
+pub fn format_dir(disk: &MemDisk, id: i32, dir: &str, number: u128) {
+    write_identity(disk, id, Path::new(dir), Uuid::from_u128(number * 1_000 + u128::from(id.unsigned_abs())));
+}
+
+fn write_identity(disk: &MemDisk, id: i32, dir: &Path, directory: Uuid) {
     disk.create_dir_all(dir).expect("the directory is created");
     let meta = MetaProperties { cluster: CLUSTER.into(), node: NodeId::new(id), directory };
     let text = meta.to_text();

@@ -1,0 +1,170 @@
+//! A broker starts without one of its log directories. A partition whose only copy may be there must stay offline.
+
+use std::path::Path;
+use std::time::Duration;
+
+use disk::Disk;
+
+use crate::support::records::{
+    batch, configure, create_on, fetch, leader, leader_and_isr, produce, wait_for_isr,
+};
+use crate::support::{Cluster, format_dir, run};
+
+/// The metadata log is in `/data`, and the partitions are created in `/b`.
+const BOTH: &str = "log.dirs=/data,/b\ncordoned.log.dirs=/data";
+const REMOVED: &str = "log.dirs=/data";
+const MISTYPED: &str = "log.dirs=/data,/typo";
+const ALL_NEW: &str = "log.dirs=/typo";
+
+/// Starts the controller 1 and the brokers 2 and 3, and writes record `a` to `t`.
+async fn start(replicas: &[i32]) -> Cluster {
+    let mut cluster = Cluster::start_with(1, 3).await;
+    for id in [2, 3] {
+        format_dir(cluster.disk(id), id, "/b", 20);
+        format_dir(cluster.disk(id), id, "/typo", 30);
+        restart(&mut cluster, id, BOTH).await;
+    }
+    let client = cluster.client(2).await;
+    create_on(&client, "t", replicas, &[]).await;
+    wait_for_isr(&client, "t", &format!("2 {replicas:?}")).await;
+    assert_eq!(produce(&client, "t", -1, batch(&["a"], None)).await, Ok(0));
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    cluster
+}
+
+async fn restart(cluster: &mut Cluster, id: i32, lines: &'static str) {
+    cluster.stop(id).await;
+    boot(cluster, id, lines).await;
+}
+
+async fn boot(cluster: &mut Cluster, id: i32, lines: &'static str) {
+    cluster.extra = lines;
+    cluster.boot(id).await;
+    cluster.ready(id).await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+}
+
+async fn check_offline(cluster: &Cluster) {
+    let state = leader_and_isr(&cluster.client(1).await, "t").await;
+    assert!(state.starts_with("-1 "), "{state}");
+}
+
+async fn records(cluster: &Cluster) -> String {
+    let (leader, id) = leader(&cluster.client(1).await, "t").await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    fetch(&cluster.client(leader).await, id, 0, 0).await
+}
+
+#[test]
+fn the_only_replica_stays_offline_until_its_directory_returns() {
+    for mistake in [REMOVED, MISTYPED, ALL_NEW] {
+        run(async {
+            let mut cluster = start(&[2]).await;
+            for _ in 0..2 {
+                restart(&mut cluster, 2, mistake).await;
+                check_offline(&cluster).await;
+            }
+            restart(&mut cluster, 2, BOTH).await;
+            assert_eq!(records(&cluster).await, "@0 a hw=1", "{mistake}");
+            cluster.stop_all().await;
+        });
+    }
+}
+
+#[test]
+fn a_stale_replica_is_not_elected_while_the_complete_one_is_in_a_missing_directory() {
+    for mistake in [REMOVED, MISTYPED] {
+        run(async {
+            let mut cluster = start(&[2, 3]).await;
+            cluster.stop(3).await;
+            assert_eq!(produce(&cluster.client(2).await, "t", -1, batch(&["b"], None)).await, Ok(1));
+            restart(&mut cluster, 2, mistake).await;
+            boot(&mut cluster, 3, BOTH).await;
+            check_offline(&cluster).await;
+            restart(&mut cluster, 2, BOTH).await;
+            assert_eq!(records(&cluster).await, "@0 a @1 b hw=2", "{mistake}");
+            cluster.stop_all().await;
+        });
+    }
+}
+
+#[test]
+fn a_topic_that_allows_unclean_elections_starts_again_empty() {
+    for (replicas, mistake) in [(&[2][..], MISTYPED), (&[2], ALL_NEW), (&[2, 3], REMOVED), (&[2, 3], ALL_NEW)]
+    {
+        run(async {
+            let mut cluster = start(replicas).await;
+            cluster.stop(3).await;
+            restart(&mut cluster, 2, mistake).await;
+            boot(&mut cluster, 3, mistake).await;
+            check_offline(&cluster).await;
+            configure(&cluster.client(1).await, 2, "t", "unclean.leader.election.enable", "true").await;
+            assert_eq!(records(&cluster).await, "hw=0", "{replicas:?} {mistake}");
+            let (leader, _) = leader(&cluster.client(1).await, "t").await;
+            wait_for_isr(&cluster.client(1).await, "t", &format!("{leader} {replicas:?}")).await;
+            cluster.stop_all().await;
+        });
+    }
+}
+
+#[test]
+fn a_replica_is_refilled_once_another_leads_and_both_logs_are_described_if_the_directory_returns() {
+    run(async {
+        let mut cluster = start(&[2, 3]).await;
+        cluster.stop(2).await;
+        assert_eq!(produce(&cluster.client(3).await, "t", -1, batch(&["b"], None)).await, Ok(1));
+        cluster.stop(3).await;
+        boot(&mut cluster, 2, REMOVED).await;
+        assert!(!cluster.disk(2).exists(Path::new("/data/t-0")).expect("no fault"));
+        boot(&mut cluster, 3, BOTH).await;
+        wait_for_isr(&cluster.client(1).await, "t", "3 [2, 3]").await;
+        cluster.stop(2).await;
+
+        cluster.extra = BOTH;
+        let error = cluster.try_boot(2).await.expect_err("the node must not start");
+        let bytes = batch(&["a"], None).len();
+        for line in [
+            format!("/b/t-0: start offset 0, end offset 1, leader epoch 0, {bytes} bytes"),
+            format!("/data/t-0: start offset 0, end offset 2, leader epoch 1, {} bytes", 2 * bytes),
+        ] {
+            assert!(error.contains(&line), "{error}");
+        }
+        assert!(!error.contains("remove") && !error.contains("delete"), "{error}");
+        cluster.kill_for_restart(2);
+        cluster.disk(2).rename(Path::new("/b/t-0"), Path::new("/b/t-0.old-stray")).expect("it exists");
+        boot(&mut cluster, 2, BOTH).await;
+        cluster.stop(3).await;
+        assert_eq!(records(&cluster).await, "@0 a @1 b hw=2");
+        assert!(cluster.disk(2).exists(Path::new("/b/t-0.old-stray")).expect("no fault"));
+        cluster.stop_all().await;
+    });
+}
+
+/// The directory has the clean shutdown marker of an earlier run, and must not pass for complete.
+#[test]
+fn a_directory_from_an_older_backup_does_not_lead_over_a_complete_replica() {
+    run(async {
+        let mut cluster = start(&[2, 3]).await;
+        configure(&cluster.client(1).await, 2, "t", "min.insync.replicas", "2").await;
+        cluster.stop(2).await;
+        let backup = cluster.disk(2).deep_copy();
+        boot(&mut cluster, 2, BOTH).await;
+        wait_for_isr(&cluster.client(1).await, "t", "3 [2, 3]").await;
+        assert_eq!(produce(&cluster.client(3).await, "t", -1, batch(&["b"], None)).await, Ok(1));
+        cluster.stop(2).await;
+        cluster.stop(3).await;
+        let disk = cluster.disk(2);
+        disk.remove_dir_all(Path::new("/b")).expect("it exists");
+        for (path, len) in backup.files().into_iter().filter(|(path, _)| path.starts_with("/b")) {
+            disk.create_dir_all(path.parent().expect("a directory")).expect("no fault");
+            let bytes = disk::read_file(&backup, &path, len).expect("no fault");
+            disk::write_atomically(disk, &path, &bytes).expect("no fault");
+        }
+        let restored_first = "log.dirs=/b,/data\nmetadata.log.dir=/data";
+        boot(&mut cluster, 2, restored_first).await;
+        check_offline(&cluster).await;
+        boot(&mut cluster, 3, BOTH).await;
+        assert_eq!(records(&cluster).await, "@0 a @1 b hw=2");
+        cluster.stop_all().await;
+    });
+}
