@@ -263,6 +263,7 @@ const OWN_KEYS: &[&str] = &[
     "remote.log.storage.s3.secret.access.key",
     "remote.log.storage.s3.session.token",
     "remote.log.storage.s3.sse.kms.key.id",
+    "remote.log.storage.s3.virtual.hosted.style.enable",
     "remote.log.storage.ssl.ca.location",
     "sasl.oauthbearer.header.urlencode",
     "ssl.crl.location",

@@ -29,6 +29,8 @@ const PIECE_BYTES: usize = 4 << 20;
 const UNSYNCED_BYTES_MAX: u64 = 64 << 20;
 /// Timeout of one step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+/// A sync gets additional time for its bytes at this rate. Otherwise it would always time out on a slow link.
+const SYNC_BYTES_PER_SECOND_MIN: u64 = 64 << 10;
 /// Limit on concurrent steps, including hung ones. Further steps wait, and fail at their own timeout.
 const CONCURRENT_STEPS_MAX: usize = 64;
 const UNFINISHED_SUFFIX: &str = ".unfinished";
@@ -75,6 +77,16 @@ impl Directory {
         path: &Path,
         work: impl FnOnce(&dyn Disk) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
+        self.step_within(STEP_TIMEOUT, action, path, work).await
+    }
+
+    async fn step_within<T: Send + 'static>(
+        &self,
+        timeout: Duration,
+        action: &'static str,
+        path: &Path,
+        work: impl FnOnce(&dyn Disk) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
         let (disk, steps, root) = (self.disk.clone(), self.steps.clone(), self.root.clone());
         let stepping = async {
             let permit = steps.acquire_owned().await.expect("the semaphore is never closed");
@@ -85,10 +97,10 @@ impl Directory {
             };
             self.blocking.run(working).await
         };
-        let result = match tokio::time::timeout(STEP_TIMEOUT, stepping).await {
+        let result = match tokio::time::timeout(timeout, stepping).await {
             Ok(result) => result,
             Err(_) => {
-                let message = format!("timed out after {} s", STEP_TIMEOUT.as_secs());
+                let message = format!("timed out after {} s", timeout.as_secs());
                 Err(io::Error::new(io::ErrorKind::TimedOut, message))
             }
         };
@@ -122,15 +134,21 @@ impl Directory {
             let copy = move |_: &dyn Disk| {
                 let piece = read_piece(&chunk, range)?;
                 file.write_at(&piece, written.len)?;
-                let next = written.append(&piece);
-                if written.len / UNSYNCED_BYTES_MAX != next.len / UNSYNCED_BYTES_MAX {
-                    file.sync()?;
-                }
-                Ok(next)
+                Ok(written.append(&piece))
             };
-            written = self.step("write", &object.to, copy).await?;
+            let next = self.step("write", &object.to, copy).await?;
+            if written.len / UNSYNCED_BYTES_MAX != next.len / UNSYNCED_BYTES_MAX {
+                self.sync(object, UNSYNCED_BYTES_MAX).await?;
+            }
+            written = next;
         }
         Ok(written)
+    }
+
+    async fn sync(&self, object: &TempObject, unsynced_bytes: u64) -> io::Result<()> {
+        let timeout = STEP_TIMEOUT + Duration::from_secs(unsynced_bytes / SYNC_BYTES_PER_SECOND_MIN);
+        let file = object.file.clone();
+        self.step_within(timeout, "sync", &object.to, move |_| file.sync()).await
     }
 
     /// Compares the synced file with the digest of the written bytes.
@@ -160,9 +178,9 @@ impl Directory {
         for chunk in content {
             written = self.write(&object, chunk, written).await?;
         }
-        let (file, path) = (object.file.clone(), object.to.clone());
-        self.step("sync", &path, move |_| file.sync()).await?;
+        self.sync(&object, written.len % UNSYNCED_BYTES_MAX).await?;
         self.verify(&object, written).await?;
+        let path = object.to.clone();
         let finish = move |disk: &dyn Disk| {
             disk.rename(&object.from, &object.to)?;
             disk.sync_dir(object.to.parent().unwrap_or(&object.to))

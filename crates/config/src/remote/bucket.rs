@@ -17,6 +17,7 @@ const S3_SECRET: &str = "remote.log.storage.s3.secret.access.key";
 const S3_TOKEN: &str = "remote.log.storage.s3.session.token";
 const S3_CHECKSUM: &str = "remote.log.storage.s3.checksum.header.enable";
 const S3_KMS_KEY: &str = "remote.log.storage.s3.sse.kms.key.id";
+const S3_VIRTUAL_HOSTED: &str = "remote.log.storage.s3.virtual.hosted.style.enable";
 const GCS_ENDPOINT: &str = "remote.log.storage.gcs.endpoint";
 const GCS_CREDENTIALS: &str = "remote.log.storage.gcs.credentials.location";
 const AZURE_ENDPOINT: &str = "remote.log.storage.azure.endpoint";
@@ -81,6 +82,8 @@ pub struct S3Config {
     pub sends_checksum_header: bool,
     /// The KMS key for SSE-KMS.
     pub kms_key: Option<String>,
+    /// Whether the bucket is named in the host instead of the path.
+    pub is_virtual_hosted: bool,
 }
 
 /// `remote.log.storage.azure.*`.
@@ -158,6 +161,7 @@ fn read_s3(reader: &mut Reader<'_>) -> (String, BucketService) {
         session_token,
         sends_checksum_header: reader.flag(S3_CHECKSUM),
         kms_key: read_word(reader, S3_KMS_KEY),
+        is_virtual_hosted: reader.flag(S3_VIRTUAL_HOSTED),
     };
     (endpoint, BucketService::S3(config))
 }

@@ -58,7 +58,12 @@ struct ClientSettings<'a> {
 impl ClientSettings<'_> {
     fn s3(&self, s3: &S3Config) -> Result<Arc<dyn ObjectClient>, OpenError> {
         let base = AmazonS3Builder::new()
-            .with_endpoint(&self.config.endpoint)
+            .with_endpoint(if s3.is_virtual_hosted {
+                self.virtual_host()?
+            } else {
+                self.config.endpoint.clone()
+            })
+            .with_virtual_hosted_style_request(s3.is_virtual_hosted)
             .with_bucket_name(&self.config.bucket)
             .with_region(&s3.region)
             .with_retry(self.retry.clone());
@@ -72,6 +77,16 @@ impl ClientSettings<'_> {
             builder = builder.with_sse_kms_encryption(key);
         }
         Ok(Arc::new(builder.with_http_connector(self.object_transport(Checksum::S3)).build()?))
+    }
+
+    /// Returns the endpoint with the bucket in its host. The library does not add it to a configured endpoint.
+    fn virtual_host(&self) -> Result<String, OpenError> {
+        let mut url = parse_url("the endpoint of the remote storage", &self.config.endpoint)?;
+        let host = format!("{}.{}", self.config.bucket, url.host_str().unwrap_or_default());
+        if url.domain().is_none() || host.contains(':') || url.set_host(Some(&host)).is_err() {
+            return Err(OpenError::VirtualHost(host));
+        }
+        Ok(url.as_str().trim_end_matches('/').to_owned())
     }
 
     /// Chooses in the order of the AWS SDKs: access key, web identity, container, instance profile.

@@ -15,6 +15,12 @@ pub enum OpenError {
     /// The prefix in the location is invalid.
     #[error("the prefix {0} has an empty, `.` or `..` part; correct remote.log.storage.location")]
     Prefix(String),
+    /// The bucket and the endpoint do not form a host name.
+    #[error(
+        "{0} is not a host name; use a DNS name in remote.log.storage.s3.endpoint, or disable \
+         remote.log.storage.s3.virtual.hosted.style.enable"
+    )]
+    VirtualHost(String),
     /// The CA file is unreadable.
     #[error("cannot read CA certificates from {}: {reason}", path.display())]
     Ca {

@@ -32,6 +32,7 @@ const NODE: &str = "process.roles=broker,controller\nnode.id=1\ncontroller.quoru
                     remote.log.storage.system.enable=true\n";
 const S3: &str = "location=s3://b/tier/ s3.endpoint=MOCK/";
 const KEY: &str = "s3.access.key.id=me s3.secret.access.key=secret";
+const VIRTUAL_HOSTED: &str = "s3.virtual.hosted.style.enable=true";
 /// The smallest object that is uploaded in parts: four whole ones and a short one.
 const MULTIPART: usize = SINGLE_BYTES_MAX + 1;
 
@@ -171,6 +172,31 @@ async fn every_location_form_maps_to_the_same_keys_and_endpoints() {
 }
 
 #[tokio::test]
+async fn a_virtual_hosted_bucket_is_named_in_the_host_only() {
+    let mock = Mock::start().await;
+    mock.script(|request| {
+        let path = format!("/b{}", request.url.path());
+        request.url.set_path(&path);
+        None
+    });
+    for (settings, origin) in [
+        ("s3.region=r", "https://b.s3.r.amazonaws.com"),
+        ("s3.endpoint=http://store.test:9000/", "http://b.store.test:9000"),
+    ] {
+        let bucket = open(&mock, &format!("location=s3://b/tier {KEY} {VIRTUAL_HOSTED} {settings}"));
+        bucket.put("t/a", Vec::new()).await.expect("the upload succeeds");
+        assert_eq!(mock.last().target(), format!("{origin}/tier/t/a"));
+        assert_eq!(bucket.list("t").await.expect("it is listed"), ["a"]);
+        assert_eq!(mock.last().target(), format!("{origin}/"));
+    }
+    check_contract(&open(
+        &mock,
+        &format!("location=s3://b {KEY} {VIRTUAL_HOSTED} s3.endpoint=http://store.test"),
+    ))
+    .await;
+}
+
+#[tokio::test]
 async fn invalid_settings_are_named_without_their_secrets() {
     let mock = Mock::start().await;
     for (settings, expected) in [
@@ -180,6 +206,7 @@ async fn invalid_settings_are_named_without_their_secrets() {
         (format!("{S3} {KEY} s3.session.token=hushSPACEhush"), "without spaces or line breaks"),
         (format!("{S3} {KEY} ssl.ca.location=/missing.pem"), "cannot read CA certificates from /missing.pem"),
         (format!("{S3} {KEY} location=s3://b/x/../y"), "the prefix x/../y/ has"),
+        (format!("{S3} {KEY} {VIRTUAL_HOSTED}"), "b.127.0.0.1 is not a host name"),
         (format!("{S3} AWS_SESSION_TOKEN=hush"), "an access key needs"),
         (format!("{S3} AWS_EC2_METADATA_DISABLED=true"), "no access key or role is configured"),
         ("location=gs://b gcs.credentials.location=/missing.json".to_owned(), "/missing.json"),

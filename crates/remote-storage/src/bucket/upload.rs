@@ -27,6 +27,8 @@ pub const SINGLE_BYTES_MAX: usize = 4 * PART_BYTES;
 pub const PART_BYTES: usize = 8 << 20;
 /// One connection to S3 carries 50 to 100 MB/s.
 pub const PARALLEL_PARTS_MAX: usize = 8;
+/// The transport sees the progress of a request in pieces of this size.
+const PIECE_BYTES: usize = 256 << 10;
 
 /// An object to upload.
 #[derive(Clone)]
@@ -136,5 +138,6 @@ fn read(chunks: &[Chunk], range: Range<usize>) -> io::Result<PutPayload> {
             }
         }
     }
-    Ok(pieces.into_iter().collect())
+    let split = pieces.iter().flat_map(|whole| whole.chunks(PIECE_BYTES).map(|piece| whole.slice_ref(piece)));
+    Ok(split.collect())
 }
