@@ -18,6 +18,8 @@ pub struct LogStart {
     pub deleted_below: Offset,
     /// The local log start offset when this replica saw tiering being enabled.
     pub when_enabled: Offset,
+    /// Whether this replica saw tiering being disabled before that, which gave up the remote records.
+    pub was_disabled: bool,
     /// The size of the local log.
     pub local_bytes: u64,
     /// The timestamp of the first local record.
@@ -80,7 +82,9 @@ impl LogStart {
         }
         let orphans: Vec<_> =
             listing.unnamed(manifest).filter(|id| (end..self.local).contains(&id.base)).collect();
-        let was_not_tiered = self.local <= self.when_enabled && orphans.is_empty();
+        // Tiering is also enabled again after a quorum recovery has lost the config.
+        let is_given_up = self.was_disabled || manifest.segments().is_empty();
+        let was_not_tiered = self.local <= self.when_enabled && orphans.is_empty() && is_given_up;
         let is_over_size = retention.bytes.is_some_and(|bytes| self.local_bytes >= bytes);
         let is_expired = retention.age.is_some_and(|age| {
             let is_old = |time| is_older(time, now, age);
@@ -148,6 +152,14 @@ mod tests {
             "",
             UNLIMITED
         ));
+    }
+
+    #[test]
+    fn enabling_tiering_gives_up_remote_records_only_after_it_was_disabled() {
+        let enabled = LogStart { when_enabled: Offset::new(30), ..log_start(30) };
+        assert!(continues(enabled, Some(""), "", UNLIMITED));
+        assert!(!continues(enabled, Some("0..10"), "", UNLIMITED));
+        assert!(continues(LogStart { was_disabled: true, ..enabled }, Some("0..10"), "", UNLIMITED));
     }
 
     #[test]

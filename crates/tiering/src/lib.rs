@@ -12,11 +12,13 @@
 //!
 //! Only the leader writes, and every write has a unique name, so a delayed write is never mistaken for the
 //! newest one ([`names`]). Consumers read only the segments in the newest manifest. A missing manifest or an
-//! incomplete listing never justifies deleting or hiding records ([`LogStart`], [`Listing`]).
+//! incomplete listing never justifies deleting or hiding records ([`LogStart`], [`Listing`]). Neither do equal
+//! offsets and epochs, which a restored cluster reuses ([`first_difference`]).
 //!
 //! This crate does no IO: it takes the state of the local log and of the remote storage, and returns
 //! decisions.
 
+mod content;
 mod gap;
 mod listing;
 mod manifest;
@@ -26,6 +28,7 @@ mod rebuild;
 mod segment_index;
 mod text;
 
+pub use content::first_difference;
 pub use gap::{Gap, LogStart};
 pub use listing::{IncompleteListing, Listing, RECOVER, SENTINEL};
 pub use manifest::{Manifest, RemoteEpochs, RemoteSegment};

@@ -7,6 +7,8 @@
 //! Segments are ordered and do not overlap. A gap between two segments means that records were lost; readers
 //! skip it.
 
+use std::collections::BTreeSet;
+
 use model::{LeaderEpoch, Offset, Timestamp};
 
 use crate::names::SegmentId;
@@ -107,8 +109,8 @@ impl Manifest {
         &self.segments
     }
 
-    /// Segments that diverged from the log after an unclean election. They are never read, but retention
-    /// applies as usual.
+    /// Segments with records of another history, after an unclean election or a restore. Those records are
+    /// never read, and only `retention.ms` deletes them.
     pub fn diverged(&self) -> &[RemoteSegment] {
         &self.diverged
     }
@@ -173,16 +175,26 @@ impl Manifest {
         removed.map(|segment| segment.id).collect()
     }
 
-    /// Truncates the remote log to `end`. Whole segments after it are listed as diverged.
+    /// Truncates the remote log to `end`. Segments with records after it are listed as diverged.
     pub fn diverge_at(&mut self, end: Offset) {
         let is_retained = |segment: &RemoteSegment| self.start < end && segment.base() < end;
         let retained = self.segments.partition_point(is_retained);
-        self.diverged.extend(self.segments.drain(retained..));
-        if let Some(last) = self.segments.last_mut() {
-            last.end = last.end.min(end);
+        let mut diverged = self.segments.split_off(retained);
+        if let Some(last) = self.segments.last_mut().filter(|last| last.end > end) {
+            diverged.insert(0, *last);
+            last.end = end;
         }
+        self.add_diverged(diverged);
         self.epochs.truncate(end);
         self.assert_invariants();
+    }
+
+    /// Lists as diverged those of `segments` that have records which the manifest does not list yet.
+    pub fn add_diverged(&mut self, segments: impl IntoIterator<Item = RemoteSegment>) {
+        let listed: BTreeSet<_> = self.segments.iter().map(|it| (it.id, it.end)).collect();
+        let mut diverged: BTreeSet<_> = self.diverged.iter().map(|it| it.id).collect();
+        let is_new = |it: &RemoteSegment| !listed.contains(&(it.id, it.end)) && diverged.insert(it.id);
+        self.diverged.extend(segments.into_iter().filter(is_new));
     }
 
     /// Lowers a start above `offset`, from which on the log has new records that were never deleted.
@@ -266,13 +278,15 @@ pub(crate) mod tests {
         manifest.diverge_at(Offset::new(15));
         assert_eq!(
             (format_segments(manifest.segments()), format_segments(manifest.diverged())),
-            ("0..10 10..15".into(), "20..30".into())
+            ("0..10 10..15".into(), "10..20 20..30".into())
         );
         assert_eq!(manifest.epochs().epoch_at(Offset::new(14)), Some(LeaderEpoch::new(0)));
         assert_eq!(manifest.epochs().starts().len(), 1);
-        let diverged = manifest.diverged()[0].id;
-        assert!(manifest.contains(diverged));
-        assert_eq!(manifest.remove_diverged(|_| false), [diverged]);
+        let (truncated, diverged) = (manifest.diverged()[0].id, manifest.diverged()[1].id);
+        manifest.diverge_at(Offset::new(12));
+        manifest.advance_start(Offset::new(12));
+        assert!(manifest.contains(truncated) && manifest.contains(diverged));
+        assert_eq!(manifest.remove_diverged(|_| false), [truncated, diverged]);
         assert!(!manifest.contains(diverged));
     }
 

@@ -1,7 +1,7 @@
 //! Rebuilds a manifest from the segments in a partition's folder.
 //!
 //! The chain is built backward from the local log, so that it has the local log's history: leader epochs never
-//! decrease along it. A chain that would strand older segments behind a hole is rejected.
+//! decrease along it, and each segment was uploaded before the next. A chain that would strand older segments behind a hole is rejected.
 
 use model::{LeaderEpoch, Offset, Timestamp};
 
@@ -20,15 +20,21 @@ pub struct RecoveredSegment {
 impl Manifest {
     /// Builds a chain of `candidates` backward from the local log start offset, whose epoch is `local_epoch`,
     /// to the start of `self` at most. Retention of a segment without timestamps, as in message format 0, starts
-    /// at `now`.
+    /// at `now`. Candidates outside the chain, and `others`, may belong to another history: they are listed as diverged.
     pub fn rebuild(
         &self,
         mut candidates: Vec<RecoveredSegment>,
+        others: Vec<RemoteSegment>,
         local: Offset,
         local_epoch: Option<LeaderEpoch>,
         now: Timestamp,
     ) -> Result<Self, Gap> {
         candidates.retain(|it| it.segment.end > self.start);
+        let dated = |segment: RemoteSegment| {
+            let max_timestamp = Some(segment.max_timestamp).filter(|it| it.get() >= 0).unwrap_or(now);
+            RemoteSegment { max_timestamp, ..segment }
+        };
+        let all: Vec<_> = candidates.iter().map(|it| it.segment).chain(others).map(dated).collect();
         candidates.sort_by_key(|it| it.segment.end);
         let (mut chain, mut overlapping) = (Vec::<RecoveredSegment>::new(), Vec::new());
         let (mut cursor, mut epoch) = (local, local_epoch);
@@ -38,15 +44,16 @@ impl Manifest {
             let last = Offset::new(cursor.get() - 1);
             let fitting =
                 overlapping.iter().filter(|it| epoch.is_none() || it.epochs.epoch_at(last) <= epoch);
-            let Some(next) = fitting.max_by_key(|it| (it.segment.id.epoch, it.segment.id.attempt)) else {
+            let uploaded = |it: &RecoveredSegment| (it.segment.id.epoch, it.segment.id.attempt);
+            let is_earlier = |it| chain.last().is_none_or(|later| uploaded(it) <= uploaded(later));
+            let Some(next) = fitting.max_by_key(|&it| (is_earlier(it), uploaded(it))) else {
                 break;
             };
             // The last one is not truncated: the local log may start within a batch.
             let end = if chain.is_empty() { next.segment.end } else { cursor };
             (cursor, epoch) = (next.segment.base(), next.epochs.epoch_at(next.segment.base()));
-            let max_timestamp = Some(next.segment.max_timestamp).filter(|it| it.get() >= 0).unwrap_or(now);
             chain.push(RecoveredSegment {
-                segment: RemoteSegment { end, max_timestamp, ..next.segment },
+                segment: RemoteSegment { end, ..dated(next.segment) },
                 epochs: next.epochs.clone(),
             });
         }
@@ -59,8 +66,7 @@ impl Manifest {
             let within = epochs.starts().iter().copied().filter(|&(_, start)| start < segment.end);
             rebuilt.add(segment, &RemoteEpochs::new(within));
         }
-        let named = rebuilt.ids();
-        rebuilt.diverged = self.diverged.iter().filter(|it| !named.contains(&it.id)).copied().collect();
+        rebuilt.add_diverged(self.diverged.iter().copied().chain(all));
         Ok(rebuilt)
     }
 
@@ -91,18 +97,41 @@ mod tests {
         let candidates = candidates.iter().map(recovered).collect();
         let rebuilt = Manifest::new(Offset::new(start)).rebuild(
             candidates,
+            Vec::new(),
             Offset::new(30),
             Some(LeaderEpoch::new(3)),
             NOW,
         );
-        let shown = rebuilt.map(|it| format!("from {}: {}", it.start(), format_segments(it.segments())));
+        let shown = rebuilt.map(|it| {
+            let diverged = if it.diverged().is_empty() { "" } else { ", diverged: " };
+            let [segments, others] = [it.segments(), it.diverged()].map(format_segments);
+            format!("from {}: {segments}{diverged}{others}", it.start())
+        });
         assert_eq!(shown.unwrap_or_else(|gap| gap.to_string()), expected);
     }
 
     #[test]
     fn overlapping_uploads_of_several_leaders_become_one_chain() {
-        check(0, &[("0..10", 1), ("10..20", 1), ("10..25", 2), ("20..35", 3)], "from 0: 0..10 10..20 20..35");
+        let uploads = [("0..10", 1), ("10..20", 1), ("10..25", 2), ("20..35", 3)];
+        check(0, &uploads, "from 0: 0..10 10..20 20..35, diverged: 10..20 10..25");
         check(0, &[("10..20", 1), ("20..30", 1)], "from 10: 10..20 20..30");
+    }
+
+    #[test]
+    fn a_later_upload_of_another_history_is_not_chained_but_stays_listed() {
+        let recovered = |(range, attempt): (&str, u64)| {
+            let mut segment = manifest(range, &[]).segments()[0];
+            segment.id.attempt = attempt;
+            RecoveredSegment { segment, epochs: RemoteEpochs::new([(segment.id.epoch, segment.base())]) }
+        };
+        let candidates = [("0..10", 1), ("10..20", 2), ("0..12", 3)].map(recovered).to_vec();
+        let others = vec![recovered(("12..40", 4)).segment];
+        let rebuilt =
+            Manifest::default().rebuild(candidates, others, Offset::new(20), None, NOW).expect("no gap");
+        assert_eq!(
+            [rebuilt.segments(), rebuilt.diverged()].map(format_segments),
+            ["0..10 10..20", "0..12 12..40"]
+        );
     }
 
     #[test]
@@ -113,7 +142,8 @@ mod tests {
             .segments()
             .iter()
             .map(|&segment| RecoveredSegment { segment, epochs: epochs(segment.base()) });
-        let rebuilt = Manifest::new(Offset::ZERO).rebuild(found.collect(), Offset::new(20), None, NOW);
+        let rebuilt =
+            Manifest::new(Offset::ZERO).rebuild(found.collect(), Vec::new(), Offset::new(20), None, NOW);
         let timestamps: Vec<_> =
             rebuilt.expect("no gap").segments().iter().map(|it| it.max_timestamp).collect();
         assert_eq!(timestamps, [NOW, Timestamp::new(7)]);

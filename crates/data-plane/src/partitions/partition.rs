@@ -341,14 +341,12 @@ impl PartitionState {
         }
         let is_tiered = settings.topic.remote.is_enabled;
         if self.settings.topic.remote.is_enabled != is_tiered {
-            // Once the topic is tiered, the leader deletes uploaded records locally and the followers do the
-            // same. Only the leader knows that this has not happened yet.
-            let is_leader = matches!(self.replica.role(), ReplicaRole::Leader(_));
-            let log = self.log.as_ref().filter(|_| are_new && (is_leader || !is_tiered));
-            self.remote.set_tiered(is_tiered, log.map_or(Offset::ZERO, Log::start_offset));
-            self.remote.record_enabled(
-                self.log.as_ref().filter(|_| are_new).map_or(Offset::ZERO, Log::start_offset),
-            );
+            let start = self.log.as_ref().filter(|_| are_new).map_or(Offset::ZERO, Log::start_offset);
+            if is_tiered {
+                self.remote.enable(start, matches!(self.replica.role(), ReplicaRole::Leader(_)));
+            } else {
+                self.remote.disable((are_new && settings.topic.remote.deletes_on_disable).then_some(start));
+            }
         }
         self.settings = settings;
     }

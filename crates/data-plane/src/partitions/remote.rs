@@ -18,6 +18,7 @@ mod writes;
 
 use std::collections::BTreeSet;
 use std::io;
+use std::ops::Range;
 use std::os::fd::RawFd;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -28,7 +29,7 @@ use config::RemoteConfig;
 use disk::DiskFile;
 use log::FileSlice;
 use log::transactions::AbortedTxn;
-use model::{ClusterId, LeaderEpoch, Millis, Offset, PartitionIndex, TopicId, TopicPartition};
+use model::{ClusterId, LeaderEpoch, Millis, Mutant, Offset, PartitionIndex, TopicId, TopicPartition};
 use records::batch::Batches;
 use remote_storage::RemoteStorage;
 use tiering::Manifest;
@@ -90,6 +91,10 @@ pub struct RemoteLog {
     unstable: Option<(Offset, Millis)>,
     /// Whether tiering was disabled, so that the remote objects must be deleted.
     is_disabled: bool,
+    /// Whether this replica saw the decision to delete them as a new change, so that no upload can be later.
+    saw_deletion: bool,
+    /// The offsets that earlier leaders uploaded, and that this leader has not compared with its log yet.
+    pub unverified: Range<Offset>,
     /// The leader epoch in which the remote objects were deleted, and the time of a second pass for late
     /// writes.
     cleared: Option<(LeaderEpoch, Option<Millis>)>,
@@ -200,6 +205,8 @@ impl RemoteLog {
             start_when_enabled: Offset::ZERO,
             unstable: None,
             is_disabled: false,
+            saw_deletion: false,
+            unverified: Range::default(),
             cleared: None,
             start: Offset::ZERO,
             fails_until: None,
@@ -218,11 +225,6 @@ impl RemoteLog {
         self.loaded_manifest = Some(loaded_manifest);
     }
 
-    /// Records the local log start offset at the moment when tiering is enabled.
-    pub fn record_enabled(&mut self, start: Offset) {
-        self.start_when_enabled = start;
-    }
-
     /// The local log start offset when this replica saw tiering being enabled; 0 if it did not since its start.
     pub fn start_when_enabled(&self) -> Offset {
         self.start_when_enabled
@@ -235,13 +237,35 @@ impl RemoteLog {
         existing.map_or(Duration::ZERO, |(_, since)| now.since(since))
     }
 
-    /// Records that tiering was enabled or disabled. An untiered log starts at its local start offset, and
-    /// the start never decreases afterwards. `start` is that offset, or lower if it is unknown.
-    pub fn set_tiered(&mut self, is_tiered: bool, start: Offset) {
-        (self.loaded_manifest, self.cleared, self.is_disabled) = (None, None, !is_tiered);
+    /// Records that tiering was enabled while the local log started at `start`, which is 0 if it is unknown.
+    ///
+    /// That alone says nothing about remote records: a quorum recovery may have lost the config. After their
+    /// deletion the log keeps its start. Only the leader knows that it has not deleted uploaded records since.
+    pub fn enable(&mut self, start: Offset, is_leader: bool) {
+        self.start_when_enabled = start;
+        if is_leader && (self.saw_deletion || Mutant::RecoveredTieringPurged.is_planted()) {
+            self.start = self.start.max(start);
+        }
+        self.restart(false);
+    }
+
+    /// Records that tiering was disabled. `deleted_below` is the local log start offset, if the change is new and
+    /// asks for the deletion of the remote records.
+    pub fn disable(&mut self, deleted_below: Option<Offset>) {
+        self.saw_deletion = deleted_below.is_some();
+        self.start = self.start.max(deleted_below.unwrap_or_default());
+        self.restart(true);
+    }
+
+    fn restart(&mut self, is_disabled: bool) {
+        (self.loaded_manifest, self.cleared, self.is_disabled) = (None, None, is_disabled);
         self.writes.abandon();
-        self.start = self.start.max(start);
         self.schedule();
+    }
+
+    /// Whether this replica saw tiering being disabled with the deletion of the remote records, as a new change.
+    pub fn saw_deletion(&self) -> bool {
+        self.saw_deletion
     }
 
     /// Whether tiering was disabled for the topic.

@@ -33,6 +33,8 @@ pub enum StallCause {
     Gap(Offset),
     /// Another leader writes to the partition's folder.
     Fenced,
+    /// Tiering is disabled, but the remote segments may be newer than that config.
+    Disabled,
     /// The local log cannot be read.
     LocalLog,
     /// The last stable offset does not advance.

@@ -5,8 +5,9 @@ use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
-use disk::read_file;
+use disk::{OpenMode, read_file};
 use model::{LeaderEpoch, Offset, Timestamp};
+use records::batch::BatchRef;
 
 use crate::error::LogError;
 use crate::partition::Log;
@@ -16,6 +17,11 @@ use crate::partition::truncate::SNAPSHOT_SUFFIX;
 use crate::producers::ProducerStateManager;
 use crate::segment::{BatchCursor, FileBatch, file_name};
 use crate::transactions::AbortedTxn;
+
+/// A file with the log start offset and the CRC of the batch before it. It is only a hint, so it is not synced.
+const LAST_DELETED_BATCH: &str = "last-deleted-batch";
+/// The size of that file's one line.
+const LAST_DELETED_BATCH_BYTES: u64 = 30;
 
 /// A segment that is no longer active.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,6 +128,45 @@ impl Log {
             read => read.map_err(LogError::io("read", &snapshot))?,
         };
         Ok(SegmentData { base, batches, aborted, epochs, producers })
+    }
+
+    /// Stores the CRC of the batch that ends at `start`, before the log start offset advances there. If the remote
+    /// storage ever has two histories of the partition, the CRC identifies the one that this log continues.
+    pub fn record_last_deleted_batch(&mut self, start: Offset) {
+        if start <= self.start_offset {
+            return;
+        }
+        let Ok(Some(slice)) = self.read(start.plus(-1), 0, start, true) else { return };
+        let bytes = slice.read().unwrap_or_default();
+        let Ok(batch) = BatchRef::parse(&bytes) else { return };
+        if batch.header.next_offset() != start || batch.check_crc().is_err() {
+            return;
+        }
+        let line = format!("{:020} {:08x}\n", start.get(), batch.header.crc);
+        let file = self.disk.open(&self.dir.join(LAST_DELETED_BATCH), OpenMode::ReadWrite);
+        // A full disk must not prevent the deletion.
+        if let Err(error) = file.and_then(|file| file.write_at(line.as_bytes(), 0)) {
+            tracing::debug!(dir = %self.dir.display(), %error, "cannot write {LAST_DELETED_BATCH}");
+        }
+    }
+
+    /// Returns the CRC of the batch that ends at the log start offset, if it was recorded.
+    pub fn last_deleted_batch(&self) -> Option<u32> {
+        let path = self.dir.join(LAST_DELETED_BATCH);
+        let line =
+            String::from_utf8(read_file(self.disk.as_ref(), &path, LAST_DELETED_BATCH_BYTES).ok()?).ok()?;
+        let crc = line.strip_prefix(&format!("{:020} ", self.start_offset.get()))?;
+        u32::from_str_radix(crc.trim_end(), 16).ok()
+    }
+
+    /// Removes that CRC from a log that restarts, because its new records may continue another history.
+    pub(super) fn forget_last_deleted_batch(&self) {
+        let path = self.dir.join(LAST_DELETED_BATCH);
+        if self.disk.exists(&path).unwrap_or(false)
+            && let Err(error) = self.disk.remove_file(&path)
+        {
+            tracing::debug!(dir = %self.dir.display(), %error, "cannot remove {LAST_DELETED_BATCH}");
+        }
     }
 
     /// Returns the leader epochs with their start offsets.

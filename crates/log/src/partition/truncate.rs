@@ -189,6 +189,7 @@ impl Log {
             self.set_aside_from(0, 0)?;
         }
         self.assumed_epoch = None;
+        self.forget_last_deleted_batch();
         let old = std::mem::replace(&mut self.segments, vec![LogSegment::new(start, 0)]);
         // Nothing counts as durable until the removal of the old segments is synced.
         (self.start_offset, self.end_offset, self.recovery_point) = (start, start, Offset::ZERO);
@@ -250,6 +251,25 @@ impl Log {
         high_watermark: Offset,
     ) -> Result<usize, LogError> {
         self.prepare_write()?;
+        let start = self.start_after_retention(retention, now, high_watermark)?;
+        if start <= self.start_offset {
+            return Ok(0);
+        }
+        if start == self.end_offset && self.active_segment().size > 0 {
+            self.roll(self.end_offset)?;
+        }
+        let before = self.segments.len();
+        self.advance_start_offset(start)?;
+        Ok(before - self.segments.len())
+    }
+
+    /// Returns the log start offset that [`Log::delete_old_segments`] would leave.
+    pub fn start_after_retention(
+        &mut self,
+        retention: &RetentionLimits,
+        now: Timestamp,
+        high_watermark: Offset,
+    ) -> Result<Offset, LogError> {
         let mut start = self.start_offset;
         let mut size = self.size_bytes();
         for index in 0..self.segments.len() {
@@ -271,16 +291,7 @@ impl Log {
             size -= u64::from(segment.size);
             start = end;
         }
-        let before = self.segments.len();
-        if start > self.start_offset {
-            if start == self.end_offset && self.segments[before - 1].size > 0 {
-                self.roll(self.end_offset)?;
-            }
-            let rolled = self.segments.len();
-            self.advance_start_offset(start)?;
-            return Ok(rolled - self.segments.len());
-        }
-        Ok(0)
+        Ok(start)
     }
 
     /// Deletes the segments below the log start offset, including the active one. This is needed on

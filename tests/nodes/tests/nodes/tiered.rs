@@ -5,6 +5,7 @@ mod disabling;
 mod faulty;
 mod missing_objects;
 mod outage;
+mod restored;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -1,9 +1,9 @@
 //! Local retention on the leader of a tiered topic. Followers adopt the leader's local log start offset.
 //!
 //! Records deleted by DeleteRecords are removed once the manifest reflects it. Otherwise two limits apply.
-//! `local.retention.*` deletes only segments that a committed manifest lists. `retention.*` applies to the
-//! whole log from its oldest end, so it deletes local segments, uploaded or not, only when all remote
-//! segments have expired.
+//! `local.retention.*` deletes only segments that a committed manifest lists, and that this leader has uploaded or
+//! compared with the remote copy. `retention.*` applies to the whole log from its oldest end, so it deletes local
+//! segments, uploaded or not, only when all remote segments have expired.
 
 use log::{ClosedSegment, LogError, RetentionLimits};
 use model::{Mutant, Offset, Timestamp};
@@ -17,8 +17,7 @@ pub fn retain(state: &mut PartitionState, wall: Timestamp) -> Result<usize, LogE
         return Ok(0);
     };
     let topic = &state.settings.topic;
-    let local =
-        RetentionLimits { age: topic.remote.local_retention, bytes: topic.remote.local_retention_bytes };
+    let (local, unverified) = (local_retention(state), first_unverified(state));
     let (total, deletes) =
         (RetentionLimits { age: topic.retention, bytes: topic.retention_bytes }, topic.cleanup.delete);
     let committed = state.replica.high_watermark();
@@ -26,10 +25,15 @@ pub fn retain(state: &mut PartitionState, wall: Timestamp) -> Result<usize, LogE
     let manifest = &loaded.manifest;
     let uploaded = match Mutant::UncopiedDeleted.is_planted() {
         true => committed,
-        false => manifest.end().unwrap_or(Offset::ZERO).min(committed),
+        false => manifest.end().unwrap_or(Offset::ZERO).min(unverified.unwrap_or(committed)).min(committed),
     };
     log.advance_start_offset(manifest.start().min(committed))?;
-    let mut count = if deletes { log.delete_old_segments(&local, wall, uploaded)? } else { 0 };
+    let mut count = 0;
+    if deletes {
+        let start = log.start_after_retention(&local, wall, uploaded)?;
+        log.record_last_deleted_batch(start);
+        count += log.delete_old_segments(&local, wall, start)?;
+    }
     let is_remote_expired = manifest.end().is_none_or(|end| {
         manifest.start_after_retention(&total_retention, wall, local_only_bytes(log, manifest)) >= end
     });
@@ -43,6 +47,22 @@ pub fn retain(state: &mut PartitionState, wall: Timestamp) -> Result<usize, LogE
         }
     }
     Ok(count)
+}
+
+/// Returns the offset from which the log must be compared with the remote segments before retention can continue.
+pub fn next_verification(
+    state: &mut PartitionState,
+    manifest: &Manifest,
+    wall: Timestamp,
+) -> Result<Option<Offset>, LogError> {
+    let Some((from, end)) = first_unverified(state).zip(manifest.end()) else { return Ok(None) };
+    let (local, total) = (local_retention(state), remote_retention(state));
+    let deletes = state.settings.topic.cleanup.delete;
+    let Some(log) = state.log.as_mut().filter(|_| deletes && from < end) else { return Ok(None) };
+    // The timestamps and sizes of another history must not expire local records either.
+    let expired = manifest.start_after_retention(&total, wall, local_only_bytes(log, manifest));
+    let expired = expired.max(log.start_after_retention(&local, wall, end)?);
+    Ok((from < expired).then_some(from))
 }
 
 /// Returns the start offset of the whole log after retention.
@@ -80,6 +100,17 @@ pub fn to_inactive_segment(segment: ClosedSegment) -> InactiveSegment {
 pub fn remote_retention(state: &PartitionState) -> RemoteRetention {
     let retention = state.settings.retention().unwrap_or_default();
     RemoteRetention { age: retention.age, bytes: retention.bytes }
+}
+
+fn local_retention(state: &PartitionState) -> RetentionLimits {
+    let topic = &state.settings.topic.remote;
+    RetentionLimits { age: topic.local_retention, bytes: topic.local_retention_bytes }
+}
+
+/// Returns the first local offset whose remote copy is not known to be equal.
+fn first_unverified(state: &PartitionState) -> Option<Offset> {
+    let unverified = &state.remote.unverified;
+    Some(unverified.start.max(state.log.as_ref()?.start_offset())).filter(|&from| from < unverified.end)
 }
 
 /// Returns the size of the local log that is not uploaded.

@@ -15,6 +15,8 @@
 //!
 //! Invariant: nothing is deleted, locally or remotely, before a manifest that allows it is committed.
 
+mod history;
+
 use std::io;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -22,7 +24,7 @@ use log::LogError;
 use model::{LeaderEpoch, Mutant, Offset, Timestamp};
 use tiering::names::{ManifestGeneration, ObjectName, SegmentId};
 use tiering::{
-    Gap, IncompleteListing, Listing, LocalLog, LogStart, Manifest, RECOVER, RemoteEpochs, SegmentIndexError,
+    Gap, IncompleteListing, Listing, LogStart, Manifest, RECOVER, RecoveredSegment, SegmentIndexError,
 };
 
 use crate::maintenance::remote::local;
@@ -62,8 +64,10 @@ pub enum TieringError {
     },
     /// Another leader writes to the folder, and the metadata does not name it.
     #[error(
-        "{folder}/{found} was written by another leader in epoch {}, and the cluster metadata has epoch {epoch}; stop \
-         any copy of this cluster that uses the same location, then move such manifests out of the folder", .found.epoch
+        "{folder}/{found} was written by another leader in epoch {}, and the cluster metadata has epoch {epoch}; \
+         nothing was deleted. Stop any copy of this cluster that uses the same location. Then, or after a restore from \
+         a backup, move the manifests of epoch {} out of the folder, and create the object {folder}/{RECOVER}",
+        .found.epoch, .found.epoch
     )]
     Fenced {
         /// The other leader's last write.
@@ -73,6 +77,12 @@ pub enum TieringError {
         /// The partition's folder.
         folder: String,
     },
+    /// The metadata that disables tiering may be older than the remote segments.
+    #[error(
+        "tiering is disabled, but {0} has segments that may be newer than that config, as after a quorum recovery or \
+         a restore; nothing was deleted. Set remote.storage.enable=true to use them again"
+    )]
+    Disabled(String),
     /// A segment is due, but not all of its records are committed and decided.
     #[error(
         "the last stable offset stays at {0}; look for an open transaction, or for fewer replicas in the ISR than min.insync.replicas"
@@ -96,6 +106,7 @@ impl TieringError {
             Self::Store(_) | Self::Location(_) | Self::Listing(_) => StallCause::Storage,
             Self::Gap { gap, .. } => StallCause::Gap(gap.end()),
             Self::Fenced { .. } => StallCause::Fenced,
+            Self::Disabled(_) => StallCause::Disabled,
             Self::Unstable(_) => StallCause::Unstable,
             Self::Log(_) | Self::Records(_) => StallCause::LocalLog,
             Self::NotLeader => return None,
@@ -131,7 +142,13 @@ impl ManifestWriter<'_> {
     pub async fn begin(&self) -> Result<LoadedManifest, TieringError> {
         let listing = self.announce().await?;
         let mut found = self.read_newest(&listing).await?;
-        found.iter_mut().try_for_each(|manifest| self.mark_diverged(manifest))?;
+        if let Some(manifest) = &mut found {
+            self.reconcile(manifest).await?;
+            if self.is_displaced(manifest).await? {
+                manifest.diverge_at(manifest.start());
+                *manifest = self.recover(manifest.clone(), &listing, &self.log_start()?).await?;
+            }
+        }
         let (start, retention) = (self.log_start()?, local::remote_retention(&self.partition.peek()));
         let mut manifest =
             match start.check(found.as_ref(), &listing, &retention, self.plane.options.clock.wall()) {
@@ -144,6 +161,9 @@ impl ManifestWriter<'_> {
             };
         if manifest.end().is_none_or(|end| end < start.local) {
             manifest.advance_start(start.local);
+        }
+        if !Mutant::RemoteContentAssumed.is_planted() {
+            self.partition.peek().remote.unverified = start.local..manifest.end().unwrap_or(start.local);
         }
         self.write(listing.newest(), manifest).await
     }
@@ -185,6 +205,9 @@ impl ManifestWriter<'_> {
             return Ok(());
         }
         let listing = self.announce().await?;
+        if !self.may_clear(&listing).await? {
+            return Err(TieringError::Disabled(self.objects.folder().to_owned()));
+        }
         let start = self.partition.peek().as_leader_in(Some(self.epoch))?.0.start_offset();
         if Mutant::RemovedWhileNamed.is_planted() {
             for id in listing.segments() {
@@ -309,29 +332,10 @@ impl ManifestWriter<'_> {
         Ok(Some(self.objects.manifest(newest).await?))
     }
 
-    /// The log wins where it diverges from the manifest, because clients have seen it last.
-    fn mark_diverged(&self, manifest: &mut Manifest) -> Result<(), TieringError> {
-        let mut state = self.partition.peek();
-        let known_start = state.remote.start();
-        let (log, leader) = state.as_leader_in(Some(self.epoch))?;
-        // After lost disks or an unclean election, this leader reuses offsets that an earlier one deleted.
-        manifest.limit_start(leader.epoch_start().max(known_start).max(log.start_offset()));
-        let epochs = RemoteEpochs::new(log.leader_epochs());
-        if let Some(at) =
-            manifest.diverges_at(&LocalLog { range: (log.start_offset(), log.end_offset()), epochs: &epochs })
-        {
-            tracing::error!(
-                partition = %self.partition.name, epoch = %self.epoch, offset = %at, stored = %manifest.end().unwrap_or(at),
-                "the remote storage has records that diverge from this leader's log; they are kept, but not served"
-            );
-            manifest.diverge_at(at);
-        }
-        Ok(())
-    }
-
     fn log_start(&self) -> Result<LogStart, TieringError> {
         let mut state = self.partition.peek();
         let (deleted_below, when_enabled) = (state.remote.start(), state.remote.start_when_enabled());
+        let was_disabled = state.remote.saw_deletion();
         let (log, _) = state.as_leader_in(Some(self.epoch))?;
         let local = log.start_offset();
         let local_bytes =
@@ -342,12 +346,13 @@ impl ManifestWriter<'_> {
             local,
             deleted_below,
             when_enabled,
+            was_disabled,
             local_bytes,
             first_timestamp: first.map(|it| it.timestamp),
         })
     }
 
-    /// Rebuilds the manifest from the segments, at an operator's request.
+    /// Rebuilds the manifest from the segments.
     async fn recover(
         &self,
         mut old: Manifest,
@@ -355,14 +360,14 @@ impl ManifestWriter<'_> {
         start: &LogStart,
     ) -> Result<Manifest, TieringError> {
         old.advance_start(start.deleted_below);
-        let ids: Vec<SegmentId> =
-            listing.segments().iter().copied().filter(|id| id.base < start.local).collect();
-        let inspections = stream::iter(ids).map(|id| self.objects.inspect(id));
-        let found = inspections.buffered(INSPECTIONS_MAX).try_collect().await?;
+        let inspections = stream::iter(listing.segments().clone()).map(|id| self.objects.inspect(id));
+        let inspected: Vec<RecoveredSegment> = inspections.buffered(INSPECTIONS_MAX).try_collect().await?;
+        let (candidates, others) = self.sort_out(inspected, start.local).await?;
         let local_epoch = self.partition.peek().as_leader_in(Some(self.epoch))?.0.epoch_at(start.local);
-        let rebuilt = old.rebuild(found, start.local, local_epoch, self.plane.options.clock.wall());
+        let rebuilt =
+            old.rebuild(candidates, others, start.local, local_epoch, self.plane.options.clock.wall());
         let mut manifest = rebuilt.map_err(|gap| self.gap(gap))?;
-        self.mark_diverged(&mut manifest)?;
+        self.reconcile(&mut manifest).await?;
         tracing::warn!(
             partition = %self.partition.name, segments = manifest.segments().len(), start = %manifest.start(),
             "rebuilt the manifest from the segments in the remote storage"

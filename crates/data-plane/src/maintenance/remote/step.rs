@@ -40,6 +40,8 @@ enum TieringAction {
     LoadManifest,
     /// Retry a manifest whose write failed.
     Commit(PendingManifest),
+    /// Compare the remote segment at this offset with the log.
+    Verify(Offset),
     /// Advance the log start offset, and delete the remote segments below it.
     Delete(Offset),
     Upload(Box<SegmentUpload>, RemoteEpochs),
@@ -67,6 +69,7 @@ pub async fn run_step(
         TieringAction::Idle => return Ok(StepOutcome::Idle),
         TieringAction::LoadManifest => writer.begin().await?,
         TieringAction::Commit(pending) => writer.commit(pending).await?,
+        TieringAction::Verify(from) => writer.verify(current(partition, epoch)?, from).await?,
         TieringAction::Delete(start) => delete(&writer, start).await?,
         TieringAction::Upload(segment_upload, epochs) => {
             match upload(&writer, *segment_upload, &epochs).await? {
@@ -161,6 +164,9 @@ fn decide(
         return Ok(if needs_manifest { TieringAction::LoadManifest } else { TieringAction::Idle });
     };
     let manifest = &loaded.manifest;
+    if let Some(from) = local::next_verification(&mut state, manifest, wall)? {
+        return Ok(TieringAction::Verify(from));
+    }
     let start = local::start_after_retention(&state, manifest, wall);
     let retention = local::remote_retention(&state);
     let is_needed = manifest.segments().first().is_none_or(|first| first.end > start);

@@ -209,7 +209,11 @@ fn append(plane: &PlaneState, state: &mut PartitionState, data: &PartitionData) 
         state.dirty_since.get_or_insert(now);
     }
     if let Some(start) = Offset::from_wire(data.log_start_offset) {
-        log.advance_start_offset(start.min(log.end_offset()))?;
+        let start = start.min(log.end_offset());
+        if state.settings.topic.remote.is_enabled {
+            log.record_last_deleted_batch(start);
+        }
+        log.advance_start_offset(start)?;
     }
     Ok(())
 }

@@ -1,0 +1,275 @@
+//! Establishes which remote records belong to the history of the leader's log.
+//!
+//! After an unclean election, a restore or a quorum recovery, the remote storage can be ahead of the log and of the
+//! metadata, or have other records under the same offsets and epochs. The log wins, because clients have seen it last.
+//! The other records stay in the manifest as diverged.
+//!
+//! A new leader compares only the last chunk that overlaps its log, so that a failover stays cheap. It compares the
+//! rest just before retention deletes it. Followers delete only what their leader has deleted.
+
+use std::io;
+use std::ops::Range;
+
+use log::LogError;
+use metadata::ConfigResource;
+use model::recovery::is_leader_epoch_gap;
+use model::{LeaderEpoch, Mutant, Offset};
+use records::batch::Batches;
+use tiering::{Listing, LocalLog, Manifest, RecoveredSegment, RemoteEpochs, RemoteSegment};
+
+use super::{ManifestWriter, TieringError};
+use crate::partitions::partition::Partition;
+use crate::partitions::remote::LoadedManifest;
+
+impl ManifestWriter<'_> {
+    /// Compares the remote segment at `from` with the log, and commits a new manifest if they differ.
+    pub async fn verify(&self, loaded: LoadedManifest, from: Offset) -> Result<LoadedManifest, TieringError> {
+        let segment = *loaded.manifest.find(from).expect("only uploaded offsets are verified");
+        let Some(at) = self.first_difference(&segment, from..segment.end).await? else {
+            self.partition.peek().remote.unverified.start = segment.end;
+            return Ok(loaded);
+        };
+        let mut manifest = Manifest::clone(&loaded.manifest);
+        self.diverge(&mut manifest, at);
+        self.write(None, manifest).await
+    }
+
+    /// Removes from the manifest of an earlier leader what contradicts the log.
+    pub(super) async fn reconcile(&self, manifest: &mut Manifest) -> Result<(), TieringError> {
+        let (deleted_below, epoch_start) = {
+            let mut state = self.partition.peek();
+            let known_start = state.remote.start();
+            let (log, leader) = state.as_leader_in(Some(self.epoch))?;
+            (known_start.max(log.start_offset()), leader.epoch_start())
+        };
+        // After lost disks or an unclean election, this leader reuses offsets that an earlier one deleted.
+        manifest.limit_start(epoch_start.max(deleted_below));
+        // After a restore, earlier leaders of this log may have done so too.
+        if manifest.start() > deleted_below && !self.shares_first_chunk(manifest).await? {
+            manifest.limit_start(deleted_below);
+        }
+        if let Some(at) = self.divergence(manifest).await? {
+            self.diverge(manifest, at);
+        }
+        Ok(())
+    }
+
+    /// Whether the records before the local log are listed as diverged, because another history has replaced them.
+    pub(super) async fn is_displaced(&self, manifest: &Manifest) -> Result<bool, TieringError> {
+        let start = self.local_range()?.start;
+        let Some(current) = manifest.find(start.plus(-1)).filter(|it| it.base() < start) else {
+            return Ok(false);
+        };
+        let segments = manifest.diverged().iter().chain([current]).copied().collect();
+        Ok(self.of_other_histories(segments, start).await?.contains(current))
+    }
+
+    /// Divides segments into the candidates for the records below `start`, and those that must be listed as diverged.
+    /// Mere copies of the local log are neither.
+    pub(super) async fn sort_out(
+        &self,
+        inspected: Vec<RecoveredSegment>,
+        start: Offset,
+    ) -> Result<(Vec<RecoveredSegment>, Vec<RemoteSegment>), TieringError> {
+        let mut others =
+            self.of_other_histories(inspected.iter().map(|it| it.segment).collect(), start).await?;
+        let (mut candidates, later): (Vec<_>, Vec<_>) =
+            inspected.into_iter().partition(|it| it.segment.base() < start);
+        candidates.retain(|it| !others.contains(&it.segment));
+        for RecoveredSegment { segment, .. } in later {
+            let is_local = segment.end <= self.local_range()?.end;
+            if !is_local || self.first_difference(&segment, segment.base()..segment.end).await?.is_some() {
+                others.push(segment);
+            }
+        }
+        Ok((candidates, others))
+    }
+
+    /// Whether the decision to disable tiering covers the remote segments. A config that merely is in the metadata
+    /// may have been changed in a part of it that was lost.
+    pub(super) async fn may_clear(&self, listing: &Listing) -> Result<bool, TieringError> {
+        let (saw_deletion, is_disabled, committed) = {
+            let remote = &self.partition.peek().remote;
+            (remote.saw_deletion(), remote.is_disabled(), remote.writes.committed())
+        };
+        if saw_deletion || listing.segments().is_empty() || Mutant::RecoveredTieringPurged.is_planted() {
+            return Ok(true);
+        }
+        let Some((manifest, newest)) = self.read_newest(listing).await?.zip(listing.newest()) else {
+            return Ok(false);
+        };
+        if manifest.ids().is_empty() {
+            return Ok(true);
+        }
+        let topic = ConfigResource::topic(self.partition.name.topic.as_str());
+        let metadata = self.plane.options.published.get();
+        let is_set =
+            metadata.image.configs(&topic).is_some_and(|it| it.contains_key("remote.storage.enable"));
+        let reuses_epoch = newest.epoch == self.epoch && committed.is_none();
+        let is_restored = reuses_epoch || is_leader_epoch_gap(newest.epoch, self.epoch);
+        Ok((is_set || is_disabled) && !is_restored && self.divergence(&manifest).await?.is_none())
+    }
+
+    fn diverge(&self, manifest: &mut Manifest, at: Offset) {
+        tracing::error!(
+            partition = %self.partition.name, epoch = %self.epoch, offset = %at, stored = %manifest.end().unwrap_or(at),
+            "the remote storage has records that diverge from this leader's log; they are kept, but not served"
+        );
+        manifest.diverge_at(at);
+    }
+
+    /// Returns the offset from which the remote log differs from the local one, or extends past it.
+    async fn divergence(&self, manifest: &Manifest) -> Result<Option<Offset>, TieringError> {
+        let (start, by_epoch) = {
+            let mut state = self.partition.peek();
+            let (log, _) = state.as_leader_in(Some(self.epoch))?;
+            let (range, epochs) =
+                ((log.start_offset(), log.end_offset()), RemoteEpochs::new(log.leader_epochs()));
+            (range.0, manifest.diverges_at(&LocalLog { range, epochs: &epochs }))
+        };
+        let end = by_epoch.or(manifest.end()).unwrap_or(start);
+        let overlapping = manifest.segments_from(start);
+        let overlapping = &overlapping[..overlapping.partition_point(|it| it.base().max(start) < end)];
+        let Some(last) = overlapping.last() else { return Ok(by_epoch) };
+        let end = end.min(last.end);
+        if self.first_difference(last, end.plus(-1)..end).await?.is_some() {
+            for segment in overlapping {
+                if let Some(at) = self.first_difference(segment, start..end).await? {
+                    return Ok(Some(at));
+                }
+            }
+        }
+        Ok(by_epoch)
+    }
+
+    /// Whether the log has the first remote records, which shows that the deletion before them concerns this log.
+    async fn shares_first_chunk(&self, manifest: &Manifest) -> Result<bool, TieringError> {
+        let Some(first) = manifest.segments().first() else {
+            return Ok(Mutant::RemoteContentAssumed.is_planted());
+        };
+        let from = manifest.start().max(first.base());
+        Ok(from < self.local_range()?.end && self.first_difference(first, from..from.next()).await?.is_none())
+    }
+
+    /// Returns the segments that have another batch before `start` than this log had, provided that one has the same.
+    async fn of_other_histories(
+        &self,
+        mut segments: Vec<RemoteSegment>,
+        start: Offset,
+    ) -> Result<Vec<RemoteSegment>, TieringError> {
+        segments.retain(|it| it.base() < start && start <= it.end);
+        if segments.len() < 2 || Mutant::RemoteContentAssumed.is_planted() {
+            return Ok(Vec::new());
+        }
+        let (partition, epoch) =
+            (self.plane.partition(self.partition.key).ok_or(TieringError::NotLeader)?, self.epoch);
+        let read =
+            move || partition.peek().as_leader_in(Some(epoch)).map(|(log, _)| log.last_deleted_batch());
+        let Some(crc) = self.plane.options.blocking.run(read).await? else { return Ok(Vec::new()) };
+        let mut others = Vec::new();
+        for segment in &segments {
+            let download = async {
+                let content = self.objects.segment_index(segment).await?;
+                let index = content.chunk_of(start.plus(-1)).ok_or(io::ErrorKind::UnexpectedEof)?;
+                self.objects.chunk(segment, &content, index).await
+            };
+            let chunk = self.unless_lost(download.await).await?.unwrap_or_default();
+            if !Batches::new(&chunk)
+                .flatten()
+                .any(|it| it.header.next_offset() == start && it.header.crc == crc)
+            {
+                others.push(*segment);
+            }
+        }
+        Ok(if others.len() < segments.len() { others } else { Vec::new() })
+    }
+
+    /// Compares the chunks of `segment` that have some of `offsets` with the log, and returns the first offset that
+    /// the segment has no equal copy of. A chunk is downloaded only if its checksum is not that of the local batches.
+    async fn first_difference(
+        &self,
+        segment: &RemoteSegment,
+        offsets: Range<Offset>,
+    ) -> Result<Option<Offset>, TieringError> {
+        if Mutant::RemoteContentAssumed.is_planted() {
+            return Ok(None);
+        }
+        let mut base = segment.base();
+        let Some(content) = self.unless_lost(self.objects.segment_index(segment).await).await? else {
+            return Ok(Some(base.max(self.local_range()?.start)));
+        };
+        let (partition, epoch) =
+            (self.plane.partition(self.partition.key).ok_or(TieringError::NotLeader)?, self.epoch);
+        for (index, entry) in content.chunks().iter().enumerate() {
+            let chunk = std::mem::replace(&mut base, entry.end)..entry.end.min(segment.end).min(offsets.end);
+            if chunk.is_empty() || chunk.end <= offsets.start {
+                continue;
+            }
+            let (positions, end) = (content.range(index), entry.end.min(segment.end));
+            let (partition, len) = (partition.clone(), (positions.end - positions.start) as usize);
+            let read = move || read_local(&partition, epoch, chunk.start..end, len);
+            let (from, local) = self.plane.options.blocking.run(read).await?;
+            if local.is_empty() || content.is_intact(index, &local) {
+                continue;
+            }
+            let difference =
+                match self.unless_lost(self.objects.chunk(segment, &content, index).await).await? {
+                    Some(remote) => tiering::first_difference(&remote, &local, from..end),
+                    None => Some(from),
+                };
+            if let Some(at) = difference {
+                return Ok(Some(at.min(offsets.end)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns `None` if the object is missing or damaged.
+    async fn unless_lost<T>(&self, read: io::Result<T>) -> Result<Option<T>, TieringError> {
+        use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
+        match read {
+            Err(error) if matches!(error.kind(), NotFound | InvalidData | UnexpectedEof) => {
+                // A wrong location lacks the object too, and a later leader may have deleted it.
+                self.list(None).await?;
+                tracing::warn!(partition = %self.partition.name, %error, "a remote segment is missing or damaged");
+                Ok(None)
+            }
+            read => Ok(Some(read?)),
+        }
+    }
+
+    fn local_range(&self) -> Result<Range<Offset>, TieringError> {
+        let mut state = self.partition.peek();
+        let (log, _) = state.as_leader_in(Some(self.epoch))?;
+        Ok(log.start_offset()..log.end_offset())
+    }
+}
+
+/// Reads the batches that the log has of `offsets`, until there are `len` bytes or one is damaged. Also returns the
+/// first offset.
+fn read_local(
+    partition: &Partition,
+    epoch: LeaderEpoch,
+    offsets: Range<Offset>,
+    len: usize,
+) -> Result<(Offset, Vec<u8>), TieringError> {
+    let from = offsets.start.max(partition.peek().as_leader_in(Some(epoch))?.0.start_offset());
+    let (mut bytes, mut next) = (Vec::new(), from);
+    while bytes.len() < len && next < offsets.end {
+        let mut state = partition.peek();
+        let (log, _) = state.as_leader_in(Some(epoch))?;
+        let end = log.end_offset();
+        let slice = match log.read(next.min(end), len - bytes.len(), end, true) {
+            Ok(Some(slice)) => slice,
+            Ok(None) | Err(LogError::Corrupt { .. }) => break,
+            Err(error) => return Err(error.into()),
+        };
+        let path = log.dir().to_owned();
+        drop(state);
+        let batches = slice.read().map_err(|source| LogError::Io { action: "read", path, source })?;
+        let last = Batches::new(&batches).flatten().last().map(|batch| batch.header.next_offset());
+        next = last.filter(|&last| last > next).unwrap_or(offsets.end);
+        bytes.extend(batches);
+    }
+    Ok((from, bytes))
+}
