@@ -110,17 +110,26 @@ impl VoterEligibility {
     pub(crate) fn stop_as_second_quorum(&self, node: NodeId, evidence: &str) {
         self.stop(format!(
             "node {node} was formatted as the only voter of a new quorum (--standalone), but {evidence}; a second quorum \
-             would split the cluster. Empty this node's metadata log directory, format it with --no-initial-controllers, \
-             start it, and run `kastle quorum replace {node}` (or `add`, if it was never a voter)"
+             would split the cluster. Move __cluster_metadata-0 and meta.properties out of this node's metadata log \
+             directory, format it with --no-initial-controllers --ignore-formatted, start it, and run \
+             `kastle quorum replace {node}` (or `add`, if it was never a voter)"
         ));
     }
 
     /// Fails this node's quorum because `evidence` shows that the cluster uses the result of another recovery.
-    pub(crate) fn stop_as_second_recovery(&self, node: NodeId, evidence: &str) {
+    /// `has_led` is whether clients may have written under this node's result.
+    pub(crate) fn stop_as_second_recovery(&self, node: NodeId, evidence: &str, has_led: bool) {
+        let again = "stop every node, and run `kastle quorum recover` once more, on one machine, with every node as a source";
+        let advice = match has_led {
+            true => format!("Both quorums may have accepted records, so delete nothing: {again}"),
+            false => format!(
+                "If the other recovery had this node as a source, move __cluster_metadata-0 out of this node's metadata \
+                 log directory, start it, and run `kastle quorum add {node}`. Otherwise {again}"
+            ),
+        };
         self.stop(format!(
-            "node {node} has the result of one `kastle quorum recover`, but {evidence}, from another; a second quorum \
-             would split the cluster. Move __cluster_metadata-0 out of this node's metadata log directory, start it, \
-             and run `kastle quorum add {node}`"
+            "node {node} has the result of one `kastle quorum recover`, but {evidence} from another; a second quorum \
+             would split the cluster. {advice}"
         ));
     }
 

@@ -25,6 +25,9 @@ const REASONS_MAX: usize = 100;
 /// Several may be needed, because the first candidate's log may be too short.
 pub(crate) const FAST_ELECTIONS_MAX: i32 = 4;
 
+/// The recipient at a bootstrap address, whose node id is not known.
+pub(crate) const ANY_NODE: NodeId = NodeId::new(-1);
+
 /// The addresses and contact state of the peers.
 pub(crate) struct Peers {
     pub(crate) node: NodeId,

@@ -14,6 +14,7 @@ mod observe;
 mod open;
 mod read;
 mod restart;
+mod second_recovery;
 mod standalone;
 #[cfg(test)]
 mod tests;
@@ -117,7 +118,8 @@ impl Quorum {
         &self.shared.store
     }
 
-    pub(crate) fn is_catching_up(&self) -> bool {
+    /// Whether this voter does not vote yet, because its log may be incomplete.
+    pub fn is_catching_up(&self) -> bool {
         !self.shared.eligibility.is_complete()
     }
 

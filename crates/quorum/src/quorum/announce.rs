@@ -17,15 +17,13 @@ use record_schemas::quorum as messages;
 use wire::api::quorum as keys;
 
 use super::observe::SILENT_TIMEOUTS_MAX;
-use crate::peers::Peers;
+use crate::peers::{ANY_NODE, Peers};
 use crate::raft::types::voters_of;
 use crate::transport::Raft;
 use crate::voters::{Endpoint, Voters};
 
 /// Election timeouts between two announcements, unless a voter is without a leader.
 const REPEAT_TIMEOUTS: u64 = 10;
-/// The recipient at a bootstrap address, whose node id is not known.
-const ANY_NODE: NodeId = NodeId::new(-1);
 
 /// The task that announces.
 pub(super) struct Announcer {

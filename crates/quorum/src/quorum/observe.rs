@@ -254,8 +254,7 @@ impl ControllerFetcher {
         // Two recoveries from the same logs start at the same position, so Raft would keep this node's snapshot.
         let differs = self.directory.get(id).is_some_and(|own| own.timestamp != file.timestamp);
         if differs && is_recovered_start(id.end_offset, id.epoch) {
-            self.eligibility
-                .stop_as_second_recovery(self.options.node, "the leader has a different snapshot");
+            self.eligibility.stop_as_second_recovery(self.options.node, "the leader has the snapshot", false);
             return Err(FollowError::ForeignLeader.into_message());
         }
         if let Some(committed) = self.checkpoint.get().filter(|_| !self.leader_connection.is_verified()) {

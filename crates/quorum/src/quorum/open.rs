@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use model::Offset;
-use model::recovery::is_recovered_start;
+use model::recovery::METADATA_OFFSET_GAP;
 use openraft::async_runtime::AsyncRuntime;
 use openraft::base::BoxFuture;
 use tokio::sync::{mpsc, watch};
@@ -15,9 +15,8 @@ use super::catch_up::{VoterCatchUp, clear_new_cluster_marker, initialize, logged
 use super::change::VoterChanger;
 use super::driver::{Command, QuorumDriver};
 use super::observe::ControllerFetcher;
-use super::standalone::{
-    initialize_unless_cluster_exists, lead_unless_recovered_elsewhere, other_controllers,
-};
+use super::second_recovery::SecondRecoveryCheck;
+use super::standalone::{initialize_unless_cluster_exists, other_controllers};
 use super::{COMMANDS_MAX, Quorum, Shared};
 use crate::applier::{AppliedState, StateMachineAdapter};
 use crate::eligibility::{MetadataLogMarker, VoterEligibility, has_history};
@@ -317,16 +316,11 @@ async fn determine_eligibility(
         return Ok(eligibility);
     }
     let log = store.inspect();
-    if is_alone && is_recovered_start(log.end, log.last_epoch.unwrap_or_default()) {
+    if is_alone && log.end.get() >= METADATA_OFFSET_GAP {
         let eligibility = Arc::new(VoterEligibility::new(false));
-        let (observer, epoch) = (as_observer(options), log.vote.map(|vote| vote.epoch).unwrap_or_default());
-        drop(Runtime::spawn(lead_unless_recovered_elsewhere(
-            observer,
-            others,
-            epoch,
-            raft.clone(),
-            eligibility.clone(),
-        )));
+        let (raft, peers, epoch) = (raft.clone(), peers.clone(), log.last_epoch.unwrap_or_default().get());
+        let check = SecondRecoveryCheck { raft, peers, eligibility: eligibility.clone(), others, epoch };
+        drop(Runtime::spawn(check.run()));
         return Ok(eligibility);
     }
     if !is_voter || is_alone || is_complete {

@@ -3,8 +3,6 @@
 //! That happens when a playbook formats the first controller again after it lost its disk. Before such a controller writes
 //! its first entry, it asks the other `controller.quorum.bootstrap.servers` whether they know a leader epoch. Controllers
 //! that are unreachable then stop it later, when they contact it as a voter (`transport::server`).
-//!
-//! The only voter of a recovered quorum makes the same check, in case the recovery was also run on another machine.
 
 use std::sync::Arc;
 
@@ -20,7 +18,7 @@ use crate::transport::Raft;
 use crate::voters::Voters;
 
 /// Election timeouts that an unresponsive address may delay the first start: enough for TLS and SASL between regions.
-const WAIT_TIMEOUTS_MAX: u32 = 4;
+pub(super) const WAIT_TIMEOUTS_MAX: u32 = 4;
 
 /// The bootstrap servers other than the only voter's own address.
 pub(super) fn other_controllers(options: &QuorumOptions, voters: &Voters) -> Vec<(String, u16)> {
@@ -38,9 +36,7 @@ pub(super) async fn initialize_unless_cluster_exists(
     eligibility: Arc<VoterEligibility>,
 ) {
     let wait = options.tuning.election_timeout * WAIT_TIMEOUTS_MAX;
-    if let Ok(Some(evidence)) =
-        tokio::time::timeout(wait, find_quorum(&options, others, LeaderEpoch::new(0))).await
-    {
+    if let Ok(Some(evidence)) = tokio::time::timeout(wait, find_quorum(&options, others)).await {
         return eligibility.stop_as_second_quorum(options.node, &evidence);
     }
     match initialize(&raft, options.node, &voters).await {
@@ -52,30 +48,10 @@ pub(super) async fn initialize_unless_cluster_exists(
     }
 }
 
-/// Lets the only voter of a recovered quorum, which is in `epoch`, lead unless one of the `others` is in a later one.
-pub(super) async fn lead_unless_recovered_elsewhere(
-    options: ObserverOptions,
-    others: Vec<(String, u16)>,
-    epoch: LeaderEpoch,
-    raft: Raft,
-    eligibility: Arc<VoterEligibility>,
-) {
-    let wait = options.tuning.election_timeout * WAIT_TIMEOUTS_MAX;
-    if let Ok(Some(evidence)) = tokio::time::timeout(wait, find_quorum(&options, others, epoch)).await {
-        return eligibility.stop_as_second_recovery(options.node, &evidence);
-    }
-    eligibility.complete();
-    raft.runtime_config().elect(true);
-}
-
-/// Describes a controller among `others` whose epoch is above `known`.
-async fn find_quorum(
-    options: &ObserverOptions,
-    others: Vec<(String, u16)>,
-    known: LeaderEpoch,
-) -> Option<String> {
+/// Describes a controller among `others` that knows a leader epoch.
+async fn find_quorum(options: &ObserverOptions, others: Vec<(String, u16)>) -> Option<String> {
     let probe = |(host, port): (String, u16)| async move {
-        let epoch = probe_epoch(options, &host, port).await.filter(|epoch| *epoch > known)?;
+        let epoch = probe_epoch(options, &host, port).await.filter(|epoch| *epoch > LeaderEpoch::new(0))?;
         Some(format!("the controller at {host}:{port} is in epoch {epoch} of this cluster's quorum"))
     };
     let mut probes: FuturesUnordered<_> = others.into_iter().map(probe).collect();

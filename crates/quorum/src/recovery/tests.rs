@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use disk::{Crash, Disk, MemDisk};
+use model::recovery::METADATA_OFFSET_GAP;
 use model::{NodeId, Offset, Timestamp, Uuid};
 use net::pipe::PipeNetwork;
 use net::{Blocking, Faults, SystemClock};
@@ -225,6 +226,59 @@ fn results_of_a_second_recovery_stop_instead_of_splitting_the_cluster() {
                 .await;
         }
         cluster.append(101).await;
+    });
+}
+
+/// Returns voters of which the first two have each recovered the quorum from their own log.
+fn recovered_twice(disks: &[MemDisk]) -> TestQuorum {
+    let cluster = with_disks(disks, true);
+    (0..2).for_each(|index| drop(recover(&cluster.nodes[index], &[&disks[index]]).expect("installs")));
+    cluster
+}
+
+fn failure(cluster: &TestQuorum, index: usize) -> String {
+    cluster.running[index].as_ref().expect("up").quorum.current().failure.unwrap_or_default()
+}
+
+#[test]
+fn only_one_of_two_recoveries_that_start_together_leads() {
+    run(async {
+        let disks = staggered_disks(3, true).await;
+        for order in [[0, 1], [1, 0]] {
+            let mut cluster = recovered_twice(&disks);
+            for index in order {
+                cluster.start_node(index).await;
+            }
+            until("one stops", || (0..2).any(|index| failure(&cluster, index).contains("from another")))
+                .await;
+            let stopped = usize::from(failure(&cluster, 0).is_empty());
+            assert_eq!(read(&cluster.nodes[stopped].disk).log.end.get(), METADATA_OFFSET_GAP, "it never led");
+            cluster.kill(stopped).await;
+            cluster.append(100).await;
+            stop_all(&mut cluster).await;
+        }
+    });
+}
+
+#[test]
+fn recovery_that_has_led_stops_when_it_finds_another() {
+    run(async {
+        let disks = staggered_disks(3, true).await;
+        let mut cluster = recovered_twice(&disks);
+        cluster.start_node(0).await;
+        cluster.append(100).await;
+        cluster.kill(0).await;
+        cluster.start_node(1).await;
+        cluster.append(200).await;
+        cluster.start_node(0).await;
+        until("the one that restarts stops", || failure(&cluster, 0).contains("delete nothing")).await;
+        cluster.kill(0).await;
+        cluster.append(201).await;
+
+        // Node 1 does not know node 2, so it leads, and only the one that is running can notice.
+        cluster.nodes[0].bootstrap.truncate(1);
+        cluster.start_node(0).await;
+        until("the one that runs stops", || failure(&cluster, 1).contains("delete nothing")).await;
     });
 }
 

@@ -25,7 +25,7 @@ use super::convert::{ConvertError, check_epochs, from_optional, from_vote, to_lo
 use super::receive::{ReceiveError, SnapshotReceiver};
 use crate::applier::StateMachineAdapter;
 use crate::eligibility::VoterEligibility;
-use crate::peers::{Peers, RecoveredPosition, RouteError};
+use crate::peers::{ANY_NODE, Peers, RecoveredPosition, RouteError};
 use crate::raft::types::{LogId, Types, Vote, epoch_of, voters_of};
 use crate::store::{decode_entries, epoch_of_vote, record_of_voters};
 use crate::voters::Voters;
@@ -125,7 +125,10 @@ impl QuorumServer {
         // A survey (a pre-vote for epoch 0) may come from a directory that is no longer in the voter set.
         let is_survey = message.pre_vote && message.vote.as_ref().is_some_and(|vote| vote.epoch == 0);
         if is_survey {
-            self.peers.check_target(message.route.as_ref())?;
+            match self.peers.check_target(message.route.as_ref()) {
+                Ok(_) | Err(RouteError::Node { theirs: ANY_NODE, .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
         } else {
             self.peers.check(message.route.as_ref())?;
         }

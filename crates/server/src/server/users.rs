@@ -112,9 +112,10 @@ impl CredentialStore for ListenerUsers {
 
     fn credential(&self, scram: Scram, user: &str) -> Option<Credential> {
         let versioned = self.context.published.get();
-        let bootstrap = self.context.controller.get().map(|controller| &controller.bootstrap_credentials);
-        if let Some(bootstrap) = bootstrap.filter(|bootstrap| bootstrap.apply_at(versioned.end_offset)) {
-            return bootstrap.credential(scram, user);
+        if let Some(controller) = self.context.controller.get()
+            && controller.bootstrap_credentials.apply_to(user, &versioned, controller.quorum.is_catching_up())
+        {
+            return controller.bootstrap_credentials.credential(scram, user);
         }
         versioned.image.scram(scram.code(), user).map(Credential::from)
     }
