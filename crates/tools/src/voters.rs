@@ -15,8 +15,7 @@ use serde_json::json;
 use tokio::time::Instant;
 use wire::messages::describe_quorum_response::{Node, PartitionData, ReplicaState};
 use wire::messages::{
-    AddRaftVoterRequest, ApiVersionsRequest, RemoveRaftVoterRequest, WireUuid, add_raft_voter_request,
-    from_wire_uuid, text,
+    AddRaftVoterRequest, RemoveRaftVoterRequest, WireUuid, add_raft_voter_request, from_wire_uuid,
 };
 
 use crate::change::ChangeArguments;
@@ -31,8 +30,15 @@ struct QuorumState {
 }
 
 impl QuorumState {
+    /// Fetches the state. Fails if the voters are static, which have no directory ids.
     async fn fetch(cluster: &mut ClusterClient) -> CommandResult<Self> {
         let (partition, nodes) = quorum_describe::fetch_with_nodes(cluster).await?;
+        if partition.current_voters.iter().any(|voter| voter.replica_directory_id.is_nil()) {
+            return Err(Failure::rejected(format!(
+                "cannot change the voters: {}",
+                quorum::VoterError::Static
+            )));
+        }
         Ok(Self { partition, nodes })
     }
 
@@ -117,19 +123,6 @@ impl QuorumState {
 const OBSERVER_TIMEOUT: Duration = Duration::from_secs(6);
 /// The time for which the leader may wait for a new voter to catch up.
 const ADD_VOTER_TIMEOUT_MS: i32 = 20_000;
-
-/// Fails as the leader would if the voters are static. For dry runs.
-async fn check_dynamic(cluster: &mut ClusterClient) -> CommandResult {
-    let request = ApiVersionsRequest::default()
-        .with_client_software_name(text("kastle"))
-        .with_client_software_version(text(env!("CARGO_PKG_VERSION")));
-    let features =
-        expect_response!(ApiVersions, cluster.send(Destination::Any, request).await?).finalized_features;
-    if features.iter().any(|it| it.name.as_str() == "kraft.version" && it.max_version_level > 0) {
-        return Ok(());
-    }
-    Err(Failure::rejected(format!("cannot change the voters: {}", quorum::VoterError::Static)))
-}
 
 async fn add(cluster: &mut ClusterClient, request: AddRaftVoterRequest) -> CommandResult {
     let (node, directory) = (request.voter_id, request.voter_directory_id);

@@ -105,6 +105,10 @@ pub async fn handle_as_leader(
     let listener = context.config.controller_listener_names.first().map_or("", String::as_str);
     let outcome = match parse_change(request, listener) {
         Ok((change, await_commit, timeout)) => quorum.change_voters(change, await_commit, timeout).await,
+        // Static voters are described without directory ids, so a request that was built from that has none.
+        Err(reason) if !status.has_dynamic_voters => {
+            return reject(ErrorCode::InvalidRequest, &format!("{reason}; {}", VoterError::Static));
+        }
         Err(reason) => return reject(ErrorCode::InvalidRequest, reason),
     };
     match outcome {

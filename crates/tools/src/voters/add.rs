@@ -6,7 +6,7 @@ use quorum::VoterHealth;
 use crate::change::ChangeArguments;
 use crate::client::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure};
-use crate::voters::{QuorumState, add, check_dynamic, print_result};
+use crate::voters::{QuorumState, add, print_result};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -38,9 +38,8 @@ pub fn run(arguments: &Arguments) -> CommandResult {
         }
         let request = quorum.add_request(node)?;
         let directory = request.voter_directory_id;
-        match change.dry_run {
-            true => check_dynamic(&mut cluster).await?,
-            false => add(&mut cluster, request).await?,
+        if !change.dry_run {
+            add(&mut cluster, request).await?;
         }
         let mut voters: Vec<i32> = quorum.partition.current_voters.iter().map(|it| it.replica_id.0).collect();
         voters.push(node);

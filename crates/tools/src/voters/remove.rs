@@ -8,7 +8,7 @@ use wire::messages::UnregisterControllerRequest;
 use crate::change::ChangeArguments;
 use crate::client::{ConnectionArguments, Destination, check, expect_response, run_with_client};
 use crate::failure::{CommandResult, Failure};
-use crate::voters::{QuorumState, check_dynamic, print_result, remove};
+use crate::voters::{QuorumState, print_result, remove};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -35,7 +35,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
         let directory = voter.replica_directory_id;
         change.confirm(&format!("Remove controller {node} from the voters?"))?;
         match change.dry_run {
-            true => check_dynamic(&mut cluster).await.and_then(|()| quorum.check_removal(node))?,
+            true => quorum.check_removal(node)?,
             false => remove(&mut cluster, node, directory).await?,
         }
         // A stale registration would block upgrades to feature levels that it does not support.

@@ -6,7 +6,7 @@ use quorum::VoterHealth;
 use crate::change::ChangeArguments;
 use crate::client::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure};
-use crate::voters::{QuorumState, add, check_dynamic, print_result, remove};
+use crate::voters::{QuorumState, add, print_result, remove};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -38,7 +38,6 @@ pub fn run(arguments: &Arguments) -> CommandResult {
         // If there is no such voter, an earlier run of this command removed it.
         let old = quorum.voter(node);
         if change.dry_run {
-            check_dynamic(&mut cluster).await?;
             old.map(|_| quorum.check_removal(node)).transpose()?;
         } else {
             if let Some(voter) = old {
