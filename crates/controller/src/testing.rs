@@ -231,6 +231,7 @@ fn partition_record(
         partition_epoch: 9,
         eligible_leader_replicas: list("elr"),
         last_known_elr: list("last"),
+        recovered_logs: None,
     }
 }
 

@@ -31,9 +31,9 @@ use std::sync::{Arc, Weak};
 
 use auth::RequestContext;
 use cluster_link::MetadataUpdate;
-use model::{ProducerId, TopicId, TopicPartition};
+use model::{ProducerId, TopicId, TopicName, TopicPartition};
 use net::{Faults, HandlerResult, NetworkThreads, Reply};
-use wire::inventory::Inventory;
+use wire::inventory::{Inventory, ReportedLogEnd};
 use wire::messages::{
     FetchRequest, InitProducerIdRequest, ProduceRequest, RequestKind, ResponseKind, WriteTxnMarkersRequest,
 };
@@ -97,6 +97,17 @@ fn threads(options: &DataPlaneOptions, dirs: usize) -> usize {
     settings.recovery_threads(&options.published.get().image) * dirs
 }
 
+/// Returns the end of each log that could be opened.
+fn log_ends(opened: &LoadedLogs) -> Vec<(&TopicName, ReportedLogEnd)> {
+    let logs = opened.logs.iter().filter_map(|(name, loaded)| Some((name, loaded.log.as_ref().ok()?)));
+    logs.map(|(name, log)| {
+        let (topic_id, offset) = (log.topic_id(), log.end_offset());
+        let epoch = log.epoch_at(offset.plus(-1)).or(log.latest_epoch());
+        (&name.topic, ReportedLogEnd { partition: name.partition, topic_id, epoch, offset })
+    })
+    .collect()
+}
+
 impl DataPlane {
     /// Opens the existing logs. Partitions are served from the first metadata step on.
     pub async fn open(options: DataPlaneOptions, dirs: DirOptions) -> Result<Arc<Self>, DataPlaneError> {
@@ -110,7 +121,7 @@ impl DataPlane {
             threads: if options.blocking.has_threads() { threads.max(2) } else { 1 },
         };
         let opened = options.blocking.run(move || storage::open::open_all(&plan)).await?;
-        let inventory = opened.inventory(dirs.absent.is_empty());
+        let inventory = opened.inventory(dirs.absent.is_empty()).with_ends(&log_ends(&opened));
         let LoadedLogs { logs, failed } = opened;
         let damaged = logs.iter().filter(|(_, found)| found.has_lost_records);
         let damaged_logs: Vec<_> = damaged.map(|(partition, _)| partition.clone()).collect();

@@ -4,7 +4,7 @@
 //! are almost always empty take one pointer.
 
 use model::{DirectoryId, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicId, Uuid};
-use record_schemas::metadata::{MetadataVersion, PartitionChangeRecord, PartitionRecord};
+use record_schemas::metadata::{MetadataVersion, PartitionChangeRecord, PartitionRecord, RecoveredLogs};
 
 use crate::error::ReplayError;
 
@@ -93,6 +93,8 @@ pub struct PartitionRegistration {
     pub leader_epoch: LeaderEpoch,
     /// The partition epoch, incremented by every change.
     pub partition_epoch: PartitionEpoch,
+    /// The ends of the replicas' logs, from a quorum recovery until the partition has a leader.
+    pub recovered_logs: Option<Box<RecoveredLogs>>,
 }
 
 impl PartitionRegistration {
@@ -127,6 +129,7 @@ impl PartitionRegistration {
             leader_recovery_state: recovery,
             leader_epoch: LeaderEpoch::new(record.leader_epoch),
             partition_epoch: PartitionEpoch::new(record.partition_epoch),
+            recovered_logs: record.recovered_logs.clone().map(Box::new),
         };
         ctx.check(partition)
     }
@@ -150,6 +153,8 @@ impl PartitionRegistration {
             next.leader = ctx.leader(record.leader)?;
             next.leader_epoch = LeaderEpoch::new(ctx.next_epoch("leader epoch", self.leader_epoch.get())?);
         }
+        let recovered_logs = record.recovered_logs.clone().map(Box::new).or(next.recovered_logs);
+        next.recovered_logs = recovered_logs.filter(|_| next.leader.is_none());
         if record.leader_recovery_state != NO_RECOVERY_CHANGE {
             next.leader_recovery_state = ctx.recovery(record.leader_recovery_state)?;
         }
@@ -197,6 +202,7 @@ impl PartitionRegistration {
             directories: if level.has_directories() { self.directories.to_vec() } else { Vec::new() },
             eligible_leader_replicas: elr_ids(&self.elr),
             last_known_elr: elr_ids(&self.last_known_elr),
+            recovered_logs: self.recovered_logs.as_deref().cloned(),
         }
     }
 }

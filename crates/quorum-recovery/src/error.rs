@@ -60,8 +60,8 @@ pub enum RecoveryError {
     EmptyChoice(String),
     /// No copy has the committed records of all others.
     #[error(
-        "the metadata logs have different histories, probably because a controller was formatted again: {0}. \
-         Choose the right one with --log-from"
+        "the metadata logs have different histories, probably because a controller was formatted again or the quorum \
+         was recovered twice: {0}. Choose the right one with --log-from"
     )]
     Conflict(String),
     /// The chosen log is invalid.

@@ -63,6 +63,10 @@ struct ExportedReplica {
     epoch: Option<i32>,
     #[prost(int64, tag = "6")]
     end: i64,
+    #[prost(int32, repeated, tag = "7")]
+    epochs: Vec<i32>,
+    #[prost(int64, repeated, tag = "8")]
+    epoch_starts: Vec<i64>,
 }
 
 /// Whether the file at `path` begins like an export.
@@ -86,6 +90,8 @@ pub fn write(
         directory: bytes(&log.directory),
         epoch: log.end.epoch.map(LeaderEpoch::get),
         end: log.end.offset.get(),
+        epochs: log.epochs.iter().map(|(epoch, _)| epoch.get()).collect(),
+        epoch_starts: log.epochs.iter().map(|(_, start)| start.get()).collect(),
     };
     let log = log_dir(metadata_dir);
     let files = if survivor.has_metadata() {
@@ -143,6 +149,10 @@ fn to_survivor(exported: ExportedNode, name: String, copy: MetadataLogCopy) -> O
                 epoch: log.epoch.and_then(LeaderEpoch::from_wire),
                 offset: Offset::from_wire(log.end)?,
             },
+            epochs: (log.epochs.into_iter().zip(log.epoch_starts))
+                .map(|(epoch, start)| LeaderEpoch::from_wire(epoch).zip(Offset::from_wire(start)))
+                .collect::<Option<_>>()?,
+            is_copy: false,
         })
     };
     Some(Survivor {

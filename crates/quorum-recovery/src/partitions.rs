@@ -1,8 +1,9 @@
 //! Makes the partitions of surviving metadata agree with the logs on the brokers' disks.
 //!
 //! A follower truncates whatever its leader lacks, and the ISR in the surviving metadata may be stale. So every
-//! partition starts without a leader and with one ISR member, the replica with the most advanced log. The controller
-//! elects it when its broker registers, and the others rejoin the ISR as they catch up.
+//! partition starts without a leader and with one ISR member, the replica with the most advanced log. A broker may
+//! not return with the log that was read here, so the partition also stores the end of each log, and the controller
+//! ranks the replicas again as their brokers register. The others rejoin the ISR as they catch up.
 //!
 //! Invariant: no replica is removed from a partition, and no partition from a topic.
 
@@ -14,13 +15,19 @@ use model::{
     LeaderEpoch, Mutant, NodeId, OFFSETS_TOPIC, Offset, PartitionIndex, TRANSACTIONS_TOPIC, TopicId,
     TopicName, TopicPartition,
 };
-use record_schemas::metadata::{ConfigRecord, MetadataRecord, PartitionRecord, TopicRecord};
+use record_schemas::metadata::{
+    ConfigRecord, MetadataRecord, PartitionRecord, RecoveredLog, RecoveredLogs, TopicRecord,
+};
 
 use crate::error::RecoveryError;
 use crate::survivor::ReplicaLog;
 
 /// A directory with a higher partition index is not restored, because all lower partitions would have to be created.
 const RESTORED_INDEX_MAX: i32 = 100_000;
+
+/// Each new voter adds its own multiple of this, up to half a gap, to the leader epochs. If two recoveries both lead, their records then
+/// have different epochs, so that replication notices where the logs diverge.
+const VOTER_EPOCH_STEP: i32 = 1_000;
 
 /// The findings from comparing the partition logs with the surviving metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,6 +38,8 @@ pub struct PartitionReport {
     pub lost_leader: Vec<TopicPartition>,
     /// Partitions with no replica that is known to be in sync. They wait for a lost broker.
     pub offline: Vec<TopicPartition>,
+    /// Partitions whose latest records were found only in copies of disks. They wait for those brokers.
+    pub only_in_copies: Vec<TopicPartition>,
     /// Topics that exist only on disk, and are restored without their configs.
     pub restored_topics: Vec<TopicName>,
     /// Partitions of known topics that exist only on disk, and are restored.
@@ -43,12 +52,13 @@ pub struct PartitionReport {
 type LogsByPartition<'a> = BTreeMap<(TopicId, PartitionIndex), Vec<&'a ReplicaLog>>;
 
 /// Repairs the partitions among `records`, the snapshot of `image`, and adds those that exist only in `logs`. Topics
-/// that are `known` but not in the image were deleted.
+/// that are `known` but not in the image were deleted. `voter` is the ID of the new voter.
 pub(crate) fn repair_partitions(
     image: &Image,
     logs: &[&ReplicaLog],
     lost: &BTreeSet<NodeId>,
     known: &BTreeSet<TopicId>,
+    voter: i32,
     records: &mut Vec<MetadataRecord>,
 ) -> Result<PartitionReport, RecoveryError> {
     let mut report = PartitionReport::default();
@@ -73,7 +83,6 @@ pub(crate) fn repair_partitions(
     records.extend(missing_partitions(image, &by_partition));
 
     let names: BTreeMap<TopicId, &TopicName> = ids.into_iter().map(|(name, id)| (id, name)).collect();
-    let has_elr = image.feature("eligible.leader.replicas.version").is_some_and(|level| level > 0);
     for record in records {
         let MetadataRecord::Partition(partition) = record else { continue };
         let (id, index) = (partition.topic_id, PartitionIndex::new(partition.partition_id));
@@ -88,15 +97,29 @@ pub(crate) fn repair_partitions(
             _ => {}
         }
         let had_lost_leader = lost.contains(&NodeId::new(partition.leader));
-        if !assign_isr(partition, logs, lost, has_elr) {
+        let recovered = assign_isr(partition, logs, lost);
+        let is_complete = |log: &&ReplicaLog| recovered.rank(log.last_record()) >= recovered.best();
+        if recovered.is_behind {
             report.offline.push(name.clone());
-        } else if had_lost_leader {
+        } else if recovered.best_offset > 0 && logs.iter().copied().filter(is_complete).all(|log| log.is_copy)
+        {
+            report.only_in_copies.push(name.clone());
+        }
+        if had_lost_leader && !recovered.is_behind {
             report.lost_leader.push(name.clone());
         }
-        advance_epochs(partition, disk_epoch)
+        let is_trusted =
+            Mutant::RecoveryElectsCopy.is_planted() || Mutant::RecoveryTrustsLeaders.is_planted();
+        partition.recovered_logs = (!is_trusted).then_some(recovered);
+        advance_epochs(partition, disk_epoch, voter)
             .ok_or_else(|| RecoveryError::Overflow(format!("an epoch of {name}")))?;
     }
-    for names in [&mut report.ahead_of_metadata, &mut report.lost_leader, &mut report.offline] {
+    for names in [
+        &mut report.ahead_of_metadata,
+        &mut report.lost_leader,
+        &mut report.offline,
+        &mut report.only_in_copies,
+    ] {
         names.sort();
     }
     Ok(report)
@@ -161,43 +184,55 @@ fn missing_partitions(image: &Image, logs: &LogsByPartition<'_>) -> Vec<Metadata
     records
 }
 
-/// Leaves one member in the ISR. Returns `false` if that is a lost broker.
+/// Leaves one member in the ISR, and returns the log ends that the replicas are expected to return with.
 fn assign_isr(
     partition: &mut PartitionRecord,
     logs: &[&ReplicaLog],
     lost: &BTreeSet<NodeId>,
-    has_elr: bool,
-) -> bool {
+) -> RecoveredLogs {
     let eligible = eligible_replicas(partition);
+    // An earlier recovery has raised the epoch, but no leader has used it.
+    let epoch = partition.recovered_logs.as_ref().map_or(partition.leader_epoch, |it| it.latest_epoch);
     let preference = |log: &ReplicaLog| partition.replicas.iter().position(|id| *id == log.node.get());
     let mut ranked = logs.to_vec();
     ranked.sort_by_key(|log| (std::cmp::Reverse(log.end), preference(log).unwrap_or(usize::MAX)));
-    let awaited = eligible.iter().copied().find(|id| lost.contains(&NodeId::new(*id)));
-    let best = best_replica(&ranked, &eligible, LeaderEpoch::new(partition.leader_epoch), awaited.is_some());
-    (partition.leader, partition.eligible_leader_replicas, partition.last_known_elr) = (-1, None, None);
-    let Some(best) = best else {
-        partition.isr =
-            awaited.into_iter().chain(eligible.iter().chain(&partition.replicas).copied()).take(1).collect();
-        // The order of election if that broker returns with an empty disk.
-        let order = distinct(
-            partition.isr.iter().chain(&eligible).copied().chain(ranked.iter().map(|log| log.node.get())),
-        );
-        let order = order.into_iter().filter(|id| partition.replicas.contains(id));
-        partition.last_known_elr = has_elr.then(|| order.collect());
-        return awaited.is_none();
+    let is_lost = |id: &i32| lost.contains(&NodeId::new(*id));
+    let awaited: Vec<i32> = eligible.iter().copied().filter(is_lost).collect();
+    let best = best_replica(&ranked, &eligible, LeaderEpoch::new(epoch), !awaited.is_empty());
+    let reference = best.or(ranked.first().copied());
+    let (best_epoch, best_offset) = reference.map_or(RecoveredLogs::EMPTY, ReplicaLog::last_record);
+    let latest_epoch = reference.and_then(|log| log.end.epoch).map_or(epoch, |it| it.get().max(epoch));
+    let is_behind = best.is_none() && !awaited.is_empty();
+    let mut recovered =
+        RecoveredLogs { latest_epoch, best_epoch, best_offset, is_behind, replicas: Vec::new() };
+
+    // The reassignment that moved the partition to these brokers was lost.
+    let is_current = |log: &ReplicaLog| {
+        best.is_some_and(|best| log.end == best.end || log.end.epoch > Some(LeaderEpoch::new(epoch)))
     };
-    let node = best.node.get();
-    // The reassignment that moved the partition there was lost.
-    if !partition.replicas.contains(&node) {
-        partition.replicas.push(node);
-    }
+    let moved = ranked.iter().filter(|log| is_current(log)).map(|log| log.node.get());
+    partition.replicas = distinct(partition.replicas.iter().copied().chain(moved));
+    let log_on = |id: i32| best.into_iter().chain(ranked.iter().copied()).find(|log| log.node.get() == id);
     if !partition.directories.is_empty() {
-        partition.directories.resize(partition.replicas.len(), best.directory);
-        let replicas = partition.replicas.iter().zip(&mut partition.directories);
-        replicas.filter(|(id, _)| **id == node).for_each(|(_, directory)| *directory = best.directory);
+        partition.directories.resize(partition.replicas.len(), DIRECTORY_UNASSIGNED);
+        for (id, directory) in partition.replicas.iter().zip(&mut partition.directories) {
+            *directory = log_on(*id).map_or(*directory, |log| log.directory);
+        }
     }
-    partition.isr = vec![node];
-    true
+    let order = best.map(|log| log.node.get()).into_iter().chain(awaited.iter().chain(&eligible).copied());
+    for broker_id in distinct(order.chain(partition.replicas.iter().copied())) {
+        let (leader_epoch, end_offset) = match log_on(broker_id) {
+            _ if awaited.contains(&broker_id) => recovered.required(),
+            Some(log) => recovered.rank(log.last_record()).min(recovered.best()),
+            // Whatever a lost broker still has is better than an empty log.
+            None if is_lost(&broker_id) => recovered.required().min((-1, 1)),
+            None => RecoveredLogs::EMPTY,
+        };
+        recovered.replicas.push(RecoveredLog { broker_id, leader_epoch, end_offset });
+    }
+    partition.isr = recovered.replicas.iter().take(1).map(|log| log.broker_id).collect();
+    (partition.leader, partition.eligible_leader_replicas, partition.last_known_elr) = (-1, None, None);
+    recovered
 }
 
 /// Returns the log that may lead, of those `ranked` from the most advanced one down. `epoch` is the metadata's.
@@ -216,13 +251,19 @@ fn best_replica<'a>(
     // A log outside the ISR may end with uncommitted records of an earlier leader, and would still rank first.
     let current =
         ranked.iter().find(|log| is_eligible(log) || log.end.epoch >= Some(epoch)).or(ranked.first())?;
-    // Within an epoch, a longer log has every record of a shorter one.
-    let longer = ranked.iter().find(|log| log.end.epoch == current.end.epoch && log.end > current.end);
+    // The log of an ISR member may have been read from an old backup.
+    let longer = ranked.iter().find(|log| log.continues(current));
     Some(longer.unwrap_or(current))
 }
 
 /// Returns the replicas that had every committed record according to the metadata, the leader first.
 fn eligible_replicas(partition: &PartitionRecord) -> Vec<i32> {
+    if let Some(logs) = partition.recovered_logs.as_ref() {
+        let ids = logs.replicas.iter().map(|log| log.broker_id);
+        return ids
+            .filter(|id| partition.replicas.contains(id) && logs.rank_of(*id) >= logs.required())
+            .collect();
+    }
     let leader = Some(partition.leader).filter(|leader| *leader >= 0);
     let elr = partition.eligible_leader_replicas.iter().flatten();
     let mut eligible = distinct(leader.into_iter().chain(partition.isr.iter().chain(elr).copied()));
@@ -239,11 +280,11 @@ fn distinct(ids: impl Iterator<Item = i32>) -> Vec<i32> {
 }
 
 /// Moves both epochs above any that lost metadata or a lost broker can have. Returns `None` on overflow.
-fn advance_epochs(partition: &mut PartitionRecord, disk_epoch: i32) -> Option<()> {
+fn advance_epochs(partition: &mut PartitionRecord, disk_epoch: i32, voter: i32) -> Option<()> {
     let advance = |epoch: i32| epoch.checked_add(2 * PARTITION_EPOCH_GAP).map(|it| it - PARTITION_EPOCH_GAP);
     partition.leader_epoch = match Mutant::RecoveryReusesEpochs.is_planted() {
         true => partition.leader_epoch + 1,
-        false => advance(partition.leader_epoch.max(disk_epoch))?,
+        false => advance(partition.leader_epoch.max(disk_epoch))? + voter % 50 * VOTER_EPOCH_STEP,
     };
     partition.partition_epoch = advance(partition.partition_epoch)?;
     Some(())

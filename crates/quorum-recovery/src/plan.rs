@@ -72,7 +72,8 @@ impl RecoveryPlan {
         let logs: Vec<_> = survivors.iter().flat_map(|survivor| &survivor.replicas).collect();
         let mut records = surviving.to_records();
         let known = known_topics(&source.copy, survivors);
-        let partitions = repair_partitions(&surviving, &logs, &lost, &known, &mut records)?;
+        let voter = options.voters.0.keys().next().map_or(0, |id| id.get());
+        let partitions = repair_partitions(&surviving, &logs, &lost, &known, voter, &mut records)?;
         for record in &mut records {
             if let MetadataRecord::RegisterBroker(broker) = record {
                 broker.fenced = true;

@@ -7,8 +7,9 @@ use disk::Disk;
 use log::checkpoint::{self, CLEANER_OFFSET, RECOVERY_POINT};
 use log::dirs::identity::{MetaProperties, check_properties};
 use log::dirs::log_dir::DirName;
+use log::epochs::LeaderEpochCache;
 use log::{LogEnd, partition_metadata};
-use model::{ClusterId, DirectoryId, NodeId, Offset, TopicId, TopicPartition};
+use model::{ClusterId, DirectoryId, LeaderEpoch, NodeId, Offset, TopicId, TopicPartition};
 use quorum::recovery::MetadataLogCopy;
 
 use crate::error::RecoveryError;
@@ -62,6 +63,29 @@ pub struct ReplicaLog {
     pub topic_id: Option<TopicId>,
     /// The end of the log.
     pub end: LogEnd,
+    /// The checkpointed leader epochs, each with its start offset.
+    pub epochs: Vec<(LeaderEpoch, Offset)>,
+    /// Whether it was read without its node's configuration, so that the broker may not start with it.
+    pub is_copy: bool,
+}
+
+impl ReplicaLog {
+    /// Returns the epoch of the last record and the end offset, as the broker reports them when it registers.
+    pub(crate) fn last_record(&self) -> (i32, i64) {
+        // A leader's latest epoch may have no records, which does not put it ahead of its followers.
+        let is_unused = self.end.epoch.is_some_and(|epoch| self.epochs.contains(&(epoch, self.end.offset)));
+        let before = self.epochs.iter().rfind(|(_, start)| is_unused && *start < self.end.offset);
+        let epoch =
+            before.map(|(epoch, _)| *epoch).or(self.end.epoch).filter(|_| self.end.offset > Offset::ZERO);
+        (epoch.map_or(-1, LeaderEpoch::get), self.end.offset.get())
+    }
+
+    /// Whether this log is ahead of `other`, and has all of its records.
+    pub(crate) fn continues(&self, other: &Self) -> bool {
+        let next = self.epochs.iter().find(|(epoch, _)| Some(*epoch) > other.end.epoch);
+        let is_prefix = next.is_some_and(|(_, start)| *start >= other.end.offset);
+        self.end > other.end && (self.end.epoch == other.end.epoch || is_prefix)
+    }
 }
 
 impl Survivor {
@@ -99,6 +123,7 @@ impl Survivor {
         for (dir, properties) in &formatted {
             survivor.read_log_dir(disk, dir, properties.directory, progress);
         }
+        survivor.replicas.iter_mut().for_each(|log| log.is_copy = source.node.is_none());
         survivor.is_complete = has_all_dirs && survivor.problems.is_empty();
         Ok(survivor)
     }
@@ -123,7 +148,17 @@ impl Survivor {
             let path = dir.join(&entry.name);
             match read_log(disk, &path, synced.unwrap_or_default()) {
                 Ok((topic_id, end)) => {
-                    self.replicas.push(ReplicaLog { node: self.node, directory, partition, topic_id, end });
+                    let epochs = LeaderEpochCache::load(disk, &path).unwrap_or_default().iter().collect();
+                    let (node, is_copy) = (self.node, false);
+                    self.replicas.push(ReplicaLog {
+                        node,
+                        directory,
+                        partition,
+                        topic_id,
+                        end,
+                        epochs,
+                        is_copy,
+                    });
                 }
                 Err(error) => self.problems.push(format!("cannot read {}: {error}", path.display())),
             }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use disk::{Disk, MemDisk, OpenMode, write_atomically};
 use log::dirs::identity::{META_PROPERTIES, MetaProperties};
+use log::epochs::LeaderEpochCache;
 use log::partition_metadata;
 use metadata::{ConfigResource, Image};
 use model::{DirectoryId, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, Uuid};
@@ -96,8 +97,20 @@ impl TestNode {
         self
     }
 
+    /// Writes the leader epoch checkpoint of `orders-0`.
+    fn with_epochs(self, starts: &[(i32, i64)]) -> Self {
+        let mut epochs = LeaderEpochCache::default();
+        starts.iter().for_each(|&(epoch, start)| epochs.assign(LeaderEpoch::new(epoch), Offset::new(start)));
+        epochs.persist(self.1.as_ref(), &Path::new(DIR).join("orders-0")).expect("memory");
+        self
+    }
+
     fn read(&self) -> Survivor {
-        let (name, node, dir) = (format!("node {}", self.0), Some(NodeId::new(self.0)), PathBuf::from(DIR));
+        self.read_as(Some(NodeId::new(self.0)))
+    }
+
+    fn read_as(&self, node: Option<NodeId>) -> Survivor {
+        let (name, dir) = (format!("node {}", self.0), PathBuf::from(DIR));
         let dirs = NodeDirs { name, node, metadata_dir: dir.clone(), dirs: vec![dir] };
         Survivor::read(self.1.as_ref(), &dirs, &|| ()).expect("reads")
     }
@@ -143,26 +156,71 @@ fn check(isr: &[i32], logs: &[(i32, i32, i64)], expected: &str) {
 #[test]
 fn only_the_most_advanced_replica_can_be_elected() {
     // Equal logs: the preferred replica.
-    check(&[2, 1, 3], &[(3, 5, 10), (2, 5, 10), (1, 5, 10)], "replicas=1,2,3 isr=1 epoch=100005");
+    check(&[2, 1, 3], &[(3, 5, 10), (2, 5, 10), (1, 5, 10)], "replicas=1,2,3 isr=1 epoch=101005");
     // The ISR shrank in the lost metadata.
-    check(&[2, 1, 3], &[(1, 5, 4), (2, 5, 10), (3, 5, 9)], "replicas=1,2,3 isr=2 epoch=100005");
+    check(&[2, 1, 3], &[(1, 5, 4), (2, 5, 10), (3, 5, 9)], "replicas=1,2,3 isr=2 epoch=101005");
     // The leader lost its tail with the power.
-    check(&[1], &[(1, 4, 4), (2, 4, 10)], "replicas=1,2,3 isr=2 epoch=100005");
+    check(&[1], &[(1, 4, 4), (2, 4, 10)], "replicas=1,2,3 isr=2 epoch=101005");
     // A replica outside the known ISR was elected, and the old leader has a longer, uncommitted tail.
-    check(&[1], &[(1, 5, 30), (3, 8, 12)], "replicas=1,2,3 isr=3 epoch=100008");
+    check(&[1], &[(1, 5, 30), (3, 8, 12)], "replicas=1,2,3 isr=3 epoch=101008");
     // The partition was moved.
-    check(&[1, 2], &[(1, 5, 10), (4, 7, 20)], "replicas=1,2,3,4 isr=4 epoch=100007");
+    check(&[1, 2], &[(1, 5, 10), (4, 7, 20)], "replicas=1,2,3,4 isr=4 epoch=101007");
     // A deposed leader's uncommitted records have a later epoch than the committed ones.
-    check(&[1, 3], &[(2, 4, 6), (3, 3, 10)], "replicas=1,2,3 isr=3 epoch=100005");
+    check(&[1, 3], &[(2, 4, 6), (3, 3, 10)], "replicas=1,2,3 isr=3 epoch=101005");
     // A replica that was moved away long ago.
-    check(&[1], &[(1, 5, 10), (4, 2, 99)], "replicas=1,2,3 isr=1 epoch=100005");
+    check(&[1], &[(1, 5, 10), (4, 2, 99)], "replicas=1,2,3 isr=1 epoch=101005");
 }
 
 #[test]
 fn stale_replica_does_not_replace_a_lost_isr() {
-    check(&[3, 2], &[(1, 2, 10)], "replicas=1,2,3 isr=3 epoch=100005 offline");
-    check(&[3, 2], &[(1, 5, 10)], "replicas=1,2,3 isr=3 epoch=100005 offline");
-    check(&[3, 2], &[(1, 6, 10)], "replicas=1,2,3 isr=1 epoch=100006");
+    check(&[3, 2], &[(1, 2, 10)], "replicas=1,2,3 isr=3 epoch=101005 offline");
+    check(&[3, 2], &[(1, 5, 10)], "replicas=1,2,3 isr=3 epoch=101005 offline");
+    check(&[3, 2], &[(1, 6, 10)], "replicas=1,2,3 isr=1 epoch=101006");
+}
+
+/// A node with `end` records of `epoch` in `orders-0`, whose ISR is `isr`.
+fn replica(id: i32, isr: &[i32], epoch: i32, end: i64) -> TestNode {
+    TestNode::new(id).with_metadata(50, &cluster(isr)).with_log("orders-0", ORDERS, epoch, end)
+}
+
+/// Plans from node 1 and `copies`, and returns the log ends that are expected of the replicas of `orders-0`.
+fn expected_ends(survivor: &TestNode, copies: &[TestNode]) -> String {
+    let survivors: Vec<_> =
+        [survivor.read()].into_iter().chain(copies.iter().map(|it| it.read_as(None))).collect();
+    let plan = RecoveryPlan::new(&survivors, &options(&[2, 3, 4])).expect("plans");
+    let image = replay(plan.records.iter()).expect("replays");
+    let partition = image.partition(Uuid::from_u128(ORDERS), PartitionIndex::new(0)).expect("exists");
+    let logs = partition.recovered_logs.iter().flat_map(|it| &it.replicas);
+    let ends = logs.map(|log| format!("{}={}:{}", log.broker_id, log.leader_epoch, log.end_offset));
+    let warning = plan.partitions.only_in_copies.iter().map(|_| "only in copies".to_owned());
+    ends.chain(warning).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn expected_log_ends_are_stored_and_records_that_only_copies_have_are_reported() {
+    let isr = &[3, 2, 1];
+    let survivor = replica(1, isr, 4, 10).with_epochs(&[(4, 0)]);
+    assert_eq!(expected_ends(&survivor, &[replica(3, isr, 4, 12)]), "3=4:12 2=4:12 1=4:10 only in copies");
+    // The leader has written nothing in its epoch.
+    let leader = replica(3, isr, 4, 10).with_epochs(&[(4, 0), (5, 10)]);
+    assert_eq!(expected_ends(&survivor, &[leader, replica(2, isr, 4, 7)]), "3=4:10 2=4:7 1=4:10");
+    // The whole ISR is lost, or a replica outside it.
+    assert_eq!(expected_ends(&replica(1, &[3], 4, 10), &[]), "3=4:11 1=4:10 2=-1:1");
+}
+
+#[test]
+fn old_backup_of_the_leader_does_not_outrank_a_replica_that_continues_it() {
+    let survivor = replica(1, &[3], 4, 90).with_epochs(&[(2, 0), (4, 20)]);
+    assert_eq!(expected_ends(&survivor, &[replica(3, &[3], 2, 10)]), "1=4:90 3=2:10 2=-1:1");
+    // From offset 20 on, the survivor has other records than the leader.
+    assert_eq!(expected_ends(&survivor, &[replica(3, &[3], 2, 30)]), "3=2:30 1=2:0 2=-1:1 only in copies");
+}
+
+#[test]
+fn second_recovery_prefers_a_disk_that_the_first_did_not_see() {
+    let nodes = [replica(1, &[1, 2], 5, 30), replica(3, &[1, 2], 7, 12)];
+    plan(&nodes[..1]).0.install(nodes[0].1.as_ref(), Path::new(DIR)).expect("installs");
+    assert_eq!(describe(&plan(&nodes).1, "orders", 0), "replicas=1,2,3 isr=3 epoch=202005");
 }
 
 #[test]
@@ -188,9 +246,9 @@ fn topics_and_partitions_that_exist_only_on_disk_are_restored_without_retention(
         TestNode::new(4).with_metadata(40, &older).with_log("deleted-0", 700, 0, 5),
     ];
     let (plan, image) = plan(&nodes);
-    assert_eq!(describe(&image, "new", 2), "replicas=2,3 isr=3 epoch=100001");
-    assert_eq!(describe(&image, "new", 1), "replicas=3,2 isr=3 epoch=100000");
-    assert_eq!(describe(&image, "orders", 2), "replicas=2 isr=2 epoch=100000");
+    assert_eq!(describe(&image, "new", 2), "replicas=2,3 isr=3 epoch=101001");
+    assert_eq!(describe(&image, "new", 1), "replicas=3,2 isr=3 epoch=101000");
+    assert_eq!(describe(&image, "orders", 2), "replicas=2 isr=2 epoch=101000");
     let counts: Vec<_> = image.topics().map(|topic| (topic.name.as_str(), topic.partition_count())).collect();
     assert_eq!(counts, [("new", 3), ("orders", 3)]);
     let configs = image.configs(&ConfigResource::topic("new")).expect("it has configs");
@@ -208,7 +266,7 @@ fn second_recovery_keeps_the_result_of_the_first() {
     ];
     plan(&nodes).0.install(nodes[0].1.as_ref(), Path::new(DIR)).expect("installs");
     let (plan, image) = plan(&nodes);
-    assert_eq!(describe(&image, "orders", 0), "replicas=1,2,3 isr=2 epoch=200006");
+    assert_eq!(describe(&image, "orders", 0), "replicas=1,2,3 isr=2 epoch=202006");
     assert_eq!((plan.chosen, plan.position.end_offset.get()), (0, 2_000_000_000_000));
 }
 
@@ -233,6 +291,7 @@ fn incomplete_or_contradictory_sources_are_rejected() {
 #[test]
 fn export_round_trips_and_any_truncation_is_detected() {
     let node = TestNode::new(2).with_metadata(50, &cluster(&[1])).with_log("orders-0", ORDERS, 5, 4);
+    let node = node.with_epochs(&[(5, 0)]);
     let (disk, path, original) = (node.1.as_ref(), Path::new("/node2.export"), node.read());
     export::write(disk, &original, Path::new(DIR), path).expect("writes");
     let read = export::read(disk, path).expect("reads");

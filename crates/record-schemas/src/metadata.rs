@@ -25,6 +25,38 @@ use model::Uuid;
 
 include!("generated/metadata.rs");
 
+impl RecoveredLogs {
+    /// The epoch of the last record and the end offset of a log that never had a record.
+    pub const EMPTY: (i32, i64) = (-1, 0);
+
+    /// Returns the end of the best log that the recovery read.
+    pub fn best(&self) -> (i32, i64) {
+        (self.best_epoch, self.best_offset)
+    }
+
+    /// Returns the lowest rank of a log that has every committed record.
+    pub fn required(&self) -> (i32, i64) {
+        (self.best_epoch, self.best_offset.saturating_add(self.is_behind.into()))
+    }
+
+    /// Returns the rank of a log whose last record and end offset are `end`. The highest one leads.
+    pub fn rank(&self, end: (i32, i64)) -> (i32, i64) {
+        // The log of a deposed leader has a later epoch, but uncommitted records in place of committed ones.
+        let is_deposed = self.best_epoch < end.0 && end.0 < self.latest_epoch;
+        match end {
+            (_, 0) => Self::EMPTY,
+            _ if is_deposed && self.best_offset > 0 && !self.is_behind => (self.best_epoch, 0),
+            _ => end,
+        }
+    }
+
+    /// Returns the rank of the replica on `broker`.
+    pub fn rank_of(&self, broker: i32) -> (i32, i64) {
+        let log = self.replicas.iter().find(|log| log.broker_id == broker);
+        log.map_or(Self::EMPTY, |log| (log.leader_epoch, log.end_offset))
+    }
+}
+
 /// The only version of the frame.
 const FRAME_VERSION: u32 = 1;
 

@@ -3,28 +3,44 @@
 //! ```text
 //! BrokerRegistration     tags { is complete bool | (topic | partitions { i32 }) up to the field's end }
 //!                        tags { previous broker epoch i64 | damaged logs, encoded as in the line above }
+//!                        tags { (topic | topic id | logs { partition i32 | epoch i32 | end offset i64 }) up to the end }
 //! AssignReplicasToDirs   directories { topics { partitions { index | tags { has records } } } }
 //! ```
 //!
 //! The metadata lists the replicas that a broker should have, but only its disks show which ones it has. An empty log
 //! that replaces a missing one must not become leader, so the broker reports its logs before it creates any.
 
-use bytes::Bytes;
-use model::{BrokerEpoch, PartitionIndex, TopicPartition};
+use bytes::{Buf, Bytes};
+use model::{BrokerEpoch, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
 
 use crate::codec::{Format, Value};
 use crate::messages::assign_replicas_to_dirs_request::PartitionData;
-use crate::messages::{BrokerRegistrationRequest, StrBytes, text};
+use crate::messages::{BrokerRegistrationRequest, StrBytes, WireUuid, from_wire_uuid, text, to_wire_uuid};
 
 /// Far above Kafka's own tags, which start at 0.
 const TAG: i32 = 0x4b49;
 const DAMAGE_TAG: i32 = 0x4b4a;
+const ENDS_TAG: i32 = 0x4b4b;
 
 /// The logs that a broker found when it started.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inventory {
     logs: Bytes,
     damage: Option<Bytes>,
+    ends: Option<Bytes>,
+}
+
+/// The end of one log of a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReportedLogEnd {
+    /// The partition.
+    pub partition: PartitionIndex,
+    /// The topic ID, which a log without records may lack.
+    pub topic_id: Option<TopicId>,
+    /// The epoch of the last record, or the latest epoch if no record is left.
+    pub epoch: Option<LeaderEpoch>,
+    /// The log end offset.
+    pub offset: Offset,
 }
 
 /// Whether the broker could read all its log directories.
@@ -39,7 +55,11 @@ pub enum Coverage {
 impl Inventory {
     /// Encodes `logs`. The result is smallest if they are sorted by topic.
     pub fn new(logs: &[&TopicPartition], coverage: Coverage) -> Self {
-        Self { logs: write_logs(vec![u8::from(coverage == Coverage::Complete)], logs), damage: None }
+        Self {
+            logs: write_logs(vec![u8::from(coverage == Coverage::Complete)], logs),
+            damage: None,
+            ends: None,
+        }
     }
 
     /// Reports that only the `damaged` logs lost records since the broker ran with `previous_epoch`.
@@ -50,10 +70,31 @@ impl Inventory {
         Self { damage: Some(write_logs(previous_epoch.get().to_be_bytes().to_vec(), damaged)), ..self }
     }
 
+    /// Reports the ends of the logs that could be opened. The result is smallest if they are sorted by topic.
+    pub fn with_ends(self, ends: &[(&TopicName, ReportedLogEnd)]) -> Self {
+        let mut field = Vec::new();
+        for logs in ends.chunk_by(|one, other| (one.0, one.1.topic_id) == (other.0, other.1.topic_id)) {
+            let (topic, id) =
+                (text(logs[0].0.as_str()), to_wire_uuid(logs[0].1.topic_id.unwrap_or_default()));
+            let mut packed = Vec::new();
+            for (_, log) in logs {
+                packed.extend(log.partition.get().to_be_bytes());
+                packed.extend(log.epoch.map_or(-1, LeaderEpoch::get).to_be_bytes());
+                packed.extend(log.offset.get().to_be_bytes());
+            }
+            (topic.write(&mut field, Format::TAGGED))
+                .and_then(|()| id.write(&mut field, Format::TAGGED))
+                .and_then(|()| Bytes::from(packed).write(&mut field, Format::TAGGED))
+                .expect("names and lists are far below 4 GiB");
+        }
+        Self { ends: Some(field.into()), ..self }
+    }
+
     /// Adds the inventory to `request`.
     pub fn add_to(&self, mut request: BrokerRegistrationRequest) -> BrokerRegistrationRequest {
         request.unknown_tagged_fields.insert(TAG, self.logs.clone());
         request.unknown_tagged_fields.extend(self.damage.clone().map(|field| (DAMAGE_TAG, field)));
+        request.unknown_tagged_fields.extend(self.ends.clone().map(|field| (ENDS_TAG, field)));
         request
     }
 }
@@ -76,6 +117,29 @@ pub fn read_damage(
     let epoch = i64::read(&mut field, Format::TAGGED).ok()?;
     read_logs(field, each)?;
     BrokerEpoch::from_wire(epoch)
+}
+
+/// Calls `each` for every log end that a registration reports. Returns `None` if the report is missing or invalid.
+pub fn read_ends(
+    request: &BrokerRegistrationRequest,
+    mut each: impl FnMut(&str, ReportedLogEnd),
+) -> Option<()> {
+    let mut field = request.unknown_tagged_fields.get(&ENDS_TAG)?.clone();
+    while !field.is_empty() {
+        let topic = StrBytes::read(&mut field, Format::TAGGED).ok()?;
+        let id = from_wire_uuid(WireUuid::read(&mut field, Format::TAGGED).ok()?);
+        let mut packed = Bytes::read(&mut field, Format::TAGGED).ok()?;
+        while !packed.is_empty() {
+            let partition = PartitionIndex::from_wire(packed.try_get_i32().ok()?)?;
+            let epoch = LeaderEpoch::from_wire(packed.try_get_i32().ok()?);
+            let offset = Offset::from_wire(packed.try_get_i64().ok()?)?;
+            each(
+                &topic,
+                ReportedLogEnd { partition, topic_id: (!id.is_zero()).then_some(id), epoch, offset },
+            );
+        }
+    }
+    Some(())
 }
 
 fn write_logs(mut field: Vec<u8>, logs: &[&TopicPartition]) -> Bytes {
@@ -145,7 +209,7 @@ mod tests {
         let whole = of(&[("orders", 0), ("orders", 7)], Coverage::Complete).logs;
         for length in (0..whole.len()).filter(|&length| length != 1) {
             assert_eq!(
-                round_trip(&Inventory { logs: whole.slice(..length), damage: None }),
+                round_trip(&Inventory { logs: whole.slice(..length), damage: None, ends: None }),
                 None,
                 "{length} bytes"
             );

@@ -99,6 +99,45 @@ fn stale_backup_loses_no_topic_and_no_record() -> Result<()> {
 }
 
 #[test]
+fn brokers_that_return_with_less_than_their_copies_do_not_lead() -> Result<()> {
+    let mut shell = DocShell::new()?;
+    shell.format(1, "--standalone")?;
+    (2..=3).try_for_each(|node| shell.format(node, "--no-initial-controllers"))?;
+    shell.run_command("kastle topics create orders --replica-assignment 3:2:1")?;
+    shell.run_command(
+        "echo a | kastle produce orders && cp -r data3 old3 && echo b | kastle produce orders",
+    )?;
+    (1..=3).try_for_each(|job| shell.run_command(&format!("kill -9 %{job}")).map(drop))?;
+    shell.run_command(&format!("mv data2 copy2 && mv data3 copy3 && {RECOVER} copy2 copy3 --yes"))?;
+
+    // Node 1 starts without its broker role, so that the others register first.
+    let combined = fs::read_to_string(shell.config(1))?;
+    let listener = format!("PLAINTEXT://{},", shell.address("19092"));
+    fs::write(shell.config(1), combined.replace("broker,controller", "controller").replace(&listener, ""))?;
+    shell.run_command("kastle start node1.properties &")?;
+    shell.run_command("mv old3 data3")?;
+    shell.run_command("kastle start node3.properties &")?;
+    shell.format(2, "--no-initial-controllers")?;
+    shell.run_command("kill %4")?;
+    fs::write(shell.config(1), combined)?;
+    shell.run_command("kastle start node1.properties &")?;
+    await_output(&mut shell, &format!("kastle consume orders {READ}"), "a\nb\n")
+}
+
+#[test]
+fn voter_changes_are_rejected_while_the_quorum_is_static() -> Result<()> {
+    let mut shell = DocShell::new()?;
+    separate_roles(&shell)?;
+    (1..=2).try_for_each(|node| shell.format(node, ""))?;
+    for change in ["remove 1 --yes", "remove 7", "add 1", "add 2 --dry-run", "replace 1 --yes"] {
+        let command = format!("kastle quorum {change} -b {}", shell.address("29092"));
+        let message = failure(&mut shell, &command);
+        assert!(message.contains("are static") && message.contains("kraft.version=1"), "{message}");
+    }
+    Ok(())
+}
+
+#[test]
 fn running_controllers_prevent_a_recovery_and_old_voters_rejoin_after_one() -> Result<()> {
     let mut shell = DocShell::new()?;
     shell.format(1, "--standalone")?;

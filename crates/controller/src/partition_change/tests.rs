@@ -60,6 +60,7 @@ fn decide(before: &str, target: &str) -> String {
             LeaderRecoveryState::Recovered
         },
         leader_epoch: LeaderEpoch::new(5),
+        recovered_logs: None,
         partition_epoch: PartitionEpoch::new(9),
     };
     let rules = PartitionChangeConfig {

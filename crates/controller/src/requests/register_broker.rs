@@ -16,6 +16,8 @@
 //! first. This is narrower than "its session has not expired", so a node that was killed together with the
 //! controller can return immediately.
 
+mod recovered;
+
 use std::collections::BTreeSet;
 
 use metadata::BrokerRegistration;
@@ -137,7 +139,9 @@ pub fn decide(
         None => {
             let lost_tails = lost_tails(view, existing, request);
             record.broker_epoch = view.next_offset.get();
-            remove_incarnation(view, node, &lost_tails, &missing_logs(view, node, request), &mut records);
+            let missing = missing_logs(view, node, request);
+            remove_incarnation(view, node, &lost_tails, &missing, &mut records);
+            recovered::rank_replicas(view, node, request, &missing, &mut records);
             set_cause(&mut records, ChangeCause::BrokerRestarted, Some(node));
         }
     }

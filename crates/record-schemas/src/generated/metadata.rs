@@ -354,6 +354,8 @@ pub struct PartitionRecord {
     pub eligible_leader_replicas: Option<Vec<i32>>,
     /// In versions 2 and later, tag 2, default null.
     pub last_known_elr: Option<Vec<i32>>,
+    /// In every version, tag 9003, default null.
+    pub recovered_logs: Option<RecoveredLogs>,
 }
 
 impl Default for PartitionRecord {
@@ -372,6 +374,7 @@ impl Default for PartitionRecord {
             directories: Vec::new(),
             eligible_leader_replicas: None,
             last_known_elr: None,
+            recovered_logs: None,
         }
     }
 }
@@ -418,6 +421,9 @@ impl Wire for PartitionRecord {
         } else if self.last_known_elr.is_some() {
             return Err(form.missing_field("PartitionRecord", "last_known_elr"));
         }
+        if self.recovered_logs.is_some() {
+            tags.put(9003, &self.recovered_logs, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -436,12 +442,14 @@ impl Wire for PartitionRecord {
             leader_recovery_state: 0,
             eligible_leader_replicas: None,
             last_known_elr: None,
+            recovered_logs: None,
         };
         reader.tags(form, |tag, reader| {
             match tag {
                 0 => record.leader_recovery_state = Wire::get(form, reader)?,
                 1 if form.version >= 2 => record.eligible_leader_replicas = Wire::get(form, reader)?,
                 2 if form.version >= 2 => record.last_known_elr = Wire::get(form, reader)?,
+                9003 => record.recovered_logs = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -468,6 +476,120 @@ impl Arbitrary for PartitionRecord {
             directories: if form.version >= 1 { Arbitrary::arbitrary(form, random) } else { Vec::new() },
             eligible_leader_replicas: if form.version >= 2 { Arbitrary::arbitrary(form, random) } else { None },
             last_known_elr: if form.version >= 2 { Arbitrary::arbitrary(form, random) } else { None },
+            recovered_logs: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(serde::Serialize)]
+pub struct RecoveredLogs {
+    /// In every version.
+    pub latest_epoch: i32,
+    /// In every version.
+    pub best_epoch: i32,
+    /// In every version.
+    pub best_offset: i64,
+    /// In every version.
+    pub is_behind: bool,
+    /// In every version.
+    pub replicas: Vec<RecoveredLog>,
+}
+
+impl Wire for RecoveredLogs {
+    const SIZE_MIN: usize = <i32 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <Vec<RecoveredLog> as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.latest_epoch.put(form, out)?;
+        self.best_epoch.put(form, out)?;
+        self.best_offset.put(form, out)?;
+        self.is_behind.put(form, out)?;
+        self.replicas.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            latest_epoch: Wire::get(form, reader)?,
+            best_epoch: Wire::get(form, reader)?,
+            best_offset: Wire::get(form, reader)?,
+            is_behind: Wire::get(form, reader)?,
+            replicas: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl Wire for Option<RecoveredLogs> {
+    const SIZE_MIN: usize = 1;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        put_varint(u32::from(self.is_some()), out);
+        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        if reader.varint()? == 0 { Ok(None) } else { RecoveredLogs::get(form, reader).map(Some) }
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for RecoveredLogs {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            latest_epoch: Arbitrary::arbitrary(form, random),
+            best_epoch: Arbitrary::arbitrary(form, random),
+            best_offset: Arbitrary::arbitrary(form, random),
+            is_behind: Arbitrary::arbitrary(form, random),
+            replicas: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(serde::Serialize)]
+pub struct RecoveredLog {
+    /// In every version.
+    pub broker_id: i32,
+    /// In every version.
+    pub leader_epoch: i32,
+    /// In every version.
+    pub end_offset: i64,
+}
+
+impl Wire for RecoveredLog {
+    const SIZE_MIN: usize = <i32 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.broker_id.put(form, out)?;
+        self.leader_epoch.put(form, out)?;
+        self.end_offset.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            broker_id: Wire::get(form, reader)?,
+            leader_epoch: Wire::get(form, reader)?,
+            end_offset: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for RecoveredLog {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            broker_id: Arbitrary::arbitrary(form, random),
+            leader_epoch: Arbitrary::arbitrary(form, random),
+            end_offset: Arbitrary::arbitrary(form, random),
         }
     }
 }
@@ -569,6 +691,8 @@ pub struct PartitionChangeRecord {
     pub cause: i8,
     /// In every version, tag 9001, default -1.
     pub cause_broker: i32,
+    /// In every version, tag 9003, default null.
+    pub recovered_logs: Option<RecoveredLogs>,
 }
 
 impl Default for PartitionChangeRecord {
@@ -587,6 +711,7 @@ impl Default for PartitionChangeRecord {
             last_known_elr: None,
             cause: 0,
             cause_broker: -1,
+            recovered_logs: None,
         }
     }
 }
@@ -649,6 +774,9 @@ impl Wire for PartitionChangeRecord {
         if self.cause_broker != -1 {
             tags.put(9001, &self.cause_broker, form)?;
         }
+        if self.recovered_logs.is_some() {
+            tags.put(9003, &self.recovered_logs, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -667,6 +795,7 @@ impl Wire for PartitionChangeRecord {
             directories: None,
             cause: 0,
             cause_broker: -1,
+            recovered_logs: None,
         };
         reader.tags(form, |tag, reader| {
             match tag {
@@ -681,6 +810,7 @@ impl Wire for PartitionChangeRecord {
                 8 if form.version >= 1 => record.directories = Wire::get(form, reader)?,
                 9000 => record.cause = Wire::get(form, reader)?,
                 9001 => record.cause_broker = Wire::get(form, reader)?,
+                9003 => record.recovered_logs = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -707,6 +837,7 @@ impl Arbitrary for PartitionChangeRecord {
             last_known_elr: if form.version >= 2 { Arbitrary::arbitrary(form, random) } else { None },
             cause: Arbitrary::arbitrary(form, random),
             cause_broker: Arbitrary::arbitrary(form, random),
+            recovered_logs: Arbitrary::arbitrary(form, random),
         }
     }
 }

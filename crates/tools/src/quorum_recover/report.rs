@@ -73,6 +73,7 @@ impl RecoveryReport<'_> {
             ahead_of_metadata,
             lost_leader,
             offline,
+            only_in_copies,
             restored_topics,
             restored_partitions,
             ..
@@ -100,6 +101,11 @@ impl RecoveryReport<'_> {
             listed(
                 "Partitions that stay offline until a lost broker starts, because no in-sync replica survived",
                 offline,
+            ),
+            listed(
+                "Partitions whose latest records are only in a log directory that was given as a source. They stay \
+                 offline until that broker starts, and lose those records unless it starts with that directory",
+                only_in_copies,
             ),
             listed(
                 "Topics restored from disk, with unlimited retention and no other configs",
@@ -175,6 +181,7 @@ impl RecoveryReport<'_> {
             "partitionsAheadOfMetadata": texts(&partitions.ahead_of_metadata),
             "partitionsWithLostLeader": texts(&partitions.lost_leader),
             "offlinePartitions": texts(&partitions.offline),
+            "partitionsOnlyInCopies": texts(&partitions.only_in_copies),
             "restoredTopics": texts(&partitions.restored_topics),
             "restoredPartitions": texts(&partitions.restored_partitions),
             "strayLogs": self.stray_logs(),

@@ -105,6 +105,7 @@ fn partition(args: &LineArgs<'_>) -> PartitionRecord {
         directories: args.ids("dirs").unwrap_or_default(),
         eligible_leader_replicas: args.list("elr"),
         last_known_elr: args.list("last"),
+        recovered_logs: None,
     }
 }
 
