@@ -5,10 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use config::SchemaRegistryConfig;
+use net::addresses::first_success;
+use net::http::RESEND_DELAY;
+use net::{Network, TcpNetwork};
 use record_formats::{Decoded, Reference, Schema};
 use reqwest::{StatusCode, Url};
 use serde::Deserialize;
@@ -105,20 +109,14 @@ impl Decoder {
         if let Some(schema) = self.cache().get(id) {
             return schema;
         }
-        let fetching = async {
-            let client = match &mut *client {
-                Some(client) => client,
-                none => none.insert(new_client(registry).map_err(|error| unusable(&*error))?),
-            };
-            Fetch { client, registry, bytes: 0 }.schema(id).await
-        };
         let unresponsive =
             || FetchError::Registry(format!("the registry did not respond in {FETCH_TIMEOUT:?}"));
-        let fetched = timeout(FETCH_TIMEOUT, fetching).await.unwrap_or_else(|_| Err(unresponsive()));
-        if matches!(fetched, Err(FetchError::Registry(_))) {
-            // The next attempt reads the truststore again.
-            *client = None;
-        }
+        let fetched = timeout(FETCH_TIMEOUT, fetch_from_any(registry, client.take(), id)).await;
+        // After a failure of the registry, the next attempt reads the truststore again.
+        let fetched = fetched.unwrap_or_else(|_| Err(unresponsive())).and_then(|(responsive, fetched)| {
+            *client = Some(responsive);
+            fetched
+        });
         self.cache().insert(id, fetched)
     }
 }
@@ -159,13 +157,60 @@ impl Cache {
     }
 }
 
-fn new_client(registry: &SchemaRegistryConfig) -> Result<reqwest::Client, Box<dyn Error + Send + Sync>> {
-    let builder = reqwest::Client::builder()
+/// The result of a fetch, and the client that got it.
+type Fetched = (reqwest::Client, Result<(Schema, usize), FetchError>);
+
+/// Fetches a schema with the `last` client that worked, or else from the first address of the registry that responds.
+async fn fetch_from_any(
+    registry: &SchemaRegistryConfig,
+    last: Option<reqwest::Client>,
+    id: u32,
+) -> Result<Fetched, FetchError> {
+    let url = Url::parse(&registry.url).map_err(|error| unusable(&error))?;
+    let addresses = match (url.domain(), url.port_or_known_default()) {
+        (Some(host), Some(port)) => TcpNetwork.resolve(host, port).await.unwrap_or_default(),
+        _ => Vec::new(),
+    };
+    if addresses.len() <= 1 {
+        return fetch_from(registry, last, None, id).await;
+    }
+    let mut attempts = Vec::from_iter(last.map(|last| fetch_from(registry, Some(last), None, id)));
+    for address in addresses {
+        attempts.push(fetch_from(registry, None, url.domain().map(|host| (host, address)), id));
+    }
+    first_success(attempts, RESEND_DELAY).await.map_err(|mut errors| errors.swap_remove(0))
+}
+
+/// Fetches a schema with `client`, or with a new one. Fails only if the registry is unusable.
+async fn fetch_from(
+    registry: &SchemaRegistryConfig,
+    client: Option<reqwest::Client>,
+    address: Option<(&str, SocketAddr)>,
+    id: u32,
+) -> Result<Fetched, FetchError> {
+    let client =
+        client.map_or_else(|| new_client(registry, address), Ok).map_err(|error| unusable(&*error))?;
+    let fetched = Fetch { client: &client, registry, bytes: 0 }.schema(id).await;
+    match fetched {
+        Err(error @ FetchError::Registry(_)) => Err(error),
+        fetched => Ok((client, fetched)),
+    }
+}
+
+/// Creates a client that connects only to `address`, if there is one.
+fn new_client(
+    registry: &SchemaRegistryConfig,
+    address: Option<(&str, SocketAddr)>,
+) -> Result<reqwest::Client, Box<dyn Error + Send + Sync>> {
+    let mut builder = reqwest::Client::builder()
         .tls_backend_preconfigured(tls::client_config(&registry.tls)?)
         .user_agent("kastle")
         // A redirect would lead to a host that the operator did not configure.
         .redirect(reqwest::redirect::Policy::none())
         .no_proxy();
+    if let Some((host, address)) = address {
+        builder = builder.resolve(host, address);
+    }
     Ok(builder.build()?)
 }
 

@@ -4,6 +4,7 @@
 //! closes the connection, so that its late response is never matched to another request. Once the connection
 //! is closed, every pending request fails and the caller reconnects; there is no implicit reconnect.
 
+mod connect;
 mod progress;
 mod versions;
 
@@ -26,7 +27,7 @@ use wire::messages::{RequestKind, ResponseKind, StrBytes};
 
 use crate::faults::caught;
 use crate::frames::{FrameError, FrameReader};
-use crate::network::{Network, Stream, WriteHalf};
+use crate::network::{Stream, WriteHalf};
 use crate::security_error::SecurityError;
 use crate::task;
 
@@ -34,6 +35,8 @@ use crate::task;
 const IN_FLIGHT_MAX: usize = 256;
 /// Queued frames are combined into one write up to this size.
 const WRITE_BYTES: usize = 64 << 10;
+/// The correlation ID of the request that tests an address. Those of other requests are not negative.
+const PROBE_ID: i32 = -1;
 
 /// The settings and limits of a connection.
 #[derive(Clone, Debug)]
@@ -199,25 +202,6 @@ struct PendingRequests {
 }
 
 impl Connection {
-    /// Connects to `host:port`.
-    pub async fn connect(
-        network: &dyn Network,
-        host: &str,
-        port: u16,
-        options: &ConnectOptions,
-    ) -> Result<Self, ConnectError> {
-        let after = options.connect_timeout;
-        let Ok(connected) = tokio::time::timeout(after, network.connect(host, port)).await else {
-            return Err(ConnectError::TimedOut { host: host.to_owned(), port, after });
-        };
-        if let Some(cause) = connected.as_ref().err().and_then(SecurityError::find_in) {
-            cause.warn(&format!("{host}:{port}"));
-        }
-        connected
-            .and_then(|stream| Self::from_stream(stream, format!("{host}:{port}"), options))
-            .map_err(|source| ConnectError::Io { host: host.to_owned(), port, source })
-    }
-
     /// Uses an established `stream`. `peer` names its other end in messages.
     pub fn from_stream(stream: Box<dyn Stream>, peer: String, options: &ConnectOptions) -> io::Result<Self> {
         let renew_at = stream.lifetime().and_then(|lifetime| Instant::now().checked_add(lifetime / 4 * 3));
@@ -487,11 +471,11 @@ async fn receive(shared: &Shared, mut frames: FrameReader) -> String {
             Ok(None) => return end_of_stream(shared, None, has_responded),
             Err(error) => return end_of_stream(shared, Some(&error), has_responded),
         };
-        has_responded = true;
         if frame.len() < 4 {
             return format!("a response of {} bytes has no correlation id", frame.len());
         }
         let id = frame.get_i32();
+        has_responded |= id != PROBE_ID;
         let Some(waiter) = shared.lock().by_id.remove(&id) else {
             return format!("received a response with unknown correlation id {id}");
         };
@@ -505,7 +489,7 @@ fn end_of_stream(shared: &Shared, error: Option<&io::Error>, has_responded: bool
     if let Some(cause) = error.and_then(SecurityError::find_in) {
         shared.lock().is_security_failure = true;
         cause.warn(&shared.peer);
-    } else if !has_responded && !shared.lock().by_id.is_empty() {
+    } else if !has_responded && shared.lock().by_id.keys().any(|id| *id != PROBE_ID) {
         tracing::info!(
             peer = shared.peer,
             "another node closed a new connection without a response; if this repeats, its listener requires \

@@ -140,6 +140,14 @@ impl FrameReader {
         .await
     }
 
+    /// Reads and discards everything until the stream ends or fails.
+    pub async fn discard_rest(&mut self) {
+        self.buffer.clear();
+        while self.read(PREALLOCATE_BYTES_MIN).await.is_ok_and(|got| got > 0) {
+            self.buffer.clear();
+        }
+    }
+
     /// Whether another whole frame is already buffered.
     pub fn has_next(&self) -> bool {
         self.peek().is_some()

@@ -10,8 +10,12 @@ use std::time::Duration;
 use httparse::{EMPTY_HEADER, Header, Response, Status, parse_chunk_size};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::network::Network;
+use crate::addresses::{combine_errors, connect_any, first_success};
+use crate::network::{Network, Stream};
 
+/// The time without a response after which a request is also sent to the host's next address. It is far above the
+/// delay between connection attempts, because the server may then handle the request twice.
+pub const RESEND_DELAY: Duration = Duration::from_millis(1_500);
 /// The maximum size of a response body.
 const BODY_BYTES_MAX: usize = 1 << 20;
 /// The maximum size of a response head.
@@ -131,7 +135,20 @@ fn head(method: &str, url: &Url, headers: &[(String, String)], length: usize) ->
 }
 
 async fn exchange(network: &dyn Network, url: &Url, head: &[u8], body: &[u8]) -> io::Result<HttpResponse> {
-    let (mut read, mut write) = network.connect(&url.host, url.port).await?.split()?;
+    let addresses = network.resolve(&url.host, url.port).await?;
+    if addresses.is_empty() {
+        return exchange_on(network.connect(&url.host, url.port).await?, head, body).await;
+    }
+    let mut attempts = Vec::new();
+    for first in 0..addresses.len() {
+        let connecting = connect_any(network, &url.host, &addresses[first..]);
+        attempts.push(async move { exchange_on(connecting.await?, head, body).await });
+    }
+    first_success(attempts, RESEND_DELAY).await.map_err(combine_errors)
+}
+
+async fn exchange_on(stream: Box<dyn Stream>, head: &[u8], body: &[u8]) -> io::Result<HttpResponse> {
+    let (mut read, mut write) = stream.split()?;
     write.write_all(head).await?;
     write.write_all(body).await?;
     write.flush().await?;

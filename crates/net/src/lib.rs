@@ -6,6 +6,7 @@
 //! test ([`pipe::PipeNetwork`]), or in a simulation. Apart from SASL, the crate handles only frames and
 //! correlation IDs, not the meaning of any API.
 
+pub mod addresses;
 mod blocking;
 mod clock;
 mod connection;

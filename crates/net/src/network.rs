@@ -95,4 +95,14 @@ pub trait Network: Send + Sync + 'static {
     /// Connects to `host:port`. As in TCP, `ConnectionRefused` means that the host is up and nothing listens
     /// on the port at any of its addresses.
     async fn connect(&self, host: &str, port: u16) -> io::Result<Box<dyn Stream>>;
+
+    /// Returns the addresses of `host`, in the order in which to try them, or none if the network has only names.
+    async fn resolve(&self, _host: &str, _port: u16) -> io::Result<Vec<SocketAddr>> {
+        Ok(Vec::new())
+    }
+
+    /// Connects to one of the addresses that [`Network::resolve`] returned for `host`.
+    async fn connect_at(&self, host: &str, address: SocketAddr) -> io::Result<Box<dyn Stream>> {
+        self.connect(host, address.port()).await
+    }
 }

@@ -83,8 +83,27 @@ impl Network for SaslNetwork {
     }
 
     async fn connect(&self, host: &str, port: u16) -> io::Result<Box<dyn Stream>> {
+        self.authenticate(host, self.network.connect(host, port)).await
+    }
+
+    async fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+        self.network.resolve(host, port).await
+    }
+
+    async fn connect_at(&self, host: &str, address: SocketAddr) -> io::Result<Box<dyn Stream>> {
+        self.authenticate(host, self.network.connect_at(host, address)).await
+    }
+}
+
+impl SaslNetwork {
+    /// Gets the credentials, then connects and authenticates.
+    async fn authenticate(
+        &self,
+        host: &str,
+        connecting: impl Future<Output = io::Result<Box<dyn Stream>>>,
+    ) -> io::Result<Box<dyn Stream>> {
         let (mechanism, client) = self.credentials.begin(host).await.map_err(not_from_peer)?;
-        let stream = self.network.connect(host, port).await?;
+        let stream = connecting.await?;
         let (peer, local) = (stream.peer_addr(), stream.local_addr());
         let mut exchange = SaslExchange::new(stream)?;
         let lifetime = exchange.authenticate(mechanism, &self.credentials, client).await?;

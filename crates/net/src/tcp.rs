@@ -16,6 +16,7 @@ use tokio::io::{AsyncWrite, Interest};
 use tokio::net::tcp::OwnedWriteHalf;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
+use crate::addresses::{connect_any, interleave, no_address};
 use crate::network::{Halves, Listener, Network, Stream, WriteHalf};
 
 /// The listen backlog; the kernel may lower it (`net.core.somaxconn`). A client whose connection overflows it
@@ -41,29 +42,19 @@ impl Network for TcpNetwork {
     }
 
     async fn connect(&self, host: &str, port: u16) -> io::Result<Box<dyn Stream>> {
-        // Report a refusal only if every address refused, because callers conclude from it that the process
-        // is dead.
-        let mut last_error: Option<io::Error> = None;
-        for address in tokio::net::lookup_host((host, port)).await? {
-            match dial(address).await {
-                Ok(stream) => return Tcp::configure(stream),
-                Err(error) => {
-                    let refused = error.kind() == io::ErrorKind::ConnectionRefused;
-                    if last_error.is_none() || !refused {
-                        last_error = Some(error);
-                    }
-                }
-            }
-        }
-        Err(last_error.unwrap_or_else(no_address))
+        connect_any(self, host, &self.resolve(host, port).await?).await
     }
-}
 
-async fn dial(address: SocketAddr) -> io::Result<TcpStream> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-    // The ephemeral port may be one on which a process wants to listen soon afterward.
-    socket.set_reuseaddr(true)?;
-    socket.connect(address).await
+    async fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+        Ok(interleave(tokio::net::lookup_host((host, port)).await?))
+    }
+
+    async fn connect_at(&self, _: &str, address: SocketAddr) -> io::Result<Box<dyn Stream>> {
+        let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+        // The ephemeral port may be one on which a process wants to listen soon afterward.
+        socket.set_reuseaddr(true)?;
+        Tcp::configure(socket.connect(address).await?)
+    }
 }
 
 /// Listens on the first resolved address that can be bound.
@@ -83,10 +74,6 @@ async fn listen(address: &str) -> io::Result<TcpListener> {
         }
     }
     Err(failed.unwrap_or_else(no_address))
-}
-
-fn no_address() -> io::Error {
-    io::Error::new(io::ErrorKind::NotFound, "the name has no address")
 }
 
 struct TcpAcceptor(TcpListener);

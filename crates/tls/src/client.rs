@@ -1,6 +1,7 @@
 //! TLS for outgoing connections.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -40,7 +41,20 @@ impl Network for Client {
     }
 
     async fn connect(&self, host: &str, port: u16) -> io::Result<Box<dyn Stream>> {
-        let stream = self.network.connect(host, port).await?;
+        self.handshake(host, self.network.connect(host, port).await?).await
+    }
+
+    async fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+        self.network.resolve(host, port).await
+    }
+
+    async fn connect_at(&self, host: &str, address: SocketAddr) -> io::Result<Box<dyn Stream>> {
+        self.handshake(host, self.network.connect_at(host, address).await?).await
+    }
+}
+
+impl Client {
+    async fn handshake(&self, host: &str, stream: Box<dyn Stream>) -> io::Result<Box<dyn Stream>> {
         let (peer, local) = (stream.peer_addr(), stream.local_addr());
         let (read, write) = stream.split()?;
         let name = ServerName::try_from(host.to_owned())

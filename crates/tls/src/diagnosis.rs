@@ -31,7 +31,21 @@ impl Network for Diagnosed {
     }
 
     async fn connect(&self, host: &str, port: u16) -> io::Result<Box<dyn Stream>> {
-        match self.0.connect(host, port).await {
+        Self::diagnose(self.0.connect(host, port).await)
+    }
+
+    async fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+        self.0.resolve(host, port).await
+    }
+
+    async fn connect_at(&self, host: &str, address: SocketAddr) -> io::Result<Box<dyn Stream>> {
+        Self::diagnose(self.0.connect_at(host, address).await)
+    }
+}
+
+impl Diagnosed {
+    fn diagnose(connected: io::Result<Box<dyn Stream>>) -> io::Result<Box<dyn Stream>> {
+        match connected {
             Ok(stream) => Ok(Box::new(DiagnosedStream(stream))),
             Err(error)
                 if matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) =>

@@ -64,12 +64,15 @@ pub(super) fn probe_all(listeners: &[RemoteListener]) -> Vec<Finding> {
 
 fn probe(RemoteListener { node, endpoint }: &RemoteListener) -> Option<Finding> {
     let Endpoint { host, port, security_protocol, .. } = endpoint;
-    let mut addresses = (host.as_str(), *port).to_socket_addrs().ok()?;
-    let mut stream = addresses.find_map(|address| TcpStream::connect_timeout(&address, TIMEOUT).ok())?;
+    let addresses = (host.as_str(), *port).to_socket_addrs().ok()?;
+    let mut streams =
+        addresses.filter_map(|address| TcpStream::connect_timeout(&address, TIMEOUT).ok()).peekable();
+    streams.peek()?;
     let subject = format!("node {node}");
-    match WITHOUT_TLS.contains(security_protocol).then(|| has_vote_api(&mut stream)) {
-        Some(Ok(true)) => None,
-        Some(Ok(false)) => Some(Finding::blocker(
+    let first_response = || streams.find_map(|mut stream| has_vote_api(&mut stream).ok());
+    match WITHOUT_TLS.contains(security_protocol).then(first_response).flatten() {
+        Some(true) => None,
+        Some(false) => Some(Finding::blocker(
             subject,
             format!("Kastle is still running at {host}:{port}"),
             "stop it first",

@@ -2,10 +2,13 @@
 
 use std::fmt::Debug;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use config::BucketConfig;
+use net::{Network, TcpNetwork};
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::{NoProxy, Proxy, Request, Response, Url};
 use rustls::ClientConfig;
 
@@ -25,10 +28,62 @@ pub trait Http: Debug + Send + Sync {
     async fn send(&self, request: Request) -> reqwest::Result<Response>;
 }
 
+/// A client that prefers the next address of a host name after a request without a response. reqwest moves on only if
+/// connecting fails, so every retry would go to an address that accepts connections and then closes them or hangs.
+#[derive(Debug)]
+struct RotatingClient<N> {
+    client: reqwest::Client,
+    resolver: Arc<RotatingResolver<N>>,
+}
+
+#[derive(Debug)]
+struct RotatingResolver<N> {
+    network: N,
+    /// The number of positions by which the addresses are rotated.
+    rotation: AtomicUsize,
+}
+
+impl<N: Network + Clone + Debug> RotatingClient<N> {
+    fn open(builder: reqwest::ClientBuilder, network: N) -> reqwest::Result<Arc<dyn Http>> {
+        let resolver = Arc::new(RotatingResolver { network, rotation: AtomicUsize::new(0) });
+        Ok(Arc::new(Self { client: builder.dns_resolver(resolver.clone()).build()?, resolver }))
+    }
+}
+
 #[async_trait]
-impl Http for reqwest::Client {
+impl<N: Network + Debug> Http for RotatingClient<N> {
     async fn send(&self, request: Request) -> reqwest::Result<Response> {
-        self.execute(request).await
+        let rotation = &self.resolver.rotation;
+        let mut guard = RotateOnDrop { rotation, from: Some(rotation.load(Ordering::Relaxed)) };
+        let response = self.client.execute(request).await?;
+        guard.from.take();
+        Ok(response)
+    }
+}
+
+/// Rotates the addresses if a request fails or is canceled. Requests that fail together rotate them once.
+struct RotateOnDrop<'a> {
+    rotation: &'a AtomicUsize,
+    from: Option<usize>,
+}
+
+impl Drop for RotateOnDrop<'_> {
+    fn drop(&mut self) {
+        if let Some(from) = self.from {
+            let _ = self.rotation.compare_exchange(from, from + 1, Ordering::Relaxed, Ordering::Relaxed);
+        }
+    }
+}
+
+impl<N: Network + Clone> Resolve for RotatingResolver<N> {
+    fn resolve(&self, name: Name) -> Resolving {
+        let (network, rotation) = (self.network.clone(), self.rotation.load(Ordering::Relaxed));
+        Box::pin(async move {
+            let mut addresses = network.resolve(name.as_str(), 0).await?;
+            let first = rotation.checked_rem(addresses.len()).unwrap_or(0);
+            addresses.rotate_left(first);
+            Ok(Box::new(addresses.into_iter()) as Addrs)
+        })
     }
 }
 
@@ -58,7 +113,10 @@ impl Clients {
         };
         let proxied =
             proxies(config, environment)?.into_iter().fold(builder(), reqwest::ClientBuilder::proxy);
-        Ok(Self { proxied: Arc::new(proxied.build()?), direct: Arc::new(builder().build()?) })
+        Ok(Self {
+            proxied: RotatingClient::open(proxied, TcpNetwork)?,
+            direct: RotatingClient::open(builder(), TcpNetwork)?,
+        })
     }
 }
 
@@ -105,4 +163,66 @@ fn tls_config(config: &BucketConfig) -> Result<ClientConfig, OpenError> {
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let builder = builder.expect("aws-lc supports the default TLS versions");
     Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+    use std::net::SocketAddr;
+
+    use async_trait::async_trait;
+    use net::{Listener, Network, Stream, TcpNetwork};
+    use reqwest::{Method, Request};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::RotatingClient;
+
+    /// Resolves every name to the same addresses.
+    #[derive(Clone, Debug)]
+    struct FixedAddresses(Vec<SocketAddr>);
+
+    #[async_trait]
+    impl Network for FixedAddresses {
+        async fn bind(&self, address: &str) -> io::Result<Box<dyn Listener>> {
+            TcpNetwork.bind(address).await
+        }
+
+        async fn connect(&self, _: &str, _: u16) -> io::Result<Box<dyn Stream>> {
+            Err(io::ErrorKind::Unsupported.into())
+        }
+
+        async fn resolve(&self, _: &str, _: u16) -> io::Result<Vec<SocketAddr>> {
+            Ok(self.0.clone())
+        }
+    }
+
+    #[tokio::test]
+    async fn requests_move_past_addresses_that_close_or_hang_and_stay_with_one_that_responds() {
+        let bind = async || TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let [closes, hangs, responds] = [bind().await, bind().await, bind().await];
+        let addresses = [&closes, &hangs, &responds].map(|listener| listener.local_addr().expect("bound"));
+        let tls = rustls::ClientConfig::builder_with_provider(tls::provider().into())
+            .with_safe_default_protocol_versions()
+            .map(|it| it.with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth());
+        let builder = reqwest::Client::builder().tls_backend_preconfigured(tls.expect("a TLS config"));
+        let http =
+            RotatingClient::open(builder.no_proxy(), FixedAddresses(addresses.to_vec())).expect("a client");
+        let get = || http.send(Request::new(Method::GET, "http://store.test/".parse().expect("a URL")));
+        let (failed, ()) = tokio::join!(get(), async { drop(closes.accept().await) });
+        assert!(failed.is_err());
+        let _open = tokio::select! {
+            response = get() => panic!("{response:?}"),
+            accepted = hangs.accept() => accepted,
+        };
+        for _ in 0..2 {
+            let respond = async {
+                let (mut stream, _) = responds.accept().await.expect("the client connects");
+                assert!(stream.read(&mut [0; 1_024]).await.expect("a request") > 0);
+                let response = b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n";
+                stream.write_all(response).await.expect("the client reads");
+            };
+            assert_eq!(tokio::join!(get(), respond).0.expect("a response").status(), 204);
+        }
+    }
 }

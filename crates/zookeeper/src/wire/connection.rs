@@ -1,6 +1,7 @@
 //! A framed connection to one ZooKeeper server.
 
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 
 use bytes::{Buf, Bytes, BytesMut};
 use net::Network;
@@ -23,9 +24,14 @@ impl ZkConnection {
     pub async fn open(
         network: &dyn Network,
         server: &ZkServer,
+        address: Option<SocketAddr>,
         tls: Option<&TlsConnector>,
     ) -> io::Result<Self> {
-        let (read, write) = network.connect(&server.host, server.port).await?.split()?;
+        let connecting = match address {
+            Some(address) => network.connect_at(&server.host, address),
+            None => network.connect(&server.host, server.port),
+        };
+        let (read, write) = connecting.await?.split()?;
         let stream = tokio::io::join(read, write);
         let stream: Box<dyn Stream> = match tls {
             Some(connector) => Box::new(tls::handshake(connector, &server.host, stream).await?),

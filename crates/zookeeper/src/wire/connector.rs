@@ -1,6 +1,7 @@
 //! Connects to a server of the ensemble that accepts the session.
 
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +18,8 @@ use crate::options::ZkCredentials;
 
 /// The backoff after a lost connection, and between rounds over all servers.
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
+/// The wait for the addresses of all servers, so that one slow name does not delay the others.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct ZkConnector {
     pub network: Arc<dyn Network>,
@@ -28,7 +31,7 @@ pub(super) struct ZkConnector {
 }
 
 impl ZkConnector {
-    /// Tries the servers round-robin until one accepts the session.
+    /// Tries all addresses of all servers round-robin until one accepts the session.
     ///
     /// A server without a leader closes connections for a few seconds, so attempts repeat until the deadline.
     /// A first connection fails at once if every server fails with a permanent error. The error is
@@ -44,15 +47,15 @@ impl ZkConnector {
         }
         loop {
             let mut failures = Vec::new();
+            let targets = self.resolve(deadline.min(Instant::now() + RESOLVE_TIMEOUT)).await;
             // A starting server may accept a connection and never respond, so even a single server gets three
             // attempts.
-            let attempt_timeout =
-                session.timeout() / u32::try_from(self.servers.len().max(3)).unwrap_or(u32::MAX);
-            for _ in 0..self.servers.len() {
-                let server = &self.servers[self.attempts % self.servers.len()];
+            let attempt_timeout = session.timeout() / u32::try_from(targets.len().max(3)).unwrap_or(u32::MAX);
+            for _ in 0..targets.len() {
+                let (server, address) = &targets[self.attempts % targets.len()];
                 self.attempts += 1;
                 let attempt_deadline = deadline.min(Instant::now() + attempt_timeout);
-                match self.attempt(server, session, zxid, attempt_deadline).await {
+                match self.attempt(server, *address, session, zxid, attempt_deadline).await {
                     Ok(connected) => return Ok(connected),
                     Err(ConnectionFailure::Session(error)) => return Err(error),
                     Err(ConnectionFailure::Connection(error)) => failures.push((server.clone(), error)),
@@ -66,15 +69,31 @@ impl ZkConnector {
         }
     }
 
+    /// Returns each server once per address. A name that is not resolved by `deadline` is resolved by its attempt.
+    async fn resolve(&self, deadline: Instant) -> Vec<(ZkServer, Option<SocketAddr>)> {
+        let mut targets = Vec::new();
+        for server in &self.servers {
+            match timeout_at(deadline, self.network.resolve(&server.host, server.port)).await {
+                Ok(Ok(addresses)) if !addresses.is_empty() => {
+                    targets.extend(addresses.into_iter().map(|address| (server.clone(), Some(address))));
+                }
+                _ => targets.push((server.clone(), None)),
+            }
+        }
+        targets
+    }
+
     async fn attempt(
         &self,
         server: &ZkServer,
+        address: Option<SocketAddr>,
         session: &SessionInfo,
         zxid: i64,
         deadline: Instant,
     ) -> Result<(ZkConnection, SessionInfo), ConnectionFailure> {
         let open = async {
-            let mut connection = ZkConnection::open(self.network.as_ref(), server, self.tls.as_ref()).await?;
+            let mut connection =
+                ZkConnection::open(self.network.as_ref(), server, address, self.tls.as_ref()).await?;
             let session = handshake::open(&mut connection, session, zxid, self.credentials.as_ref()).await?;
             Ok((connection, session))
         };
@@ -85,7 +104,9 @@ impl ZkConnector {
 }
 
 fn summary(failures: &[(ZkServer, io::Error)]) -> String {
-    let messages: Vec<String> = failures.iter().map(|(server, error)| format!("{server}: {error}")).collect();
+    let mut messages: Vec<String> =
+        failures.iter().map(|(server, error)| format!("{server}: {error}")).collect();
+    messages.dedup();
     // A protocol or certificate error shows that the server is running.
     let is_running = failures.iter().all(|(_, error)| error.kind() == ErrorKind::InvalidData);
     messages.join("; ") + if is_running { "" } else { "; check the address and that ZooKeeper is running" }

@@ -15,7 +15,7 @@ use metadata::{BrokerRegistration, Image, MetadataDelta};
 use migrate::live::{ClusterNode, KraftCluster, NodeRole, Software};
 use migrate::{ClusterImport, Finding, KafkaNode, SourceMode, SourceRelease, upgrade_changes};
 use model::NodeId;
-use net::TcpNetwork;
+use net::{Network, TcpNetwork};
 use quorum::migration::{ControllerProbe, RemoteControllers, RemoteLog, RemoteProgress, read_stopped};
 use quorum::{VoterHealth, Voters};
 use tokio::runtime::Runtime;
@@ -286,7 +286,7 @@ async fn stopped_brokers(image: &Image) -> BTreeSet<NodeId> {
         let (id, listeners) = (broker.id, broker.listeners.clone());
         probes.spawn(async move {
             for endpoint in listeners {
-                let connecting = tokio::net::TcpStream::connect((endpoint.host.as_str(), endpoint.port));
+                let connecting = TcpNetwork.connect(&endpoint.host, endpoint.port);
                 match tokio::time::timeout(CONNECT_TIMEOUT, connecting).await {
                     Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {}
                     _ => return None,

@@ -9,7 +9,6 @@ use migrate::live::zookeeper::{BROKER_KEYS, BrokerSettings, PartitionHealth, swi
 use model::NodeId;
 use net::{Network, TcpNetwork};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tools::client::{Address, ClusterClient, Destination, check, unexpected_response};
 use tools::client_config::ClientConfig;
@@ -57,10 +56,10 @@ pub async fn reachable(addresses: impl Iterator<Item = Address>) -> BTreeSet<Add
 pub async fn serving(addresses: impl Iterator<Item = Address>) -> BTreeSet<Address> {
     let probe = async |(host, port): Address| {
         let closed = tokio::time::timeout(2 * CONNECT_TIMEOUT, async {
-            let mut stream = TcpStream::connect((host.as_str(), port)).await.ok()?;
-            stream.shutdown().await.ok()?;
+            let (mut read, mut write) = TcpNetwork.connect(&host, port).await.ok()?.split().ok()?;
+            write.shutdown().await.ok()?;
             // An alert or a reset also shows that the process reads.
-            let _ = stream.read(&mut [0]).await;
+            let _ = read.read(&mut [0]).await;
             Some(())
         });
         matches!(closed.await, Ok(Some(()))).then_some((host, port))
