@@ -50,7 +50,8 @@ async fn try_heartbeat(cluster: &Cluster, group: &TestGroup, epoch: i32) -> Stre
         member_epoch: epoch,
         rebalance_timeout_ms: if is_joining { 10_000 } else { -1 },
         topology: is_joining.then(topology),
-        active_tasks: is_joining.then(Vec::new),
+        // Null counts as empty in a join.
+        active_tasks: None,
         standby_tasks: is_joining.then(Vec::new),
         warmup_tasks: is_joining.then(Vec::new),
         process_id: is_joining.then(|| text("p")),

@@ -200,7 +200,7 @@ impl GroupHarness {
         let names = names.map(|names| names.split(',').filter(|name| !name.is_empty()).map(topic).collect());
         let owned = match args.value("own") {
             Some(owned) => Some(parse(owned)),
-            None if joins => Some(Vec::new()),
+            None if joins && !has("null") => Some(Vec::new()),
             None if has("own") => Some(self.owned.get(client).cloned().unwrap_or_default()),
             None => None,
         };

@@ -232,6 +232,23 @@ fn members_select_the_assignor() {
 }
 
 #[test]
+fn null_partitions_in_a_join_count_as_none() {
+    check(
+        "
+        topics t:2
+        hb a null
+        > a hb NONE a epoch=2 [t0,t1]
+        hb b null
+        > b hb NONE b epoch=3 []
+        hb a
+        > a hb NONE a epoch=2 [t0]
+        hb a epoch=0 null
+        > a hb NONE a epoch=3 [t0]
+        ",
+    );
+}
+
+#[test]
 fn invalid_requests_are_rejected() {
     check(
         "

@@ -27,6 +27,10 @@ const CLIENT_MEMBER_ID_FROM: i16 = 1;
 
 /// Handles the request. The response waits until all state that it reflects is committed.
 pub(crate) fn handle(op: &mut Operation<'_>, call: &ShardRequest, request: &ConsumerGroupHeartbeatRequest) {
+    // librdkafka sends null instead of no partitions if it rejoins right after it has left.
+    let is_null_join = request.member_epoch == 0 && request.topic_partitions.is_none();
+    let completed = is_null_join.then(|| request.clone().with_topic_partitions(Some(Vec::new())));
+    let request = completed.as_ref().unwrap_or(request);
     op.awaits_commit = true;
     let savepoint = op.savepoint();
     let outcome =
@@ -74,7 +78,7 @@ fn validate_request(
         0 if request.rebalance_timeout_ms == -1 => {
             return invalid("RebalanceTimeoutMs must be provided in first request.");
         }
-        0 if request.topic_partitions.as_ref().is_none_or(|topics| !topics.is_empty()) => {
+        0 if request.topic_partitions.as_ref().is_some_and(|topics| !topics.is_empty()) => {
             return invalid("TopicPartitions must be empty when (re-)joining.");
         }
         0 if request.subscribed_topic_names.is_none() && request.subscribed_topic_regex.is_none() => {

@@ -66,7 +66,7 @@ fn validate_request(op: &Operation<'_>, request: &StreamsGroupHeartbeatRequest) 
         [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks].map(Option::is_some);
     reject_first([
         (
-            has_tasks.contains(&true) && has_tasks.contains(&false),
+            epoch != 0 && has_tasks.contains(&true) && has_tasks.contains(&false),
             "If one task-type is non-null, all must be non-null.",
         ),
         (epoch != 0 && request.topology.is_some(), "Topology can only be provided when (re-)joining."),
@@ -85,7 +85,7 @@ fn reject_first<const N: usize>(checks: [(bool, &'static str); N]) -> Result<(),
 }
 
 fn validate_join(request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupError> {
-    let has_some = |tasks: &Option<Vec<TaskIds>>| tasks.as_ref().is_none_or(|tasks| !tasks.is_empty());
+    let has_some = |tasks: &Option<Vec<TaskIds>>| tasks.as_ref().is_some_and(|tasks| !tasks.is_empty());
     reject_first([
         (request.rebalance_timeout_ms == -1, "RebalanceTimeoutMs must be provided in first request."),
         (has_some(&request.active_tasks), "ActiveTasks must be empty when (re-)joining."),
@@ -181,6 +181,10 @@ fn maybe_bump_epoch(
 }
 
 fn reported_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<TasksByRole> {
+    // A joining member owns nothing, whether its lists are empty or null.
+    if request.member_epoch == 0 {
+        return Some(TasksByRole::default());
+    }
     let lists = [
         request.active_tasks.as_deref()?,
         request.standby_tasks.as_deref()?,
