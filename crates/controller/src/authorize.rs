@@ -13,7 +13,8 @@ use wire::messages::create_partitions_request::CreatePartitionsTopic;
 use wire::messages::create_topics_request::CreatableTopic;
 use wire::messages::delete_topics_request::DeleteTopicState;
 use wire::messages::{
-    RequestKind, ResponseKind, alter_configs_request, from_wire_uuid, incremental_alter_configs_request,
+    RequestKind, ResponseKind, TopicName, alter_configs_request, from_wire_uuid,
+    incremental_alter_configs_request,
 };
 
 /// The authorized part of a request, and the responses for the denied parts.
@@ -117,21 +118,26 @@ fn remove_unauthorized(
         }
         K::DeleteTopics(remaining) => {
             let has_cluster_delete = ctx.authorize_silently(Operation::Delete, Resource::CLUSTER);
-            let by_name = std::mem::take(&mut remaining.topic_names).into_iter();
-            remaining.topics.extend(by_name.map(|name| DeleteTopicState::default().with_name(Some(name))));
+            let may_delete = |name: &str| {
+                has_cluster_delete || {
+                    let (can_describe, deletes) =
+                        (may(Operation::Describe, name), may(Operation::Delete, name));
+                    can_describe && deletes
+                }
+            };
             let deletes = |state: &DeleteTopicState| {
                 let existing =
                     image.topic_by_id(from_wire_uuid(state.topic_id)).map(|topic| topic.name.as_str());
-                has_cluster_delete
-                    || state.name.as_deref().map(|name| name.as_str()).or(existing).is_none_or(|name| {
-                        let (can_describe, deletes) =
-                            (may(Operation::Describe, name), may(Operation::Delete, name));
-                        can_describe && deletes
-                    })
+                state.name.as_deref().map(|name| name.as_str()).or(existing).is_none_or(may_delete)
             };
-            split_authorized!(remaining.topics, with_topics, deletes, |_: &_| {
-                ErrorCode::TopicAuthorizationFailed
-            })
+            let denial = ErrorCode::TopicAuthorizationFailed;
+            // The request lists its topics in a different field from version 6.
+            if remaining.topic_names.is_empty() {
+                split_authorized!(remaining.topics, with_topics, deletes, |_: &_| denial)
+            } else {
+                let deletes = |name: &TopicName| may_delete(name);
+                split_authorized!(remaining.topic_names, with_topic_names, deletes, |_: &_| denial)
+            }
         }
         K::CreatePartitions(remaining) => {
             let can_alter = |it: &CreatePartitionsTopic| may(Operation::Alter, &it.name);

@@ -24,9 +24,7 @@ use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 use wire::messages::RequestKind;
 
-pub(crate) use crate::audit::changes::is_change;
-
-use crate::audit::changes::AuditedChange;
+use crate::audit::changes::{AuditedChange, is_change};
 use crate::audit::file::AuditFile;
 use crate::audit::offset_resets::StandaloneCommits;
 use crate::audit::outcomes::ChangeOutcomes;
@@ -265,7 +263,7 @@ impl PendingChange {
 
     fn on_reply(&mut self, reply: &Reply) {
         let Reply::Message(response) = reply else { return };
-        let outcomes = ChangeOutcomes::from_response(response);
+        let outcomes = ChangeOutcomes::from_response(&self.ctx, response);
         for (index, change) in std::mem::take(&mut self.changes).into_iter().enumerate() {
             let outcome = outcomes.outcome(index, &change.key);
             self.record_change(change, outcome);

@@ -19,6 +19,8 @@ use wire::messages::{
 
 use crate::loggers;
 
+/// The resource of an election for all partitions.
+pub(super) const ALL_PARTITIONS: &str = "Cluster:kafka-cluster";
 /// Ends the detail of a request that changes nothing.
 pub(super) const VALIDATE_ONLY: &str = " (validated only)";
 /// Leaves room for that mark within the length at which an event's texts are truncated.
@@ -252,10 +254,7 @@ fn alter_replica_log_dirs(request: &AlterReplicaLogDirsRequest) -> Vec<AuditedCh
 fn elect_leaders(request: &ElectLeadersRequest) -> Vec<AuditedChange> {
     let detail = if request.election_type == 0 { "preferred" } else { "unclean" };
     let Some(topics) = &request.topic_partitions else {
-        return vec![AuditedChange::new(
-            "Cluster:kafka-cluster".to_owned(),
-            format!("{detail}, all partitions"),
-        )];
+        return vec![AuditedChange::new(ALL_PARTITIONS.to_owned(), format!("{detail}, all partitions"))];
     };
     let entries = topics.iter().flat_map(|it| it.partitions.iter().map(|index| partition(&it.topic, *index)));
     entries.map(|name| AuditedChange::new(name, detail)).collect()

@@ -1,20 +1,23 @@
 //! Extracts the outcome of each administrative change from a response.
+//!
+//! Invariant: a change is `done` only if the response says so. A change without a result is `unknown`.
 
 use std::collections::BTreeMap;
 
+use auth::{Operation, RequestContext, Resource};
 use metadata::ResourceKind;
 use model::{ErrorCode, Uuid};
 use wire::messages::delete_topics_response::DeletableTopicResult;
 use wire::messages::{ResponseKind, TopicName, from_wire_uuid};
 
-use super::DONE;
-use super::changes::{config_resource, partition, topic};
+use super::changes::{ALL_PARTITIONS, config_resource, partition, topic};
+use super::{DONE, UNKNOWN};
 
 /// The error codes of a response.
 #[derive(Default)]
 pub(super) struct ChangeOutcomes {
-    /// The top-level error code.
-    top_level: i16,
+    /// The error code of all changes, if the response has one.
+    top_level: Option<i16>,
     /// The error codes of results that the response identifies by name.
     named: BTreeMap<String, i16>,
     /// The error codes of results that are in request order.
@@ -22,7 +25,7 @@ pub(super) struct ChangeOutcomes {
 }
 
 impl ChangeOutcomes {
-    pub(super) fn from_response(response: &ResponseKind) -> Self {
+    pub(super) fn from_response(ctx: &RequestContext, response: &ResponseKind) -> Self {
         use ResponseKind as K;
         match response {
             K::CreateTopics(it) => {
@@ -63,26 +66,33 @@ impl ChangeOutcomes {
                     results.flat_map(|it| it.partitions.iter().map(|entry| (&it.topic_name, entry)));
                 Self::partitions(0, results.map(|(name, it)| (name, it.partition_index, it.error_code)))
             }
+            // Version 0 has no top-level error code, so a failed election for all partitions has an empty response.
+            K::ElectLeaders(it) if ctx.version == 0 && it.replica_election_results.is_empty() => {
+                match ctx.authorize_silently(Operation::Alter, Resource::CLUSTER) {
+                    true => Self::default(),
+                    false => Self::whole(ErrorCode::ClusterAuthorizationFailed.code()),
+                }
+            }
             K::ElectLeaders(it) => {
                 let results = it.replica_election_results.iter();
                 let results =
                     results.flat_map(|it| it.partition_result.iter().map(|entry| (&it.topic, entry)));
-                Self::partitions(
-                    it.error_code,
-                    results.map(|(name, it)| (name, it.partition_id, it.error_code)),
-                )
+                let results = results.map(|(name, it)| (partition(name, it.partition_id), it.error_code));
+                Self::named(it.error_code, results.chain([(ALL_PARTITIONS.to_owned(), it.error_code)]))
             }
+            // From version 2 on, the features succeed or fail together.
+            K::UpdateFeatures(it) if it.results.is_empty() => Self::whole(it.error_code),
             K::UpdateFeatures(it) => {
                 let results = it.results.iter().map(|it| (format!("Feature:{}", it.feature), it.error_code));
                 Self::named(it.error_code, results)
             }
-            K::UnregisterBroker(it) => Self { top_level: it.error_code, ..Self::default() },
-            K::UnregisterController(it) => Self { top_level: it.error_code, ..Self::default() },
-            K::AddRaftVoter(it) => Self { top_level: it.error_code, ..Self::default() },
-            K::RemoveRaftVoter(it) => Self { top_level: it.error_code, ..Self::default() },
-            K::CreateDelegationToken(it) => Self { top_level: it.error_code, ..Self::default() },
-            K::RenewDelegationToken(it) => Self { top_level: it.error_code, ..Self::default() },
-            K::ExpireDelegationToken(it) => Self { top_level: it.error_code, ..Self::default() },
+            K::UnregisterBroker(it) => Self::whole(it.error_code),
+            K::UnregisterController(it) => Self::whole(it.error_code),
+            K::AddRaftVoter(it) => Self::whole(it.error_code),
+            K::RemoveRaftVoter(it) => Self::whole(it.error_code),
+            K::CreateDelegationToken(it) => Self::whole(it.error_code),
+            K::RenewDelegationToken(it) => Self::whole(it.error_code),
+            K::ExpireDelegationToken(it) => Self::whole(it.error_code),
             _ => Self::from_group_response(response),
         }
     }
@@ -125,11 +135,16 @@ impl ChangeOutcomes {
         }
     }
 
+    /// Takes the result of a request that succeeds or fails as a whole.
+    fn whole(code: i16) -> Self {
+        Self { top_level: Some(code), ..Self::default() }
+    }
+
     /// Collects named results, along with the top-level error code.
     fn named(top_level: i16, mut results: impl Iterator<Item = (String, i16)>) -> Self {
         // Erase the iterator's type, so that the map construction is compiled once.
         let results: &mut dyn Iterator<Item = (String, i16)> = &mut results;
-        Self { top_level, named: results.collect(), ..Self::default() }
+        Self { top_level: (top_level != 0).then_some(top_level), named: results.collect(), ..Self::default() }
     }
 
     fn in_order(results: impl Iterator<Item = i16>) -> Self {
@@ -147,10 +162,10 @@ impl ChangeOutcomes {
     /// Returns the outcome of the change at `index` in the request, which the response identifies by `key`.
     pub(super) fn outcome(&self, index: usize, key: &str) -> &'static str {
         let entry_code = self.named.get(key).or_else(|| self.in_order.get(index)).copied();
-        let code = if self.top_level == 0 { entry_code.unwrap_or(0) } else { self.top_level };
-        match ErrorCode::from_code(code) {
-            ErrorCode::None => DONE,
-            error => error.name(),
+        match self.top_level.or(entry_code).map(ErrorCode::from_code) {
+            None => UNKNOWN,
+            Some(ErrorCode::None) => DONE,
+            Some(error) => error.name(),
         }
     }
 }

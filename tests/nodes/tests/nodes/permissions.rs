@@ -8,6 +8,7 @@
 
 mod requests;
 mod verdicts;
+mod versions;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

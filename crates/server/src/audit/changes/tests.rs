@@ -1,8 +1,9 @@
 //! Tests the audit events of requests and their responses.
 
+use auth::{Peer, RequestContext};
 use metadata::Image;
 use model::ErrorCode;
-use wire::api::{Api, SERVED, Service};
+use wire::api::{Api, ListenerKind, SERVED, Service};
 use wire::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use wire::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use wire::messages::create_acls_request::AclCreation;
@@ -24,11 +25,15 @@ fn check(request: impl Into<RequestKind>, version: i16, lines: &[&str]) {
     let error = ErrorCode::PolicyViolation;
     let response =
         wire::errors::respond(&request, version, error, None).expect("the API has an error response");
-    let (failed, done) = (ChangeOutcomes::from_response(&response), ChangeOutcomes::default());
+    let ctx = RequestContext::new(request.api(), version, Peer::internal(ListenerKind::Broker));
+    let failed = ChangeOutcomes::from_response(&ctx, &response);
+    let done =
+        ChangeOutcomes::from_response(&ctx, &wire::errors::reject(&request, version, ErrorCode::None, None));
     let changes = from_request(&request, &Image::default());
     let formatted = changes.iter().enumerate().map(|(index, change)| {
         assert_eq!(failed.outcome(index, &change.key), "POLICY_VIOLATION", "{change:?} of {response:?}");
         assert_eq!(done.outcome(index, &change.key), "done");
+        assert_eq!(ChangeOutcomes::default().outcome(index, &change.key), "unknown");
         format!("{} {}", change.resource, change.detail)
     });
     assert_eq!(formatted.collect::<Vec<_>>(), lines);
