@@ -65,12 +65,12 @@ pub async fn handle(plane: &Arc<PlaneState>, ctx: &RequestContext, request: Prod
     match admitted {
         Ok(verifications) => enqueue(&mut queue, &versioned.image, ctx, request, &verifications),
         Err(code) => return reject(ctx, request, code),
-    }
+    };
     queue.append_all(&versioned.image).pop().expect("one request was queued").finish(plane, ctx)
 }
 
 /// Handles consecutive requests of one connection, none of which has a transactional ID. The results are those
-/// of calling [`handle`] for each in order.
+/// of calling [`handle`] for each in order, up to the first that closes the connection. Later requests have no effect.
 pub async fn handle_pipelined(
     plane: &Arc<PlaneState>,
     requests: Vec<(RequestContext, ProduceRequest)>,
@@ -82,13 +82,15 @@ pub async fn handle_pipelined(
     let (mut rejections, verifications) = (Vec::with_capacity(requests.len()), VerifiedPartitions::default());
     for (ctx, request) in contexts.iter().zip(requests) {
         assert!(request.transactional_id.is_none(), "a transactional request needs its own verification");
-        rejections.push(match check_request(ctx, &request) {
-            Ok(()) => {
-                enqueue(&mut queue, &versioned.image, ctx, request, &verifications);
-                None
-            }
-            Err(code) => Some(reject(ctx, request, code)),
-        });
+        let has_response = Acks::from_wire(request.acks) != Some(Acks::None);
+        let (is_queued, rejection) = match check_request(ctx, &request) {
+            Ok(()) => (enqueue(&mut queue, &versioned.image, ctx, request, &verifications), None),
+            Err(code) => (false, Some(reject(ctx, request, code))),
+        };
+        rejections.push(rejection);
+        if !is_queued && !has_response {
+            break;
+        }
     }
     let mut replies = queue.append_all(&versioned.image).into_iter();
     let results = rejections.into_iter().zip(&contexts).map(|(rejection, ctx)| {
@@ -124,13 +126,15 @@ fn timeout(request: &ProduceRequest) -> Duration {
 }
 
 /// Queues the batches of a request that passed [`check_request`], except those for unknown or denied topics.
+/// Returns whether all were queued.
 fn enqueue<'a>(
     queue: &mut AppendQueue<'a>,
     image: &Image,
     ctx: &'a RequestContext,
     request: ProduceRequest,
     verifications: &VerifiedPartitions,
-) {
+) -> bool {
+    let mut is_complete = true;
     let acks = Acks::from_wire(request.acks).expect("the request was checked");
     let mut reply = ProduceReply::new(&request, ctx.version, acks, timeout(&request));
     let number = queue.reserve(request.topic_data.iter().map(|topic| topic.partition_data.len()).sum());
@@ -144,11 +148,15 @@ fn enqueue<'a>(
                     let (records, verification) = (data.records.unwrap_or_default(), verifications.get(key));
                     queue.push(QueuedBatch { key, records, verification, acks, ctx, request: number, slot });
                 }
-                Err(code) => reply.set_code(slot, code),
+                Err(code) => {
+                    reply.set_code(slot, code);
+                    is_complete = false;
+                }
             }
         }
     }
     queue.push_reply(reply);
+    is_complete
 }
 
 /// Whether any batch of the request is transactional.

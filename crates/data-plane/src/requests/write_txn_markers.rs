@@ -122,8 +122,9 @@ fn append(
     end: &TransactionEnd,
     leader_epoch: Option<LeaderEpoch>,
 ) -> Result<MarkerAppended, ErrorCode> {
-    let (now, wall) = (plane.options.clock.now(), plane.options.clock.wall());
     let mut state = partition.write();
+    // Read under the lock, so that the marker is not older than the batch before it.
+    let (now, wall) = (plane.options.clock.now(), plane.options.clock.wall());
     let appended =
         state.append_with(now, leader_epoch, true, |log, epoch| log.append_marker(end, epoch, wall));
     let (appended, epoch, actions) = match appended {

@@ -4,16 +4,18 @@
 //! While the client does not read its responses, no more requests are read, and the connection is eventually
 //! closed.
 //!
-//! Requests are pipelined: one starts while earlier ones wait, unless an earlier one is an administrative
-//! change. Kafka handles one request per connection at a time, and clients that send a change followed by a
-//! describe rely on that order.
+//! Requests appear to run one at a time, as in Kafka: one starts while earlier ones wait only if no client can
+//! tell (`overlap`). Every request that has started gets its response before the connection closes (`closing`), and
+//! no request starts behind one that closes it.
 //!
 //! Responses to requests that arrived together are written together, because a system call is most of the
 //! cost of a small request. A response never waits for a future request, or for one whose first stage is
 //! slow, except that Produce requests that arrived together share their first stage.
 
 mod authentication;
+mod closing;
 mod console;
+mod overlap;
 mod pipelined;
 mod throttling;
 
@@ -37,13 +39,14 @@ use wire::server::{Body, Request};
 use crate::context::NodeContext;
 use crate::server::ServerLimits;
 use crate::server::authenticators::Authenticators;
+use crate::server::connection::overlap::OverlapClass;
 use crate::server::connection::throttling::Mute;
 use crate::server::limits::Admission;
 use crate::server::request_metrics::{RequestMetrics, RequestTiming};
 use crate::server::sasl::{SaslAuthenticator, SaslListener};
 use crate::server::users::SaslIdentity;
 use crate::server::write_timeout::WriteTimeout;
-use crate::{audit, console_protocol, dispatch};
+use crate::{console_protocol, dispatch};
 
 /// Buffered responses are flushed when they reach this size.
 const WRITE_BUFFER_BYTES: usize = 16 << 10;
@@ -98,6 +101,8 @@ enum CloseReason {
     InvalidRequest(String),
     #[error("{0}")]
     Rejected(&'static str),
+    #[error("cannot encode a response: {0}")]
+    Encode(String),
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -112,8 +117,12 @@ pub(super) struct ClientConnection {
     outgoing: Vec<u8>,
     /// The second stages in progress, in request order.
     pending: FuturesOrdered<BoxFuture<'static, (ResponseMeta, Reply)>>,
-    /// Whether the last pending request is an administrative change, which blocks further requests.
-    is_change_pending: bool,
+    /// The class of the pending requests, if further ones may join them.
+    overlap: Option<OverlapClass>,
+    /// The API of the last request that entered its second stage.
+    last_api_key: i16,
+    /// A request that was read, and starts once the pending responses are sent.
+    deferred: Option<Bytes>,
     last_active: Instant,
     /// The throttling state.
     mute: Mute,
@@ -205,7 +214,9 @@ impl ClientConnection {
             write,
             outgoing: Vec::new(),
             pending: FuturesOrdered::new(),
-            is_change_pending: false,
+            overlap: None,
+            last_api_key: -1,
+            deferred: None,
             last_active: Instant::now(),
             mute: Mute::default(),
             peer,
@@ -233,6 +244,7 @@ impl ClientConnection {
                 if let CloseReason::AuthenticationFailed(reason) = &close_reason {
                     self.audit_authentication_failure(reason);
                 }
+                Box::pin(self.close(&close_reason)).await;
                 Err(close_reason)
             }
         };
@@ -242,7 +254,9 @@ impl ClientConnection {
         };
         let listener = listener.name.as_str();
         match close_reason {
-            CloseReason::Frame(FrameError::Length { .. }) | CloseReason::InvalidRequest(_) => {
+            CloseReason::Frame(FrameError::Length { .. })
+            | CloseReason::InvalidRequest(_)
+            | CloseReason::Encode(_) => {
                 tracing::info!(%peer, listener, reason = %close_reason, "closed a connection");
             }
             _ => tracing::debug!(%peer, listener, reason = %close_reason, "connection closed"),
@@ -289,12 +303,12 @@ impl ClientConnection {
         let reaper = tokio::time::sleep(self.next_check_delay());
         tokio::pin!(reaper);
         loop {
-            let is_blocked = self.is_change_pending && !self.pending.is_empty();
+            let is_blocked = self.deferred.is_some() && !self.pending.is_empty();
             let has_capacity = !is_blocked && self.pending.len() < self.shared.limits.pipelined_max;
             let can_read = has_capacity && !self.mute.is_muted() && !draining.is_cancelled();
             let better = self.place.rebalance(self.last_active);
             // The conditions for closing are checked once for all requests that arrived together.
-            let is_between_requests = !(can_read && self.frames.has_next());
+            let is_between_requests = !(can_read && (self.deferred.is_some() || self.frames.has_next()));
             let is_idle = is_between_requests && self.pending.is_empty();
             if better.is_some() || is_between_requests {
                 flush(&mut self.outgoing, self.write.as_mut()).await?;
@@ -302,9 +316,9 @@ impl ClientConnection {
             if let Some(place) = better {
                 return Ok(place);
             }
-            let step = tokio::select! {
+            tokio::select! {
                 Some((meta, reply)) = self.pending.next() => self.send_ready(meta, reply).await,
-                frame = self.frames.next(), if can_read => match frame {
+                frame = next_frame(&mut self.deferred, &mut self.frames), if can_read => match frame {
                     Ok(Some(frame)) => self.handle_frame(frame).await,
                     Ok(None) => Err(CloseReason::ByClient),
                     Err(error) => Err(error.into()),
@@ -319,18 +333,19 @@ impl ClientConnection {
                     reaper.as_mut().reset(Instant::now() + self.next_check_delay());
                     checked
                 }
-            };
-            if let Err(close_reason) = step {
-                // Try to deliver the responses that are already buffered.
-                let _ = flush(&mut self.outgoing, self.write.as_mut()).await;
-                return Err(close_reason);
-            }
+            }?;
         }
     }
 
-    /// Runs the first stage of a request. Rare paths are boxed, which makes each connection's task a third
-    /// smaller.
+    /// Runs the first stage of a request, or defers it. Rare paths are boxed, which makes each connection's task a
+    /// third smaller.
     async fn handle_frame(&mut self, frame: Bytes) -> Result<(), CloseReason> {
+        let overlap = OverlapClass::of(&frame);
+        if !self.pending.is_empty() && (overlap.is_none() || overlap != self.overlap) {
+            self.deferred = Some(frame);
+            return Ok(());
+        }
+        self.overlap = overlap;
         let now = Instant::now();
         self.peer.connection.record_pause(now.duration_since(self.last_active));
         self.last_active = now;
@@ -387,6 +402,7 @@ impl ClientConnection {
     /// Sends a response after all earlier ones.
     async fn enqueue(&mut self, mut meta: ResponseMeta, answer: HandlerResult) -> Result<(), CloseReason> {
         match answer {
+            HandlerResult::Now(Reply::Close(reason)) => Err(CloseReason::Rejected(reason)),
             HandlerResult::Now(reply) if self.pending.is_empty() => self.send(meta, reply).await,
             HandlerResult::Now(reply) => {
                 self.pending.push_back(Box::pin(std::future::ready((meta, reply))));
@@ -403,7 +419,7 @@ impl ClientConnection {
     /// Records that a request has entered its second stage.
     fn start_second_stage(&mut self, request: &mut ResponseMeta) {
         request.timing.iter_mut().for_each(RequestTiming::start_second_stage);
-        self.is_change_pending = audit::is_change(request.api_key);
+        self.last_api_key = request.api_key;
     }
 
     /// Sends a response, and all following ones that are ready.
@@ -427,7 +443,11 @@ impl ClientConnection {
         }
         let (bytes, sent) = match reply {
             Reply::NoResponse => (0, None),
-            Reply::Close(reason) => return Err(CloseReason::Rejected(reason)),
+            Reply::Close(reason) => {
+                // The later responses would be out of order.
+                self.pending = FuturesOrdered::new();
+                return Err(CloseReason::Rejected(reason));
+            }
             Reply::Message(message) => {
                 wire::server::write(
                     meta.correlation_id,
@@ -436,7 +456,7 @@ impl ClientConnection {
                     &message,
                     &mut self.outgoing,
                 )
-                .map_err(CloseReason::InvalidRequest)?;
+                .map_err(CloseReason::Encode)?;
                 if let Some(timing) = &meta.timing {
                     self.shared.requests.record_errors(timing, &message);
                 }
@@ -461,7 +481,7 @@ impl ClientConnection {
     async fn send_body(&mut self, meta: ResponseMeta, chunks: &[Chunk]) -> Result<usize, CloseReason> {
         let length = chunks.iter().map(Chunk::len).sum();
         wire::server::begin(meta.correlation_id, meta.api_key, meta.version, length, &mut self.outgoing)
-            .ok_or(CloseReason::Rejected("the response exceeds the maximum frame size"))?;
+            .ok_or_else(|| CloseReason::Encode("it exceeds the maximum frame size".to_owned()))?;
         for chunk in chunks {
             match chunk {
                 Chunk::Bytes(bytes) if self.outgoing.len() + bytes.len() <= WRITE_BUFFER_BYTES => {
@@ -475,6 +495,17 @@ impl ClientConnection {
         }
         self.write.flush().await?;
         Ok(length)
+    }
+}
+
+/// Returns the deferred request, or else reads the next one. Cancel-safe.
+async fn next_frame(
+    deferred: &mut Option<Bytes>,
+    frames: &mut FrameReader,
+) -> Result<Option<Bytes>, FrameError> {
+    match deferred.take() {
+        Some(frame) => Ok(Some(frame)),
+        None => frames.next().await,
     }
 }
 

@@ -1,5 +1,7 @@
 //! Connection limits, listener changes, request ordering and request validation.
 
+mod ordering;
+
 use std::time::Duration;
 
 use net::{ConnectOptions, Connection};

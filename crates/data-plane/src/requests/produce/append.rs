@@ -1,6 +1,7 @@
 //! Validates and appends the batches of one or more Produce requests, partition by partition.
 //!
-//! The batches of one partition keep their order. There is no order between partitions.
+//! The batches of one partition keep their order. There is no order between partitions, except behind a request with
+//! `acks=0`: its failure closes the connection, and no later request may then take effect.
 
 use std::sync::Arc;
 
@@ -54,6 +55,8 @@ pub(super) struct AppendQueue<'a> {
 struct Appender<'a> {
     plane: &'a PlaneState,
     replies: Vec<ProduceReply>,
+    /// The number of the last request that may take effect.
+    last_request: usize,
     now: Millis,
     wall: Timestamp,
     requested_at: Option<Instant>,
@@ -97,12 +100,16 @@ impl<'a> AppendQueue<'a> {
     /// Appends all batches, and returns the responses in request order.
     pub(super) fn append_all(self, image: &Image) -> Vec<ProduceReply> {
         let Self { plane, mut batches, replies, requested_at, .. } = self;
-        if replies.len() > 1 {
+        if replies
+            .split_last()
+            .is_some_and(|(_, earlier)| !earlier.is_empty() && earlier.iter().all(ProduceReply::has_response))
+        {
             // The sort is stable.
             batches.sort_by_key(|batch| batch.key);
         }
         let clock = &plane.options.clock;
-        let mut appender = Appender { plane, replies, now: clock.now(), wall: clock.wall(), requested_at };
+        let (now, wall) = (clock.now(), clock.wall());
+        let mut appender = Appender { plane, replies, last_request: usize::MAX, now, wall, requested_at };
         for same in batches.chunk_by_mut(|one, other| (one.key, one.acks) == (other.key, other.acks)) {
             let (topic, index) = same[0].key;
             match plane.find(image, topic, index.get()) {
@@ -111,7 +118,7 @@ impl<'a> AppendQueue<'a> {
                 }
                 Err(code) => {
                     for batch in same {
-                        appender.replies[batch.request].set_error(batch.slot, batch.key, &code.into());
+                        appender.set_error(batch, &code.into());
                     }
                 }
             }
@@ -140,6 +147,9 @@ impl Appender<'_> {
         let mut validated = Vec::with_capacity(batches.len());
         let mut accepted = Vec::with_capacity(batches.len());
         for batch in batches.iter_mut() {
+            if batch.request > self.last_request {
+                break;
+            }
             let prepared = batch.prepare(&rules, codec);
             let batch = &*batch;
             let validate = |(origin, bytes_in)| {
@@ -170,6 +180,8 @@ impl Appender<'_> {
                 Err(error) => {
                     self.fail(partition, first, &error.into());
                     next += 1;
+                    accepted.retain(|(batch, _)| batch.request <= self.last_request);
+                    validated.truncate(accepted.len());
                 }
             }
         }
@@ -203,7 +215,8 @@ impl Appender<'_> {
     ) -> Result<Written, LeaderAppendError> {
         let mut state = partition.write();
         let result = state.append_with(self.now, None, acks == Acks::All, |log, epoch| {
-            log.append_coalesced(batches, epoch, self.wall, rules)
+            // Read under the lock, so that LogAppendTime does not decrease as offsets grow.
+            log.append_coalesced(batches, epoch, self.plane.options.clock.wall(), rules)
         });
         if matches!(&result, Err(LeaderAppendError::Append(error)) if error.is_full()) {
             self.plane.dirs.space.record_full(dir);
@@ -273,7 +286,14 @@ impl Appender<'_> {
             tracing::error!(partition = %partition.name, error = %error, "cannot append a batch");
             partition.waiters.wake();
         }
+        self.set_error(batch, error);
+    }
+
+    fn set_error(&mut self, batch: &QueuedBatch<'_>, error: &ProduceError) {
         self.replies[batch.request].set_error(batch.slot, batch.key, error);
+        if batch.acks == Acks::None {
+            self.last_request = self.last_request.min(batch.request);
+        }
     }
 }
 
@@ -301,3 +321,6 @@ impl QueuedBatch<'_> {
         Ok((origin, header.size_bytes))
     }
 }
+
+#[cfg(test)]
+mod tests;

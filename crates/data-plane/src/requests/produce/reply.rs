@@ -106,6 +106,11 @@ impl ProduceReply {
         Self { response, version, acks, timeout, pending: Vec::new(), moved: Vec::new() }
     }
 
+    /// Whether the client expects a response. If not, an error closes the connection.
+    pub(super) fn has_response(&self) -> bool {
+        self.acks != Acks::None
+    }
+
     /// Records a successful append.
     pub(super) fn set_appended(
         &mut self,

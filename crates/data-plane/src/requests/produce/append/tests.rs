@@ -1,0 +1,47 @@
+//! Tests an append that waits for the partition lock.
+
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use model::Timestamp;
+use record_schemas::metadata::ConfigRecord;
+use tokio::runtime::Handle;
+use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use wire::messages::{ProduceRequest, ResponseKind, topic as topic_name};
+
+use crate::partitions::traffic::TrafficCounter;
+use crate::tests::{Harness, TOPIC, batch, disk, partition, request_context, run, topic};
+
+#[test]
+fn log_append_time_is_read_under_the_partition_lock() {
+    run(async {
+        let mut harness = Harness::open(&disk(), true).await;
+        let config = ConfigRecord {
+            resource_type: 2,
+            resource_name: "t".to_owned(),
+            name: "message.timestamp.type".to_owned(),
+            value: Some("LogAppendTime".to_owned()),
+        };
+        harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1), config.into()]).await;
+        let data = PartitionProduceData::default().with_records(Some(batch(Timestamp::new(1), "v").into()));
+        let data = TopicProduceData::default().with_name(topic_name("t")).with_partition_data(vec![data]);
+        let request = Box::new(ProduceRequest::default().with_acks(1).with_topic_data(vec![data]).into());
+        let (partition, runtime) = (harness.data.plane.partitions().remove(0), Handle::current());
+        let data = harness.data.clone();
+        let locked = partition.write();
+        let producer = std::thread::spawn(move || {
+            runtime.block_on(async { data.handle(request_context(9), request).await.response().await })
+        });
+        while partition.traffic.get(TrafficCounter::Produced) == 0 && !producer.is_finished() {
+            std::thread::yield_now();
+        }
+        // The first poll advances the paused clock.
+        tokio::time::advance(Duration::from_secs(1)).now_or_never();
+        let released_at = harness.data.plane.options.clock.wall();
+        drop(locked);
+        let Ok(Some(ResponseKind::Produce(response))) = producer.join() else {
+            panic!("no Produce response")
+        };
+        assert_eq!(response.responses[0].partition_responses[0].log_append_time_ms, released_at.get());
+    });
+}

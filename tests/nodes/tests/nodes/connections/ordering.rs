@@ -1,0 +1,148 @@
+//! Requests that are sent together appear to run one at a time, and all that take effect get their responses.
+
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+use net::{Network, Stream};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use wire::messages::{OffsetCommitRequest, OffsetFetchRequest, RequestKind, ResponseKind, topic};
+
+use crate::support::groups::TestGroup;
+use crate::support::records::{batch, create_on, fetch, leader, offset_at, produce, produce_request};
+use crate::support::{Client, Cluster, run};
+
+/// Starts three nodes, with topics whose leader is node 1. A write with `acks=all` waits for node 2.
+async fn start(topics: &[&str]) -> (Cluster, Client) {
+    let cluster = Cluster::start(3).await;
+    let client = cluster.client(1).await;
+    for name in topics {
+        create_on(&client, name, &[1, 2], &[("max.message.bytes", "300")]).await;
+        leader(&client, name).await;
+    }
+    (cluster, client)
+}
+
+fn produce_frame(name: &str, acks: i16, records: Bytes) -> Vec<u8> {
+    let (request, mut frame): (RequestKind, _) = (produce_request(name, acks, records).into(), Vec::new());
+    wire::client::encode_request(1, None, request.api(), 9, &request, &mut frame).expect("it is valid");
+    frame
+}
+
+/// Sends `bytes` to node 1, closes the sending side, and returns the number of responses.
+async fn count_responses(cluster: &Cluster, bytes: &[u8]) -> usize {
+    let stream = cluster.network.host("client").connect("n1", 9092).await;
+    let (mut read, mut write) = stream.and_then(Stream::split).expect("the node listens");
+    // A large first request makes the node read the following ones together.
+    let first = produce_frame("missing", 1, batch(&[&"x".repeat(4_000)], None));
+    write.write_all(&[&first, bytes].concat()).await.expect("the node reads");
+    write.shutdown().await.expect("the connection is open");
+    let mut received = Vec::new();
+    read.read_to_end(&mut received).await.expect("the node closes the connection");
+    let (mut rest, mut count) = (&received[..], 0);
+    while rest.has_remaining() {
+        let length = rest.get_u32() as usize;
+        rest.advance(length);
+        count += 1;
+    }
+    count - 1
+}
+
+#[test]
+fn reads_see_the_write_before_them_and_not_the_one_behind_them() {
+    run(async {
+        let (cluster, client) = start(&["t"]).await;
+        let (_, id) = leader(&client, "t").await;
+        let write = |value| produce(&client, "t", -1, batch(&[value], None));
+        let results = tokio::join!(
+            biased;
+            write("a"),
+            offset_at(&client, "t", -1),
+            write("b"),
+            fetch(&client, id, 1, 0),
+            fetch(&client, id, 2, 500),
+            write("c"),
+        );
+        assert_eq!(results, (Ok(0), 1, Ok(1), "@1 b hw=2".to_owned(), "hw=2".to_owned(), Ok(2)));
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_consumer_sees_the_last_of_its_pipelined_commits() {
+    run(async {
+        let (cluster, _) = start(&["t"]).await;
+        let group = TestGroup::new("g");
+        assert_eq!(group.commit(&cluster, "t", &[(0, 0)]).await, "t-0 NONE");
+        let client = cluster.client(group.coordinator(&cluster).await).await;
+        let commit = |offset| {
+            let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
+            let committed =
+                OffsetCommitRequestTopic::default().with_name(topic("t")).with_partitions(vec![partition]);
+            let request = OffsetCommitRequest::default().with_group_id(group.id.clone());
+            client.send(9, request.with_generation_id_or_member_epoch(-1).with_topics(vec![committed]))
+        };
+        let all = OffsetFetchRequest::default().with_group_id(group.id.clone()).with_topics(None);
+        let (_, _, offsets, _) = tokio::join!(biased; commit(7), commit(3), client.send(7, all), commit(9));
+        let ResponseKind::OffsetFetch(offsets) = offsets else { panic!("unexpected response type") };
+        assert_eq!(offsets.topics[0].partitions[0].committed_offset, 3);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn requests_before_the_end_of_a_connection_get_responses_and_later_ones_have_no_effect() {
+    run(async {
+        let (cluster, client) = start(&["a", "m", "z"]).await;
+        let valid = |name, acks| produce_frame(name, acks, batch(&["v"], None));
+        // The first batch of a producer sets its sequence number, so that a gap can follow.
+        assert_eq!(produce(&client, "m", -1, batch(&["v"], Some((7, 0)))).await, Ok(0));
+        let behind = [valid("m", 0), valid("a", 0), valid("z", 1), valid("m", -1)].concat();
+        let closing = [
+            ("no body", [&11u32.to_be_bytes()[..], &valid("m", 1)[4..15]].concat()),
+            ("unknown API", vec![0, 0, 0, 10, 3, 231, 0, 0, 0, 0, 0, 1, 255, 255]),
+            ("negative length", vec![255; 4]),
+            ("acks=0, unknown topic", valid("missing", 0)),
+            ("acks=0, too large", produce_frame("m", 0, batch(&[&"x".repeat(400)], None))),
+            ("acks=0, sequence gap", produce_frame("m", 0, batch(&["v"], Some((7, 5))))),
+        ];
+        let closing = closing.into_iter().map(|(name, frame)| (name, [frame, behind.clone()].concat()));
+        let endings = [("half-close", Vec::new()), ("partial frame", valid("m", 1)[..20].to_vec())];
+        for (round, (name, ending)) in (1..).zip(endings.into_iter().chain(closing)) {
+            let before = [valid("z", -1), valid("a", -1), valid("m", -1), valid("m", 0)].concat();
+            assert_eq!(count_responses(&cluster, &[before, ending].concat()).await, 3, "{name}");
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            let end = |name| offset_at(&client, name, -1);
+            assert_eq!(
+                [end("a").await, end("m").await, end("z").await],
+                [round, 1 + 2 * round, round],
+                "{name}"
+            );
+        }
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn produce_requests_are_appended_while_earlier_ones_wait_for_replication() {
+    run(async {
+        let (cluster, client) = start(&["t"]).await;
+        create_on(&client, "alone", &[1], &[]).await;
+        leader(&client, "alone").await;
+        cluster.network.partition("n1", "n2");
+        let observer = cluster.client(1).await;
+        let waiting = produce(&client, "t", -1, batch(&["a"], None));
+        let later = async {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+            produce(&client, "alone", 1, batch(&["b"], None)).await
+        };
+        let observed = async {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            let ends = [offset_at(&observer, "t", -1).await, offset_at(&observer, "alone", -1).await];
+            cluster.network.heal_partition("n1", "n2");
+            ends
+        };
+        assert_eq!(tokio::join!(waiting, later, observed), (Ok(0), Ok(0), [0, 1]));
+        cluster.stop_all().await;
+    });
+}
