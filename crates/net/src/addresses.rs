@@ -50,6 +50,27 @@ async fn numbered<F: Future>(index: usize, attempt: F) -> (usize, F::Output) {
     (index, attempt.await)
 }
 
+/// Runs `exchange` on a new connection to `host`. If it fails or takes longer than `delay`, it also runs with the
+/// next address.
+pub(crate) async fn exchange_with_any<T, F: Future<Output = io::Result<T>>>(
+    network: &dyn Network,
+    host: &str,
+    port: u16,
+    delay: Duration,
+    exchange: impl Fn(Box<dyn Stream>) -> F,
+) -> io::Result<T> {
+    let (addresses, exchange) = (network.resolve(host, port).await?, &exchange);
+    if addresses.is_empty() {
+        return exchange(network.connect(host, port).await?).await;
+    }
+    let mut attempts = Vec::new();
+    for first in 0..addresses.len() {
+        let connecting = connect_any(network, host, &addresses[first..]);
+        attempts.push(async move { exchange(connecting.await?).await });
+    }
+    first_success(attempts, delay).await.map_err(combine_errors)
+}
+
 /// Returns the connection that is ready first, among those to `addresses` of `host`.
 pub(crate) async fn connect_any(
     network: &dyn Network,
@@ -60,14 +81,13 @@ pub(crate) async fn connect_any(
     first_success(attempts, ATTEMPT_DELAY).await.map_err(combine_errors)
 }
 
-/// Returns the error that stands for those of all addresses: a denial, or else the first that is not a refusal.
+/// Returns the error that stands for those of all addresses: the first that is not a refusal.
 pub(crate) fn combine_errors(errors: Vec<io::Error>) -> io::Error {
     let rank = |error: &io::Error| match error.kind() {
-        io::ErrorKind::PermissionDenied => 0,
-        io::ErrorKind::ConnectionRefused => 3,
+        io::ErrorKind::ConnectionRefused => 2,
         // This machine lacks a route or the address family, which says nothing about the server.
-        io::ErrorKind::NetworkUnreachable | io::ErrorKind::AddrNotAvailable => 2,
-        _ => 1,
+        io::ErrorKind::NetworkUnreachable | io::ErrorKind::AddrNotAvailable => 1,
+        _ => 0,
     };
     errors.into_iter().min_by_key(rank).unwrap_or_else(no_address)
 }

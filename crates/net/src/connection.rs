@@ -94,10 +94,8 @@ impl ConnectError {
         matches!(self, Self::Io { source, .. } if source.kind() == io::ErrorKind::ConnectionRefused)
     }
 
-    /// Whether the peer rejected the authentication. A firewall's error has the same kind, but no inner error.
+    /// Whether the peer rejected the authentication.
     pub fn is_denied(&self) -> bool {
-        let is_denial =
-            |error: &io::Error| error.kind() == io::ErrorKind::PermissionDenied && error.get_ref().is_some();
         matches!(self, Self::Io { source, .. } if is_denial(source))
     }
 
@@ -105,6 +103,11 @@ impl ConnectError {
     pub fn is_security_related(&self) -> bool {
         matches!(self, Self::Io { source, .. } if SecurityError::find_in(source).is_some())
     }
+}
+
+/// Whether a peer rejected the authentication. A firewall's error has the same kind, but no inner error.
+fn is_denial(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::PermissionDenied && error.get_ref().is_some()
 }
 
 /// Why a request has no response, or could not be sent. All but `Encode` and `Unsupported` leave the connection closed.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use httparse::{EMPTY_HEADER, Header, Response, Status, parse_chunk_size};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::addresses::{combine_errors, connect_any, first_success};
+use crate::addresses::exchange_with_any;
 use crate::network::{Network, Stream};
 
 /// The time without a response after which a request is also sent to the host's next address. It is far above the
@@ -135,16 +135,8 @@ fn head(method: &str, url: &Url, headers: &[(String, String)], length: usize) ->
 }
 
 async fn exchange(network: &dyn Network, url: &Url, head: &[u8], body: &[u8]) -> io::Result<HttpResponse> {
-    let addresses = network.resolve(&url.host, url.port).await?;
-    if addresses.is_empty() {
-        return exchange_on(network.connect(&url.host, url.port).await?, head, body).await;
-    }
-    let mut attempts = Vec::new();
-    for first in 0..addresses.len() {
-        let connecting = connect_any(network, &url.host, &addresses[first..]);
-        attempts.push(async move { exchange_on(connecting.await?, head, body).await });
-    }
-    first_success(attempts, RESEND_DELAY).await.map_err(combine_errors)
+    let exchange = |stream| exchange_on(stream, head, body);
+    exchange_with_any(network, &url.host, url.port, RESEND_DELAY, exchange).await
 }
 
 async fn exchange_on(stream: Box<dyn Stream>, head: &[u8], body: &[u8]) -> io::Result<HttpResponse> {

@@ -19,6 +19,7 @@ use wire::messages::{
     RequestKind, ResponseKind, SaslAuthenticateRequest, SaslHandshakeRequest, SaslHandshakeResponse, text,
 };
 
+use crate::addresses::{ATTEMPT_DELAY, exchange_with_any};
 use crate::blocking::Blocking;
 use crate::frames::{FrameError, FrameReader};
 use crate::network::{Halves, Listener, Network, Stream, WriteHalf};
@@ -115,8 +116,8 @@ impl SaslNetwork {
 /// The SASL mechanisms that a listener offers; `None` if it does not use SASL. A server closes the connection of a client
 /// that skips SASL without a reason, so this is the only way to find the cause.
 pub async fn required_mechanisms(network: &dyn Network, host: &str, port: u16) -> Option<String> {
-    let mut exchange = SaslExchange::new(network.connect(host, port).await.ok()?).ok()?;
-    let response = exchange.handshake("").await.ok()?;
+    let handshake = |stream| async { SaslExchange::new(stream)?.handshake("").await };
+    let response = exchange_with_any(network, host, port, ATTEMPT_DELAY, handshake).await.ok()?;
     (response.error_code == ErrorCode::UnsupportedSaslMechanism.code()).then(|| offered(&response))
 }
 

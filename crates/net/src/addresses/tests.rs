@@ -21,6 +21,7 @@ enum Server {
     DropsPackets,
     Closes,
     Silent,
+    DeniesAuthentication,
     Kafka,
     Http,
 }
@@ -31,7 +32,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// A network in which every name has one address per server. The port tells them apart.
 struct SeveralAddresses {
     client: PipeHost,
-    servers: u16,
+    servers: Vec<Server>,
 }
 
 #[async_trait]
@@ -45,10 +46,13 @@ impl Network for SeveralAddresses {
     }
 
     async fn resolve(&self, _: &str, _: u16) -> io::Result<Vec<SocketAddr>> {
-        Ok((0..self.servers).map(|index| ([127, 0, 0, 1], index).into()).collect())
+        Ok((0..self.servers.len() as u16).map(|index| ([127, 0, 0, 1], index).into()).collect())
     }
 
     async fn connect_at(&self, _: &str, address: SocketAddr) -> io::Result<Box<dyn Stream>> {
+        if self.servers[usize::from(address.port())] == Server::DeniesAuthentication {
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, "wrong password"));
+        }
         self.client.connect(&format!("s{}", address.port()), 1).await
     }
 }
@@ -64,7 +68,7 @@ async fn network(servers: &[Server]) -> SeveralAddresses {
             _ => drop(tokio::spawn(serve(server, host.bind(":1").await.expect("a free port")))),
         }
     }
-    SeveralAddresses { client: pipes.host("client"), servers: servers.len() as u16 }
+    SeveralAddresses { client: pipes.host("client"), servers: servers.to_vec() }
 }
 
 async fn serve(server: Server, mut listener: Box<dyn Listener>) {
@@ -119,6 +123,15 @@ async fn a_connection_is_refused_only_if_every_address_refuses() {
         let connection = Connection::connect(&network(&servers).await, "name", 1, &options).await;
         let is_refused = connection.is_err_and(|error| error.is_refused());
         assert_eq!(is_refused, servers == [Server::Refuses; 2], "{servers:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_denied_authentication_is_reported_whatever_the_other_addresses_do() {
+    for servers in arrangements(Server::DeniesAuthentication) {
+        let options = ConnectOptions::default();
+        let connection = Connection::connect(&network(&servers).await, "name", 1, &options).await;
+        assert!(connection.is_err_and(|error| error.is_denied()), "{servers:?}");
     }
 }
 

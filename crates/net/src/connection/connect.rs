@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 use wire::api::ApiKey;
 
-use super::{ConnectError, ConnectOptions, Connection, Outgoing, PROBE_ID, raw_frame};
+use super::{ConnectError, ConnectOptions, Connection, Outgoing, PROBE_ID, is_denial, raw_frame};
 use crate::addresses::{ATTEMPT_DELAY, combine_errors, first_success};
 use crate::network::Network;
 use crate::security_error::SecurityError;
@@ -47,16 +47,16 @@ impl Connection {
         connected.map_err(|source| ConnectError::Io { host: host.to_owned(), port, source })
     }
 
-    /// Waits for the response to an ApiVersions request, or fails when the connection closes. Unlike other requests,
+    /// Whether an ApiVersions request gets a response before the connection closes. Unlike other requests,
     /// it can be canceled without closing the connection.
-    async fn probe(&self) -> io::Result<()> {
+    async fn probe(&self) -> bool {
         let (sender, response) = oneshot::channel();
         if self.shared.register(PROBE_ID, sender) {
             let frame = raw_frame(ApiKey::ApiVersions as i16, 0, PROBE_ID, &self.shared.client_id, &[]);
             // If the connection has closed, the wait below fails.
             let _ = self.shared.outgoing.send(Outgoing { frame, one_way: None });
         }
-        response.await.map(drop).map_err(|_| io::ErrorKind::ConnectionAborted.into())
+        response.await.is_ok()
     }
 }
 
@@ -71,26 +71,35 @@ async fn connect_responsive(
     options: &ConnectOptions,
     deadline: Instant,
 ) -> Option<io::Result<Connection>> {
-    let mut accepted: Vec<Option<Connection>> = addresses.iter().map(|_| None).collect();
+    let mut outcomes: Vec<Option<io::Result<Connection>>> = addresses.iter().map(|_| None).collect();
     let mut attempts = Vec::new();
-    for (index, (&address, slot)) in addresses.iter().zip(&mut accepted).enumerate() {
+    for (index, (&address, outcome)) in addresses.iter().zip(&mut outcomes).enumerate() {
         attempts.push(async move {
-            let stream = network.connect_at(host, address).await?;
-            let connection = Connection::from_stream(stream, format!("{host}:{}", address.port()), options)?;
-            slot.insert(connection).probe().await.map(|()| index)
+            let peer = format!("{host}:{}", address.port());
+            let stream = network.connect_at(host, address).await;
+            let has_responded =
+                match outcome.insert(stream.and_then(|it| Connection::from_stream(it, peer, options))) {
+                    Ok(connection) => connection.probe().await,
+                    Err(error) => is_denial(error),
+                };
+            has_responded.then_some(index).ok_or(())
         });
     }
     // Every address gets its turn in the first half of the timeout.
     let turns = u32::try_from(2 * addresses.len()).unwrap_or(u32::MAX);
     let delay = ATTEMPT_DELAY.min(options.connect_timeout / turns);
-    let error = match timeout_at(deadline, first_success(attempts, delay)).await {
-        Ok(Ok(index)) => return accepted.swap_remove(index).map(Ok),
-        Ok(Err(errors)) => Some(combine_errors(errors)),
-        Err(_) => None,
-    };
-    match (error, accepted.into_iter().flatten().min_by_key(Connection::is_closed)) {
-        (Some(error), _) if error.kind() == io::ErrorKind::PermissionDenied => Some(Err(error)),
-        (_, Some(connection)) => Some(Ok(connection)),
-        (error, None) => error.map(Err),
+    let raced = timeout_at(deadline, first_success(attempts, delay)).await;
+    if let Ok(Ok(index)) = raced {
+        return outcomes.swap_remove(index);
+    }
+    let (accepted, failed): (Vec<_>, Vec<_>) = outcomes.into_iter().flatten().partition(Result::is_ok);
+    if let Some(connection) = accepted.into_iter().flatten().min_by_key(Connection::is_closed) {
+        return Some(Ok(connection));
+    }
+    let mut errors = failed.into_iter().filter_map(Result::err);
+    match raced {
+        Ok(_) => Some(Err(combine_errors(errors.collect()))),
+        // An invalid certificate at one address is more informative than the silence of another.
+        Err(_) => errors.find(|error| SecurityError::find_in(error).is_some()).map(Err),
     }
 }
