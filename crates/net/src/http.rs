@@ -10,8 +10,12 @@ use std::time::Duration;
 use httparse::{EMPTY_HEADER, Header, Response, Status, parse_chunk_size};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::network::Network;
+use crate::addresses::exchange_with_any;
+use crate::network::{Network, Stream};
 
+/// The time without a response after which a request is also sent to the host's next address. It is far above the
+/// delay between connection attempts, because the server may then handle the request twice.
+pub const RESEND_DELAY: Duration = Duration::from_millis(1_500);
 /// The maximum size of a response body.
 const BODY_BYTES_MAX: usize = 1 << 20;
 /// The maximum size of a response head.
@@ -131,7 +135,12 @@ fn head(method: &str, url: &Url, headers: &[(String, String)], length: usize) ->
 }
 
 async fn exchange(network: &dyn Network, url: &Url, head: &[u8], body: &[u8]) -> io::Result<HttpResponse> {
-    let (mut read, mut write) = network.connect(&url.host, url.port).await?.split()?;
+    let exchange = |stream| exchange_on(stream, head, body);
+    exchange_with_any(network, &url.host, url.port, RESEND_DELAY, exchange).await
+}
+
+async fn exchange_on(stream: Box<dyn Stream>, head: &[u8], body: &[u8]) -> io::Result<HttpResponse> {
+    let (mut read, mut write) = stream.split()?;
     write.write_all(head).await?;
     write.write_all(body).await?;
     write.flush().await?;

@@ -19,6 +19,7 @@ use wire::messages::{
     RequestKind, ResponseKind, SaslAuthenticateRequest, SaslHandshakeRequest, SaslHandshakeResponse, text,
 };
 
+use crate::addresses::{ATTEMPT_DELAY, exchange_with_any};
 use crate::blocking::Blocking;
 use crate::frames::{FrameError, FrameReader};
 use crate::network::{Halves, Listener, Network, Stream, WriteHalf};
@@ -83,8 +84,27 @@ impl Network for SaslNetwork {
     }
 
     async fn connect(&self, host: &str, port: u16) -> io::Result<Box<dyn Stream>> {
+        self.authenticate(host, self.network.connect(host, port)).await
+    }
+
+    async fn resolve(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+        self.network.resolve(host, port).await
+    }
+
+    async fn connect_at(&self, host: &str, address: SocketAddr) -> io::Result<Box<dyn Stream>> {
+        self.authenticate(host, self.network.connect_at(host, address)).await
+    }
+}
+
+impl SaslNetwork {
+    /// Gets the credentials, then connects and authenticates.
+    async fn authenticate(
+        &self,
+        host: &str,
+        connecting: impl Future<Output = io::Result<Box<dyn Stream>>>,
+    ) -> io::Result<Box<dyn Stream>> {
         let (mechanism, client) = self.credentials.begin(host).await.map_err(not_from_peer)?;
-        let stream = self.network.connect(host, port).await?;
+        let stream = connecting.await?;
         let (peer, local) = (stream.peer_addr(), stream.local_addr());
         let mut exchange = SaslExchange::new(stream)?;
         let lifetime = exchange.authenticate(mechanism, &self.credentials, client).await?;
@@ -96,8 +116,8 @@ impl Network for SaslNetwork {
 /// The SASL mechanisms that a listener offers; `None` if it does not use SASL. A server closes the connection of a client
 /// that skips SASL without a reason, so this is the only way to find the cause.
 pub async fn required_mechanisms(network: &dyn Network, host: &str, port: u16) -> Option<String> {
-    let mut exchange = SaslExchange::new(network.connect(host, port).await.ok()?).ok()?;
-    let response = exchange.handshake("").await.ok()?;
+    let handshake = |stream| async { SaslExchange::new(stream)?.handshake("").await };
+    let response = exchange_with_any(network, host, port, ATTEMPT_DELAY, handshake).await.ok()?;
     (response.error_code == ErrorCode::UnsupportedSaslMechanism.code()).then(|| offered(&response))
 }
 
