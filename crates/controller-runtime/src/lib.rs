@@ -16,6 +16,7 @@ mod decisions;
 mod limits;
 mod liveness;
 mod term;
+mod unclean_recovery;
 mod working;
 
 use std::sync::Arc;
@@ -34,6 +35,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::liveness::LivenessMonitor;
 use crate::term::ControllerTerm;
+pub use crate::unclean_recovery::{RecoveryPlan, UncleanRecoveryManager, UncleanRecoveryOptions};
 
 /// The delay before a new term in the same epoch, and between checks of whether the leader still has a
 /// majority. Without it, a persistent failure would start and end terms in a busy loop.
@@ -52,7 +54,7 @@ pub struct ControllerOptions {
     pub published: PublishedMetadata,
     /// The source of time.
     pub clock: Arc<dyn Clock>,
-    /// The network for probing brokers.
+    /// The network for probing brokers and querying their logs.
     pub network: Arc<dyn Network>,
     /// The bootstrap records from `storage format`, if any.
     pub bootstrap: Option<Vec<MetadataRecord>>,
@@ -79,7 +81,7 @@ pub struct ControllerLoopConfig {
     pub expiry_interval: Option<Duration>,
     /// `controller.quota.window.num` and `controller.quota.window.size.seconds`.
     pub quota_window: (u32, Duration),
-    /// The listener on which brokers are probed.
+    /// The listener on which brokers are probed and queried.
     pub inter_broker_listener: String,
     /// `broker.session.timeout.ms`: a broker that is unresponsive for this long is fenced.
     pub session_timeout: Duration,
@@ -119,7 +121,7 @@ impl ControllerLoop {
         let ControllerLoopConfig { session_timeout, inter_broker_listener: listener, .. } =
             self.options.tuning.clone();
         let (node, network) = (self.options.node, self.options.network.clone());
-        let mut liveness = LivenessMonitor::new(node, network, session_timeout, probe_tasks);
+        let mut liveness = LivenessMonitor::new(node, network, session_timeout, probe_tasks.clone());
         let mut published = self.options.published.clone();
         // A new term in the same epoch must wait until all in-flight batches are committed, because its
         // working image starts from the committed one.
@@ -129,8 +131,9 @@ impl ControllerLoop {
             let is_settled = last_epoch != Some(current.epoch) || current.high_watermark == current.log_end;
             let may_lead = current.is_leader_ready && is_settled;
             if may_lead && self.options.quorum.has_leader_lease() {
+                let (seed, tasks) = (seeds.u64(..), probe_tasks.clone());
                 let term =
-                    ControllerTerm::start(&self.options, current.epoch, seeds.u64(..), current.log_end).await;
+                    ControllerTerm::start(&self.options, current.epoch, seed, current.log_end, tasks).await;
                 if let Some(term) = term {
                     tracing::info!(node = %self.options.node, epoch = %current.epoch, "controller: became the active controller");
                     term.run(&mut self.requests, &mut status, &mut liveness).await;

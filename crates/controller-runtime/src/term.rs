@@ -12,9 +12,10 @@ use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
 use model::{LeaderEpoch, Offset};
+use net::task::Tasks;
 use quorum::{Quorum, QuorumStatus};
 use tokio::sync::{mpsc, oneshot, watch};
-use wire::messages::ResponseKind;
+use wire::messages::{RequestKind, ResponseKind};
 
 use crate::liveness::LivenessMonitor;
 use crate::working::{ControllerEvent, WorkingImage};
@@ -60,6 +61,7 @@ impl ControllerTerm {
         epoch: LeaderEpoch,
         seed: u64,
         log_end: Offset,
+        tasks: Tasks,
     ) -> Option<Self> {
         let mut published = options.published.clone();
         let ready_at = options.quorum.status().borrow().high_watermark;
@@ -67,7 +69,7 @@ impl ControllerTerm {
         Some(Self {
             epoch,
             quorum: options.quorum.clone(),
-            working: WorkingImage::new(options, &versioned, seed, log_end),
+            working: WorkingImage::new(options, &versioned, seed, log_end, tasks),
             in_flight: FuturesOrdered::new(),
             in_flight_sizes: VecDeque::new(),
             window: options.tuning.settings.batch_limit,
@@ -118,6 +120,11 @@ impl ControllerTerm {
                         self.working.handle_event(ControllerEvent::BrokerFailed(failed));
                     }
                 }
+                () = self.working.recovery.ready(), if has_capacity => {
+                    for queued in self.working.run_unclean_elections() {
+                        self.decide(queued);
+                    }
+                }
                 Some(first) = requests.recv(), if has_capacity => self.decide_requests(first, requests, liveness),
                 _ = ticks.tick(), if has_capacity => self.working.handle_event(ControllerEvent::Tick),
             }
@@ -133,15 +140,23 @@ impl ControllerTerm {
     ) {
         let mut next = Some(first);
         while let Some(queued) = next {
-            let response = self.working.decide(&queued.ctx, &queued.request);
-            if let Some(broker) = self.working.contacting_broker(&queued.request) {
-                liveness.contacted(broker);
+            if let Some(queued) = self.working.recovery.defer(queued) {
+                let request = self.decide(queued);
+                if let Some(broker) = self.working.contacting_broker(&request) {
+                    liveness.contacted(broker);
+                }
             }
-            self.waiting.push_back((self.working.next_offset(), (queued.responder, response)));
             let is_full =
                 self.waiting.len() >= REQUESTS_PER_BATCH_MAX || self.working.batches.has_full_batch();
             next = if is_full { None } else { requests.try_recv().ok() };
         }
+    }
+
+    /// Decides a request, and queues its response behind its records. Returns the request.
+    fn decide(&mut self, queued: QueuedControllerRequest) -> RequestKind {
+        let response = self.working.decide(&queued.ctx, &queued.request);
+        self.waiting.push_back((self.working.next_offset(), (queued.responder, response)));
+        queued.request
     }
 
     /// Appends the queued batches that the window allows. Responses without records wait too: they may depend on

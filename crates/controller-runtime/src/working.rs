@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::RequestContext;
-use cluster_link::VersionedImage;
+use cluster_link::{QueuedControllerRequest, VersionedImage};
 use controller::batches::{BatchQueue, BatchSize};
 use controller::requests::{delegation_tokens, elect_leaders};
 use controller::{
@@ -21,12 +21,14 @@ use metrics::Counter;
 use model::{ErrorCode, Millis, NodeId, Offset};
 use net::Clock;
 use net::faults::catch;
+use net::task::Tasks;
 use record_schemas::metadata::{ChangeCause, MetadataRecord};
 use wire::messages::{RequestKind, ResponseKind};
 
 use crate::decisions::{RegistrationRejections, decide};
 use crate::limits::{Rejection, measure};
 use crate::liveness::{BrokerFailureKind, FailedBroker, ProbeTarget};
+use crate::unclean_recovery::{UncleanRecoveryManager, UncleanRecoveryOptions};
 use crate::{ControllerOptions, TICK};
 
 /// The delay before a new controller's first preferred leader election, as in Kafka with ZooKeeper. The
@@ -47,6 +49,7 @@ pub(super) enum ControllerEvent {
 pub(super) struct WorkingImage {
     /// Records that are replayed in the image but not appended yet.
     pub(super) batches: BatchQueue,
+    pub(super) recovery: UncleanRecoveryManager,
     image: Image,
     next_offset: Offset,
     sessions: BrokerSessions,
@@ -56,7 +59,6 @@ pub(super) struct WorkingImage {
     seeds: fastrand::Rng,
     bootstrap: Option<Vec<MetadataRecord>>,
     balance: Option<PeriodicTask>,
-    unclean: PeriodicTask,
     /// The schedule for removing expired delegation tokens, if tokens are enabled.
     expiry: Option<PeriodicTask>,
     ticked_at: Millis,
@@ -107,12 +109,21 @@ impl WorkingImage {
         versioned: &VersionedImage,
         seed: u64,
         log_end: Offset,
+        tasks: Tasks,
     ) -> Self {
         let now = options.clock.now();
-        let (balance, unclean) = (options.tuning.balance_interval, options.tuning.unclean_interval);
+        let balance = options.tuning.balance_interval;
+        let recovery = UncleanRecoveryOptions {
+            node: options.node,
+            network: options.network.clone(),
+            listener: options.tuning.inter_broker_listener.clone(),
+            interval: options.tuning.unclean_interval,
+            tasks,
+        };
         let delegation = options.tuning.settings.delegation.as_ref();
         Self {
             batches: BatchQueue::new(options.tuning.settings.batch_limit),
+            recovery: UncleanRecoveryManager::new(recovery, &versioned.image, now),
             image: versioned.image.clone(),
             next_offset: log_end.max(versioned.end_offset),
             sessions: BrokerSessions::new(now),
@@ -122,7 +133,6 @@ impl WorkingImage {
             seeds: fastrand::Rng::with_seed(seed),
             bootstrap: options.bootstrap.clone(),
             balance: balance.map(|interval_max| PeriodicTask::new(FIRST_BALANCE_DELAY, interval_max, now)),
-            unclean: PeriodicTask::new(unclean, unclean, now),
             expiry: options
                 .tuning
                 .expiry_interval
@@ -180,6 +190,20 @@ impl WorkingImage {
         }
     }
 
+    /// Advances the unclean elections. Returns the deferred requests that can be decided now.
+    pub(super) fn run_unclean_elections(&mut self) -> Vec<QueuedControllerRequest> {
+        let plan = self.recovery.plan(&self.view());
+        let (elections, requests) = self.recovery.start(plan, &self.image);
+        let partitions = self.apply_event(elections);
+        if partitions > 0 {
+            tracing::warn!(
+                partitions,
+                "controller: elected leaders that may lack committed records; `kastle explain` shows the compared logs"
+            );
+        }
+        requests
+    }
+
     /// Handles an event.
     pub(super) fn handle_event(&mut self, event: ControllerEvent) {
         match event {
@@ -212,10 +236,6 @@ impl WorkingImage {
             let has_more = self.apply_periodic(elect_leaders::balance_leaders(&self.view()));
             self.balance.as_mut().expect("the task is due").reschedule(now, has_more);
         }
-        if self.unclean.is_due(now) {
-            let has_more = self.apply_periodic(elect_leaders::elect_unclean(&self.view()));
-            self.unclean.reschedule(now, has_more);
-        }
         if self.expiry.as_ref().is_some_and(|task| task.is_due(now)) {
             let has_more = self.apply_periodic(delegation_tokens::remove_expired(&self.view()));
             self.expiry.as_mut().expect("the task is due").reschedule(now, has_more);
@@ -244,6 +264,7 @@ impl WorkingImage {
         ControllerView {
             image: &self.image,
             sessions: &self.sessions,
+            replica_logs: self.recovery.logs(),
             token_index: &self.passwords,
             settings: &self.settings,
             now: self.clock.now(),
@@ -315,14 +336,18 @@ impl WorkingImage {
         self.mutations.apply_delta(&self.image, &changes);
         self.passwords.apply_delta(&self.image, &changes);
         self.brokers_changed |= !changes.brokers.is_empty();
+        if controller::unclean_recovery::is_affected_by(&self.image, &decision.records) {
+            self.recovery.schedule(&self.image, self.clock.now());
+        }
         Ok(sizes)
     }
 }
 
-/// Whether a record elects an unclean leader, which starts in the recovering state.
+/// Whether a record elects an unclean leader, which starts in the recovering state unless it is in it already.
 fn is_unclean_election(record: &MetadataRecord) -> bool {
     const RECOVERING: i8 = LeaderRecoveryState::Recovering as i8;
-    matches!(record, MetadataRecord::PartitionChange(change) if change.leader_recovery_state == RECOVERING)
+    matches!(record, MetadataRecord::PartitionChange(change) 
+        if change.leader >= 0 && (change.leader_recovery_state == RECOVERING || !change.compared_logs.is_empty()))
 }
 
 /// Returns the unfenced brokers of `image`, with their addresses on `listener`.

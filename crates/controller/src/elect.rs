@@ -1,9 +1,9 @@
 //! Partition leader election, used for every kind of leader change.
 //!
 //! The leader is chosen from the ISR. If the ISR is empty, it is chosen from the eligible leader replicas
-//! (ELR, KIP-966), which have every committed record although they are no longer in sync. If the ELR is empty
-//! too, the last known leader may be elected. Any other choice is an unclean election, which can lose records
-//! and happens only on an operator's request or with `unclean.leader.election.enable`.
+//! (ELR, KIP-966), which have every committed record although they are no longer in sync. Any other choice is
+//! an unclean election, which can lose records. [`crate::unclean_recovery`] makes that choice, by comparing the
+//! logs, unless the partition has only one replica.
 
 use model::{Mutant, NodeId};
 
@@ -15,8 +15,8 @@ pub enum ElectionType {
     /// Keeps the partition online without losing data.
     #[default]
     Online,
-    /// Keeps the partition online even if that loses data.
-    Unclean,
+    /// Elects this replica if there is no clean choice, even if that loses data.
+    Unclean(NodeId),
 }
 
 /// The state of a partition after the pending change, as input to an election.
@@ -30,7 +30,7 @@ pub struct Candidates<'a> {
     pub elr: &'a [NodeId],
     /// The current leader.
     pub leader: Option<NodeId>,
-    /// The replica to elect if the ISR and the ELR are both empty, normally the last known leader.
+    /// The first replica of the last known ELR.
     pub last_known: Option<NodeId>,
 }
 
@@ -69,13 +69,14 @@ pub fn elect(
         return clean(leader);
     }
     let no_clean_replica = candidates.isr.is_empty() && candidates.elr.is_empty();
-    let last_known = candidates.last_known.filter(|&node| no_clean_replica && acceptable(node));
-    if let Some(leader) = last_known {
+    // A sole replica has no other log to be compared with.
+    let sole = candidates.last_known.filter(|&node| candidates.replicas == [node]);
+    if let Some(leader) = sole.filter(|&node| no_clean_replica && acceptable(node)) {
         return unclean(leader);
     }
     let any_replica = candidates.replicas.iter().copied().find(|&node| acceptable(node));
     match (election, any_replica) {
-        (ElectionType::Unclean, Some(leader)) => unclean(leader),
+        (ElectionType::Unclean(leader), _) if acceptable(leader) => unclean(leader),
         (_, Some(leader)) if Mutant::ElectedUncleanly.is_planted() => unclean(leader),
         _ => ElectionResult { leader: None, unclean: false },
     }
@@ -93,7 +94,7 @@ mod tests {
     }
 
     /// Parses a partition like `replicas=1,2,3 isr=1 elr= leader=1 last= live=2,3`. `expected` has the
-    /// results of an online, a preferred and an unclean election: `2` (clean), `2!` (unclean) or `-` (no
+    /// results of an online, a preferred and an unclean election of replica 2: `2` (clean), `2!` (unclean) or `-` (no
     /// leader).
     fn check(partition: &str, expected: &str) {
         let field = |name: &str| {
@@ -114,7 +115,8 @@ mod tests {
             let suffix = if elected.unclean { "!" } else { "" };
             elected.leader.map_or("-".to_owned(), |leader| format!("{leader}{suffix}"))
         };
-        let elections = [ElectionType::Online, ElectionType::Preferred, ElectionType::Unclean];
+        let elections =
+            [ElectionType::Online, ElectionType::Preferred, ElectionType::Unclean(NodeId::new(2))];
         assert_eq!(elections.map(describe).join(" "), expected, "{partition}");
     }
 
@@ -143,8 +145,9 @@ mod tests {
     }
 
     #[test]
-    fn last_known_leader_is_elected_when_the_isr_and_elr_are_empty() {
-        check("replicas=1,2,3 isr= elr= last=3 live=2,3", "3! 3! 3!");
+    fn last_known_leader_is_elected_without_a_comparison_only_as_the_sole_replica() {
+        check("replicas=3 isr= elr= last=3 live=3", "3! 3! 3!");
+        check("replicas=1,2,3 isr= elr= last=3 live=2,3", "- - 2!");
         check("replicas=1,2,3 isr= elr= last=1 live=2,3", "- - 2!");
         check("replicas=1,2,3 isr= elr=1 last=3 live=2,3", "- - 2!");
     }

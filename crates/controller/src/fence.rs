@@ -20,7 +20,6 @@ use record_schemas::metadata::{BrokerRegistrationChangeRecord, ChangeCause, Meta
 
 use crate::cause::set_cause;
 use crate::decision::Decision;
-use crate::elect::ElectionType;
 use crate::partition_change::{DataLoss, PartitionChangeBuilder, PartitionChangeConfig};
 use crate::sessions::SessionUpdate;
 use crate::view::{ControllerView, TopicIdPartition};
@@ -76,9 +75,6 @@ pub fn update_partitions(
         cached = Some((id, rules));
         let mut change = PartitionChangeBuilder::new(partition, rules.for_partition(partition));
         change.isr.retain(|node| Some(*node) != deactivated);
-        if rules.unclean_allowed {
-            change.election = ElectionType::Unclean;
-        }
         if let BrokerEvent::LostData(node, loss) = event {
             change.loss = Some((node, loss));
         }
@@ -92,27 +88,25 @@ pub fn update_partitions(
 pub struct TopicElectionConfig {
     min_insync_replicas: usize,
     elr_enabled: bool,
-    /// `unclean.leader.election.enable`.
-    pub unclean_allowed: bool,
 }
 
 impl TopicElectionConfig {
     /// Looks up the configs of `topic`.
     pub fn for_topic(view: &ControllerView<'_>, topic: &Topic) -> Self {
-        let name = topic.name.as_str();
         Self {
-            min_insync_replicas: view.min_insync_replicas(name),
+            min_insync_replicas: view.min_insync_replicas(topic.name.as_str()),
             elr_enabled: view.elr_enabled(),
-            unclean_allowed: view.unclean_allowed(name),
         }
     }
 
     /// Returns the settings for one partition. The min ISR is capped at the replication factor, or it could
     /// never be met.
     pub fn for_partition(&self, partition: &PartitionRegistration) -> PartitionChangeConfig {
+        // If the feature is disabled while the ISR is empty, only these lists say which replica may lead.
+        let has_elr = !partition.elr.is_empty() || !partition.last_known_elr.is_empty();
         PartitionChangeConfig {
             min_insync_replicas: self.min_insync_replicas.min(partition.replicas.len()),
-            elr_enabled: self.elr_enabled,
+            elr_enabled: self.elr_enabled || (partition.isr.is_empty() && has_elr),
         }
     }
 }
@@ -163,6 +157,9 @@ pub fn remove_incarnation(
     missing: &BTreeSet<TopicIdPartition>,
     records: &mut Vec<MetadataRecord>,
 ) {
+    // An unregistered broker stays in the ELR, but without its last epoch it cannot prove a clean shutdown.
+    let is_unproven = view.image.broker(node).is_none() && !view.eligible_on(node).is_empty();
+    let lost_tails = if is_unproven { &LostTails::All } else { lost_tails };
     let has_lost_tail = |partition_id: &TopicIdPartition| match lost_tails {
         LostTails::Only(damaged) => damaged.contains(partition_id),
         LostTails::All => true,

@@ -21,6 +21,7 @@ pub mod partition_change;
 pub mod placement;
 #[cfg(test)]
 mod random;
+pub mod replica_logs;
 pub mod requests;
 mod rng;
 pub mod sessions;
@@ -29,6 +30,7 @@ pub mod settings;
 mod testing;
 mod token_index;
 pub mod topics;
+pub mod unclean_recovery;
 pub mod view;
 
 pub use authorize::config_acl_resource;
@@ -36,6 +38,7 @@ pub use decision::{ApiError, Atomicity, Decision};
 pub use dispatch::decide;
 pub use fence::{fence_one_expired, fence_unresponsive, resume};
 pub use mutation_quota::MutationQuotas;
+pub use replica_logs::ReplicaLogs;
 pub use sessions::{BrokerSessions, SessionUpdate};
 pub use settings::{ControllerSettings, DelegationSettings};
 pub use token_index::TokenHmacIndex;

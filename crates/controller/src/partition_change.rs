@@ -7,7 +7,7 @@
 //! Two rules ensure safety. Without ELR, the ISR never becomes empty: its last member stays in it even when
 //! it is down, because it is the only replica with every committed record. With ELR, the ISR may become
 //! empty, and the ELR tracks those replicas. When both are empty, the [last known ELR](last_known_elr)
-//! decides.
+//! says which replica to wait for.
 //!
 //! Replay bumps the partition epoch for every record, and the leader epoch if the record sets a leader.
 
@@ -87,16 +87,21 @@ impl<'a> PartitionChangeBuilder<'a> {
         self.complete_reassignment();
         let before = self.before;
         let can_lead = |node| before.directory(node).is_some_and(|dir| acceptable(node, dir));
-        let fallback = self.replace_empty_isr_member(&can_lead);
+        let is_replaced = self.replace_lost_isr(&can_lead);
+        // Without ELR, the ISR member of an offline partition is not known to be complete while it is recovering.
+        let is_isr_unproven =
+            is_replaced || (!self.rules.elr_enabled && self.recovering && before.leader.is_none());
         let mut elr = self.target_elr();
         let last_known_elr = self.target_last_known_elr(&elr, &can_lead);
         let directory = |node| self.directory(node).unwrap_or_else(|| default_dir(node));
-        let last_known = fallback
-            .or_else(|| last_known_elr.iter().copied().find(|last_known| self.replicas.contains(last_known)));
+        let last_known = last_known_elr.iter().copied().find(|last_known| self.replicas.contains(last_known));
         // A leader that fails in this very change takes precedence over the last known ELR, so wait for it to
         // return.
         let last_known = last_known.filter(|_| before.leader.is_none_or(|leader| self.is_recreated(leader)));
-        let elected = self.elect(&elr, last_known, |node| acceptable(node, directory(node)));
+        let isr: &[NodeId] = if is_isr_unproven { &[] } else { &self.isr };
+        let candidates =
+            Candidates { replicas: &self.replicas, isr, elr: &elr, leader: before.leader, last_known };
+        let elected = elect(&candidates, self.election, |node| acceptable(node, directory(node)));
         let leader_changes = elected.leader != self.before.leader;
         let unclean = leader_changes && elected.unclean;
         if let Some(leader) = elected.leader.filter(|_| leader_changes) {
@@ -107,7 +112,8 @@ impl<'a> PartitionChangeBuilder<'a> {
             self.recovering |= unclean;
         }
         self.assert_safe(elected, &elr);
-        if unclean || !self.rules.elr_enabled {
+        // A leader from the ELR may meet the min ISR alone, and then commits records that the other members lack.
+        if unclean || self.isr.len() >= self.rules.min_insync_replicas {
             elr.clear();
         }
         let mut record = PartitionChangeRecord {
@@ -163,10 +169,7 @@ impl<'a> PartitionChangeBuilder<'a> {
 
     /// Returns the ELR after the ISR change and before the election.
     fn target_elr(&self) -> Vec<NodeId> {
-        if !self.rules.elr_enabled {
-            return self.before.elr.to_vec();
-        }
-        if self.isr.len() >= self.rules.min_insync_replicas {
+        if !self.rules.elr_enabled || self.isr.len() >= self.rules.min_insync_replicas {
             return Vec::new();
         }
         // The high watermark cannot advance below the min ISR, so former ISR members have every committed
@@ -178,22 +181,6 @@ impl<'a> PartitionChangeBuilder<'a> {
         elr.sort_unstable();
         elr.dedup();
         elr
-    }
-
-    fn elect(
-        &self,
-        elr: &[NodeId],
-        last_known: Option<NodeId>,
-        acceptable: impl Fn(NodeId) -> bool,
-    ) -> ElectionResult {
-        let candidates = Candidates {
-            replicas: &self.replicas,
-            isr: &self.isr,
-            elr,
-            leader: self.before.leader,
-            last_known,
-        };
-        elect(&candidates, self.election, acceptable)
     }
 
     /// Returns the directory of the replica on `node` after the change, or `None` for a new replica.

@@ -26,6 +26,8 @@ use crate::testing::{TestCluster, cluster, directory};
 use crate::{Atomicity, BrokerSessions, bootstrap, fence_one_expired, fence_unresponsive, resume};
 
 const BROKERS: i32 = 5;
+/// The log ends that the brokers report. Broker 4 does not respond.
+const LOGS: &str = "0=1/9 1=2/5 2=2/7 3=/0";
 
 /// One event, with numbers that select its broker, topic or partition.
 #[derive(Clone, Copy, Debug)]
@@ -239,6 +241,7 @@ fn interrupt(cluster: &mut TestCluster, step: TestStep, prefix: usize) {
         let decision = resume(&cluster.view(), NodeId::new(broker));
         cluster.apply(decision);
     }
+    cluster.recover(LOGS);
     let view = cluster.view();
     for (topic, index, partition) in view.partitions().filter(|(_, _, partition)| partition.leader.is_none())
     {
@@ -268,12 +271,13 @@ fn apply_step(cluster: &mut TestCluster, step: TestStep) {
             let decision = elect_leaders::balance_leaders(&cluster.view());
             cluster.apply(decision);
         }
-        TestStep::ElectUnclean => {
-            let decision = elect_leaders::elect_unclean(&cluster.view());
-            cluster.apply(decision);
-        }
+        TestStep::ElectUnclean => drop(cluster.recover(LOGS)),
         step => {
             let Some(request) = request(cluster, step) else { return };
+            if let RequestKind::ElectLeaders(request) = &request {
+                let queries = elect_leaders::missing_reports(&cluster.view(), request);
+                cluster.report_logs(queries, LOGS);
+            }
             let ctx = RequestContext::new(ApiKey::CreateTopics, 2, Peer::internal(ListenerKind::Controller));
             let decision = crate::decide(&cluster.view(), &ctx, &request).expect("a controller request");
             let lacks_cause =
@@ -307,6 +311,11 @@ fn check(cluster: &TestCluster, before: &Epochs, previous_offset: Offset) {
             "a replica is in both the ISR and the ELR in {context}"
         );
         if let Some(leader) = partition.leader {
+            let min_isr = view.min_insync_replicas(topic.name.as_str()).min(partition.replicas.len());
+            assert!(
+                partition.elr.is_empty() || partition.isr.len() < min_isr,
+                "the ELR can fall behind in {context}"
+            );
             assert!(partition.isr.contains(&leader), "the leader is not in the ISR in {context}");
             assert!(view.is_active(leader), "the leader is not active in {context}");
             let is_active = |node: &NodeId| view.is_active(*node);

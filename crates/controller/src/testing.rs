@@ -11,13 +11,15 @@
 use std::collections::BTreeMap;
 
 use metadata::{Image, MetadataDelta};
-use model::{BrokerEpoch, Millis, NodeId, Offset, PartitionIndex, Timestamp, TopicId, Uuid};
+use model::{BrokerEpoch, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, Timestamp, TopicId, Uuid};
 use record_schemas::metadata::*;
 
 use crate::decision::Decision;
+use crate::replica_logs::{LogQuery, ReplicaLogs, ReportedLogEnd};
 use crate::sessions::{BrokerSessions, SessionUpdate};
 use crate::settings::{ControllerSettings, METADATA_VERSION, METADATA_VERSION_MAX};
 use crate::token_index::TokenHmacIndex;
+use crate::unclean_recovery;
 use crate::view::ControllerView;
 
 /// The metadata log end offset of a test cluster.
@@ -29,6 +31,7 @@ pub const NOW: u64 = 50_000;
 pub struct TestCluster {
     pub image: Image,
     pub sessions: BrokerSessions,
+    pub replica_logs: ReplicaLogs,
     pub token_index: TokenHmacIndex,
     pub settings: ControllerSettings,
     pub now: Millis,
@@ -41,6 +44,7 @@ pub fn cluster(spec: &str) -> TestCluster {
     let mut cluster = TestCluster {
         image: Image::default(),
         sessions: BrokerSessions::new(Millis::new(NOW)),
+        replica_logs: ReplicaLogs::default(),
         token_index: TokenHmacIndex::default(),
         settings: ControllerSettings {
             node: NodeId::new(100),
@@ -67,6 +71,7 @@ impl TestCluster {
         ControllerView {
             image: &self.image,
             sessions: &self.sessions,
+            replica_logs: &self.replica_logs,
             token_index: &self.token_index,
             settings: &self.settings,
             now: self.now,
@@ -98,6 +103,29 @@ impl TestCluster {
         // A deleted topic's name is only in the old image, and a new topic's only in the new one.
         let lines = decision.records.iter().map(|record| describe(&before, &self.image, record));
         (lines.collect::<Vec<_>>().join("\n"), decision.response)
+    }
+
+    /// Completes `queries` from `logs`, written like `1=5/100 2=/40` (broker=epoch/end offset). The queries to other
+    /// brokers fail.
+    pub fn report_logs(&mut self, queries: Vec<LogQuery>, logs: &str) {
+        for query in queries {
+            let end = fields(logs).get(query.broker.to_string().as_str()).map(|end| {
+                let (epoch, offset) = end.split_once('/').expect("epoch/offset");
+                let offset = Offset::new(offset.parse().expect("an offset"));
+                ReportedLogEnd { epoch: epoch.parse().ok().map(LeaderEpoch::new), offset }
+            });
+            self.replica_logs.reports.insert(query, end);
+        }
+    }
+
+    /// Runs the unclean elections that need no request, with the reports in `logs`, for brokers that have been
+    /// available for long. Returns the records.
+    pub fn recover(&mut self, logs: &str) -> String {
+        self.replica_logs.observe_brokers(&self.image, Millis::default());
+        let queries = unclean_recovery::decide(&self.view()).response.queries;
+        self.report_logs(queries, logs);
+        let decision = unclean_recovery::decide(&self.view());
+        self.apply(decision).0
     }
 
     /// Records a heartbeat from a broker at the current time.

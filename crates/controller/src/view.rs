@@ -1,7 +1,7 @@
 //! The read-only inputs of a decision, and queries that several decisions share.
 //!
 //! The image is the controller's working image, which includes uncommitted records. The view adds what the
-//! image lacks: time, a random seed, the log end offset and broker sessions.
+//! image lacks: time, a random seed, the log end offset, broker sessions and the logs that replicas reported.
 
 use config::Layers;
 use metadata::{
@@ -11,12 +11,13 @@ use metadata::{
 use model::{DirectoryId, Millis, NodeId, Offset, PartitionIndex, Timestamp, TopicId};
 
 use crate::placement::UsableBroker;
+use crate::replica_logs::ReplicaLogs;
 use crate::sessions::BrokerSessions;
 use crate::settings::{ControllerSettings, ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION_ELR};
 use crate::token_index::TokenHmacIndex;
 
-const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
-const UNCLEAN_LEADER_ELECTION: &str = "unclean.leader.election.enable";
+pub(crate) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+pub(crate) const UNCLEAN_LEADER_ELECTION: &str = "unclean.leader.election.enable";
 
 /// The inputs of a decision.
 #[derive(Clone, Copy, Debug)]
@@ -25,6 +26,8 @@ pub struct ControllerView<'a> {
     pub image: &'a Image,
     /// The broker sessions.
     pub sessions: &'a BrokerSessions,
+    /// The reported logs of offline partitions.
+    pub replica_logs: &'a ReplicaLogs,
     /// The delegation tokens by HMAC.
     pub token_index: &'a TokenHmacIndex,
     /// This controller's configuration.

@@ -36,6 +36,7 @@ fn check_metadata(sample: &Sample<'_>) {
     assert_eq!(MetadataRecord::version_of(&sample.bytes), Ok(sample.version));
     // Kafka writes none of Kastle's own tagged fields.
     let fields = format!("{record:?}").replace(", cause: 0", "").replace(", cause_broker: -1", "");
+    let fields = fields.replace(", compared_logs: []", "");
     assert_eq!(inner(&fields), sample.fields);
     let mut ours = Vec::new();
     record.to_value_in(sample.version, &mut ours).expect("a decoded record can be encoded");

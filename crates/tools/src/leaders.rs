@@ -66,8 +66,34 @@ enum ElectionType {
 
 struct Election {
     from: Option<NodeId>,
-    /// The expected leader, and after the election the actual one.
-    to: Result<NodeId, ErrorCode>,
+    /// The replicas among which the controller chooses, and after the election the new leader.
+    to: Result<Vec<NodeId>, ErrorCode>,
+}
+
+impl Election {
+    /// Returns the leader after the election, unless it depends on a comparison of logs.
+    fn leader(&self) -> Option<NodeId> {
+        match self.to.as_deref() {
+            Ok([leader]) => Some(*leader),
+            Ok(_) => None,
+            Err(_) => self.from,
+        }
+    }
+
+    fn error(&self) -> Option<ErrorCode> {
+        self.to.as_ref().err().copied()
+    }
+
+    fn describe_result(&self) -> String {
+        match self.to.as_deref() {
+            Ok([leader]) => leader.to_string(),
+            Ok(candidates) => {
+                let candidates: Vec<String> = candidates.iter().map(NodeId::to_string).collect();
+                format!("best of {}", candidates.join(","))
+            }
+            Err(code) => code.name().to_owned(),
+        }
+    }
 }
 
 type Elections = BTreeMap<TopicPartition, Election>;
@@ -130,16 +156,15 @@ fn predict(kind: ElectionType, partition: &PartitionLayout, running: &[NodeId]) 
     let to = match kind {
         ElectionType::Preferred if partition.leader == Some(preferred) => return None,
         ElectionType::Preferred if partition.isr.contains(&preferred) && running.contains(&preferred) => {
-            Ok(preferred)
+            Ok(vec![preferred])
         }
         ElectionType::Preferred => Err(ErrorCode::PreferredLeaderNotAvailable),
         ElectionType::Unclean if partition.leader.is_some() => return None,
-        ElectionType::Unclean => partition
-            .replicas
-            .iter()
-            .copied()
-            .find(|it| running.contains(it))
-            .ok_or(ErrorCode::EligibleLeadersNotAvailable),
+        ElectionType::Unclean => {
+            let available: Vec<NodeId> =
+                partition.replicas.iter().copied().filter(|it| running.contains(it)).collect();
+            if available.is_empty() { Err(ErrorCode::EligibleLeadersNotAvailable) } else { Ok(available) }
+        }
     };
     Some(Election { from: partition.leader, to })
 }
@@ -179,7 +204,9 @@ async fn elect(cluster: &mut ClusterClient, kind: ElectionType, elections: &mut 
             let election = elections.get_mut(name).expect("only requested partitions are elected");
             let leader =
                 partitions.get(name).and_then(|it| it.leader).filter(|it| Some(*it) != election.from);
-            election.to = leader.map_or(election.to, Ok);
+            if let Some(leader) = leader {
+                election.to = Ok(vec![leader]);
+            }
             leader.is_none()
         });
         if !elected.is_empty() && !propagation.next_poll().await {
@@ -194,7 +221,7 @@ fn report(kind: ElectionType, elections: &Elections, arguments: &Arguments) -> C
         let partitions = elections.iter().map(|(name, it)| {
             json!({
                 "topic": name.topic.as_str(), "partition": name.partition.get(), "from": it.from.map(NodeId::get),
-                "leader": it.to.ok().or(it.from).map(NodeId::get), "error": it.to.err().map(ErrorCode::name),
+                "leader": it.leader().map(NodeId::get), "error": it.error().map(ErrorCode::name),
             })
         });
         output::json(&arguments.change.mark(json!({ "partitions": partitions.collect::<Value>() })))?;
@@ -206,16 +233,12 @@ fn report(kind: ElectionType, elections: &Elections, arguments: &Arguments) -> C
     } else {
         let rows = elections.iter().map(|(name, it)| {
             let from = it.from.map_or_else(|| "none".to_owned(), |node| node.to_string());
-            vec![
-                name.to_string(),
-                from,
-                it.to.map_or_else(|code| code.name().to_owned(), |node| node.to_string()),
-            ]
+            vec![name.to_string(), from, it.describe_result()]
         });
         output::table(&["PARTITION", "OLD-LEADER", "NEW-LEADER"], rows.collect())?;
     }
     arguments.change.note_dry_run();
-    let Some(code) = elections.values().find_map(|it| it.to.err()) else { return Ok(()) };
+    let Some(code) = elections.values().find_map(Election::error) else { return Ok(()) };
     let failed = elections.iter().filter(|(_, it)| it.to == Err(code)).map(|(name, _)| name);
     let action = format!("elect the leader of {}", summary(failed));
     let cause = match code {

@@ -324,6 +324,9 @@ impl ZooKeeperBroker {
             biased;
             () = shutdown.cancelled(), if !is_leaving => return self.start_leaving(),
             Some(result) = self.calls.1.recv() => self.complete_call(result),
+            () = interim::unclean_elections_ready(self.term.as_mut()), if is_open => {
+                return Box::pin(self.run_unclean_elections()).await;
+            }
             queued = next_request(&mut self.options, is_open, self.rng.bool()) => {
                 return Box::pin(self.handle_request(queued)).await;
             }
@@ -380,6 +383,7 @@ impl ZooKeeperBroker {
             ))
         })?;
         self.mutation_quotas.apply_delta(&self.options.published.get().image, &changes);
+        self.schedule_unclean_elections();
         Ok(())
     }
 

@@ -7,7 +7,7 @@ mod switch;
 
 use std::collections::BTreeMap;
 
-use controller::{BrokerSessions, ControllerSettings, ControllerView, TokenHmacIndex};
+use controller::{BrokerSessions, ControllerSettings, ControllerView, ReplicaLogs, TokenHmacIndex};
 use metadata::{Endpoint, Image, MetadataDelta};
 use model::{BrokerEpoch, Millis, NodeId, Offset, PartitionIndex, Timestamp, TopicId, TopicName, Uuid};
 
@@ -87,6 +87,7 @@ impl TestNode {
         decide(&ControllerView {
             image: &self.image,
             sessions: &BrokerSessions::new(Millis::new(0)),
+            replica_logs: &ReplicaLogs::default(),
             token_index: &TokenHmacIndex::new(None, &self.image),
             settings: &ControllerSettings::default(),
             now: Millis::new(0),

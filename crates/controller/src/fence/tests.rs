@@ -113,7 +113,7 @@ fn last_isr_member_stays_in_the_isr_or_moves_to_the_elr() {
 }
 
 #[test]
-fn unclean_leader_is_elected_if_the_topic_allows_it() {
+fn fencing_elects_no_unclean_leader_even_if_the_topic_allows_it() {
     check(
         "
         broker 1
@@ -125,7 +125,7 @@ fn unclean_leader_is_elected_if_the_topic_allows_it() {
         ",
         "fence 1",
         "
-        t-0 leader=2 isr=2 recovering=1
+        t-0 leader=-1
         u-0 leader=-1
         broker 1 fenced
         ",
@@ -133,7 +133,7 @@ fn unclean_leader_is_elected_if_the_topic_allows_it() {
 }
 
 #[test]
-fn unfenced_broker_is_elected_from_the_elr_or_as_the_last_known_leader() {
+fn unfenced_broker_is_elected_from_the_elr_or_as_the_sole_replica() {
     let elr = "feature eligible.leader.replicas.version=1";
     check(
         &format!("{elr}\n broker 1 fenced\n t-0 replicas=1,2 isr= elr=1 last=1"),
@@ -144,7 +144,7 @@ fn unfenced_broker_is_elected_from_the_elr_or_as_the_last_known_leader() {
         ",
     );
     check(
-        &format!("{elr}\n broker 1 fenced\n t-0 replicas=1,2 isr= last=1"),
+        &format!("{elr}\n broker 1 fenced\n t-0 replicas=1 isr= last=1"),
         "unfence 1",
         "
         broker 1 unfenced

@@ -1,7 +1,8 @@
-//! The last known ELR: leader election when the ISR and the ELR are both empty.
+//! The last known ELR: the replica to wait for when the ISR and the ELR are both empty.
 //!
-//! Kafka's `LastKnownElr` field holds an ordered list of candidates, and only the first may be elected. The
-//! last leader comes first, followed by replicas that restarted uncleanly with no commits since.
+//! Kafka's `LastKnownElr` field holds an ordered list of candidates. The last leader comes first, followed by
+//! replicas that restarted uncleanly with no commits since. Once the first is available,
+//! [`crate::unclean_recovery`] compares the logs and elects a leader.
 //!
 //! A replica that lost its log is not a candidate while any other replica is, however far behind. That
 //! replica would otherwise follow the empty leader and truncate its whole log. Brokers report their logs when
@@ -58,16 +59,18 @@ impl PartitionChangeBuilder<'_> {
         candidates
     }
 
-    /// Without ELR, only the ISR can record which replica to wait for. If its sole member lost its log,
-    /// replaces that member and returns the replica to elect instead.
-    pub(super) fn replace_empty_isr_member(&mut self, can_lead: &dyn Fn(NodeId) -> bool) -> Option<NodeId> {
-        let (node, DataLoss::Log) = self.loss? else { return None };
-        if self.rules.elr_enabled || *self.before.isr != [node] {
-            return None;
+    /// Without ELR, only the ISR can record which replica to wait for. If its sole member lost its log, or all its
+    /// members are removed, puts another replica in their place and marks it as recovering. Returns whether it did.
+    pub(super) fn replace_lost_isr(&mut self, can_lead: &dyn Fn(NodeId) -> bool) -> bool {
+        let Some(&member) = self.before.isr.first().filter(|_| !self.rules.elr_enabled) else { return false };
+        let is_emptied = self.before.isr.len() == 1 && self.loss == Some((member, DataLoss::Log));
+        let is_removed = self.isr.is_empty() && !self.before.isr.iter().any(|it| self.replicas.contains(it));
+        if !is_emptied && !is_removed {
+            return false;
         }
-        let candidate = *self.other_replicas(node, can_lead).first()?;
-        self.isr = if can_lead(candidate) { Vec::new() } else { vec![candidate] };
-        Some(candidate)
+        let Some(&candidate) = self.other_replicas(member, can_lead).first() else { return false };
+        (self.isr, self.recovering) = (vec![candidate], true);
+        true
     }
 
     /// Whether the replica on `node` may have lost all its records.

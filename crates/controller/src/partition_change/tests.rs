@@ -7,6 +7,7 @@
 //! - An uncleanly elected leader is always recovering, whatever the change requested.
 //! - A replica that restarted uncleanly stays in the last known ELR, after the last leader, until the ISR
 //!   reaches the min ISR. Kafka forgets it, and elects the last leader even with an empty disk.
+//! - A leader from the ELR that meets the min ISR alone clears the ELR. Kafka keeps members that fall behind.
 
 use std::collections::BTreeMap;
 
@@ -74,12 +75,14 @@ fn decide(before: &str, target: &str) -> String {
     change.recovering &= target.get("recovering") != Some(&"0");
     let losses = [("unclean", DataLoss::Tail), ("remade", DataLoss::Directory), ("emptied", DataLoss::Log)];
     change.loss = losses.into_iter().find_map(|(name, loss)| Some((*nodes(target.get(name)).first()?, loss)));
+    let live = nodes(before.get("live"));
+    // Kafka's unclean election takes the first live replica.
+    let first_live = change.replicas.iter().copied().find(|node| live.contains(node));
     change.election = match target.get("election") {
         Some(&"preferred") => ElectionType::Preferred,
-        Some(&"unclean") => ElectionType::Unclean,
+        Some(&"unclean") => first_live.map_or(ElectionType::Online, ElectionType::Unclean),
         _ => ElectionType::Online,
     };
-    let live = nodes(before.get("live"));
     let partition_id = (Uuid::from_u128(500), PartitionIndex::new(3));
     describe(change.build(partition_id, |node, _| live.contains(&node), directory))
 }
@@ -114,6 +117,11 @@ fn replicas_that_leave_the_isr_below_the_min_isr_join_the_elr() {
 }
 
 #[test]
+fn leader_from_the_elr_that_meets_the_min_isr_alone_clears_the_elr() {
+    check("replicas=1,2,3 isr= elr=2,3 last=3 live=1,2 min=1 | isr= | leader=2 isr=2 elr= last=");
+}
+
+#[test]
 fn unclean_shutdown_removes_a_replica_from_the_elr() {
     check("replicas=1,2,3 isr= elr=1,2 last=2 live= min=2 | isr= unclean=1 | elr=2 last=2,1");
 }
@@ -125,7 +133,6 @@ fn replica_on_a_new_disk_is_not_elected_while_another_has_data() {
     check("replicas=2,1 isr=2,1 elr= leader=2 live= min=2 | isr=2 unclean=1 | leader=-1 isr=2 last=2,1");
     check("replicas=2,1 isr=2 elr= last=2,1 live= min=2 | isr= unclean=2 | isr=");
     check("replicas=2,1 isr= elr= last=2,1 live=2 min=2 | isr= remade=2 | last=1");
-    check("replicas=2,1 isr= elr= last=1 live=1,2 min=2 | isr= | leader=1 isr=1 last= recovering=1");
     // The reverse order: the replica with the new disk returns first.
     check("replicas=2,1 isr=2,1 elr= leader=2 live= min=2 | isr=1 unclean=2 | leader=-1 isr=1 last=2");
     check("replicas=2,1 isr=1 elr= last=2 live=2 min=2 | isr=1 remade=2 | last=");
@@ -135,7 +142,7 @@ fn replica_on_a_new_disk_is_not_elected_while_another_has_data() {
     // The next leader turns out to have a new disk. The replica that failed before it is still a candidate.
     check("replicas=2,1 isr=1,2 elr= leader=2 live=1 min=2 | isr=1 unclean=2 | leader=1 isr=1 last=2");
     check("replicas=2,1 isr=1 elr= leader=1 last=2 live=2 min=2 | isr= unclean=1 | leader=-1 isr= last=1,2");
-    check("replicas=2,1 isr= elr= last=1,2 live=2 min=2 | isr= remade=1 | leader=2 isr=2 last= recovering=1");
+    check("replicas=2,1 isr= elr= last=1,2 live=2 min=2 | isr= remade=1 | last=2");
     // No other replica has any data.
     check("replicas=2 isr= elr= last=2 live=2 min=1 | isr= remade=2 | leader=2 isr=2 last= recovering=1");
     // A broker shut down cleanly and returned with one disk replaced.
@@ -144,18 +151,16 @@ fn replica_on_a_new_disk_is_not_elected_while_another_has_data() {
 
 #[test]
 fn sole_isr_member_that_lost_its_log_yields_to_lagging_replicas() {
-    check(
-        "replicas=1,2,3 isr= elr= last=1 live=1,3 min=1 | isr= emptied=1 | leader=3 isr=3 last= recovering=1",
-    );
-    check("replicas=1,2,3 isr=1 live=1,3 min=1 | isr=1 emptied=1 | leader=3 isr=3 recovering=1");
+    check("replicas=1,2,3 isr= elr= last=1 live=1,3 min=1 | isr= emptied=1 | last=3,2");
+    check("replicas=1,2,3 isr=1 live=1,3 min=1 | isr=1 emptied=1 | isr=3 recovering=1");
     // Wait for the lagging replicas, even if a replica that is still being added is available.
     check("replicas=1,2,3 isr= elr=1 last=1 live=1 min=1 | isr= emptied=1 | elr= last=2,3");
     check("replicas=1,2,3 isr= elr= last=1 adding=2 live=1,2 min=1 | isr= emptied=1 | last=3,2");
-    check("replicas=1,2,3 isr=1 live=1 min=1 | isr=1 emptied=1 | isr=2");
+    check("replicas=1,2,3 isr=1 live=1 min=1 | isr=1 emptied=1 | isr=2 recovering=1");
     // The controller has not yet noticed that the broker was down.
-    check("replicas=1,2,3 isr=1 elr= leader=1 live=3 min=1 | isr= emptied=1 | leader=3 isr=3 recovering=1");
+    check("replicas=1,2,3 isr=1 elr= leader=1 live=3 min=1 | isr= emptied=1 | leader=-1 isr= last=3,2");
     check("replicas=1,2,3 isr=1 elr= leader=1 live= min=1 | isr= emptied=1 | leader=-1 isr= last=2,3");
-    check("replicas=1,2,3 isr=1 leader=1 live= min=1 | isr= emptied=1 | leader=-1 isr=2");
+    check("replicas=1,2,3 isr=1 leader=1 live= min=1 | isr= emptied=1 | leader=-1 isr=2 recovering=1");
     // An ELR member takes precedence, and a sole replica is elected even if it is empty.
     check("replicas=1,2,3 isr= elr=2 last=1 live=1,3 min=2 | isr= emptied=1 | last=2,3");
     check("replicas=1 isr= elr=1 last=1 live= min=1 | isr= emptied=1 | elr=");
@@ -172,9 +177,7 @@ fn replicas_that_lost_their_logs_rank_after_one_that_did_not() {
     check("replicas=1,2,3 isr= elr=1,2 last=1 live= min=2 | isr= emptied=1 | elr=2 last=2,3");
     check("replicas=1,2,3 isr= elr=2 last=2,3 live=1 min=2 | isr= emptied=2 | elr= last=3,1");
     // If the last candidate is empty too, there is no replica to wait for.
-    check(
-        "replicas=1,2,3 isr= elr= last=3,1 live=1,2 min=2 | isr= emptied=3 | leader=1 isr=1 last=2 recovering=1",
-    );
+    check("replicas=1,2,3 isr= elr= last=3,1 live=1,2 min=2 | isr= emptied=3 | last=1,2");
 }
 
 #[test]
@@ -185,8 +188,8 @@ fn former_elr_member_ranks_before_lagging_replicas() {
 
 /// Otherwise the partition would stay offline forever.
 #[test]
-fn last_elr_member_is_elected_even_with_a_new_directory() {
-    check("replicas=1,2 isr= elr=1 live=1 min=2 | isr= remade=1 | leader=1 isr=1 elr= recovering=1");
+fn last_elr_member_stays_a_candidate_even_with_a_new_directory() {
+    check("replicas=1,2 isr= elr=1 live=1 min=2 | isr= remade=1 | elr= last=1");
 }
 
 #[test]

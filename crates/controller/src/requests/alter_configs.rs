@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use config::Overrides;
 use metadata::{ConfigResource, ResourceKind};
 use model::{NodeId, TopicName};
-use record_schemas::metadata::{ClearElrRecord, ConfigRecord, MetadataRecord};
+use record_schemas::metadata::{ConfigRecord, MetadataRecord};
 use wire::messages::alter_configs_response::AlterConfigsResourceResponse as LegacyResourceResponse;
 use wire::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use wire::messages::{
@@ -23,15 +23,14 @@ use wire::messages::{
 };
 
 use crate::decision::{ApiError, Decision};
-use crate::view::ControllerView;
+use crate::view::{ControllerView, MIN_INSYNC_REPLICAS};
 
 mod changes;
 mod error;
+mod min_isr;
 
 pub use changes::{ConfigChanges, CurrentConfigs, UpdatedConfigs};
 pub use error::AlterConfigsError;
-
-const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// The resource type and name in a request.
 type ResourceKey<'a> = (i8, &'a str);
@@ -65,7 +64,11 @@ pub fn decide(
     if request.validate_only {
         records.clear();
     }
-    Decision::new(records, IncrementalAlterConfigsResponse::default().with_responses(results))
+    min_isr::with_elr_changes(
+        view,
+        records,
+        IncrementalAlterConfigsResponse::default().with_responses(results),
+    )
 }
 
 /// Handles the legacy AlterConfigs, which replaces all configs of a resource and unsets those not listed.
@@ -95,7 +98,7 @@ pub fn decide_legacy(
     if request.validate_only {
         records.clear();
     }
-    Decision::new(records, AlterConfigsResponse::default().with_responses(results))
+    min_isr::with_elr_changes(view, records, AlterConfigsResponse::default().with_responses(results))
 }
 
 fn collect_records(
@@ -152,7 +155,7 @@ fn alter(
     if view.elr_enabled() && resource.kind == ResourceKind::BROKER {
         check_min_isr(resource, &changes)?;
     }
-    Ok(to_records(view, resource, changes))
+    Ok(to_records(resource, changes))
 }
 
 fn validate(
@@ -206,25 +209,12 @@ fn check_min_isr(resource: &ConfigResource, changes: &ConfigChanges) -> Result<(
     }
 }
 
-/// Builds the records. Changing `min.insync.replicas` also clears the ELR, whose members may not be eligible
-/// under the new value.
-fn to_records(
-    view: &ControllerView<'_>,
-    resource: &ConfigResource,
-    changes: ConfigChanges,
-) -> Vec<MetadataRecord> {
-    let clears_elr = view.elr_enabled() && changes.contains_key(MIN_INSYNC_REPLICAS);
+fn to_records(resource: &ConfigResource, changes: ConfigChanges) -> Vec<MetadataRecord> {
     let record = |(name, value): (String, Option<String>)| {
         let (resource_type, resource_name) = (resource.kind.0, resource.name.clone());
         MetadataRecord::from(ConfigRecord { resource_type, resource_name, name, value })
     };
-    let mut records: Vec<MetadataRecord> = changes.into_iter().map(record).collect();
-    if clears_elr && [ResourceKind::TOPIC, ResourceKind::BROKER].contains(&resource.kind) {
-        let topic_name =
-            if resource.kind == ResourceKind::TOPIC { resource.name.clone() } else { String::new() };
-        records.push(ClearElrRecord { topic_name }.into());
-    }
-    records
+    changes.into_iter().map(record).collect()
 }
 
 #[cfg(test)]

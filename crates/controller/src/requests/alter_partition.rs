@@ -15,7 +15,6 @@ use wire::messages::alter_partition_response::{PartitionData, TopicData};
 use wire::messages::{AlterPartitionRequest, AlterPartitionResponse, BrokerId, from_wire_uuid};
 
 use crate::decision::Decision;
-use crate::elect::ElectionType;
 use crate::fence::TopicElectionConfig;
 use crate::partition_change::PartitionChangeBuilder;
 use crate::requests::heartbeat::{StaleBroker, check_broker_epoch};
@@ -122,9 +121,6 @@ fn alter<'a>(
     let mut change = PartitionChangeBuilder::new(partition, rules.for_partition(partition));
     change.isr = members.iter().map(|member| NodeId::new(member.broker_id.0)).collect();
     change.recovering = requested.leader_recovery_state == LeaderRecoveryState::Recovering.to_wire();
-    if rules.unclean_allowed {
-        change.election = ElectionType::Unclean;
-    }
     let record =
         change.build((topic.id, index), |node, dir| view.can_lead(node, dir), |node| view.default_dir(node));
     Ok((partition, record))

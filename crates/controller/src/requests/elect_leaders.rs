@@ -1,5 +1,4 @@
-//! ElectLeaders, and the two periodic elections: preferred leader rebalancing, and unclean elections for
-//! topics that allow them.
+//! ElectLeaders, and the periodic preferred leader election.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +12,20 @@ use crate::decision::{ApiError, Decision};
 use crate::elect::ElectionType;
 use crate::fence::TopicElectionConfig;
 use crate::partition_change::PartitionChangeBuilder;
+use crate::replica_logs::LogQuery;
+use crate::unclean_recovery::UncleanElection;
 use crate::view::ControllerView;
 
 /// The maximum number of elections in one round, so that a large batch does not delay other requests.
 pub const ELECTIONS_PER_ROUND_MAX: usize = 1_000;
+
+/// The election type of a request for preferred elections.
+const PREFERRED: i8 = 0;
+/// The election type of a request for unclean elections.
+pub const UNCLEAN: i8 = 1;
+
+/// A partition with its topic and index.
+type ElectionTarget<'a> = (&'a Topic, PartitionIndex, &'a PartitionRegistration);
 
 /// The reason no leader was elected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -54,11 +63,25 @@ impl ElectLeaderError {
     }
 }
 
+/// Returns the reports that `request` still needs. Until they are in the view, its unclean elections fail.
+pub fn missing_reports(view: &ControllerView<'_>, request: &ElectLeadersRequest) -> Vec<LogQuery> {
+    let mut queries = Vec::new();
+    if request.election_type == UNCLEAN {
+        for_each_requested(view, request, |name, index| {
+            let offline = find(view, name, index).ok().filter(|(_, _, partition)| partition.leader.is_none());
+            if let Some((topic, index, partition)) = offline {
+                queries.extend(UncleanElection::new(view, topic, index, partition).missing_reports());
+            }
+        });
+    }
+    queries
+}
+
 /// Runs elections for the requested partitions, or for all partitions that need one.
 pub fn decide(view: &ControllerView<'_>, request: &ElectLeadersRequest) -> Decision<ElectLeadersResponse> {
-    let (election, cause) = match request.election_type {
-        0 => (ElectionType::Preferred, ChangeCause::PreferredElection),
-        1 => (ElectionType::Unclean, ChangeCause::UncleanElection),
+    let cause = match request.election_type {
+        PREFERRED => ChangeCause::PreferredElection,
+        UNCLEAN => ChangeCause::UncleanElection,
         other => {
             let code = ElectLeaderError::UnknownType(other).code().code();
             return Decision::without_records(ElectLeadersResponse::default().with_error_code(code));
@@ -66,9 +89,10 @@ pub fn decide(view: &ControllerView<'_>, request: &ElectLeadersRequest) -> Decis
     };
     let mut records = Vec::new();
     let mut results: BTreeMap<String, Vec<PartitionResult>> = BTreeMap::new();
-    let mut elect = |name: &str, index: i32, report_not_needed: bool| {
-        let elected = elect_one(view, name, index, election);
-        if elected == Err(ElectLeaderError::NotNeeded) && !report_not_needed {
+    for_each_requested(view, request, |name, index| {
+        let elected =
+            find(view, name, index).and_then(|target| elect_one(view, target, request.election_type));
+        if elected == Err(ElectLeaderError::NotNeeded) && request.topic_partitions.is_none() {
             return;
         }
         let mut result = PartitionResult::default().with_partition_id(index).with_error_message(None);
@@ -82,15 +106,7 @@ pub fn decide(view: &ControllerView<'_>, request: &ElectLeadersRequest) -> Decis
             }
         }
         results.entry(name.to_owned()).or_default().push(result);
-    };
-    match &request.topic_partitions {
-        Some(requested) => requested.iter().for_each(|topic| {
-            topic.partitions.iter().for_each(|&index| elect(&topic.topic, index, true));
-        }),
-        None => {
-            view.partitions().for_each(|(topic, index, _)| elect(topic.name.as_str(), index.get(), false))
-        }
-    }
+    });
     let results = results.into_iter().map(|(name, partitions)| {
         ReplicaElectionResult::default().with_topic(topic(&name)).with_partition_result(partitions)
     });
@@ -98,41 +114,58 @@ pub fn decide(view: &ControllerView<'_>, request: &ElectLeadersRequest) -> Decis
     Decision::new(records, response).divisible().caused_by(cause, None)
 }
 
-fn elect_one(
+fn for_each_requested(
     view: &ControllerView<'_>,
-    name: &str,
-    index: i32,
-    election: ElectionType,
-) -> Result<MetadataRecord, ElectLeaderError> {
-    let topic = view.image.topic(name).ok_or_else(|| ElectLeaderError::UnknownTopic(name.to_owned()))?;
-    let partition_index = PartitionIndex::new(index);
-    let state = topic
-        .partition(partition_index)
-        .ok_or_else(|| ElectLeaderError::UnknownPartition(name.to_owned(), index))?;
-    let needed = match election {
-        ElectionType::Preferred => state.leader != state.preferred_leader(),
-        ElectionType::Unclean | ElectionType::Online => state.leader.is_none(),
-    };
-    if !needed {
-        return Err(ElectLeaderError::NotNeeded);
+    request: &ElectLeadersRequest,
+    mut each: impl FnMut(&str, i32),
+) {
+    match &request.topic_partitions {
+        Some(requested) => requested.iter().for_each(|topic| {
+            topic.partitions.iter().for_each(|&index| each(&topic.topic, index));
+        }),
+        None => view.partitions().for_each(|(topic, index, _)| each(topic.name.as_str(), index.get())),
     }
-    run_election(view, (topic, partition_index, state), election).ok_or(match election {
-        ElectionType::Preferred => ElectLeaderError::PreferredNotAvailable,
-        ElectionType::Unclean | ElectionType::Online => ElectLeaderError::NoEligibleReplica,
-    })
 }
 
-/// Runs one election. Returns `None` if nothing changes.
-fn run_election(
+fn find<'a>(
+    view: &ControllerView<'a>,
+    name: &str,
+    index: i32,
+) -> Result<ElectionTarget<'a>, ElectLeaderError> {
+    let topic = view.image.topic(name).ok_or_else(|| ElectLeaderError::UnknownTopic(name.to_owned()))?;
+    let partition = topic
+        .partition(PartitionIndex::new(index))
+        .ok_or_else(|| ElectLeaderError::UnknownPartition(name.to_owned(), index))?;
+    Ok((topic, PartitionIndex::new(index), partition))
+}
+
+fn elect_one(
     view: &ControllerView<'_>,
-    (topic, index, partition): (&Topic, PartitionIndex, &PartitionRegistration),
-    election: ElectionType,
+    target: ElectionTarget<'_>,
+    election_type: i8,
+) -> Result<MetadataRecord, ElectLeaderError> {
+    let (topic, index, partition) = target;
+    match election_type {
+        PREFERRED if partition.leader != partition.preferred_leader() => {
+            elect_preferred(view, target).ok_or(ElectLeaderError::PreferredNotAvailable)
+        }
+        UNCLEAN if partition.leader.is_none() => UncleanElection::new(view, topic, index, partition)
+            .elect()
+            .ok_or(ElectLeaderError::NoEligibleReplica),
+        _ => Err(ElectLeaderError::NotNeeded),
+    }
+}
+
+/// Runs a preferred election. Returns `None` if nothing changes.
+fn elect_preferred(
+    view: &ControllerView<'_>,
+    (topic, index, partition): ElectionTarget<'_>,
 ) -> Option<MetadataRecord> {
     let mut change = PartitionChangeBuilder::new(
         partition,
         TopicElectionConfig::for_topic(view, topic).for_partition(partition),
     );
-    change.election = election;
+    change.election = ElectionType::Preferred;
     let record =
         change.build((topic.id, index), |node, dir| view.can_lead(node, dir), |node| view.default_dir(node));
     record.map(MetadataRecord::from)
@@ -142,8 +175,7 @@ fn run_election(
 /// `leader.imbalance.per.broker.percentage`. The response is true if more elections may remain.
 pub fn balance_leaders(view: &ControllerView<'_>) -> Decision<bool> {
     let mut preferred: BTreeMap<NodeId, usize> = BTreeMap::new();
-    let mut imbalanced: BTreeMap<NodeId, Vec<(&Topic, PartitionIndex, &PartitionRegistration)>> =
-        BTreeMap::new();
+    let mut imbalanced: BTreeMap<NodeId, Vec<ElectionTarget<'_>>> = BTreeMap::new();
     for (topic, index, partition) in view.partitions() {
         let Some(first) = partition.preferred_leader() else { continue };
         *preferred.entry(first).or_default() += 1;
@@ -155,24 +187,10 @@ pub fn balance_leaders(view: &ControllerView<'_>) -> Decision<bool> {
     imbalanced.retain(|node, partitions| {
         view.is_active(*node) && partitions.len() * 100 > preferred[node].saturating_mul(allowed)
     });
-    let elections = imbalanced
-        .into_values()
-        .flatten()
-        .filter_map(|target| run_election(view, target, ElectionType::Preferred));
+    let elections = imbalanced.into_values().flatten().filter_map(|target| elect_preferred(view, target));
     let records: Vec<MetadataRecord> = elections.take(ELECTIONS_PER_ROUND_MAX).collect();
     let more = records.len() == ELECTIONS_PER_ROUND_MAX;
     Decision::new(records, more).divisible().caused_by(ChangeCause::LeaderRebalance, None)
-}
-
-/// Runs unclean elections for offline partitions whose topics allow them. The response is true if more may
-/// remain.
-pub fn elect_unclean(view: &ControllerView<'_>) -> Decision<bool> {
-    let leaderless = view.partitions().filter(|(_, _, partition)| partition.leader.is_none());
-    let allowed = leaderless.filter(|(topic, _, _)| view.unclean_allowed(topic.name.as_str()));
-    let elections = allowed.filter_map(|target| run_election(view, target, ElectionType::Unclean));
-    let records: Vec<MetadataRecord> = elections.take(ELECTIONS_PER_ROUND_MAX).collect();
-    let more = records.len() == ELECTIONS_PER_ROUND_MAX;
-    Decision::new(records, more).divisible().caused_by(ChangeCause::UncleanElectionEnabled, None)
 }
 
 #[cfg(test)]

@@ -22,7 +22,6 @@ use wire::messages::{
 
 use crate::cause::set_cause;
 use crate::decision::{ApiError, Decision};
-use crate::elect::ElectionType;
 use crate::fence::TopicElectionConfig;
 use crate::partition_change::PartitionChangeBuilder;
 use crate::topics::{ReplicaAssignmentError, check_manual, replica_list};
@@ -135,11 +134,8 @@ fn reassign(
             let remains = |node: &NodeId| !partition.adding.contains(node);
             change.replicas.retain(remains);
             change.isr.retain(remains);
-            if change.isr.is_empty() && !rules.unclean_allowed {
+            if change.isr.is_empty() && !view.unclean_allowed(name) {
                 return Err(ReassignError::Unclean(name.to_owned(), index));
-            }
-            if change.isr.is_empty() {
-                change.election = ElectionType::Unclean;
             }
             change.removing.clear();
             change.adding.clear();

@@ -28,6 +28,10 @@ const NOT_AVAILABLE_FROM: i16 = 5;
 /// The first version with leader epochs in the response.
 const EPOCHS_FROM: i16 = 4;
 
+/// Kafka's replica ID for debugging, with which any replica reports its log end. The controller compares these in an
+/// unclean election.
+const DEBUGGING_REPLICA_ID: i32 = -2;
+
 /// The `read_committed` isolation level.
 const READ_COMMITTED: i8 = 1;
 
@@ -102,13 +106,15 @@ fn list(
         (None, READ_COMMITTED) => Isolation::LastStable,
         (None, _) => Isolation::HighWatermark,
     };
+    let is_debugging = request.replica_id.0 == DEBUGGING_REPLICA_ID;
+    let is_node = is_debugging && ctx.authorize_silently(Operation::ClusterAction, Resource::CLUSTER);
     let mut occurrences: BTreeMap<(StrBytes, i32), u32> = BTreeMap::new();
     for topic in &request.topics {
         let keys = topic.partitions.iter().map(|data| (topic.name.0.clone(), data.partition_index));
         keys.for_each(|name| *occurrences.entry(name).or_default() += 1);
     }
     let topics = request.topics.into_iter().map(|topic| {
-        let registered = ctx.check(Operation::Describe, Resource::topic(&topic.name));
+        let registered = if is_node { Ok(()) } else { ctx.check(Operation::Describe, Resource::topic(&topic.name)) };
         let unknown = ErrorCode::UnknownTopicOrPartition;
         let registered = registered.and_then(|()| image.topic(topic.name.as_str()).ok_or(unknown));
         let partitions = topic.partitions.iter().filter_map(|data| {
@@ -122,6 +128,9 @@ fn list(
             }
             let partition = registered.and_then(|registered| plane.find(image, registered.id, data.partition_index));
             let result = partition.map_err(ListOffsetsError::Code).and_then(|partition| {
+                if is_debugging && data.timestamp == LATEST {
+                    return Ok(replica_log_end(&partition, data)?);
+                }
                 lookup(&partition, data, version, isolation, remote_results).inspect_err(|error| {
                     if error.code() == ErrorCode::KafkaStorageError {
                         tracing::warn!(partition = %partition.name, %error, "cannot search the log for an offset");
@@ -152,6 +161,28 @@ fn respond(
         .with_offset(listed.offset.map_or(-1, Offset::get))
         .with_timestamp(listed.timestamp.map_or(-1, Timestamp::get))
         .with_leader_epoch(epoch.map_or(-1, LeaderEpoch::get))
+}
+
+/// Returns the end of the log in any role. A replica that does not lead returns the epoch of its last record, and
+/// ends at a suspect gap, where it would truncate as a follower.
+fn replica_log_end(
+    partition: &Partition,
+    data: &ListOffsetsPartition,
+) -> Result<ListedOffset, PartitionError> {
+    let mut state = partition.peek();
+    let leader_epoch = match state.as_leader_in(LeaderEpoch::from_wire(data.current_leader_epoch)) {
+        Ok((_, leader)) => Some(leader.leader_epoch()),
+        Err(PartitionError::NotLeader) => None,
+        Err(error) => return Err(error),
+    };
+    let log = state.log.as_ref().ok_or(PartitionError::Offline)?;
+    let end = log.verified_end_offset();
+    let last = (end > log.start_offset()).then(|| Offset::new(end.get() - 1));
+    Ok(ListedOffset {
+        offset: Some(end),
+        timestamp: None,
+        epoch: leader_epoch.or_else(|| log.epoch_at(last?)),
+    })
 }
 
 fn lookup(

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use record_schemas::metadata::{ChangeCause, MetadataRecord, PartitionChangeRecord};
+use record_schemas::metadata::{ChangeCause, ComparedLog, MetadataRecord, PartitionChangeRecord};
 
 use crate::history::event::{Cause, Change, FieldValue};
 use crate::text;
@@ -76,12 +76,29 @@ fn partition(record: &PartitionChangeRecord, change: &Change, facts: &BatchFacts
         None if record.cause != 0 => unknown(),
         None => derive(record, change, facts).unwrap_or_else(unknown),
     };
-    if record.leader_recovery_state > 0 {
+    match &record.compared_logs[..] {
+        [] => {}
+        [only] => found.text += &format!("; broker {} had the only available replica", only.broker_id),
+        logs => {
+            let logs: Vec<String> = logs.iter().map(compared_log).collect();
+            found.text += &format!("; the controller compared the logs of brokers {}", logs.join(", "));
+        }
+    }
+    if record.leader >= 0 && (record.leader_recovery_state > 0 || !record.compared_logs.is_empty()) {
         found.text += "; the election was unclean, so acknowledged records may be lost";
     } else if record.leader == -1 {
         found.text += "; no other replica could be elected";
     }
     Some(found)
+}
+
+fn compared_log(log: &ComparedLog) -> String {
+    let ComparedLog { broker_id, leader_epoch, end_offset } = log;
+    match (leader_epoch, end_offset) {
+        (_, ..0) => format!("{broker_id} (not reported)"),
+        (..0, _) => format!("{broker_id} (end offset {end_offset})"),
+        _ => format!("{broker_id} (leader epoch {leader_epoch}, end offset {end_offset})"),
+    }
 }
 
 /// Explains an AlterPartition request. A leader removes a follower from the ISR only for its lag, but the controller
@@ -213,6 +230,15 @@ fn describe(stored: ChangeCause, broker: i32) -> Cause {
                 "unclean-election-enabled",
                 "the partition was offline, and unclean.leader.election.enable is true",
             );
+        }
+        C::MinIsrChanged => {
+            return cause(
+                "elr-cleared",
+                "the ISR meets the new min.insync.replicas, so records are committed without the ELR",
+            );
+        }
+        C::NoCompleteReplica => {
+            return cause("no-complete-replica", "no replica was known to have all committed records");
         }
         C::Reassignment => return cause("reassignment", "a client requested a reassignment"),
         C::ReassignmentCanceled => {

@@ -133,6 +133,26 @@ fn a_stored_cause_wins_over_the_other_records_of_its_batch() {
 }
 
 #[test]
+fn an_unclean_election_shows_the_logs_that_were_compared() {
+    let log = |(broker_id, leader_epoch, end_offset)| record_schemas::metadata::ComparedLog {
+        broker_id,
+        leader_epoch,
+        end_offset,
+    };
+    let elected = PartitionChangeRecord {
+        compared_logs: [(1, -1, 0), (2, 4, 1_000), (3, -1, -1)].map(log).to_vec(),
+        ..change(2, &[2], Some((ChangeCause::UncleanElection, -1)))
+    };
+    let events = after_creation(&[elected.into()]);
+    assert_eq!(
+        events[0].cause.as_ref().expect("a cause").text,
+        "a client requested an unclean leader election; the controller compared the logs of brokers 1 (end offset 0), \
+         2 (leader epoch 4, end offset 1000), 3 (not reported); the election was unclean, so acknowledged records may \
+         be lost"
+    );
+}
+
+#[test]
 fn a_replica_that_a_reassignment_removes_is_not_called_lagging() {
     let started = PartitionChangeRecord {
         replicas: Some(vec![1, 2, 4, 3]),

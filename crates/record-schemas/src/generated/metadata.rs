@@ -569,6 +569,8 @@ pub struct PartitionChangeRecord {
     pub cause: i8,
     /// In every version, tag 9001, default -1.
     pub cause_broker: i32,
+    /// In every version, tag 9002.
+    pub compared_logs: Vec<ComparedLog>,
 }
 
 impl Default for PartitionChangeRecord {
@@ -587,6 +589,7 @@ impl Default for PartitionChangeRecord {
             last_known_elr: None,
             cause: 0,
             cause_broker: -1,
+            compared_logs: Vec::new(),
         }
     }
 }
@@ -649,6 +652,9 @@ impl Wire for PartitionChangeRecord {
         if self.cause_broker != -1 {
             tags.put(9001, &self.cause_broker, form)?;
         }
+        if !self.compared_logs.is_empty() {
+            tags.put(9002, &self.compared_logs, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -667,6 +673,7 @@ impl Wire for PartitionChangeRecord {
             directories: None,
             cause: 0,
             cause_broker: -1,
+            compared_logs: Vec::new(),
         };
         reader.tags(form, |tag, reader| {
             match tag {
@@ -681,6 +688,7 @@ impl Wire for PartitionChangeRecord {
                 8 if form.version >= 1 => record.directories = Wire::get(form, reader)?,
                 9000 => record.cause = Wire::get(form, reader)?,
                 9001 => record.cause_broker = Wire::get(form, reader)?,
+                9002 => record.compared_logs = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -707,6 +715,52 @@ impl Arbitrary for PartitionChangeRecord {
             last_known_elr: if form.version >= 2 { Arbitrary::arbitrary(form, random) } else { None },
             cause: Arbitrary::arbitrary(form, random),
             cause_broker: Arbitrary::arbitrary(form, random),
+            compared_logs: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(serde::Serialize)]
+pub struct ComparedLog {
+    /// In every version.
+    pub broker_id: i32,
+    /// In every version.
+    pub leader_epoch: i32,
+    /// In every version.
+    pub end_offset: i64,
+}
+
+impl Wire for ComparedLog {
+    const SIZE_MIN: usize = <i32 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.broker_id.put(form, out)?;
+        self.leader_epoch.put(form, out)?;
+        self.end_offset.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            broker_id: Wire::get(form, reader)?,
+            leader_epoch: Wire::get(form, reader)?,
+            end_offset: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for ComparedLog {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            broker_id: Arbitrary::arbitrary(form, random),
+            leader_epoch: Arbitrary::arbitrary(form, random),
+            end_offset: Arbitrary::arbitrary(form, random),
         }
     }
 }

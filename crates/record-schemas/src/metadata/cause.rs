@@ -41,7 +41,7 @@ pub enum ChangeCause {
     UncleanElection = 16,
     /// The periodic election of `auto.leader.rebalance.enable`.
     LeaderRebalance = 17,
-    /// The periodic election of `unclean.leader.election.enable`.
+    /// An election by `unclean.leader.election.enable`.
     UncleanElectionEnabled = 18,
     /// An AlterPartitionReassignments request with target replicas.
     Reassignment = 19,
@@ -49,10 +49,14 @@ pub enum ChangeCause {
     ReassignmentCanceled = 20,
     /// A controller became active, and found the partition offline although the broker is unfenced.
     ControllerActivated = 21,
+    /// A change of `min.insync.replicas` let the high watermark advance without the ELR.
+    MinIsrChanged = 22,
+    /// No replica was known to have all committed records, so the controller compared the available ones.
+    NoCompleteReplica = 23,
 }
 
 impl ChangeCause {
-    const ALL: [Self; 21] = [
+    const ALL: [Self; 23] = [
         Self::ConnectionRefused,
         Self::BrokerUnresponsive,
         Self::SessionExpired,
@@ -74,6 +78,8 @@ impl ChangeCause {
         Self::Reassignment,
         Self::ReassignmentCanceled,
         Self::ControllerActivated,
+        Self::MinIsrChanged,
+        Self::NoCompleteReplica,
     ];
 
     /// Decodes a record's `cause`. Returns `None` if it has none, or one of a later release.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use controller::requests::{delegation_tokens, elect_leaders};
 use controller::{ControllerView, Decision};
+use controller_runtime::{UncleanRecoveryManager, UncleanRecoveryOptions};
 use model::{ErrorCode, NodeId, Uuid};
 use tokio::time::Instant;
 use wire::messages::{
@@ -32,6 +33,7 @@ const CONFLICTS_MAX: u32 = 3;
 /// The state of this node as the interim controller.
 pub(super) struct ActiveTerm {
     steps: InterimTerm,
+    pub(super) recovery: UncleanRecoveryManager,
     has_changes_znode: bool,
     /// When topics must be checked for missing states and for deletions.
     topics_due: Option<Instant>,
@@ -42,7 +44,6 @@ pub(super) struct ActiveTerm {
 #[derive(Clone, Copy, Debug)]
 enum Periodic {
     Balance(Duration),
-    ElectUnclean(Duration),
     ExpireTokens(Duration),
     PurgeNotifications,
 }
@@ -51,6 +52,14 @@ impl ActiveTerm {
     /// Whether no leader change is pending.
     pub(super) fn is_idle(&self) -> bool {
         self.steps.is_idle()
+    }
+}
+
+/// Waits until the unclean elections of `term` can advance. They come after its other leader changes.
+pub(super) async fn unclean_elections_ready(term: Option<&mut ActiveTerm>) {
+    match term.filter(|term| term.has_changes_znode && term.is_idle()) {
+        Some(term) => term.recovery.ready().await,
+        None => std::future::pending().await,
     }
 }
 
@@ -65,13 +74,27 @@ impl ZooKeeperBroker {
             tracing::info!(node = %self.node, "became the interim controller, because no Kafka broker is registered");
             let periodic = [
                 tuning.balance_interval.map(|it| (Periodic::Balance(it), now + FIRST_BALANCE_DELAY.min(it))),
-                Some((Periodic::ElectUnclean(tuning.unclean_interval), now + tuning.unclean_interval)),
                 tuning.expiry_interval.map(|it| (Periodic::ExpireTokens(it), now + it)),
                 Some((Periodic::PurgeNotifications, now + NOTIFICATION_RETENTION)),
             ];
             let (steps, periodic) =
                 (InterimTerm::new(&self.mirror), periodic.into_iter().flatten().collect());
-            self.term = Some(ActiveTerm { steps, has_changes_znode: false, topics_due: Some(now), periodic });
+            let recovery = UncleanRecoveryOptions {
+                node: self.node,
+                network: self.options.to_brokers.clone(),
+                listener: tuning.inter_broker_listener.clone(),
+                interval: tuning.unclean_interval,
+                tasks: self.options.tasks.clone(),
+            };
+            let image = &self.options.published.get().image;
+            let recovery = UncleanRecoveryManager::new(recovery, image, self.options.clock.now());
+            self.term = Some(ActiveTerm {
+                steps,
+                recovery,
+                has_changes_znode: false,
+                topics_due: Some(now),
+                periodic,
+            });
         }
     }
 
@@ -205,6 +228,35 @@ impl ZooKeeperBroker {
         Ok(())
     }
 
+    /// Advances the unclean elections, and handles the deferred requests that can be decided now.
+    pub(super) async fn run_unclean_elections(&mut self) -> Result<(), Interruption> {
+        let versioned = self.options.published.get();
+        let plan = self
+            .with_view(&versioned.image, false, |view, this| Some(this.term.as_ref()?.recovery.plan(view)));
+        let (Some(term), Some(plan)) = (&mut self.term, plan.flatten()) else {
+            tokio::time::sleep(RETRY_BACKOFF).await;
+            return Ok(());
+        };
+        let (elections, requests) = term.recovery.start(plan, &versioned.image);
+        let written = self.write_records(&elections.records).await;
+        if written.is_err() {
+            self.schedule_unclean_elections();
+            self.tolerate(written)?;
+            tokio::time::sleep(RETRY_BACKOFF).await;
+        }
+        for queued in requests {
+            Box::pin(self.respond((Box::new(queued), true))).await?;
+        }
+        Ok(())
+    }
+
+    /// Makes the interim controller check its offline partitions again.
+    pub(super) fn schedule_unclean_elections(&mut self) {
+        if let Some(term) = &mut self.term {
+            term.recovery.schedule(&self.options.published.get().image, self.options.clock.now());
+        }
+    }
+
     /// Gives new partitions their first states and deletes marked topics, if this node is the controller.
     pub(super) async fn maintain_topics(&mut self) -> Result<(), Interruption> {
         let (now, is_ready) = (Instant::now(), |term: &&mut ActiveTerm| term.has_changes_znode);
@@ -275,7 +327,6 @@ impl ZooKeeperBroker {
         type Decide = fn(&ControllerView<'_>) -> Decision<bool>;
         let (interval, decide): (Duration, Option<Decide>) = match term.periodic[index].0 {
             Periodic::Balance(interval) => (interval, Some(elect_leaders::balance_leaders)),
-            Periodic::ElectUnclean(interval) => (interval, Some(elect_leaders::elect_unclean)),
             Periodic::ExpireTokens(interval) => (interval, Some(delegation_tokens::remove_expired)),
             Periodic::PurgeNotifications => (NOTIFICATION_RETENTION, None),
         };

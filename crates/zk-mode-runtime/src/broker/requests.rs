@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use auth::{Operation, RequestContext, Resource};
 use cluster_link::{NotController, QueuedControllerRequest};
-use controller::{BrokerSessions, ControllerView, Decision, TokenHmacIndex};
+use controller::{BrokerSessions, ControllerView, Decision, ReplicaLogs, TokenHmacIndex};
 use metadata::{Image, ResourceKind};
 use model::ErrorCode;
 use net::faults::catch;
@@ -35,8 +35,20 @@ enum Decider {
 }
 
 impl ZooKeeperBroker {
-    /// Handles a request. If that fails, the sender gets a retriable error.
+    /// Handles a request, now or once the logs that it needs are reported.
     pub(super) async fn handle_request(&mut self, (queued, is_local): Request) -> Result<(), Interruption> {
+        let queued = match self.term.as_mut().filter(|_| is_local) {
+            Some(term) => term.recovery.defer(*queued).map(Box::new),
+            None => Some(queued),
+        };
+        match queued {
+            Some(queued) => self.respond((queued, is_local)).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Responds to a request. If that fails, the sender gets a retriable error.
+    pub(super) async fn respond(&mut self, (queued, is_local): Request) -> Result<(), Interruption> {
         if queued.responder.is_closed() && is_local {
             return Ok(());
         }
@@ -209,9 +221,11 @@ impl ZooKeeperBroker {
         let seed = self.rng.u64(..);
         let (settings, now) = (&self.options.tuning.settings, self.options.clock.now());
         let secret = settings.delegation.as_ref().filter(|_| needs_tokens).map(|it| &it.secret);
+        let no_logs = ReplicaLogs::default();
         let view = ControllerView {
             image,
             sessions: &BrokerSessions::new(now),
+            replica_logs: self.term.as_ref().map_or(&no_logs, |term| term.recovery.logs()),
             token_index: &TokenHmacIndex::new(secret, image),
             settings,
             now,

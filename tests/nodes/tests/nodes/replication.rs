@@ -1,5 +1,7 @@
 //! Replica convergence after truncation, DeleteRecords, retention, reassignment and disk failures.
 
+mod elections;
+
 use std::path::Path;
 use std::time::Duration;
 

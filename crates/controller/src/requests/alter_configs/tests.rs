@@ -198,7 +198,7 @@ fn broker_group_and_client_metrics_configs_can_be_set() {
 }
 
 #[test]
-fn min_isr_change_clears_the_elr_and_cannot_be_per_broker() {
+fn min_isr_cannot_be_per_broker_with_elr() {
     let elr = format!(
         "feature eligible.leader.replicas.version=1\n config broker - min.insync.replicas=1\n{CLUSTER}"
     );
@@ -207,7 +207,6 @@ fn min_isr_change_clears_the_elr_and_cannot_be_per_broker() {
         "topic t set min.insync.replicas=2",
         "
         config 2 't' min.insync.replicas =2
-        clear elr 't'
         -> ok
         ",
     );
@@ -216,7 +215,6 @@ fn min_isr_change_clears_the_elr_and_cannot_be_per_broker() {
         "broker - set min.insync.replicas=2; broker 1 set min.insync.replicas=2",
         "
         config 4 '' min.insync.replicas =2
-        clear elr ''
         -> ok
         -> INVALID_CONFIG: Broker-level min.insync.replicas cannot be altered while ELR is enabled.
         ",
@@ -225,6 +223,59 @@ fn min_isr_change_clears_the_elr_and_cannot_be_per_broker() {
         &elr,
         "broker - delete min.insync.replicas",
         "-> INVALID_CONFIG: Cluster-level min.insync.replicas cannot be removed while ELR is enabled.",
+    );
+}
+
+/// Partition 0 of each topic is offline, and the others are under their min ISR of 3.
+const UNDER_MIN_ISR: &str = "
+    feature eligible.leader.replicas.version=1
+    config broker - min.insync.replicas=3
+    broker 1
+    broker 2
+    broker 3 fenced
+    t-0 replicas=1,2,3 isr= elr=3 last=3
+    t-1 replicas=1,2,3 isr=1 leader=1 elr=3 last=2
+    t-2 replicas=1,2,3 isr=1,2 leader=1 elr=3
+    u-0 replicas=1,2,3 isr= last=3,2
+    u-1 replicas=1,2,3 isr=1 leader=1 elr=3
+    config topic u min.insync.replicas=3
+";
+
+#[test]
+fn min_isr_change_clears_an_elr_only_if_the_high_watermark_can_advance() {
+    let check = |input: &str, expected: &str| {
+        let mut cluster = cluster(UNDER_MIN_ISR);
+        let request = IncrementalAlterConfigsRequest::default().with_resources(resources(input));
+        let decision = decide(&cluster.view(), &request);
+        let (records, _) = cluster.apply(decision);
+        let (changes, _) = records.split_once("config").expect("the configs change last");
+        assert_lines(changes, expected);
+        assert!(!records.contains("clear elr"), "{records}");
+    };
+    check("topic t set min.insync.replicas=1", "t-1 elr= last=\n t-2 elr=");
+    check("topic t set min.insync.replicas=2", "t-2 elr=");
+    check("topic t set min.insync.replicas=4", "");
+    check("topic u delete min.insync.replicas", "");
+    check("broker - set min.insync.replicas=1", "t-1 elr= last=\n t-2 elr=");
+    check(
+        "topic u delete min.insync.replicas; broker - set min.insync.replicas=1; topic t set min.insync.replicas=3",
+        "u-1 elr=",
+    );
+}
+
+#[test]
+fn legacy_request_that_drops_the_min_isr_keeps_the_elr_of_an_offline_partition() {
+    let mut cluster = cluster(&format!("{UNDER_MIN_ISR}\n config broker - min.insync.replicas=1"));
+    cluster.settings.batch_limit.records = 1;
+    let resource = alter_configs_request::AlterConfigsResource::default()
+        .with_resource_type(2)
+        .with_resource_name(text("u"));
+    let decision =
+        decide_legacy(&cluster.view(), &AlterConfigsRequest::default().with_resources(vec![resource]));
+    assert_eq!(decision.atomicity, crate::Atomicity::Divisible, "the ELR changes fill a batch");
+    assert_lines(
+        &cluster.apply(decision).0,
+        "t-1 elr= last=\n t-2 elr=\n u-1 elr=\n config 2 'u' min.insync.replicas unset",
     );
 }
 

@@ -3,7 +3,7 @@
 use wire::messages::elect_leaders_request::TopicPartitions;
 use wire::messages::{ElectLeadersRequest, topic};
 
-use super::{balance_leaders, decide, elect_unclean};
+use super::{balance_leaders, decide, missing_reports};
 use crate::testing::{assert_lines, cluster};
 
 const CLUSTER: &str = "
@@ -127,13 +127,16 @@ fn leaders_are_rebalanced_above_the_imbalance_threshold() {
 }
 
 #[test]
-fn periodic_unclean_election_runs_only_if_the_topic_allows_it() {
-    let mut cluster = cluster(&format!(
-        "{CLUSTER}
-        u-0 replicas=3,2 isr=3
-        config topic u unclean.leader.election.enable=true
-        "
-    ));
-    let decision = elect_unclean(&cluster.view());
+fn requested_unclean_election_compares_the_logs_and_never_elects_without_them() {
+    let mut cluster = cluster(&format!("{CLUSTER}\n u-0 replicas=3,1,2 isr=3"));
+    let partitions = TopicPartitions::default().with_topic(topic("u")).with_partitions(vec![0, 7]);
+    let request = ElectLeadersRequest::default().with_topic_partitions(Some(vec![partitions]));
+    assert_eq!(missing_reports(&cluster.view(), &request), [], "a preferred election compares no logs");
+    let request = request.with_election_type(1);
+    assert_eq!(decide(&cluster.view(), &request).records, []);
+    let queries = missing_reports(&cluster.view(), &request);
+    cluster.report_logs(queries, "1=4/100 2=4/1000");
+    assert_eq!(missing_reports(&cluster.view(), &request), []);
+    let decision = decide(&cluster.view(), &request);
     assert_lines(&cluster.apply(decision).0, "u-0 leader=2 isr=2 recovering=1");
 }

@@ -1,0 +1,112 @@
+//! Queries one broker for the ends of its logs.
+//!
+//! The request is ListOffsets with the debugging replica ID, which Kafka's brokers also serve for partitions that they
+//! do not lead. It carries the current leader epoch, so a broker that may still be fetching returns an error, and the
+//! query is retried.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use controller::replica_logs::{LogQuery, ReportedLogEnd};
+use model::{ErrorCode, LeaderEpoch, Offset, TopicName};
+use net::Dialer;
+use tokio::time::{Instant, sleep, timeout_at};
+use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use wire::messages::{BrokerId, ListOffsetsRequest, ListOffsetsResponse, ResponseKind, topic};
+
+use super::Reports;
+
+/// The time after which an election goes on without a broker's report, as in KIP-966.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// The first delay before a retry, which is enough for a broker to replay the latest metadata. It then doubles.
+const BACKOFF_MIN: Duration = Duration::from_millis(10);
+const BACKOFF_MAX: Duration = Duration::from_millis(500);
+/// The first version of ListOffsets with leader epochs.
+const VERSION: i16 = 4;
+const DEBUGGING_REPLICA_ID: i32 = -2;
+const LATEST_TIMESTAMP: i64 = -1;
+
+/// Returns a result for each of `queries`, which are sorted by topic. `dialer` is `None` if the broker has no address.
+pub(super) async fn log_ends(dialer: Option<Dialer>, mut queries: Vec<(TopicName, LogQuery)>) -> Reports {
+    let (mut reports, mut error) = (Reports::new(), "no response".to_owned());
+    let attempts = async {
+        let Some(dialer) = dialer else { return };
+        let mut backoff = BACKOFF_MIN;
+        loop {
+            match send(&dialer, &queries).await {
+                Ok(response) => {
+                    if let Some(code) = take_reports(&response, &mut queries, &mut reports) {
+                        error = code.name().to_owned();
+                    }
+                }
+                Err(failure) => error = failure,
+            }
+            if queries.is_empty() {
+                return;
+            }
+            sleep(backoff).await;
+            backoff = BACKOFF_MAX.min(backoff * 2);
+        }
+    };
+    drop(timeout_at(Instant::now() + TIMEOUT, attempts).await);
+    if let Some((topic, LogQuery { broker, index, .. })) = queries.first() {
+        tracing::warn!(
+            %broker, partitions = queries.len(), first = format!("{topic}-{index}"), error,
+            "controller: cannot get a broker's log ends, so an unclean election cannot compare them; check that the \
+             broker is upgraded, and that the controller can connect to its inter-broker listener"
+        );
+    }
+    reports.extend(queries.into_iter().map(|(_, query)| (query, None)));
+    reports
+}
+
+async fn send(dialer: &Dialer, queries: &[(TopicName, LogQuery)]) -> Result<ListOffsetsResponse, String> {
+    let partition = |(_, query): &(TopicName, LogQuery)| {
+        ListOffsetsPartition::default()
+            .with_partition_index(query.index.get())
+            .with_current_leader_epoch(query.leader_epoch.get())
+            .with_timestamp(LATEST_TIMESTAMP)
+    };
+    let topics = queries.chunk_by(|one, other| one.0 == other.0).map(|queries| {
+        let partitions = queries.iter().map(partition).collect();
+        ListOffsetsTopic::default().with_name(topic(queries[0].0.as_str())).with_partitions(partitions)
+    });
+    let request = ListOffsetsRequest::default()
+        .with_replica_id(BrokerId(DEBUGGING_REPLICA_ID))
+        .with_topics(topics.collect());
+    let connection = dialer.connection().await.map_err(|error| error.to_string())?;
+    match connection.send(VERSION, request, TIMEOUT).await.map_err(|error| error.to_string())? {
+        ResponseKind::ListOffsets(response) => Ok(response),
+        _ => Err("the response is for another API".to_owned()),
+    }
+}
+
+/// Moves the queries that `response` completes to `reports`. Returns an error of those that remain.
+fn take_reports(
+    response: &ListOffsetsResponse,
+    queries: &mut Vec<(TopicName, LogQuery)>,
+    reports: &mut Reports,
+) -> Option<ErrorCode> {
+    let results = response.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|result| ((topic.name.as_str(), result.partition_index), result))
+    });
+    let (results, mut error): (BTreeMap<_, _>, _) = (results.collect(), None);
+    queries.retain(|(topic, query)| {
+        let Some(result) = results.get(&(topic.as_str(), query.index.get())) else { return true };
+        let epoch = LeaderEpoch::from_wire(result.leader_epoch);
+        let end = match ErrorCode::from_code(result.error_code) {
+            ErrorCode::None => {
+                Offset::from_wire(result.offset).map(|offset| ReportedLogEnd { epoch, offset })
+            }
+            // The partition has changed since, so no election waits for this report.
+            ErrorCode::FencedLeaderEpoch => None,
+            code => {
+                error = Some(code);
+                return true;
+            }
+        };
+        reports.push((*query, end));
+        false
+    });
+    error
+}

@@ -1,0 +1,78 @@
+//! The controller's knowledge of the replicas of offline partitions: soft state that is not in the metadata log.
+//!
+//! A report is stored under its query, which names the broker epoch and the leader epoch. A log does not change while
+//! its partition has no leader, so a report is current as long as both epochs are.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use metadata::Image;
+use model::{BrokerEpoch, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, TopicId};
+
+/// A request for the end of one replica's log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LogQuery {
+    /// The broker of the replica.
+    pub broker: NodeId,
+    /// The epoch of that broker's registration.
+    pub broker_epoch: BrokerEpoch,
+    /// The topic.
+    pub topic: TopicId,
+    /// The partition.
+    pub index: PartitionIndex,
+    /// The epoch in which the partition has no leader. A replica that has reached it has stopped fetching.
+    pub leader_epoch: LeaderEpoch,
+}
+
+/// The end of a replica's log, as its broker reported it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReportedLogEnd {
+    /// The leader epoch of the last record. `None` if the log has no local record, or ends in an old message format.
+    pub epoch: Option<LeaderEpoch>,
+    /// The log end offset.
+    pub offset: Offset,
+}
+
+/// The results of log queries, and the time since which each broker is available.
+#[derive(Clone, Debug, Default)]
+pub struct ReplicaLogs {
+    /// The result of each completed query; `None` if it failed.
+    pub reports: BTreeMap<LogQuery, Option<ReportedLogEnd>>,
+    available_since: BTreeMap<(NodeId, BrokerEpoch), Millis>,
+}
+
+impl ReplicaLogs {
+    /// Notes the unfenced brokers of `image`. Those that are new are available since `now`.
+    pub fn observe_brokers(&mut self, image: &Image, now: Millis) {
+        let unfenced =
+            image.brokers().filter(|broker| !broker.fenced).map(|broker| (broker.id, broker.epoch));
+        let since = |key| (key, self.available_since.get(&key).copied().unwrap_or(now));
+        self.available_since = unfenced.map(since).collect();
+    }
+
+    /// Returns the time for which a registration has been observed as unfenced.
+    pub(crate) fn available_for(&self, broker: NodeId, epoch: BrokerEpoch, now: Millis) -> Duration {
+        self.available_since.get(&(broker, epoch)).map_or(Duration::ZERO, |since| now.since(*since))
+    }
+}
+
+/// Returns the replica with the latest leader epoch in its log, and then with the longest log (KIP-966). Of equal
+/// logs, the first wins.
+///
+/// A replica without a report ranks between those with records and the empty ones. If it is the `last_leader`, it
+/// ranks first: nothing contradicts the metadata, according to which its log is the most advanced.
+pub fn most_advanced(
+    logs: &[(NodeId, Option<ReportedLogEnd>)],
+    last_leader: Option<NodeId>,
+) -> Option<NodeId> {
+    let has_records = |end: &ReportedLogEnd| end.offset > Offset::ZERO;
+    let latest_epoch = logs.iter().filter_map(|(_, end)| end.filter(has_records)?.epoch).max();
+    let rank = |&&(node, end): &&(NodeId, Option<ReportedLogEnd>)| match end {
+        None if Some(node) == last_leader => (3, None),
+        // A log without an epoch is compared by its length alone.
+        Some(end) if has_records(&end) => (2, Some((end.epoch.or(latest_epoch), end.offset))),
+        None => (1, None),
+        Some(_) => (0, None),
+    };
+    logs.iter().rev().max_by_key(rank).map(|(node, _)| *node)
+}

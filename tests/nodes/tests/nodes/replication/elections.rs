@@ -1,0 +1,194 @@
+//! Elections for offline partitions: the ELR outlasts config changes, and an unclean election compares the logs.
+
+use std::time::Duration;
+
+use model::ErrorCode;
+use wire::messages::{ElectLeadersRequest, ResponseKind};
+
+use crate::support::records::{
+    batch, configure, create_on, fetch, leader, leader_and_isr, produce, wait_for_isr,
+};
+use crate::support::{Client, Cluster, run};
+
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+const UNCLEAN: &str = "unclean.leader.election.enable";
+
+async fn write(cluster: &Cluster, node: i32, value: &str) {
+    let written = produce(&cluster.client(node).await, "t", -1, batch(&[value], None)).await;
+    assert!(written.is_ok(), "{value}: {written:?}");
+}
+
+async fn start(cluster: &mut Cluster, nodes: &[i32]) {
+    for &node in nodes {
+        cluster.boot(node).await;
+        cluster.ready(node).await;
+    }
+}
+
+/// Waits for this leader and ISR, and checks the leader's records.
+async fn check(cluster: &Cluster, client: &Client, isr: &str, records: &str) {
+    wait_for_isr(client, "t", isr).await;
+    let (node, id) = leader(client, "t").await;
+    assert_eq!(fetch(&cluster.client(node).await, id, 0, 0).await, records);
+}
+
+async fn elect_unclean(client: &Client) -> Vec<ErrorCode> {
+    let request = ElectLeadersRequest::default()
+        .with_election_type(1)
+        .with_topic_partitions(None)
+        .with_timeout_ms(30_000);
+    let ResponseKind::ElectLeaders(response) = client.send(2, request).await else {
+        panic!("unexpected response type")
+    };
+    let results = response.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
+    results.map(|result| ErrorCode::from_code(result.error_code)).collect()
+}
+
+/// Stops the replicas of `t` in turn, each after one more record: node 4 has `a`, 5 has `a b`, and 6 has `a b c`.
+/// Nodes 1 to 3 are the voters.
+async fn offline_partition() -> Cluster {
+    let mut cluster = Cluster::start_with(3, 6).await;
+    let client = cluster.client(1).await;
+    create_on(&client, "t", &[4, 5, 6], &[]).await;
+    for (isr, value, node) in [("4 [4, 5, 6]", "a", 4), ("5 [5, 6]", "b", 5), ("6 [6]", "c", 6)] {
+        wait_for_isr(&cluster.client(node).await, "t", isr).await;
+        write(&cluster, node, value).await;
+        cluster.stop(node).await;
+    }
+    wait_for_isr(&client, "t", "-1 []").await;
+    cluster
+}
+
+#[test]
+fn offline_partition_keeps_its_elr_when_the_min_isr_changes() {
+    run(async {
+        let mut cluster = offline_partition().await;
+        let client = cluster.client(1).await;
+        configure(&client, BROKER, "", "min.insync.replicas", "2").await;
+        configure(&client, TOPIC, "t", "min.insync.replicas", "1").await;
+        // Node 5 stays down, so only the ELR shows that node 6 may lead.
+        start(&mut cluster, &[4, 6]).await;
+        check(&cluster, &client, "6 [4, 6]", "@0 a @1 b @2 c hw=3").await;
+    });
+}
+
+#[test]
+fn elr_member_is_not_elected_after_a_lower_min_isr_let_it_fall_behind() {
+    run(async {
+        let mut cluster = Cluster::start_with(1, 3).await;
+        let client = cluster.client(1).await;
+        create_on(&client, "t", &[2, 3], &[("min.insync.replicas", "2")]).await;
+        wait_for_isr(&client, "t", "2 [2, 3]").await;
+        write(&cluster, 2, "a").await;
+        cluster.stop(3).await;
+        cluster.stop(2).await;
+        configure(&client, TOPIC, "t", "min.insync.replicas", "1").await;
+        start(&mut cluster, &[2]).await;
+        wait_for_isr(&cluster.client(2).await, "t", "2 [2]").await;
+        write(&cluster, 2, "b").await;
+        cluster.stop(2).await;
+        start(&mut cluster, &[3]).await;
+        tokio::time::sleep(Duration::from_secs(6)).await;
+        assert_eq!(leader_and_isr(&client, "t").await, "-1 []");
+        start(&mut cluster, &[2]).await;
+        check(&cluster, &client, "2 [2, 3]", "@0 a @1 b hw=2").await;
+    });
+}
+
+#[test]
+fn requested_unclean_election_chooses_the_longest_log() {
+    run(async {
+        let mut cluster = offline_partition().await;
+        let client = cluster.client(1).await;
+        assert_eq!(elect_unclean(&client).await, [ErrorCode::EligibleLeadersNotAvailable]);
+        start(&mut cluster, &[4, 5]).await;
+        assert_eq!(elect_unclean(&client).await, [ErrorCode::None]);
+        check(&cluster, &client, "5 [4, 5]", "@0 a @1 b hw=2").await;
+    });
+}
+
+#[test]
+fn enabling_unclean_elections_chooses_the_longest_log_across_a_controller_failover() {
+    run(async {
+        let mut cluster = offline_partition().await;
+        start(&mut cluster, &[4, 5]).await;
+        let client = cluster.client(4).await;
+        configure(&client, TOPIC, "t", UNCLEAN, "true").await;
+        assert_eq!(leader_and_isr(&client, "t").await, "-1 []", "the election waits for node 6");
+        let controller = cluster.controller().await;
+        cluster.kill(controller);
+        check(&cluster, &client, "5 [4, 5]", "@0 a @1 b hw=2").await;
+    });
+}
+
+#[test]
+fn first_broker_to_return_is_not_elected_over_one_that_follows_shortly() {
+    run(async {
+        let mut cluster = offline_partition().await;
+        let client = cluster.client(1).await;
+        configure(&client, BROKER, "", UNCLEAN, "true").await;
+        start(&mut cluster, &[4]).await;
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        start(&mut cluster, &[5]).await;
+        check(&cluster, &client, "5 [4, 5]", "@0 a @1 b hw=2").await;
+    });
+}
+
+#[test]
+fn later_leader_epoch_wins_over_a_longer_log() {
+    run(async {
+        let mut cluster = Cluster::start_with(1, 4).await;
+        let client = cluster.client(1).await;
+        create_on(&client, "t", &[2, 3, 4], &[]).await;
+        wait_for_isr(&client, "t", "2 [2, 3, 4]").await;
+        write(&cluster, 2, "a").await;
+        let second = cluster.client(2).await;
+        ["n3", "n4"].into_iter().for_each(|follower| cluster.network.partition("n2", follower));
+        let uncommitted = produce(&second, "t", 1, batch(&["x", "y", "z"], None)).await;
+        assert_eq!(uncommitted, Ok(1));
+        cluster.kill_for_restart(2);
+        ["n3", "n4"].into_iter().for_each(|follower| cluster.network.heal_partition("n2", follower));
+        wait_for_isr(&cluster.client(3).await, "t", "3 [3, 4]").await;
+        write(&cluster, 3, "b").await;
+        cluster.stop(3).await;
+        cluster.stop(4).await;
+        start(&mut cluster, &[2, 3]).await;
+        assert_eq!(elect_unclean(&client).await, [ErrorCode::None]);
+        check(&cluster, &client, "3 [2, 3]", "@0 a @1 b hw=2").await;
+    });
+}
+
+#[test]
+fn requested_election_goes_on_without_an_unresponsive_replica() {
+    run(async {
+        let mut cluster = offline_partition().await;
+        let client = cluster.client(1).await;
+        start(&mut cluster, &[4, 5]).await;
+        cluster.network.isolate("n5");
+        assert_eq!(elect_unclean(&client).await, [ErrorCode::None]);
+        check(&cluster, &client, "4 [4]", "@0 a hw=1").await;
+    });
+}
+
+/// The last leader had not synced its log, but a follower had.
+#[test]
+fn longest_log_is_elected_after_all_replicas_lost_power() {
+    run(async {
+        let mut cluster = Cluster::start_with(1, 3).await;
+        let client = cluster.client(1).await;
+        create_on(&client, "t", &[2, 3], &[("min.insync.replicas", "2")]).await;
+        wait_for_isr(&client, "t", "2 [2, 3]").await;
+        write(&cluster, 2, "a").await;
+        // A clean shutdown syncs the log.
+        cluster.stop(3).await;
+        start(&mut cluster, &[3]).await;
+        wait_for_isr(&client, "t", "2 [2, 3]").await;
+        cluster.lose_power(3);
+        wait_for_isr(&client, "t", "2 [2]").await;
+        cluster.lose_power(2);
+        wait_for_isr(&client, "t", "-1 []").await;
+        start(&mut cluster, &[3, 2]).await;
+        check(&cluster, &client, "3 [2, 3]", "@0 a hw=1").await;
+    });
+}
