@@ -505,6 +505,8 @@ fn group_offsets_are_reset_shown_and_deleted() {
         ("groups reset-offsets g --to-latest", "--topic or --all-topics"),
         ("groups reset-offsets g -t t", "required"),
         ("groups reset-offsets g -t t --to-datetime yesterday", "2026-01-31"),
+        ("groups reset-offsets g -t t --to-datetime 1798329600", "looks like seconds"),
+        ("groups reset-offsets h --from-file offsets.csv", "no offsets of group h, only of g, other"),
         ("groups reset-offsets g -t t: --to-latest", "TOPIC:0,2"),
         ("groups reset-offsets g --from-file missing.csv", "missing.csv"),
     ] {
@@ -666,6 +668,7 @@ fn check_strategies(cwd: &Path, address: &str) {
         ("--shift-by -3", 1),
         ("--to-datetime 1970-01-01T00:16:40Z", 0),
         ("--to-datetime 1970-01-01T00:16:41Z", 20),
+        ("--to-datetime 21001227", 20),
         ("--by-duration 1h", 20),
     ] {
         let planned = format!("groups reset-offsets g -t t:0 {flags} --json -b {address}");

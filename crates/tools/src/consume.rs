@@ -21,7 +21,6 @@ use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
-use net::{Clock, SystemClock};
 use regex::Regex;
 
 use crate::change::ChangeArguments;
@@ -36,8 +35,8 @@ use crate::failure::{CommandResult, Failure, print_note};
 use crate::groups::{description, offsets};
 use crate::{time, units};
 
-/// The numbers that are more likely seconds than milliseconds since 1970.
-const LIKELY_SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
+/// The numbers that are more likely an age or an offset than milliseconds since 1970.
+const FIRST_DAY: Range<i64> = 1..86_400_000;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -143,28 +142,15 @@ pub fn run(arguments: &Arguments) -> CommandResult {
         let (start, until) = (time::text(start), time::text(until));
         return Err(Failure::usage(format!("invalid --until {until}: it is not after the start, {start}")));
     }
-    for number in start.into_iter().chain(arguments.until).filter(|number| LIKELY_SECONDS.contains(number)) {
-        print_note(format_args!(
-            "{number} is {}: times are in milliseconds, not seconds",
-            time::text(number)
-        ));
+    for number in start.into_iter().chain(arguments.until).filter(|number| FIRST_DAY.contains(number)) {
+        print_note(format_args!("{number} is {}: a number is milliseconds since 1970", time::text(number)));
     }
     run_with_client(&arguments.target, |cluster| Box::pin(consume(cluster, arguments, printer)))
 }
 
 /// Parses a point in time into milliseconds since 1970.
 fn parse_time(text: &str) -> Result<i64, String> {
-    let now = SystemClock::new().wall().get();
-    let age = text.strip_prefix('-').unwrap_or(text).trim_end_matches(" ago");
-    let before_now = || Some(now.saturating_sub(units::parse_millis(age).ok()?).max(0));
-    let parsed = match text {
-        "now" => Some(now),
-        _ => time::timestamp(&text.replacen(' ', "T", 1))
-            .or_else(|| before_now().filter(|_| age.contains(char::is_alphabetic))),
-    };
-    let expected =
-        "expected a time such as 2026-01-31T08:30:00Z, milliseconds since 1970, an age such as 15m, or now";
-    parsed.ok_or_else(|| expected.to_owned())
+    units::time_or_age(text, time::timestamp)
 }
 
 async fn consume(mut cluster: ClusterClient, arguments: &Arguments, printer: Printer) -> CommandResult {

@@ -289,15 +289,10 @@ fn now() -> i64 {
     i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Rejects the future, which a mistyped year or a time in microseconds would be.
-fn parse_time(text: &str) -> Result<i64, &'static str> {
-    match time::timestamp(text) {
-        Some(timestamp) if timestamp <= now() => Ok(timestamp),
-        Some(_) => Err("the time is in the future; use --all to delete all records"),
-        None => {
-            Err("expected a time such as 2026-01-31T08:30:00Z, a date, or milliseconds since the Unix epoch")
-        }
-    }
+/// Rejects the future, which a mistyped year would be.
+fn parse_time(text: &str) -> Result<i64, String> {
+    let time = Some(time::cutoff(text)?).filter(|time| *time <= now());
+    time.ok_or_else(|| "the time is in the future; use --all to delete all records".to_owned())
 }
 
 /// Requires a unit: `7` meant as days would delete everything older than 7 ms.

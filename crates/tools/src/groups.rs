@@ -12,6 +12,7 @@ mod lag;
 mod list;
 mod members;
 pub mod offsets;
+mod offsets_file;
 pub mod reset;
 pub mod selection;
 pub mod share_offsets;

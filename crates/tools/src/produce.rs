@@ -95,9 +95,12 @@ pub fn run(arguments: &Arguments) -> CommandResult {
 }
 
 fn parse_timestamp(text: &str) -> Result<i64, String> {
-    let parsed = if text == "now" { Some(SystemClock::new().wall().get()) } else { text.parse().ok() };
-    let expected = "expected now, a time such as 2026-01-31T08:30:00Z, or milliseconds since 1970";
-    parsed.or_else(|| time::timestamp(text)).ok_or_else(|| expected.to_owned())
+    match text.parse() {
+        // A record may have no timestamp, or one before 1970.
+        Ok(number @ ..0) => Ok(number),
+        _ if text == "now" => Ok(SystemClock::new().wall().get()),
+        _ => time::timestamp(text),
+    }
 }
 
 async fn produce(

@@ -1,9 +1,9 @@
 //! Parses and formats timestamps and durations, in the forms that Kafka's tools also accept.
 //!
-//! Timestamps: `2026-01-31T08:30:00.000Z`, `2026-01-31T08:30:00+02:00`, `2026-01-31`, or milliseconds since 1970. The
-//! default time zone is UTC. Durations: `90s`, `15m`, `2h`, `7d`, or `P1DT2H30M5S`.
+//! Timestamps: `2026-01-31T08:30:00.000Z`, `2026-01-31 08:30+02:00`, `2026-01-31`, `20260131`, or milliseconds since
+//! 1970. The default time zone is UTC. A value with two plausible meanings is rejected. Durations: `P1DT2H30M5S`.
 
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
 use chrono::{DateTime, Datelike, FixedOffset, NaiveDate, NaiveTime, SecondsFormat};
@@ -13,6 +13,13 @@ const YEARS: RangeInclusive<i32> = 1970..=9999;
 /// The largest time zone offset, as in Java.
 const OFFSET_SECONDS_MAX: i32 = 18 * 3_600;
 const DAY_MS: i64 = 86_400_000;
+/// The numbers that are a time from 1973 to 5138 in seconds, but one before 1973 in milliseconds.
+const LIKELY_SECONDS: Range<i64> = 100_000_000..100_000_000_000;
+/// The numbers that are a time in those years in microseconds or nanoseconds. The largest one stands for "never".
+const LIKELY_FINER: Range<i64> = 100_000_000_000_000..i64::MAX;
+/// The years with which a number is a date, such as `20260131`.
+const COMPACT_YEARS: RangeInclusive<i32> = 1970..=2199;
+const EXPECTED: &str = "expected a time such as 2026-01-31T08:30:00Z, a date, or milliseconds since 1970";
 
 /// Formats an approximate duration: `40 s`, `3 min`, `2.5 h`.
 pub fn format_duration(duration: Duration) -> String {
@@ -23,16 +30,47 @@ pub fn format_duration(duration: Duration) -> String {
     }
 }
 
-/// Parses a timestamp into milliseconds since 1970.
-pub fn timestamp(text: &str) -> Option<i64> {
-    if let Ok(number) = text.parse::<i64>() {
-        return (number >= 0).then_some(number);
+/// Parses a timestamp into milliseconds since 1970. The error names the cause.
+pub fn timestamp(text: &str) -> Result<i64, String> {
+    let text = text.trim();
+    if let Some(time) = date_time(text) {
+        return Ok(time);
     }
-    let (date, time) = text.split_once('T').unwrap_or((text, "00:00"));
-    let date = date.parse::<NaiveDate>().ok().filter(|date| YEARS.contains(&date.year()))?;
-    let (time, offset) = split_offset(time)?;
-    let time = time.parse::<NaiveTime>().ok()?;
-    Some(date.and_time(time).and_local_timezone(offset).single()?.timestamp_millis())
+    let date: Vec<&str> = text.split([' ', 'T']).next().unwrap_or_default().split(['/', '.', '-']).collect();
+    match (text.parse::<i64>(), &date[..]) {
+        (Ok(number @ 0..), _) => milliseconds(number),
+        (_, [first, _, _]) if (1..=2).contains(&first.len()) => {
+            Err(format!("the order of the day, month and year is ambiguous; {EXPECTED}"))
+        }
+        _ => Err(EXPECTED.to_owned()),
+    }
+}
+
+/// Like [`timestamp`], but rejects a small number other than 0. It is a mistyped date, an offset or an age, and would
+/// select everything.
+pub fn cutoff(text: &str) -> Result<i64, String> {
+    let time = timestamp(text)?;
+    if text.trim().parse() == Ok(time) && (1..LIKELY_SECONDS.end).contains(&time) {
+        return Err(format!(
+            "as milliseconds it is {}, and it is not a date as YYYYMMDD; {EXPECTED}",
+            self::text(time)
+        ));
+    }
+    Ok(time)
+}
+
+/// Validates that a number is in milliseconds since 1970 rather than in another unit.
+pub fn milliseconds(number: i64) -> Result<i64, String> {
+    let (unit, time) = match number {
+        _ if LIKELY_SECONDS.contains(&number) => ("seconds", number * 1_000),
+        _ if !LIKELY_FINER.contains(&number) => return Ok(number),
+        _ if number / 1_000 < LIKELY_FINER.start => ("microseconds", number / 1_000),
+        _ => ("nanoseconds", number / 1_000_000),
+    };
+    Err(format!(
+        "it looks like {unit} since 1970, but a number is milliseconds; for {}, write that or {time}",
+        text(time)
+    ))
 }
 
 /// Formats a timestamp in UTC, with milliseconds. One outside of [`YEARS`] is printed as a number.
@@ -43,32 +81,10 @@ pub fn text(timestamp: i64) -> String {
     }
 }
 
-/// Parses a duration into milliseconds.
+/// Parses an ISO 8601 duration into milliseconds: `P1DT2H30M5.5S`.
 pub fn duration(text: &str) -> Option<i64> {
-    match text.strip_prefix('P') {
-        Some(iso) => iso_duration(iso),
-        None => {
-            let unit = text.char_indices().next_back()?;
-            let scale = scale(unit.1.to_ascii_uppercase(), true)?;
-            text[..unit.0].parse::<i64>().ok().filter(|number| *number >= 0)?.checked_mul(scale)
-        }
-    }
-}
-
-fn scale(unit: char, is_time: bool) -> Option<i64> {
-    match (unit, is_time) {
-        ('D', _) => Some(DAY_MS),
-        ('H', true) => Some(3_600_000),
-        ('M', true) => Some(60_000),
-        ('S', true) => Some(1_000),
-        _ => None,
-    }
-}
-
-/// Parses an ISO 8601 duration after its `P`: `1DT2H30M5.5S`.
-fn iso_duration(text: &str) -> Option<i64> {
     let (mut total, mut number, mut is_time, mut units) = (0_i64, String::new(), false, 0);
-    for letter in text.chars() {
+    for letter in text.strip_prefix('P')?.chars() {
         match letter {
             'T' if !is_time && number.is_empty() => is_time = true,
             '0'..='9' | '.' => number.push(letter),
@@ -86,6 +102,39 @@ fn iso_duration(text: &str) -> Option<i64> {
         }
     }
     (number.is_empty() && units > 0).then_some(total)
+}
+
+fn scale(unit: char, is_time: bool) -> Option<i64> {
+    match (unit, is_time) {
+        ('D', _) => Some(DAY_MS),
+        ('H', true) => Some(3_600_000),
+        ('M', true) => Some(60_000),
+        ('S', true) => Some(1_000),
+        _ => None,
+    }
+}
+
+/// Parses a date that starts with its year, and an optional time of day. Both may lack their separators.
+fn date_time(text: &str) -> Option<i64> {
+    let text = text.to_ascii_uppercase();
+    let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
+    let (date, time) = match text.split_once(['T', ' ']) {
+        Some(parts) => parts,
+        None if is_number(&text) && matches!(text.len(), 12 | 14) => text.split_at(8),
+        None => (text.as_str(), "00:00"),
+    };
+    let (date, years) = match is_number(date) {
+        true if date.len() == 8 => (format!("{}-{}-{}", &date[..4], &date[4..6], &date[6..]), COMPACT_YEARS),
+        _ => (date.replace(['/', '.'], "-"), YEARS),
+    };
+    let date = date.parse::<NaiveDate>().ok().filter(|date| years.contains(&date.year()))?;
+    let (time, offset) = split_offset(time.strip_suffix("UTC").unwrap_or(time))?;
+    let time = match time.trim() {
+        time if is_number(time) && time.len() == 4 => NaiveTime::parse_from_str(time, "%H%M"),
+        time if is_number(time) && time.len() == 6 => NaiveTime::parse_from_str(time, "%H%M%S"),
+        time => time.replace(',', ".").parse(),
+    };
+    Some(date.and_time(time.ok()?).and_local_timezone(offset).single()?.timestamp_millis())
 }
 
 /// Splits a time of day from its offset: `Z`, `+02`, `+0200`, `+02:00` or none.
@@ -111,13 +160,13 @@ fn seconds(text: &str) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
-    use super::{DAY_MS, duration, text, timestamp};
+    use super::{DAY_MS, cutoff, duration, text, timestamp};
 
     #[test]
     fn timestamps_round_trip() {
         for day in (0..200_000).chain([2_932_896]) {
             let time = day * DAY_MS + 86_399_999 - day;
-            assert_eq!(timestamp(&text(time)), Some(time), "{}", text(time));
+            assert_eq!(timestamp(&text(time)), Ok(time), "{}", text(time));
         }
         assert_eq!(text(1_700_000_000_123), "2023-11-14T22:13:20.123Z");
         assert_eq!((text(-5), text(i64::MAX)), ("-5".to_owned(), i64::MAX.to_string()));
@@ -125,7 +174,7 @@ mod tests {
 
     #[test]
     fn timestamps_parse_with_and_without_a_zone() {
-        let check = |text: &str, expected: Option<i64>| assert_eq!(timestamp(text), expected, "{text}");
+        let check = |text: &str, expected: Option<i64>| assert_eq!(timestamp(text).ok(), expected, "{text}");
         check("1970-01-01T00:00:00.000", Some(0));
         check("1970-01-01", Some(0));
         check("1700000000123", Some(1_700_000_000_123));
@@ -144,11 +193,49 @@ mod tests {
     }
 
     #[test]
-    fn durations_parse_in_short_and_iso_form() {
+    fn common_spellings_of_a_time_are_accepted() {
+        for date in ["20261227", "2026/12/27", "2026.12.27", " 2026-12-27 ", "1798329600000"] {
+            assert_eq!(cutoff(date).map(text).as_deref(), Ok("2026-12-27T00:00:00.000Z"), "{date}");
+        }
+        for time in [
+            "2026-12-27 08:30",
+            "2026-12-27 08:30:00,000",
+            "2026-12-27t08:30:00z",
+            "2026-12-27 08:30:00 UTC",
+            "2026-12-27 09:30:00 +0100",
+            "20261227T083000Z",
+            "202612270830",
+            "20261227083000",
+        ] {
+            assert_eq!(cutoff(time).map(text).as_deref(), Ok("2026-12-27T08:30:00.000Z"), "{time}");
+        }
+        assert_eq!((cutoff("0"), cutoff("1970-01-01T00:00:05Z"), timestamp("5")), (Ok(0), Ok(5_000), Ok(5)));
+    }
+
+    #[test]
+    fn an_ambiguous_time_is_rejected_with_its_cause() {
+        for (time, cause) in [
+            (
+                "1798329600",
+                "like seconds since 1970, but a number is milliseconds; for 2026-12-27T00:00:00.000Z",
+            ),
+            ("1798329600000000", "like microseconds"),
+            ("1798329600000000000", "write that or 1798329600000"),
+            ("01/02/2026", "order of the day"),
+            ("26-12-27 08:30", "order of the day"),
+            ("27122026", "not a date"),
+            ("20261327", "not a date"),
+            ("2026", "not a date"),
+            ("1798329600.5", "expected a time"),
+            ("2026-12-27 08:30 CET", "expected a time"),
+        ] {
+            assert!(cutoff(time).is_err_and(|error| error.contains(cause)), "{time}: {:?}", cutoff(time));
+        }
+    }
+
+    #[test]
+    fn durations_parse_in_iso_form() {
         let check = |text: &str, expected: Option<i64>| assert_eq!(duration(text), expected, "{text}");
-        check("90s", Some(90_000));
-        check("2h", Some(7_200_000));
-        check("7d", Some(604_800_000));
         check("P1D", Some(86_400_000));
         check("PT1H", Some(3_600_000));
         check("P1DT2H30M5.5S", Some(86_400_000 + 9_000_000 + 5_500));

@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use net::{Clock, SystemClock};
+
 use crate::failure::{CommandResult, Failure, print_note};
 use crate::{size, time};
 
@@ -34,7 +36,18 @@ pub fn parse_duration_or_seconds(text: &str) -> Result<Duration, String> {
 
 /// Parses a duration into milliseconds, for an option in which a number without a unit has no meaning.
 pub fn span_ms(text: &str) -> Option<i64> {
-    time::duration(text).or_else(|| duration_ms(text, 1).filter(|_| text.contains(char::is_alphabetic)))
+    duration_ms(text, 1).filter(|_| text.contains(char::is_alphabetic))
+}
+
+/// Parses `now`, an age such as `15m`, or a time that `absolute` accepts, into milliseconds since 1970.
+pub fn time_or_age(text: &str, absolute: fn(&str) -> Result<i64, String>) -> Result<i64, String> {
+    let age = text.strip_prefix('-').unwrap_or(text).trim_end_matches(" ago");
+    match if text == "now" { Some(0) } else { span_ms(age) } {
+        Some(age) => Ok(SystemClock::new().wall().get().saturating_sub(age).max(0)),
+        None => {
+            absolute(text).map_err(|cause| format!("{cause}; a duration such as 2h counts back from now"))
+        }
+    }
 }
 
 /// Parses a size into bytes.
@@ -178,6 +191,7 @@ mod tests {
         {
             assert!(parse_millis(invalid).is_err(), "{invalid}");
         }
+        assert_eq!(["6m", "6M", "6"].map(super::span_ms), [Some(360_000), None, None]);
         assert_eq!(parse_duration_or_seconds("30"), Ok(Duration::from_secs(30)));
     }
 

@@ -21,8 +21,8 @@ use crate::client::{ClusterClient, ConnectionArguments, expect_response, respons
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::groups::offsets::{EARLIEST, LATEST, Offsets};
 use crate::groups::reset::plan::{PartitionOffsets, ResetStrategy};
-use crate::groups::selection::{self, NamedPartition, TopicSelection};
-use crate::groups::{coordinator, description, offsets, share_offsets};
+use crate::groups::selection::{NamedPartition, TopicSelection};
+use crate::groups::{coordinator, description, offsets, offsets_file, share_offsets};
 use crate::{output, time, units};
 
 #[derive(Args)]
@@ -114,21 +114,20 @@ pub fn run(arguments: &Arguments) -> CommandResult {
 fn strategy(arguments: &Arguments) -> CommandResult<ResetStrategy> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis());
     let now = i64::try_from(now).unwrap_or(i64::MAX);
-    let invalid = |flag: &str, text: &str, example: &str| {
-        Failure::usage(format!("invalid {flag} {text}; use a value such as {example}"))
-    };
+    let invalid =
+        |flag: &str, text: &str, cause: &str| Failure::usage(format!("invalid {flag} {text}: {cause}"));
     if let Some(text) = &arguments.to_datetime {
-        let time = time::timestamp(text);
-        return time
+        return time::cutoff(text)
             .map(ResetStrategy::Time)
-            .ok_or_else(|| invalid("--to-datetime", text, "2026-01-31T08:30:00Z"));
+            .map_err(|cause| invalid("--to-datetime", text, &cause));
     }
     if let Some(text) = &arguments.by_duration {
-        let span = units::span_ms(text).ok_or_else(|| invalid("--by-duration", text, "2h or P1DT2H"))?;
+        let expected = "expected a duration with a unit, such as 15m, 2h, 30d or P1DT2H";
+        let span = units::span_ms(text).ok_or_else(|| invalid("--by-duration", text, expected))?;
         return Ok(ResetStrategy::Time(now.saturating_sub(span).max(0)));
     }
     if let Some(path) = &arguments.from_file {
-        return Ok(ResetStrategy::FromFile(selection::read_offsets_file(path, &arguments.group)?));
+        return Ok(ResetStrategy::FromFile(offsets_file::read(path, &arguments.group)?));
     }
     Ok(match (arguments.to_offset, arguments.shift_by) {
         (Some(offset), _) => ResetStrategy::Offset(offset),

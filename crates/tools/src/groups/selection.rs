@@ -1,11 +1,7 @@
-//! Parses partition selections (`TOPIC` or `TOPIC:0,2`) and CSV files of offsets.
+//! Parses partition selections: `TOPIC` or `TOPIC:0,2`.
 
-use std::collections::BTreeMap;
 use std::fmt;
-use std::path::Path;
 use std::str::FromStr;
-
-use crate::failure::{CommandResult, Failure};
 
 /// A partition of a topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,41 +48,9 @@ impl FromStr for TopicSelection {
     }
 }
 
-/// Reads a CSV file with lines `TOPIC,PARTITION,OFFSET`, or `GROUP,TOPIC,PARTITION,OFFSET` as Kafka's tool
-/// also writes them. Lines of other groups are ignored.
-pub fn read_offsets_file(path: &Path, group: &str) -> CommandResult<BTreeMap<NamedPartition, i64>> {
-    let display_path = path.display();
-    let bytes = std::fs::read(path)
-        .map_err(|error| Failure::usage(format!("cannot read {display_path}: {error}; check the path")))?;
-    let text = String::from_utf8_lossy(&config::without_byte_order_mark(&bytes)).replace("\r\n", "\n");
-    parse_offsets(&text.replace('\r', "\n"), group).map_err(|(line, cause)| {
-        let advice = "expected TOPIC,PARTITION,OFFSET, as printed by --export";
-        Failure::usage(format!("cannot read {display_path}:{line}: {cause}; {advice}"))
-    })
-}
-
-fn parse_offsets(text: &str, group: &str) -> Result<BTreeMap<NamedPartition, i64>, (usize, String)> {
-    let mut offsets = BTreeMap::new();
-    for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty()) {
-        let cells: Vec<&str> = line.split(',').map(|cell| cell.trim().trim_matches('"')).collect();
-        let cells = match cells[..] {
-            [line_group, topic, partition, offset] if line_group == group => [topic, partition, offset],
-            [_, _, _, _] => continue,
-            [topic, partition, offset] => [topic, partition, offset],
-            _ => return Err((number, format!("found {} fields", cells.len()))),
-        };
-        let [topic, partition, offset] = cells;
-        let partition =
-            partition.parse().map_err(|_| (number, format!("{partition:?} is not a partition number")))?;
-        let offset = offset.parse().map_err(|_| (number, format!("{offset:?} is not an offset")))?;
-        offsets.insert(NamedPartition::new(topic, partition), offset);
-    }
-    Ok(offsets)
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{NamedPartition, TopicSelection, parse_offsets};
+    use super::TopicSelection;
 
     #[test]
     fn topic_selection_is_parsed() {
@@ -99,18 +63,6 @@ mod tests {
         check("t:3,1", "t", &[3, 1]);
         for invalid in ["", ":1", "t:", "t:x", "t:-1"] {
             assert!(invalid.parse::<TopicSelection>().is_err(), "{invalid}");
-        }
-    }
-
-    #[test]
-    fn csv_of_kafkas_tool_is_parsed() {
-        let read = parse_offsets("t,0,5\n\n\"t\",1,6\n", "g").expect("well formed");
-        assert_eq!(read[&NamedPartition::new("t", 0)], 5);
-        assert_eq!(read[&NamedPartition::new("t", 1)], 6);
-        let read = parse_offsets("g,t,0,5\nother,t,0,9\n", "g").expect("well formed");
-        assert_eq!(read.into_iter().collect::<Vec<_>>(), [(NamedPartition::new("t", 0), 5)]);
-        for (text, at) in [("t,0", 1), ("t,0,5\nt,x,5", 2), ("t,0,x", 1), ("a,b,c,d,e", 1)] {
-            assert_eq!(parse_offsets(text, "g").map_err(|(line, _)| line), Err(at), "{text}");
         }
     }
 }

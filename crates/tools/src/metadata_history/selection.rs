@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use diagnosis::history::{Event, ResourceFilter, ResourceKind};
-use net::{Clock, SystemClock};
 
 use crate::failure::{CommandResult, Failure};
 use crate::metadata_history::log::LogExtent;
@@ -13,8 +12,6 @@ use crate::{time, units};
 
 /// The value of `--type` for the configs of all resources.
 const CONFIG: &str = "config";
-/// The smallest number that is taken for milliseconds since 1970: the year 2001. A smaller one is an offset, or seconds.
-const TIMESTAMP_MIN: i64 = 1_000_000_000_000;
 
 #[derive(Args)]
 pub struct Selection {
@@ -113,17 +110,7 @@ impl Selection {
 
 /// Parses a time, or a duration before now, into milliseconds since 1970.
 pub(crate) fn parse_time(text: &str) -> Result<i64, String> {
-    let now = SystemClock::new().wall().get();
-    let parsed = match text.parse::<i64>() {
-        Ok(number) => Some(number).filter(|number| *number >= TIMESTAMP_MIN),
-        Err(_) if text == "now" => Some(now),
-        Err(_) => time::timestamp(&text.replacen(' ', "T", 1))
-            .or_else(|| Some(now.saturating_sub(units::parse_millis(text).ok()?))),
-    };
-    parsed.ok_or_else(|| {
-        "expected a time such as 2026-01-31T08:30:00Z, milliseconds since 1970, or a duration such as 2h"
-            .to_owned()
-    })
+    units::time_or_age(text, time::cutoff)
 }
 
 fn type_names() -> PossibleValuesParser {

@@ -195,7 +195,8 @@ fn strategy(request: &PreviewRequest) -> ApiResult<ResetStrategy> {
     let cause = match (request.strategy, request.value.map(|value| value.0)) {
         (Strategy::Earliest, None) => return Ok(ResetStrategy::Earliest),
         (Strategy::Latest, None) => return Ok(ResetStrategy::Latest),
-        (Strategy::Time, Some(time @ 0..)) => return Ok(ResetStrategy::Time(time)),
+        // A smaller number is in seconds, and would reset the group to the start.
+        (Strategy::Time, Some(time @ (0 | 100_000_000_000..))) => return Ok(ResetStrategy::Time(time)),
         (Strategy::Offset, Some(offset @ 0..)) => return Ok(ResetStrategy::Offset(offset)),
         (Strategy::Shift, Some(by)) => return Ok(ResetStrategy::ShiftBy(by)),
         (Strategy::Earliest | Strategy::Latest, Some(_)) => "earliest and latest take no value",

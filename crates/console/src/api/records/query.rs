@@ -80,9 +80,8 @@ impl RecordQuery {
                 offset.map(Start::Offset).ok_or_else(|| invalid("offset; give a whole number from 0"))
             }
             StartKind::Time => {
-                let time = self.time.as_deref().and_then(tools::time::timestamp).filter(|time| *time >= 0);
-                let advice = "time; give one such as 2026-01-31T08:30:00Z, or milliseconds since 1970";
-                time.map(Start::Time).ok_or_else(|| invalid(advice))
+                let time = tools::time::timestamp(self.time.as_deref().unwrap_or_default());
+                time.map(Start::Time).map_err(|cause| invalid(&format!("time: {cause}")))
             }
         }
     }
