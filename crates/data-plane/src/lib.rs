@@ -15,6 +15,7 @@
 //! ```
 
 mod apply;
+mod faults;
 mod inspect;
 mod maintenance;
 mod options;
@@ -39,6 +40,7 @@ use wire::messages::{
 };
 
 use crate::apply::MetadataApplier;
+pub use crate::faults::{FaultKind, OpenTransaction, ReplicaFault};
 pub use crate::inspect::{LogInspection, PartitionInspection, PartitionRole};
 pub use crate::options::{DataPlaneError, DataPlaneOptions};
 pub use crate::partitions::batch_traces::{

@@ -7,6 +7,8 @@ mod addresses;
 mod availability;
 mod clocks;
 mod observation;
+mod partitions;
+mod records;
 mod report;
 mod resources;
 mod settings;
@@ -27,6 +29,8 @@ pub use settings::BROKER_KEYS;
 pub fn diagnose(cluster: &ClusterObservation, thresholds: &Thresholds) -> HealthReport {
     let mut report = HealthReport::default();
     availability::check(cluster, &mut report);
+    partitions::check(cluster, &mut report);
+    records::check(cluster, &mut report);
     addresses::check(cluster, &mut report);
     versions::check(cluster, &mut report);
     let clocks: Vec<_> = cluster.nodes.iter().map(|node| (node.id, node.clock.clone())).collect();

@@ -53,3 +53,9 @@ pub(crate) fn size(bytes: i64) -> String {
 pub(crate) fn address(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
+
+/// Quotes a path for a shell command, if it needs that.
+pub(crate) fn quoted(path: &str) -> String {
+    let is_plain = path.chars().all(|it| it.is_ascii_alphanumeric() || "/._-".contains(it));
+    if is_plain { path.to_owned() } else { format!("'{}'", path.replace('\'', r"'\''")) }
+}

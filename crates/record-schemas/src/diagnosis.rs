@@ -56,6 +56,24 @@ pub mod operation {
     pub const READ_AUDIT: i8 = 20;
     /// Returns the settings of the authorizer.
     pub const AUTHORIZER: i8 = 21;
+    /// Validates local and remote records for a limited time. The node's facts then have the faults.
+    pub const VALIDATE_RECORDS: i8 = 22;
+}
+
+/// The values of [`ReplicaFault::kind`].
+pub mod fault_kind {
+    /// The log cannot be opened, or its log directory has failed.
+    pub const OFFLINE: i8 = 0;
+    /// A local batch is corrupt or unreadable.
+    pub const CORRUPT: i8 = 1;
+    /// The last compaction failed.
+    pub const UNCLEANABLE: i8 = 2;
+    /// The leader cannot load the coordinator shard.
+    pub const SHARD_NOT_LOADED: i8 = 3;
+    /// A remote segment is missing, corrupt or unavailable.
+    pub const REMOTE_UNREADABLE: i8 = 4;
+    /// Remote segments are not served, because they diverge from the leader's log.
+    pub const REMOTE_DIVERGED: i8 = 5;
 }
 
 impl DiagnosisRequest {

@@ -4,6 +4,7 @@
 
 pub mod observe;
 mod relay;
+mod transactions;
 pub mod visit;
 
 use std::collections::BTreeMap;

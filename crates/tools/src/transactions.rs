@@ -6,12 +6,15 @@ mod describe;
 mod find_hanging;
 mod list;
 mod producers;
+mod visibility;
 
 use clap::Subcommand;
 
 use crate::failure::CommandResult;
 pub use crate::transactions::abort::write_abort_marker;
 pub use crate::transactions::find_hanging::includes_partition;
+pub(crate) use crate::transactions::find_hanging::{coordinator_states, is_hanging};
+pub use crate::transactions::visibility::may_describe_all_ids;
 
 #[derive(Subcommand)]
 pub enum Command {

@@ -1,5 +1,6 @@
 //! `kastle doctor`, `kastle explain` and `kastle metadata` against clusters of real processes.
 
+mod advice;
 mod doctor;
 mod history;
 

@@ -150,6 +150,7 @@ impl LogCleaner {
                 Ok(None) => {}
                 Err(error) => {
                     tracing::error!(partition = %partition.name, %error, "cannot read a compacted log");
+                    partition.peek().record_uncleanable(&error);
                     self.paused.insert(partition.key, Some(now.after(UNCLEANABLE_BACKOFF)));
                     self.uncleanable.insert(partition.key);
                 }
@@ -167,6 +168,7 @@ impl LogCleaner {
             self.uncleanable.insert(partition.key);
         } else {
             self.uncleanable.remove(&partition.key);
+            partition.peek().faults.cleaner_error = None;
         }
         let backoff = match outcome {
             PassOutcome::Cleaned { to } => {
@@ -196,7 +198,11 @@ fn scan_log(
     let mut state = partition.peek();
     let ratio_min = state.settings.topic.cleanable_ratio_min;
     let cleanable = find_cleanable(&mut state, from, wall)?;
-    Ok(cleanable.map(|cleanable| (cleanable, cleanable.is_due(ratio_min))))
+    let found = cleanable.map(|cleanable| (cleanable, cleanable.is_due(ratio_min)));
+    if !found.is_some_and(|(_, is_due)| is_due) {
+        state.faults.cleaner_error = None;
+    }
+    Ok(found)
 }
 
 /// Returns the cleanable range, if the topic is compacted and its log is online.

@@ -111,6 +111,11 @@ impl LeaderHandle {
         &self.partition.name
     }
 
+    /// Records why the coordinator cannot load its shard in this leader epoch.
+    pub fn record_load_failure(&self, error: String) {
+        self.partition.peek().faults.shard_error = Some((self.epoch, error));
+    }
+
     /// Returns the leader epoch of this handle.
     pub fn epoch(&self) -> LeaderEpoch {
         self.epoch

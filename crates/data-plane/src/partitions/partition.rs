@@ -21,6 +21,7 @@ use replica::{
 };
 
 use crate::partitions::batch_traces::{BatchTracer, TraceFlag};
+use crate::partitions::faults::FaultState;
 use crate::partitions::remote::RemoteLog;
 use crate::partitions::traffic::Traffic;
 use crate::partitions::waiters::Waiters;
@@ -58,6 +59,8 @@ pub struct PartitionState {
     pub settings: Arc<TopicSettings>,
     /// The tiered storage state.
     pub remote: RemoteLog,
+    /// The known faults.
+    pub faults: FaultState,
     /// The index of its log directory.
     pub dir: usize,
     /// Receives failures of that directory.
@@ -276,8 +279,20 @@ impl PartitionState {
         (dir, failed_dirs): (usize, FailedDirs),
     ) -> Self {
         let replica = Replica::new(node_id, high_watermark);
-        let (is_syncing, dirty_since, used_at) = (false, None, None);
-        Self { node_id, log, replica, settings, remote, dir, failed_dirs, is_syncing, dirty_since, used_at }
+        let (faults, is_syncing, dirty_since, used_at) = (FaultState::default(), false, None, None);
+        Self {
+            node_id,
+            log,
+            replica,
+            settings,
+            remote,
+            faults,
+            dir,
+            failed_dirs,
+            is_syncing,
+            dirty_since,
+            used_at,
+        }
     }
 
     /// Applies the partition's assignment from the metadata. A replica without a log stays offline.
@@ -360,6 +375,11 @@ impl PartitionState {
         self.is_syncing = false;
         self.dirty_since = None;
         self.replica.go_offline();
+    }
+
+    /// Records why the log cannot be compacted.
+    pub fn record_uncleanable(&mut self, error: &dyn std::error::Error) {
+        self.faults.cleaner_error = self.log.as_ref().map(|log| (log.start_offset(), error.to_string()));
     }
 
     /// Takes the partition offline if a failed write left its log in an unknown state.
@@ -484,6 +504,7 @@ impl PartitionState {
         allows_follower: bool,
     ) -> Result<LogReadResult, PartitionError> {
         self.used_at = Some(now);
+        self.faults.record_fetch(params.offset, self.replica.high_watermark());
         if self.settings.topic.remote.is_enabled {
             return self.read_tiered(now, params, allows_follower);
         }

@@ -1,29 +1,20 @@
-//! Checks that the nodes are running, the quorum has a majority, and the partitions are in sync.
+//! Checks that the nodes are running, and that the quorum has a majority.
 
 use crate::health::observation::{
-    AddressOutcome, ClusterObservation, NodeObservation, QuorumObservation, TopicObservation, VoterState,
+    AddressOutcome, ClusterObservation, NodeObservation, QuorumObservation, VoterState,
 };
 use crate::health::report::{Check, HealthReport};
 use crate::text;
 
-const MAJORITY_FIX: &str =
-    "start the controllers that are down. If a majority is lost for good, see `kastle quorum recover`";
+const MAJORITY_FIX: &str = "start the controllers that are down. If all are running, read their logs and those of the \
+                            brokers. If a majority is lost for good, or was restored from a backup, see `kastle quorum recover`";
 
 pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
     cluster.nodes.iter().for_each(|node| check_node(cluster, node, report));
     match report.input(Check::Quorum, None, &cluster.quorum) {
         Some(QuorumObservation::Voters(voters)) => check_voters(cluster, voters, report),
-        Some(QuorumObservation::NoLeader) => report.error(
-            (Check::Quorum, "no-active-controller"),
-            &[],
-            "no active controller responds, so topics cannot change and leaders cannot fail over".to_owned(),
-            MAJORITY_FIX,
-        ),
+        Some(QuorumObservation::NoLeader) => check_missing_leader(cluster, report),
         None => {}
-    }
-    if let Some(topics) = report.input(Check::Partitions, None, &cluster.topics) {
-        report.input(Check::Partitions, None, &cluster.all_topics);
-        check_partitions(topics, report);
     }
 }
 
@@ -34,12 +25,11 @@ fn check_node(cluster: &ClusterObservation, node: &NodeObservation, report: &mut
             AddressOutcome::Failed(cause) => Some(format!(" ({cause})")),
             _ => None,
         });
-        let command = if node.is_broker { "brokers" } else { "quorum" };
         report.error(
             (Check::Nodes, "node-down"),
             &[id],
             format!("node {id} is down or cut off from the cluster{}", cause.unwrap_or_default()),
-            &format!("start it, or read its log. If it is gone for good, run `kastle {command} remove {id}`"),
+            &node_down_fix(cluster, node),
         );
     } else if node.is_fenced {
         report.error(
@@ -51,6 +41,81 @@ fn check_node(cluster: &ClusterObservation, node: &NodeObservation, report: &mut
             ),
         );
     }
+}
+
+/// Names only those commands that the cluster accepts in its current state.
+fn node_down_fix(cluster: &ClusterObservation, node: &NodeObservation) -> String {
+    const START: &str = "start it, or read its log";
+    let id = node.id;
+    let voters = match &cluster.quorum {
+        Ok(QuorumObservation::Voters(voters)) if has_majority(voters) => &voters[..],
+        Ok(_) => return START.to_owned(),
+        Err(_) => &[],
+    };
+    if node.is_broker && cluster.partitions().any(|it| !it.has_leader) {
+        return format!(
+            "{START}. Keep its disks: they may have the only complete copy of the offline partitions"
+        );
+    }
+    let is_voter = voters.iter().any(|(voter, _)| *voter == id);
+    if is_voter && cluster.has_static_quorum() {
+        return format!(
+            "{START}. If it is gone for good, start a node with the same configuration on a new disk, after \
+             `kastle storage format`: a static quorum cannot remove a voter"
+        );
+    }
+    let mut steps = Vec::from_iter(is_voter.then(|| format!("run `kastle quorum remove {id}`")));
+    if node.is_broker {
+        let (down, running): (Vec<_>, Vec<_>) = cluster.brokers().partition(|broker| cluster.is_down(broker));
+        let factor = cluster.partitions().map(|it| it.expected_isr()).max().unwrap_or(0);
+        if factor > running.len() {
+            let missing = text::count(factor - running.len(), "broker");
+            steps.push(format!("add {missing} to keep the replication factor of {factor}"));
+        }
+        steps.push(format!(
+            "run `kastle brokers drain {} --execute`",
+            text::list(down.iter().map(|it| it.id))
+        ));
+        steps.push(format!("run `kastle brokers remove {id}`"));
+    }
+    match steps.is_empty() {
+        true => START.to_owned(),
+        false => format!("{START}. If it is gone for good, {}", steps.join(", then ")),
+    }
+}
+
+/// Tells a quorum without a leader from one whose leader the brokers reject.
+fn check_missing_leader(cluster: &ClusterObservation, report: &mut HealthReport) {
+    const KIND: (Check, &str) = (Check::Quorum, "no-active-controller");
+    const EFFECT: &str = "so topics cannot change and leaders cannot fail over";
+    let views = || cluster.nodes.iter().filter_map(|node| Some((node, node.quorum()?)));
+    let leader = views().find(|(node, view)| view.leader_id == node.id).map(|(node, _)| node.id);
+    let brokers = || views().filter(|(node, _)| node.is_broker && !node.is_controller);
+    // A broker has relayed the leader's facts, so the network is not the cause.
+    let newest = brokers()
+        .max_by_key(|(_, view)| view.metadata_end)
+        .filter(|_| brokers().all(|it| it.1.leader_id < 0));
+    let Some((leader, (broker, _))) = leader.zip(newest) else {
+        return report.error(KIND, &[], format!("no active controller responds, {EFFECT}"), MAJORITY_FIX);
+    };
+    let message = format!(
+        "controller {leader} leads the quorum, but no broker follows it, {EFFECT}. This happens after the controllers \
+         were restored from a backup or formatted again"
+    );
+    let fix = format!(
+        "if the brokers log `not following a quorum leader` or `it is behind`, they have the newer metadata: keep \
+         their disks. Unless you can start the controllers on their current disks, stop all nodes, run \
+         `kastle quorum recover --config NODE_{leader}_CONFIG OTHER_CONFIGS --log-from NODE_{}_CONFIG`, and start node \
+         {leader} and then the others. docs/controllers.md describes this for nodes on several machines",
+        broker.id
+    );
+    report.error(KIND, &[leader], message, &fix);
+}
+
+/// Whether the quorum can commit. A leader without a majority still describes the quorum.
+fn has_majority(voters: &[(i32, VoterState)]) -> bool {
+    voters.is_empty()
+        || voters.iter().filter(|(_, state)| *state == VoterState::InSync).count() > voters.len() / 2
 }
 
 fn check_voters(cluster: &ClusterObservation, voters: &[(i32, VoterState)], report: &mut HealthReport) {
@@ -78,8 +143,7 @@ fn check_voters(cluster: &ClusterObservation, voters: &[(i32, VoterState)], repo
         report.error((Check::Quorum, code), &[id], format!("controller {id} {problem}"), &fix);
     }
     let in_sync = voters.iter().filter(|(_, state)| *state == VoterState::InSync).count();
-    // A leader without a majority still describes the quorum, but commits nothing.
-    if !voters.is_empty() && in_sync <= voters.len() / 2 {
+    if !has_majority(voters) {
         let message = format!(
             "the quorum has lost its majority: only {in_sync} of {} voters are in sync, so topics cannot change and \
              leaders cannot fail over",
@@ -104,43 +168,11 @@ fn check_voters(cluster: &ClusterObservation, voters: &[(i32, VoterState)], repo
                 "the quorum has {}, so no leader can fail over while a controller is down",
                 text::count(voters.len(), "voter")
             ),
-            "run three controllers; `kastle quorum add` adds one",
+            match cluster.has_static_quorum() {
+                true => "make the quorum dynamic with `kastle features upgrade --feature kraft.version=1`. Then run three \
+                         controllers; `kastle quorum add` adds one",
+                false => "run three controllers; `kastle quorum add` adds one",
+            },
         );
-    }
-}
-
-/// Reports each partition once, under its most severe problem.
-fn check_partitions(topics: &[TopicObservation], report: &mut HealthReport) {
-    let (mut offline, mut under_min_isr, mut under_replicated) = (Vec::new(), Vec::new(), Vec::new());
-    for topic in topics {
-        let min_isr = topic.settings.as_ref().map_or(1, |settings| settings.min_isr);
-        for partition in &topic.partitions {
-            let names = match partition {
-                it if !it.has_leader => &mut offline,
-                it if it.isr < min_isr.min(it.replicas) => &mut under_min_isr,
-                it if it.isr < it.replicas => &mut under_replicated,
-                _ => continue,
-            };
-            names.push(format!("{}-{}", topic.name, partition.index));
-        }
-    }
-    let describe = |names: &[String], state: &str| {
-        let message = format!("{} {state}: {}", text::count(names.len(), "partition"), text::some_of(names));
-        let fix = format!(
-            "restore the brokers of the replicas. `kastle explain partition {}` shows the cause",
-            names.first()?
-        );
-        Some((message, fix))
-    };
-    if let Some((message, fix)) = describe(&offline, "offline, without a leader") {
-        report.error((Check::Partitions, "partitions-offline"), &[], message, &fix);
-    }
-    if let Some((message, fix)) =
-        describe(&under_min_isr, "below min.insync.replicas, rejecting writes with acks=all")
-    {
-        report.error((Check::Partitions, "partitions-under-min-isr"), &[], message, &fix);
-    }
-    if let Some((message, fix)) = describe(&under_replicated, "under-replicated") {
-        report.warn((Check::Partitions, "partitions-under-replicated"), &[], message, &fix);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use record_schemas::diagnosis::NodeFacts;
+use record_schemas::diagnosis::{NodeFacts, OpenTransaction, QuorumFacts, ReplicaFault};
 
 use crate::health::clocks::ClockOffset;
 
@@ -30,6 +30,8 @@ pub struct ClusterObservation {
     pub topics: Observed<Vec<TopicObservation>>,
     /// The reason why `topics` may be incomplete, if it may.
     pub all_topics: Observed<()>,
+    /// The open transactions that no coordinator will end.
+    pub hanging_transactions: Observed<Vec<OpenTransaction>>,
 }
 
 /// A broker or controller.
@@ -151,7 +153,7 @@ pub struct TopicSettings {
 }
 
 /// A partition.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct PartitionObservation {
     /// Its index.
     pub index: i32,
@@ -161,6 +163,15 @@ pub struct PartitionObservation {
     pub replicas: usize,
     /// The size of the ISR.
     pub isr: usize,
+    /// The brokers among the replicas that a reassignment adds, and that are not in the ISR yet.
+    pub copying_to: Vec<i32>,
+}
+
+impl PartitionObservation {
+    /// Returns the number of replicas that should be in the ISR.
+    pub(super) fn expected_isr(&self) -> usize {
+        self.replicas.saturating_sub(self.copying_to.len())
+    }
 }
 
 impl NodeObservation {
@@ -182,6 +193,16 @@ impl NodeObservation {
             configs: Err(reason.to_owned()),
         }
     }
+
+    /// Returns the reported faults of its replicas that are of this kind.
+    pub fn faults(&self, kind: i8) -> impl Iterator<Item = &ReplicaFault> {
+        let records = self.facts.iter().flat_map(|facts| &facts.records);
+        records.flat_map(|records| &records.faults).filter(move |fault| fault.kind == kind)
+    }
+
+    pub(super) fn quorum(&self) -> Option<&QuorumFacts> {
+        self.facts.as_ref().ok()?.quorum.as_ref()
+    }
 }
 
 impl ClusterObservation {
@@ -195,6 +216,15 @@ impl ClusterObservation {
             Err(_) => false,
         };
         !node.is_running && (node.is_fenced || is_confirmed)
+    }
+
+    pub(super) fn partitions(&self) -> impl Iterator<Item = &PartitionObservation> {
+        self.topics.iter().flatten().flat_map(|topic| &topic.partitions)
+    }
+
+    /// Whether the voters are known to be fixed in the configuration.
+    pub(super) fn has_static_quorum(&self) -> bool {
+        self.nodes.iter().filter_map(NodeObservation::quorum).any(|it| it.is_static && it.leader_id >= 0)
     }
 
     pub(super) fn brokers(&self) -> impl Iterator<Item = &NodeObservation> + Clone {

@@ -57,6 +57,8 @@ pub enum Check {
     Addresses,
     /// Leaders and ISRs.
     Partitions,
+    /// Records that consumers cannot read, or that are not served.
+    Records,
     /// Releases and `metadata.version`.
     Versions,
     /// Clock skew.
@@ -73,11 +75,12 @@ pub enum Check {
 
 impl Check {
     /// All checks with their names.
-    pub const ALL: [(Self, &'static str); 10] = [
+    pub const ALL: [(Self, &'static str); 11] = [
         (Self::Nodes, "nodes"),
         (Self::Quorum, "quorum"),
         (Self::Addresses, "addresses"),
         (Self::Partitions, "partitions"),
+        (Self::Records, "records"),
         (Self::Versions, "versions"),
         (Self::Clocks, "clocks"),
         (Self::FileLimits, "file-limits"),

@@ -1,8 +1,9 @@
 //! Checks the resources of each node that run out: file descriptors, disk space and the validity of certificates.
 
-use record_schemas::diagnosis::{DirectorySpace, NodeFacts};
+use record_schemas::diagnosis::{DirectorySpace, NodeFacts, fault_kind};
 
 use crate::health::observation::{ClusterObservation, NodeObservation};
+use crate::health::records;
 use crate::health::report::{Check, HealthReport};
 use crate::text;
 
@@ -78,12 +79,18 @@ fn check_disks(node: &NodeObservation, free_min: FreeSpace, report: &mut HealthR
     let id = node.id;
     let log_dirs = if node.is_broker { report.input(Check::Disks, Some(id), &node.log_dirs) } else { None };
     let log_dirs = log_dirs.map_or(&[][..], Vec::as_slice);
+    let offline: Vec<String> = node.faults(fault_kind::OFFLINE).map(records::name).collect();
+    let replicas = match offline.is_empty() {
+        true => String::new(),
+        false => format!("; the broker's offline replicas are {}", text::some_of(&offline)),
+    };
     for dir in log_dirs.iter().filter(|dir| dir.is_offline) {
         report.error(
             (Check::Disks, "log-dir-offline"),
             &[id],
-            format!("the log directory {} of broker {id} is offline", dir.path),
-            "mount, repair or replace the disk, and restart the broker",
+            format!("the log directory {} of broker {id} is offline{replicas}", dir.path),
+            "mount or repair the disk, and restart the broker. Replace the disk only while no partition is offline: \
+             it may have the only complete copy of one",
         );
     }
     for stall in &node.stalled_uploads {
@@ -92,7 +99,8 @@ fn check_disks(node: &NodeObservation, free_min: FreeSpace, report: &mut HealthR
             (Check::Disks, "uploads-stalled"),
             &[id],
             message,
-            "restore the remote storage before the local disk fills up",
+            "remove that cause before the local disk fills up. \"Stalled uploads\" in docs/tiered-storage.md has the \
+             remedy for each",
         );
     }
     // Only the facts have the reserve, and a metadata log directory that is not among the log directories.
@@ -114,8 +122,8 @@ fn check_disks(node: &NodeObservation, free_min: FreeSpace, report: &mut HealthR
 }
 
 fn check_space(id: i32, dir: &DirectorySpace, free_min: FreeSpace, report: &mut HealthReport) {
-    const FIX: &str =
-        "free or add disk space, lower the retention of large topics, or move replicas to other brokers";
+    const FIX: &str = "add disk space, or move replicas to other brokers. Lower the retention of large topics only if you do \
+         not need their oldest records, and delete no file of a log";
     let &DirectorySpace { total_bytes: total, free_bytes: free, reserve_bytes: reserve, .. } = dir;
     if total <= 0 || free < 0 {
         return report.skip(Check::Disks, Some(id), "the size of a disk is not reported");

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::health::observation::{ClusterObservation, TopicObservation, TopicSettings};
-use crate::health::report::{Check, HealthReport};
+use crate::health::observation::{ClusterObservation, PartitionObservation, TopicObservation, TopicSettings};
+use crate::health::report::{Check, HealthReport, Problem};
 use crate::text;
 
 /// The broker configs that the checks read. The first [`SHARED_KEYS`] must be equal on all brokers.
@@ -35,6 +35,10 @@ const REPLICATED_FROM: usize = 3;
 /// The log directories of Kafka's defaults and sample files, which many systems clean at boot.
 const TEMPORARY_DIRS: [&str; 2] = ["/tmp/kafka-logs", "/tmp/kraft-"];
 
+/// Replaces a fix that changes `min.insync.replicas` while a partition lacks replicas. A higher value would stop its
+/// writes, and with Kafka's or an earlier controller any change removes the eligible leaders of an offline partition.
+const POSTPONED_FIX: &str = "change no min.insync.replicas while partitions are offline or under-replicated: restore them first, and check again";
+
 /// A risky setting: its code, its description and its fix.
 type Risk = (&'static str, String, String);
 type Configs = BTreeMap<String, String>;
@@ -43,6 +47,7 @@ pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
     let brokers = cluster.brokers().count();
     let topics = report.input(Check::Settings, None, &cluster.topics).map_or(&[][..], Vec::as_slice);
     report.input(Check::Settings, None, &cluster.all_topics);
+    let is_degraded = cluster.partitions().any(|it| !it.has_leader || it.isr < it.expected_isr());
     // Nodes with the same risk share one problem.
     let mut risks: BTreeMap<Risk, Vec<i32>> = BTreeMap::new();
     let mut described = Vec::new();
@@ -78,6 +83,10 @@ pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
     check_differences(&described, report);
     check_racks(cluster, report);
     check_topics(topics, brokers, report);
+    let changes_min_isr = |it: &&mut Problem| it.check == Check::Settings && it.code.contains("-min-isr");
+    for problem in report.problems.iter_mut().filter(changes_min_isr).filter(|_| is_degraded) {
+        POSTPONED_FIX.clone_into(&mut problem.fix);
+    }
 }
 
 fn broker_risks(configs: &Configs, brokers: usize) -> Vec<Risk> {
@@ -99,7 +108,7 @@ fn broker_risks(configs: &Configs, brokers: usize) -> Vec<Risk> {
             add(
                 "default-replication-factor",
                 message,
-                "set default.replication.factor=3 and min.insync.replicas=2",
+                "set default.replication.factor=3 in the configuration file of each broker, and restart it",
             );
         }
         (Some(factor), _) if factor > brokers => {
@@ -110,13 +119,21 @@ fn broker_risks(configs: &Configs, brokers: usize) -> Vec<Risk> {
         }
         (Some(REPLICATED_FROM..), Some(1)) => {
             let message = "min.insync.replicas=1 lets acks=all succeed with a single copy of a record";
-            add("default-min-isr", message, "set min.insync.replicas=2");
+            add(
+                "default-min-isr",
+                message,
+                "run `kastle configs set --broker-defaults min.insync.replicas=2`",
+            );
         }
         (Some(factor @ 2..), Some(min_isr)) if min_isr >= factor => {
             let message = format!(
                 "min.insync.replicas={min_isr} with default.replication.factor={factor} stops writes while any replica is down"
             );
-            add("default-min-isr", &message, "keep min.insync.replicas below the replication factor");
+            let fix = format!(
+                "raise default.replication.factor, or run `kastle configs set --broker-defaults min.insync.replicas={}`",
+                factor - 1
+            );
+            add("default-min-isr", &message, &fix);
         }
         _ => {}
     }
@@ -203,39 +220,40 @@ fn check_topics(topics: &[TopicObservation], brokers: usize, report: &mut Health
             "topic-single-replica",
             |brokers, factor, _| factor == 1 && brokers >= REPLICATED_FROM,
             "a replication factor of 1, offline during a restart and lost with one disk",
-            "add replicas with `kastle topics replicate`",
+            "run `kastle topics replicate {topic} --replication-factor 3 --execute`",
         ),
         (
             "topic-min-isr-low",
             |_, factor, settings| factor >= REPLICATED_FROM && settings.is_some_and(|it| it.min_isr == 1),
             "min.insync.replicas=1, where acks=all succeeds with a single copy of a record",
-            "set min.insync.replicas=2 with `kastle topics alter`",
+            "run `kastle topics alter {topic} --set min.insync.replicas=2`",
         ),
         (
             "topic-min-isr-high",
             |_, factor, settings| settings.is_some_and(|it| it.min_isr >= factor && factor > 1),
             "a min.insync.replicas of at least the replication factor, where writes stop while any replica is down",
-            "lower min.insync.replicas with `kastle topics alter`, or add replicas with `kastle topics replicate`",
+            "add replicas, or run `kastle topics alter {topic} --set min.insync.replicas={spare}`",
         ),
         (
             "topic-unclean-election",
             |_, factor, settings| factor > 1 && settings.is_some_and(|it| it.allows_unclean_election),
             "unclean.leader.election.enable=true, where a failover can lose acknowledged records",
-            "set it to false with `kastle topics alter`, unless availability matters more than these records",
+            "unless availability matters more, run `kastle topics alter {topic} --set unclean.leader.election.enable=false`",
         ),
     ];
     topics.iter().for_each(|topic| _ = report.input(Check::Settings, None, &topic.settings));
     for (code, is_risky, risk, fix) in rules {
-        let risky = topics.iter().filter(|topic| {
+        let risky = topics.iter().filter_map(|topic| {
             // A reassignment adds replicas for a while, so the smallest partition counts.
-            let factor = topic.partitions.iter().map(|partition| partition.replicas).min();
-            factor.is_some_and(|factor| is_risky(brokers, factor, topic.settings.as_ref().ok().copied()))
+            let factor = topic.partitions.iter().map(PartitionObservation::expected_isr).min()?;
+            is_risky(brokers, factor, topic.settings.as_ref().ok().copied())
+                .then(|| (topic.name.clone(), factor))
         });
-        let names: Vec<String> = risky.map(|topic| topic.name.clone()).collect();
-        if !names.is_empty() {
-            let message =
-                format!("{} with {risk}: {}", text::count(names.len(), "topic"), text::some_of(&names));
-            report.warn((Check::Settings, code), &[], message, fix);
-        }
+        let (names, factors): (Vec<String>, Vec<usize>) = risky.unzip();
+        let Some((first, factor)) = names.first().zip(factors.first()) else { continue };
+        let message = format!("{} with {risk}: {}", text::count(names.len(), "topic"), text::some_of(&names));
+        let fix = fix.replace("{topic}", first).replace("{spare}", &factor.saturating_sub(1).to_string());
+        let others = if names.len() > 1 { ", and likewise for the others" } else { "" };
+        report.warn((Check::Settings, code), &[], message, &format!("{fix}{others}"));
     }
 }

@@ -1,6 +1,8 @@
 //! Tests of the checks: each changes the observations of a healthy cluster, and names the resulting problems.
 
-use record_schemas::diagnosis::{DirectorySpace, ListenerCertificate, NodeFacts};
+use record_schemas::diagnosis::{
+    DirectorySpace, ListenerCertificate, NodeFacts, QuorumFacts, RecordFacts, ReplicaFault, fault_kind,
+};
 
 use super::*;
 
@@ -24,6 +26,7 @@ fn node(id: i32) -> NodeObservation {
             reserve_bytes: 5,
         }],
         certificates: vec![ListenerCertificate { listener: "TLS".to_owned(), expires_at: 90 * DAY_MS }],
+        records: Some(RecordFacts::default()),
         ..NodeFacts::default()
     };
     let configs = [("default.replication.factor", "3"), ("min.insync.replicas", "2")];
@@ -51,7 +54,13 @@ fn healthy() -> ClusterObservation {
     };
     let topic = TopicObservation {
         name: "orders".to_owned(),
-        partitions: vec![PartitionObservation { index: 0, has_leader: true, replicas: 3, isr: 3 }],
+        partitions: vec![PartitionObservation {
+            index: 0,
+            has_leader: true,
+            replicas: 3,
+            isr: 3,
+            copying_to: Vec::new(),
+        }],
         settings: Ok(TopicSettings { min_isr: 2, allows_unclean_election: false }),
     };
     ClusterObservation {
@@ -64,6 +73,7 @@ fn healthy() -> ClusterObservation {
         quorum: Ok(QuorumObservation::Voters((1..=3).map(|id| (id, VoterState::InSync)).collect())),
         topics: Ok(vec![topic]),
         all_topics: Ok(()),
+        hanging_transactions: Ok(Vec::new()),
     }
 }
 
@@ -95,6 +105,32 @@ fn check_clocks(clocks: [(i64, i64, i64); 3], expected: &str) {
 
 fn facts(cluster: &mut ClusterObservation) -> &mut NodeFacts {
     cluster.nodes[1].facts.as_mut().expect("the node has facts")
+}
+
+/// Returns the fix of the first problem with this code.
+#[track_caller]
+fn fix(change: impl FnOnce(&mut ClusterObservation), code: &str) -> String {
+    let mut cluster = healthy();
+    change(&mut cluster);
+    let problems = diagnose(&cluster, &THRESHOLDS).problems;
+    problems.into_iter().find(|it| it.code == code).expect("the problem is reported").fix
+}
+
+fn stop(cluster: &mut ClusterObservation) {
+    cluster.nodes[1] =
+        NodeObservation { is_broker: true, is_fenced: true, ..NodeObservation::unobserved(2, "down") };
+    cluster.addresses[1].outcome = AddressOutcome::Failed("refused".to_owned());
+}
+
+fn topic(cluster: &mut ClusterObservation) -> &mut TopicObservation {
+    &mut cluster.topics.as_mut().expect("the topics are known")[0]
+}
+
+fn add_fault(node: &mut NodeObservation, kind: i8, isr: &[i32]) {
+    let (topic, path) = ("orders".to_owned(), "/my data/orders-0".to_owned());
+    let fault = ReplicaFault { kind, topic, path, isr: isr.to_vec(), ..ReplicaFault::default() };
+    let records = node.facts.as_mut().ok().and_then(|facts| facts.records.as_mut());
+    records.expect("the node reports its records").faults.push(fault);
 }
 
 fn set_everywhere(key: &'static str, value: &'static str) -> impl FnOnce(&mut ClusterObservation) {
@@ -129,14 +165,9 @@ fn the_clock_that_disagrees_with_most_is_blamed() {
 
 #[test]
 fn a_node_that_is_down_is_one_problem_and_is_not_checked() {
-    let stop = |cluster: &mut ClusterObservation| {
-        cluster.nodes[1] =
-            NodeObservation { is_broker: true, is_fenced: true, ..NodeObservation::unobserved(2, "down") };
-        cluster.addresses[1].outcome = AddressOutcome::Failed("refused".to_owned());
-    };
     check(
         stop,
-        "node-down[2] ?versions[2] ?clocks[2] ?file-limits[2] ?disks[2] ?certificates[2] ?settings[2]",
+        "node-down[2] ?records[2] ?versions[2] ?clocks[2] ?file-limits[2] ?disks[2] ?certificates[2] ?settings[2]",
     );
     check(|it| it.nodes[1].is_fenced = true, "broker-fenced[2]");
     check(|it| it.quorum = Ok(QuorumObservation::NoLeader), "no-active-controller");
@@ -175,7 +206,7 @@ fn releases_must_match_and_upgrades_be_finalized() {
     let downgrade = |cluster: &mut ClusterObservation| {
         (cluster.nodes[1].lacks_diagnostics, cluster.nodes[1].facts) = (true, Err("Kafka".to_owned()));
     };
-    check(downgrade, "mixed-releases ?versions[2] ?file-limits[2] ?certificates[2] ?settings[2]");
+    check(downgrade, "mixed-releases ?records[2] ?versions[2] ?file-limits[2] ?certificates[2] ?settings[2]");
 }
 
 #[test]
@@ -202,4 +233,90 @@ fn risky_defaults_are_reported_once_for_all_brokers() {
     check(set_everywhere("log.dirs", "/data, /tmp/kraft-combined-logs"), "temporary-log-dir[1, 2, 3]");
     check(|it| it.nodes[0].rack = Some("a".to_owned()), "rack-missing[2, 3]");
     check(|it| it.all_topics = Err("hidden".to_owned()), "?partitions ?settings");
+}
+
+#[test]
+fn each_fault_of_a_replica_is_a_problem_unless_the_release_reports_none() {
+    for (kind, expected) in [
+        (fault_kind::OFFLINE, "replicas-offline[2]"),
+        (fault_kind::CORRUPT, "log-corrupt[2]"),
+        (fault_kind::UNCLEANABLE, "compaction-failed[2]"),
+        (fault_kind::SHARD_NOT_LOADED, "coordinator-not-loaded[2]"),
+        (fault_kind::REMOTE_UNREADABLE, "remote-segment-unreadable[2]"),
+        (fault_kind::REMOTE_DIVERGED, "remote-segments-diverged[2]"),
+    ] {
+        check(|it| add_fault(&mut it.nodes[1], kind, &[1, 2]), expected);
+    }
+    check(|it| facts(it).records = None, "?records[2]");
+}
+
+#[test]
+fn a_corrupt_log_is_replaced_only_from_an_intact_replica_in_the_isr() {
+    let advice = |corrupt: usize, isr: &[i32], change: fn(&mut ClusterObservation)| {
+        let plant = |cluster: &mut ClusterObservation| {
+            cluster.nodes[..corrupt].iter_mut().for_each(|node| add_fault(node, fault_kind::CORRUPT, isr));
+            change(cluster);
+        };
+        fix(plant, "log-corrupt")
+    };
+    assert!(advice(1, &[1, 2], |_| {}).contains("`mv '/my data/orders-0' '/my data/orders-0'.0-stray`"));
+    for only_copy in [advice(1, &[1], |_| {}), advice(2, &[1, 2], |_| {}), advice(1, &[1, 2], stop)] {
+        assert!(only_copy.starts_with("keep this log"), "{only_copy}");
+    }
+}
+
+#[test]
+fn a_replica_that_is_being_copied_is_not_expected_in_the_isr() {
+    let reassign = |cluster: &mut ClusterObservation, replicas, isr| {
+        topic(cluster).partitions[0] =
+            PartitionObservation { index: 0, has_leader: true, replicas, isr, copying_to: vec![2] };
+    };
+    check(|it| reassign(it, 4, 3), "");
+    check(|it| reassign(it, 4, 2), "partitions-under-replicated");
+    assert!(
+        fix(|it| reassign(it, 2, 1), "partitions-under-min-isr").starts_with("wait until the reassignment")
+    );
+    let stall = |cluster: &mut ClusterObservation| {
+        reassign(cluster, 4, 3);
+        stop(cluster);
+    };
+    assert!(fix(stall, "reassignment-stalled").contains("`kastle reassign cancel orders:0`"));
+}
+
+#[test]
+fn a_node_is_removed_only_with_commands_that_the_cluster_accepts() {
+    let advice = |change: fn(&mut ClusterObservation)| {
+        let plant = |cluster: &mut ClusterObservation| {
+            stop(cluster);
+            change(cluster);
+        };
+        fix(plant, "node-down")
+    };
+    let steps = "run `kastle quorum remove 2`, then add 1 broker to keep the replication factor of 3, then run \
+                 `kastle brokers drain 2 --execute`, then run `kastle brokers remove 2`";
+    assert!(advice(|_| {}).ends_with(steps));
+    let make_static = |cluster: &mut ClusterObservation| {
+        let facts = cluster.nodes[0].facts.as_mut().expect("the node has facts");
+        facts.quorum = Some(QuorumFacts { leader_id: 1, metadata_end: 1, is_static: true });
+    };
+    for blocked in [
+        advice(make_static),
+        advice(|it| it.quorum = Ok(QuorumObservation::NoLeader)),
+        advice(|it| topic(it).partitions[0].has_leader = false),
+    ] {
+        assert!(!blocked.contains("remove 2"), "{blocked}");
+    }
+}
+
+#[test]
+fn min_isr_is_not_changed_while_a_partition_is_offline() {
+    let advice = |has_leader| {
+        let plant = |cluster: &mut ClusterObservation| {
+            topic(cluster).settings = Ok(TopicSettings { min_isr: 3, allows_unclean_election: false });
+            topic(cluster).partitions[0].has_leader = has_leader;
+        };
+        fix(plant, "topic-min-isr-high")
+    };
+    assert!(advice(true).contains("`kastle topics alter orders --set min.insync.replicas=2`"));
+    assert!(advice(false).starts_with("change no min.insync.replicas"));
 }

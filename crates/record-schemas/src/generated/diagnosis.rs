@@ -245,6 +245,10 @@ pub struct NodeFacts {
     pub hidden_topics: i32,
     /// In every version.
     pub endpoints: Vec<AdvertisedEndpoint>,
+    /// In every version, tag 0, default null.
+    pub records: Option<RecordFacts>,
+    /// In every version, tag 1, default null.
+    pub quorum: Option<QuorumFacts>,
 }
 
 impl Wire for NodeFacts {
@@ -261,11 +265,18 @@ impl Wire for NodeFacts {
         self.is_open_by_default.put(form, out)?;
         self.hidden_topics.put(form, out)?;
         self.endpoints.put(form, out)?;
-        Tags::default().finish(form, out)
+        let mut tags = Tags::default();
+        if self.records.is_some() {
+            tags.put(0, &self.records, form)?;
+        }
+        if self.quorum.is_some() {
+            tags.put(1, &self.quorum, form)?;
+        }
+        tags.finish(form, out)
     }
 
     fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let record = Self {
+        let mut record = Self {
             release: Wire::get(form, reader)?,
             open_files_max: Wire::get(form, reader)?,
             connections: Wire::get(form, reader)?,
@@ -276,8 +287,17 @@ impl Wire for NodeFacts {
             is_open_by_default: Wire::get(form, reader)?,
             hidden_topics: Wire::get(form, reader)?,
             endpoints: Wire::get(form, reader)?,
+            records: None,
+            quorum: None,
         };
-        reader.tags(form, |_, _| Ok(false))?;
+        reader.tags(form, |tag, reader| {
+            match tag {
+                0 => record.records = Wire::get(form, reader)?,
+                1 => record.quorum = Wire::get(form, reader)?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(record)
     }
 }
@@ -310,6 +330,284 @@ impl Arbitrary for NodeFacts {
             is_open_by_default: Arbitrary::arbitrary(form, random),
             hidden_topics: Arbitrary::arbitrary(form, random),
             endpoints: Arbitrary::arbitrary(form, random),
+            records: Arbitrary::arbitrary(form, random),
+            quorum: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RecordFacts {
+    /// In every version.
+    pub faults: Vec<ReplicaFault>,
+    /// In every version.
+    pub retained: Vec<RetainedLog>,
+    /// In every version.
+    pub transactions: Vec<OpenTransaction>,
+}
+
+impl Wire for RecordFacts {
+    const SIZE_MIN: usize = <Vec<ReplicaFault> as Wire>::SIZE_MIN + <Vec<RetainedLog> as Wire>::SIZE_MIN + <Vec<OpenTransaction> as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.faults.put(form, out)?;
+        self.retained.put(form, out)?;
+        self.transactions.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            faults: Wire::get(form, reader)?,
+            retained: Wire::get(form, reader)?,
+            transactions: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl Wire for Option<RecordFacts> {
+    const SIZE_MIN: usize = 1;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        put_varint(u32::from(self.is_some()), out);
+        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        if reader.varint()? == 0 { Ok(None) } else { RecordFacts::get(form, reader).map(Some) }
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for RecordFacts {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            faults: Arbitrary::arbitrary(form, random),
+            retained: Arbitrary::arbitrary(form, random),
+            transactions: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ReplicaFault {
+    /// In every version.
+    pub kind: i8,
+    /// In every version.
+    pub topic: String,
+    /// In every version.
+    pub partition: i32,
+    /// In every version.
+    pub path: String,
+    /// In every version.
+    pub error: String,
+    /// In every version.
+    pub resume_offset: i64,
+    /// In every version.
+    pub isr: Vec<i32>,
+}
+
+impl Wire for ReplicaFault {
+    const SIZE_MIN: usize = <i8 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <Vec<i32> as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.kind.put(form, out)?;
+        self.topic.put(form, out)?;
+        self.partition.put(form, out)?;
+        self.path.put(form, out)?;
+        self.error.put(form, out)?;
+        self.resume_offset.put(form, out)?;
+        self.isr.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            kind: Wire::get(form, reader)?,
+            topic: Wire::get(form, reader)?,
+            partition: Wire::get(form, reader)?,
+            path: Wire::get(form, reader)?,
+            error: Wire::get(form, reader)?,
+            resume_offset: Wire::get(form, reader)?,
+            isr: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for ReplicaFault {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            kind: Arbitrary::arbitrary(form, random),
+            topic: Arbitrary::arbitrary(form, random),
+            partition: Arbitrary::arbitrary(form, random),
+            path: Arbitrary::arbitrary(form, random),
+            error: Arbitrary::arbitrary(form, random),
+            resume_offset: Arbitrary::arbitrary(form, random),
+            isr: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RetainedLog {
+    /// In every version.
+    pub log_dir: String,
+    /// In every version.
+    pub name: String,
+    /// In every version.
+    pub is_stray: bool,
+    /// In every version.
+    pub bytes: i64,
+}
+
+impl Wire for RetainedLog {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.log_dir.put(form, out)?;
+        self.name.put(form, out)?;
+        self.is_stray.put(form, out)?;
+        self.bytes.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            log_dir: Wire::get(form, reader)?,
+            name: Wire::get(form, reader)?,
+            is_stray: Wire::get(form, reader)?,
+            bytes: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for RetainedLog {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            log_dir: Arbitrary::arbitrary(form, random),
+            name: Arbitrary::arbitrary(form, random),
+            is_stray: Arbitrary::arbitrary(form, random),
+            bytes: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OpenTransaction {
+    /// In every version.
+    pub topic: String,
+    /// In every version.
+    pub partition: i32,
+    /// In every version.
+    pub producer_id: i64,
+    /// In every version.
+    pub start_offset: i64,
+}
+
+impl Wire for OpenTransaction {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.topic.put(form, out)?;
+        self.partition.put(form, out)?;
+        self.producer_id.put(form, out)?;
+        self.start_offset.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            topic: Wire::get(form, reader)?,
+            partition: Wire::get(form, reader)?,
+            producer_id: Wire::get(form, reader)?,
+            start_offset: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for OpenTransaction {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            topic: Arbitrary::arbitrary(form, random),
+            partition: Arbitrary::arbitrary(form, random),
+            producer_id: Arbitrary::arbitrary(form, random),
+            start_offset: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct QuorumFacts {
+    /// In every version.
+    pub leader_id: i32,
+    /// In every version.
+    pub metadata_end: i64,
+    /// In every version.
+    pub is_static: bool,
+}
+
+impl Wire for QuorumFacts {
+    const SIZE_MIN: usize = <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.leader_id.put(form, out)?;
+        self.metadata_end.put(form, out)?;
+        self.is_static.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            leader_id: Wire::get(form, reader)?,
+            metadata_end: Wire::get(form, reader)?,
+            is_static: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl Wire for Option<QuorumFacts> {
+    const SIZE_MIN: usize = 1;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        put_varint(u32::from(self.is_some()), out);
+        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        if reader.varint()? == 0 { Ok(None) } else { QuorumFacts::get(form, reader).map(Some) }
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for QuorumFacts {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            leader_id: Arbitrary::arbitrary(form, random),
+            metadata_end: Arbitrary::arbitrary(form, random),
+            is_static: Arbitrary::arbitrary(form, random),
         }
     }
 }

@@ -5,7 +5,7 @@
 //! | identify | none, like DescribeCluster itself |
 //! | facts, probe | Describe and DescribeConfigs on the cluster, or ClusterAction, with which a broker relays a probe |
 //! | read the metadata log | Describe and DescribeConfigs on the cluster, or Describe on the one requested topic |
-//! | read the audit log, authorizer | Describe and DescribeConfigs on the cluster |
+//! | read the audit log, authorizer, validate records | Describe and DescribeConfigs on the cluster |
 //! | summary | none; it covers the topics with Describe, and lists reassignments with Describe on the cluster |
 //! | statistics | Describe on the cluster for the node's history, and otherwise on each topic and group |
 //!
@@ -15,6 +15,7 @@ mod access;
 mod facts;
 mod log;
 mod probe;
+mod records;
 mod statistics;
 mod summary;
 
@@ -108,6 +109,7 @@ async fn perform(
             response.audit = Some(access::read_audit(context, ctx, request.audit.unwrap_or_default()).await);
         }
         operation::AUTHORIZER => response.authorizer = Some(access::authorizer(context)),
+        operation::VALIDATE_RECORDS => records::validate(context, request.timeout_ms).await,
         other => {
             return Err((ErrorCode::UnsupportedVersion, format!("this release has no operation {other}")));
         }

@@ -1,7 +1,8 @@
 //! Gathers the observations of a cluster from one bootstrap address.
 //!
 //! ```text
-//! bootstrap server: nodes, topics -> each broker, the quorum, topic configs -> other listeners, through brokers
+//! bootstrap server: nodes, topics -> each broker, the quorum, topic configs, reassignments
+//!                                 -> other listeners, through brokers -> the coordinators of open transactions
 //! ```
 //!
 //! The requests of a step run concurrently on their own connections, so a frozen node costs one timeout per step.
@@ -17,15 +18,18 @@ use diagnosis::health::{
 use futures_util::{FutureExt, StreamExt, stream};
 use net::{Clock, SystemClock};
 use quorum::{QuorumDescription, VoterHealth};
+use reassignment::PartitionMove;
 use record_schemas::diagnosis::{AdvertisedEndpoint, NodeFacts};
 use record_schemas::metadata::MetadataVersion;
 use wire::messages::{ApiKey, ApiVersionsResponse, MetadataResponse};
 
 use crate::client::{Address, ClusterClient, within};
 use crate::doctor::relay::{Probe, Probed};
+use crate::doctor::transactions;
 use crate::doctor::visit::{self, Visit};
 use crate::failure::{CommandResult, FailureKind};
 use crate::quorum_describe;
+use crate::reassign::ongoing;
 
 /// The number of nodes that are queried at a time, well below the usual limit on open files.
 const CONCURRENT_MAX: usize = 128;
@@ -65,12 +69,15 @@ pub async fn cluster(
         visit::broker(cluster.for_node(address.clone()), Some(id), timeout)
             .map(move |visit| (id, address, visit))
     };
-    let (visits, first, quorum, topics) = tokio::join!(
+    let mut lister = connect();
+    let (visits, first, quorum, mut topics, moves) = tokio::join!(
         stream::iter(brokers).map(visit).buffered(CONCURRENT_MAX).collect::<Vec<_>>(),
         visit::broker(connect(), None, timeout),
         observe_quorum(connect(), &versions, &metadata, timeout),
         observe_topics(connect(), &metadata, timeout),
+        within(timeout, ongoing::list(&mut lister)),
     );
+    add_reassignments(&mut topics, &metadata, &moves.unwrap_or_default());
     survey.add_visits(first.ok().map(|visit| (bootstrap.clone(), visit)), visits);
     survey.add_voters(&quorum);
     let endpoints = survey.facts().map(|facts| facts.endpoints.clone());
@@ -86,6 +93,7 @@ pub async fn cluster(
         .collect::<Vec<_>>()
         .await;
     probed.into_iter().for_each(|probed| survey.add_probed(probed));
+    let hanging = Box::pin(transactions::hanging(connect(), &survey.nodes, &survey.relays, timeout)).await;
     let finalized =
         versions.finalized_features.iter().find(|it| it.name.as_str() == MetadataVersion::FEATURE);
     let observation = ClusterObservation {
@@ -98,6 +106,7 @@ pub async fn cluster(
         metadata_version: finalized.map(|it| it.max_version_level),
         quorum: quorum.map(|(quorum, _)| quorum),
         topics: Ok(topics),
+        hanging_transactions: hanging,
         nodes: survey.nodes.into_values().collect(),
         addresses: survey.addresses,
     };
@@ -382,6 +391,7 @@ async fn observe_topics(
             has_leader: it.leader_id.0 >= 0,
             replicas: it.replica_nodes.len(),
             isr: it.isr_nodes.len(),
+            copying_to: Vec::new(),
         });
         let mut partitions: Vec<_> = partitions.collect();
         partitions.sort_by_key(|partition| partition.index);
@@ -389,4 +399,26 @@ async fn observe_topics(
         TopicObservation { name, partitions, settings }
     });
     topics.collect()
+}
+
+/// Marks the replicas that a reassignment adds and that are not in the ISR yet.
+fn add_reassignments(topics: &mut [TopicObservation], metadata: &MetadataResponse, moves: &[PartitionMove]) {
+    let moves: BTreeMap<_, _> =
+        moves.iter().map(|it| ((it.partition.topic.as_str(), it.partition.partition.get()), it)).collect();
+    for topic in &metadata.topics {
+        let name = topic.name.as_ref().map_or("", |name| name.as_str());
+        let Ok(at) = topics.binary_search_by(|it| it.name.as_str().cmp(name)) else { continue };
+        for listed in &topic.partitions {
+            let Some(running) = moves.get(&(name, listed.partition_index)) else { continue };
+            let is_copying = |id: &i32| {
+                listed.replica_nodes.iter().any(|it| it.0 == *id)
+                    && listed.isr_nodes.iter().all(|it| it.0 != *id)
+            };
+            if let Some(partition) =
+                topics[at].partitions.iter_mut().find(|it| it.index == listed.partition_index)
+            {
+                partition.copying_to = running.adding().map(|id| id.get()).filter(is_copying).collect();
+            }
+        }
+    }
 }

@@ -77,6 +77,13 @@ pub(super) async fn broker(
         has_other_id = result.as_ref().is_ok_and(|it| it.error_code == ErrorCode::InvalidRequest.code());
         node.configs = result.and_then(|result| config_values(&result, "DescribeConfigs on the cluster"));
     }
+    // The facts have the result. An earlier release rejects the request, and its facts have none.
+    if clock.is_some() && expected.is_some() {
+        let timeout_ms = i32::try_from((timeout / 4).as_millis()).unwrap_or(i32::MAX);
+        let request = DiagnosisRequest { timeout_ms, ..DiagnosisRequest::new(operation::VALIDATE_RECORDS) };
+        // On its own connection, so that a hung disk does not hold up the other responses.
+        let _ = within(timeout / 2, client.fork().diagnose(&request)).await;
+    }
     // A hung disk blocks both requests, so they come last and share a deadline.
     let deadline = Instant::now() + timeout;
     if let Some(clock) = clock {

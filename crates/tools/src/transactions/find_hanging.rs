@@ -55,7 +55,10 @@ async fn find(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResul
     let candidates = find_candidates(&mut cluster, arguments).await?;
     let ids: BTreeSet<i64> = candidates.iter().map(|open| open.producer.producer_id.0).collect();
     let states = coordinator_states(&mut cluster, ids).await?;
-    let hanging: Vec<&OpenTransaction> = candidates.iter().filter(|open| is_hanging(open, &states)).collect();
+    let hanging: Vec<&OpenTransaction> = candidates
+        .iter()
+        .filter(|open| is_hanging(&open.topic, open.partition, open.producer.producer_id.0, &states))
+        .collect();
     if arguments.target.json {
         return output::json(&Value::Array(hanging.iter().map(|open| to_json(open)).collect()));
     }
@@ -113,7 +116,7 @@ fn partitions_by_leader(topic: &MetadataResponseTopic, arguments: &Arguments) ->
 }
 
 /// Returns the coordinators' transaction state for each of these producer ids.
-async fn coordinator_states(
+pub(crate) async fn coordinator_states(
     cluster: &mut ClusterClient,
     ids: BTreeSet<i64>,
 ) -> CommandResult<BTreeMap<i64, TransactionState>> {
@@ -133,10 +136,14 @@ async fn coordinator_states(
     Ok(states)
 }
 
-/// Whether the transaction is unknown to its coordinator.
-fn is_hanging(open: &OpenTransaction, states: &BTreeMap<i64, TransactionState>) -> bool {
-    let state = states.get(&open.producer.producer_id.0);
-    state.is_none_or(|state| !includes_partition(state, &open.topic, open.partition))
+/// Whether the open transaction of a producer is unknown to its coordinator.
+pub(crate) fn is_hanging(
+    topic: &str,
+    partition: i32,
+    producer: i64,
+    states: &BTreeMap<i64, TransactionState>,
+) -> bool {
+    states.get(&producer).is_none_or(|state| !includes_partition(state, topic, partition))
 }
 
 /// Whether the coordinator will write a marker to this partition.
@@ -176,9 +183,7 @@ mod tests {
     fn check(partition: i32, producer: i64, expected: bool) {
         let data = TopicData::default().with_topic(topic("t")).with_partitions(vec![0, 3]);
         let states = BTreeMap::from([(7, TransactionState::default().with_topics(vec![data]))]);
-        let producer = ProducerState::default().with_producer_id(ProducerId(producer));
-        let open = OpenTransaction { topic: "t".to_owned(), partition, producer };
-        assert_eq!(is_hanging(&open, &states), expected, "{partition}");
+        assert_eq!(is_hanging("t", partition, producer, &states), expected, "{partition}");
     }
 
     #[test]

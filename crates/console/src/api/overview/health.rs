@@ -1,7 +1,7 @@
 //! The health of the cluster, from the checks of `kastle doctor`.
 //!
 //! A refresh runs the checks whose input is cheap. The full check also reads every topic's configs, measures the
-//! clocks and tries every listener, so it runs only on request.
+//! clocks, tries every listener, validates records and looks for hanging transactions, so it runs only on request.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -128,6 +128,7 @@ fn observation(survey: &Survey, has_details: bool) -> ClusterObservation {
         metadata_version: None,
         topics: summary.map(|summary| summary.degraded.iter().map(degraded_topic).collect()),
         all_topics,
+        hanging_transactions: Err(OMITTED.to_owned()),
         quorum,
     }
 }
@@ -151,6 +152,8 @@ fn nodes(survey: &Survey, voters: &[(i32, VoterState)], has_details: bool) -> Ve
             (node.facts, node.log_dirs) = (node.facts.map_err(hidden), node.log_dirs.map_err(hidden));
             node.stalled_uploads.truncate(1);
             node.stalled_uploads.fill("see its log".to_owned());
+            let records = node.facts.iter_mut().flat_map(|facts| &mut facts.records);
+            records.flat_map(|it| &mut it.faults).for_each(|fault| fault.error = "see its log".to_owned());
         }
         node
     };
@@ -164,6 +167,7 @@ fn degraded_topic(topic: &DegradedTopic) -> TopicObservation {
         has_leader: it.has_leader,
         replicas: count(it.replicas),
         isr: count(it.isr),
+        copying_to: Vec::new(),
     });
     let settings = TopicSettings { min_isr: count(topic.min_isr), allows_unclean_election: false };
     TopicObservation { name: topic.name.clone(), partitions: partitions.collect(), settings: Ok(settings) }

@@ -12,18 +12,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::Json;
 use model::{ErrorCode, TRANSACTIONS_TOPIC};
 use serde::{Deserialize, Serialize};
-use tools::client::Destination;
 use tools::groups::offsets::LATEST;
 use tools::groups::selection::NamedPartition;
-use tools::transactions::{includes_partition, write_abort_marker};
+use tools::transactions::{includes_partition, may_describe_all_ids, write_abort_marker};
 use wire::messages::describe_producers_request::TopicRequest;
 use wire::messages::describe_producers_response::ProducerState;
 use wire::messages::{
-    DescribeProducersRequest, DescribeTransactionsRequest, ListTransactionsRequest, ProducerId, RequestKind,
-    ResponseKind, StrBytes, TransactionalId, text, topic,
+    DescribeProducersRequest, ListTransactionsRequest, ProducerId, RequestKind, ResponseKind, topic,
 };
 
-use crate::api::access::authorizer::all_acls;
 use crate::api::groups::brokers::{Brokers, Topics};
 use crate::api::transactions::coordinators;
 use crate::caller::Caller;
@@ -33,8 +30,6 @@ use crate::policy::Capability;
 
 /// The number of transactions in a response.
 const TRANSACTIONS_MAX: usize = 1_000;
-/// The code of DescribeAcls for the resource type of transactional ids.
-const TRANSACTIONAL_ID: i8 = 5;
 
 #[derive(Serialize)]
 pub(super) struct HangingList {
@@ -254,7 +249,7 @@ async fn doubt(brokers: &mut Brokers, is_listing_complete: bool) -> Option<Strin
     if !is_listing_complete {
         return Some(UNAVAILABLE.to_owned());
     }
-    if !may_describe(brokers, vec![text("*")]).await || !may_describe_ids_with_acls(brokers).await {
+    if !may_describe_all_ids(&mut brokers.client).await {
         return Some("ACLs may hide its transactional id from you".to_owned());
     }
     match brokers.has_all_coordinators(TRANSACTIONS_TOPIC).await {
@@ -263,34 +258,5 @@ async fn doubt(brokers: &mut Brokers, is_listing_complete: bool) -> Option<Strin
             Some(format!("checking its coordinator needs Describe on the topic {TRANSACTIONS_TOPIC}"))
         }
         _ => Some(UNAVAILABLE.to_owned()),
-    }
-}
-
-/// Whether the user may describe each name and prefix that has an ACL. Without an authorizer, nothing is hidden.
-async fn may_describe_ids_with_acls(brokers: &mut Brokers) -> bool {
-    let request = all_acls().with_resource_type_filter(TRANSACTIONAL_ID);
-    let Ok(ResponseKind::DescribeAcls(response)) = brokers.client.send(Destination::Any, request).await
-    else {
-        return false;
-    };
-    match ErrorCode::from_code(response.error_code) {
-        ErrorCode::None => {
-            let names: Vec<StrBytes> = response.resources.into_iter().map(|it| it.resource_name).collect();
-            names.is_empty() || may_describe(brokers, names).await
-        }
-        code => code == ErrorCode::SecurityDisabled,
-    }
-}
-
-/// Whether the user may describe these transactional ids. Any broker checks that before it looks for the coordinator.
-async fn may_describe(brokers: &mut Brokers, ids: Vec<StrBytes>) -> bool {
-    let ids = ids.into_iter().map(TransactionalId).collect();
-    let request = DescribeTransactionsRequest::default().with_transactional_ids(ids);
-    let denied = ErrorCode::TransactionalIdAuthorizationFailed.code();
-    match brokers.client.send(Destination::Any, request).await {
-        Ok(ResponseKind::DescribeTransactions(response)) => {
-            response.transaction_states.iter().all(|it| it.error_code != denied)
-        }
-        _ => false,
     }
 }

@@ -66,6 +66,7 @@ impl<H: CoordinatorShard> ShardRuntime<H> {
                     "cannot load the coordinator shard; its groups or transactions are unavailable until \
                      the partition's leader changes"
                 );
+                self.leader.record_load_failure(error.to_string());
                 None
             }
         }

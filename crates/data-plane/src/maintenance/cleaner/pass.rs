@@ -174,8 +174,12 @@ fn handle_cleaning_error(partition: &Partition, cleaning: &CleanerPass, error: C
             tracing::error!(
                 partition = %partition.name, %error,
                 "a log cannot be compacted and keeps growing; other logs are not affected. Retrying in an \
-                 hour; to repair it, reassign this replica to another broker and back"
+                 hour; `kastle doctor` shows how to repair it"
             );
+            if let CleanerError::Corrupt { after, .. } = error {
+                state.faults.suspect = Some(after);
+            }
+            state.record_uncleanable(&error);
             PassOutcome::Uncleanable
         }
         CleanerError::Log(_) | CleanerError::Unwritable { .. } => {
@@ -196,6 +200,8 @@ fn handle_log_error(partition: &Partition, error: &LogError) -> PassOutcome {
         return postpone(partition, error);
     }
     tracing::error!(partition = %partition.name, %error, "cannot compact a log");
-    partition.write().fail_if_poisoned();
+    let mut state = partition.write();
+    state.record_uncleanable(error);
+    state.fail_if_poisoned();
     PassOutcome::Uncleanable
 }

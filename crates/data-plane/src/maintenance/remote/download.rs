@@ -54,6 +54,7 @@ async fn download(plane: Arc<PlaneState>, remote_logs: Arc<RemoteLogManager>, do
         remote_logs.metrics.downloads.add(1);
         remote_logs.metrics.downloaded_bytes.add(download.bytes() as u64);
     }
+    partition.peek().faults.record_download(&download, &results);
     let pieces = results.into_iter().map(Result::ok).collect();
     remote_logs.cache.complete(plane.options.clock.now(), &download, pieces);
     partition.waiters.wake();

@@ -6,7 +6,9 @@ use auth::{Operation, RequestContext, Resource};
 use config::Layers;
 use metadata::{ConfigResource, Endpoint, Image};
 use model::NodeId;
-use record_schemas::diagnosis::{AdvertisedEndpoint, DirectorySpace, ListenerCertificate, NodeFacts};
+use record_schemas::diagnosis::{
+    AdvertisedEndpoint, DirectorySpace, ListenerCertificate, NodeFacts, QuorumFacts,
+};
 
 use crate::context::NodeContext;
 
@@ -44,7 +46,18 @@ pub(super) fn collect(context: &NodeContext, ctx: &RequestContext) -> NodeFacts 
         is_open_by_default: config.security.authorizer.as_ref().is_some_and(|it| it.is_open_by_default),
         hidden_topics: i32::try_from(hidden_topics).unwrap_or(i32::MAX),
         endpoints: endpoints(context, &versioned.image),
+        records: Some(super::records::collect(context, &versioned.image)),
+        quorum: quorum(context),
     }
+}
+
+fn quorum(context: &NodeContext) -> Option<QuorumFacts> {
+    let status = context.metadata.get()?.borrow().clone();
+    Some(QuorumFacts {
+        leader_id: status.leader.map_or(-1, NodeId::get),
+        metadata_end: status.high_watermark.get(),
+        is_static: !status.has_dynamic_voters,
+    })
 }
 
 /// Lists the addresses of all registered nodes.

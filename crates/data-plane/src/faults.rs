@@ -1,0 +1,130 @@
+//! Reports the faults and open transactions that keep consumers from this broker's records, for `kastle doctor`.
+//!
+//! A report copies in-memory state, and omits a fault whose records are no longer part of the log. Validation reads
+//! records on request, to find new faults and to clear those that were repaired.
+
+mod local;
+mod remote;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use model::{Offset, ProducerId, TopicPartition};
+use replica::ReplicaRole;
+
+use crate::DataPlane;
+use crate::partitions::partition::PartitionState;
+
+/// The kinds of faults.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FaultKind {
+    /// The log cannot be opened, or its log directory has failed.
+    Offline,
+    /// A local batch is corrupt or unreadable.
+    Corrupt,
+    /// The last compaction failed.
+    Uncleanable,
+    /// The leader cannot load the coordinator shard.
+    ShardNotLoaded,
+    /// A remote segment is missing, corrupt or unavailable.
+    RemoteUnreadable,
+    /// Remote segments diverge from the leader's log.
+    RemoteDiverged,
+}
+
+/// A fault of one replica.
+#[derive(Clone, Debug)]
+pub struct ReplicaFault {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The replica's directory. Empty if it is offline.
+    pub path: PathBuf,
+    /// The kind of fault.
+    pub kind: FaultKind,
+    /// The details.
+    pub error: String,
+    /// The offset after the unreadable records, if it is known.
+    pub resume_offset: Option<Offset>,
+}
+
+/// A transaction without a marker.
+#[derive(Clone, Debug)]
+pub struct OpenTransaction {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The producer.
+    pub producer: ProducerId,
+    /// The offset of its first record.
+    pub start: Offset,
+}
+
+impl DataPlane {
+    /// Returns the known faults of all replicas.
+    pub fn replica_faults(&self) -> Vec<ReplicaFault> {
+        let mut all = Vec::new();
+        for partition in self.plane.partitions() {
+            let state = partition.peek();
+            all.extend(faults(&state).into_iter().map(|(kind, error, resume_offset)| ReplicaFault {
+                partition: partition.name.clone(),
+                path: state.log.as_ref().map(|log| log.dir().to_owned()).unwrap_or_default(),
+                kind,
+                error,
+                resume_offset,
+            }));
+        }
+        all
+    }
+
+    /// Returns the open transactions of the partitions that this broker leads. Those that delay the most records
+    /// come first.
+    pub fn open_transactions(&self) -> Vec<OpenTransaction> {
+        let mut all = Vec::new();
+        for partition in self.plane.partitions() {
+            let state = partition.peek();
+            let (Some(log), ReplicaRole::Leader(_)) = (&state.log, state.replica.role()) else { continue };
+            all.extend(log.producers().states().filter_map(|producer| {
+                let start = producer.transaction_start?;
+                let open =
+                    OpenTransaction { partition: partition.name.clone(), producer: producer.id, start };
+                Some((log.end_offset().since(start), open))
+            }));
+        }
+        all.sort_by_key(|(delayed, _)| std::cmp::Reverse(*delayed));
+        all.into_iter().map(|(_, open)| open).collect()
+    }
+
+    /// Validates local batches and remote segments for up to `limit`.
+    pub async fn validate_records(&self, limit: Duration) {
+        let (plane, deadline) = (self.plane.clone(), self.plane.options.clock.now().after(limit));
+        let local = self.plane.options.blocking.run(move || local::validate(&plane, deadline));
+        let _ = tokio::join!(local, tokio::time::timeout(limit, remote::validate(&self.plane)));
+    }
+}
+
+fn faults(state: &PartitionState) -> Vec<(FaultKind, String, Option<Offset>)> {
+    let Some(log) = &state.log else { return vec![(FaultKind::Offline, String::new(), None)] };
+    let (known, mut found) = (&state.faults, Vec::new());
+    let offsets = log.start_offset()..log.end_offset();
+    // Corruption is also the cause of the other local faults.
+    if let Some(corruption) = known.corruption.as_ref().filter(|it| offsets.contains(&it.offset)) {
+        found.push((FaultKind::Corrupt, corruption.error.clone(), corruption.next));
+    } else if let Some((start, error)) = &known.cleaner_error
+        && *start == offsets.start
+        && state.settings.topic.cleanup.compact
+    {
+        found.push((FaultKind::Uncleanable, error.clone(), None));
+    }
+    if let Some((_, error)) = known.shard_error.as_ref().filter(|(epoch, _)| state.is_leader_in(*epoch)) {
+        found.push((FaultKind::ShardNotLoaded, error.clone(), None));
+    }
+    let Some(loaded) = state.loaded_manifest() else { return found };
+    for fault in known.remote.values().filter(|fault| remote::is_served(state, &fault.segment)) {
+        let (base, end) = (fault.segment.base(), fault.segment.end);
+        let error = format!("offsets {base} to {}: {}", end.get() - 1, fault.error);
+        found.push((FaultKind::RemoteUnreadable, error, Some(end)));
+    }
+    if let Some(first) = loaded.manifest.diverged().iter().min_by_key(|segment| segment.base()) {
+        found.push((FaultKind::RemoteDiverged, format!("the first is {}", first.id), None));
+    }
+    found
+}

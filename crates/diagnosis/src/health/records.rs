@@ -1,0 +1,177 @@
+//! Checks for records that consumers cannot read, or that brokers retain without serving them.
+//!
+//! Invariant: no fix deletes a log, a segment or a committed record. A damaged replica is renamed, and only if another
+//! replica in the ISR can replace it.
+
+use std::collections::BTreeMap;
+
+use record_schemas::diagnosis::{OpenTransaction, ReplicaFault, RetainedLog, fault_kind};
+
+use crate::health::observation::{ClusterObservation, NodeObservation};
+use crate::health::report::{Check, HealthReport};
+use crate::text;
+
+/// The number of problems with one code and node that get their own fix. The others are only named.
+const DETAILED_MAX: usize = 10;
+const REST_FIX: &str = "fix the problems above, and check again";
+
+/// The code and the description of each kind of fault.
+const FAULTS: [(i8, &str, &str); 5] = [
+    (fault_kind::CORRUPT, "log-corrupt", "is corrupt"),
+    (
+        fault_kind::SHARD_NOT_LOADED,
+        "coordinator-not-loaded",
+        "cannot be loaded, so its groups or transactions are unavailable",
+    ),
+    (fault_kind::REMOTE_UNREADABLE, "remote-segment-unreadable", "has a remote segment that cannot be read"),
+    (fault_kind::UNCLEANABLE, "compaction-failed", "cannot be compacted, and keeps growing"),
+    (
+        fault_kind::REMOTE_DIVERGED,
+        "remote-segments-diverged",
+        "has remote segments that are not served, because they diverge from its log",
+    ),
+];
+
+pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
+    for node in cluster.brokers() {
+        let Some(facts) = report.input(Check::Records, Some(node.id), &node.facts) else { continue };
+        let Some(records) = &facts.records else {
+            report.skip(Check::Records, Some(node.id), "earlier releases of Kastle do not report this");
+            continue;
+        };
+        check_offline(node, report);
+        check_faults(cluster, node, report);
+        check_retained(node.id, &records.retained, report);
+    }
+    if let Some(hanging) = report.input(Check::Records, None, &cluster.hanging_transactions) {
+        check_hanging(hanging, report);
+    }
+}
+
+/// Returns the name of a fault's partition.
+pub(super) fn name(fault: &ReplicaFault) -> String {
+    format!("{}-{}", fault.topic, fault.partition)
+}
+
+/// Reports the offline replicas that no offline log directory explains.
+fn check_offline(node: &NodeObservation, report: &mut HealthReport) {
+    let names: Vec<String> = node.faults(fault_kind::OFFLINE).map(name).collect();
+    if !names.is_empty() && !node.log_dirs.iter().flatten().any(|dir| dir.is_offline) {
+        report.error(
+            (Check::Records, "replicas-offline"),
+            &[node.id],
+            format!("broker {} cannot open {}: {}", node.id, text::count(names.len(), "log"), text::some_of(&names)),
+            "if a log directory is missing, mount its disk or put it back in log.dirs; docs/production.md covers a disk \
+             that is lost for good. Otherwise repair the cause in the broker's log. Then restart the broker",
+        );
+    }
+}
+
+fn check_faults(cluster: &ClusterObservation, node: &NodeObservation, report: &mut HealthReport) {
+    let id = node.id;
+    for (kind, code, state) in FAULTS {
+        let mut add = |message, fix: &str| match kind {
+            fault_kind::UNCLEANABLE | fault_kind::REMOTE_DIVERGED => {
+                report.warn((Check::Records, code), &[id], message, fix);
+            }
+            _ => report.error((Check::Records, code), &[id], message, fix),
+        };
+        for fault in node.faults(kind).take(DETAILED_MAX) {
+            add(
+                format!("{} on broker {id} {state}: {}", name(fault), fault.error),
+                &fault_fix(cluster, id, fault),
+            );
+        }
+        let mut rest: Vec<String> = node.faults(kind).skip(DETAILED_MAX).map(name).collect();
+        rest.dedup();
+        if !rest.is_empty() {
+            add(format!("broker {id} has the same problem in {}", text::some_of(&rest)), REST_FIX);
+        }
+    }
+}
+
+fn fault_fix(cluster: &ClusterObservation, id: i32, fault: &ReplicaFault) -> String {
+    let ReplicaFault { topic, partition, resume_offset, .. } = fault;
+    // Groups do not consume the coordinators' topics.
+    let skip = match *resume_offset >= 0 && !topic.starts_with("__") {
+        true => format!(
+            ". To let a group that is stuck there skip those records, stop it and run `kastle groups reset-offsets GROUP \
+             --topic {topic}:{partition} --to-offset {resume_offset} --execute`"
+        ),
+        false => String::new(),
+    };
+    let path = text::quoted(&fault.path);
+    match (fault.kind, intact_replica(cluster, id, fault)) {
+        (fault_kind::REMOTE_UNREADABLE, _) => format!(
+            "repair the access to the remote storage, or restore that object from a backup or an earlier version{skip}"
+        ),
+        (fault_kind::REMOTE_DIVERGED, _) => {
+            "if you need those records, copy the segments out of the remote storage before retention deletes them".to_owned()
+        }
+        (_, Some(other)) => format!(
+            "broker {other} has another in-sync copy. Stop broker {id}, run `mv {path} {path}.{}-stray` on its machine, \
+             and start it: it copies the partition again, and retains the old log",
+            cluster.now
+        ),
+        (_, None) => format!(
+            "keep this log: no other in-sync replica is known to be intact. Stop broker {id}, copy {path} to a safe \
+             place, restore the damaged segment from a backup, and start the broker{skip}"
+        ),
+    }
+}
+
+/// Returns another broker in the ISR that is running, and reports no fault of its replica.
+fn intact_replica(cluster: &ClusterObservation, id: i32, fault: &ReplicaFault) -> Option<i32> {
+    let is_intact = |node: &&NodeObservation| {
+        let kinds = [fault_kind::OFFLINE, fault_kind::CORRUPT, fault_kind::UNCLEANABLE];
+        let mut faults = kinds.into_iter().flat_map(|kind| node.faults(kind));
+        !faults.any(|it| it.topic == fault.topic && it.partition == fault.partition)
+    };
+    let others = cluster.brokers().filter(|it| it.id != id && it.is_running && !it.is_fenced);
+    others.filter(|it| fault.isr.contains(&it.id)).find(is_intact).map(|it| it.id)
+}
+
+fn check_retained(id: i32, retained: &[RetainedLog], report: &mut HealthReport) {
+    let mut by_dir: BTreeMap<(&str, bool), Vec<String>> = BTreeMap::new();
+    for log in retained {
+        let described = format!("{} ({})", log.name, text::size(log.bytes));
+        by_dir.entry((&log.log_dir, log.is_stray)).or_default().push(described);
+    }
+    for ((dir, is_stray), names) in by_dir {
+        let (code, noun, pattern, files) = match is_stray {
+            true => ("stray-logs", "stray log", "*-stray", "the .log files in them"),
+            false => ("records-set-aside", "set-aside file", "*.set-aside", "a copy whose name ends in .log"),
+        };
+        let message = format!(
+            "broker {id} does not serve the records of {} in {dir}: {}",
+            text::count(names.len(), noun),
+            text::some_of(&names)
+        );
+        let fix = format!(
+            "they may be the only copy. `kastle log dump` reads {files}; produce again the records that a topic lacks. \
+             Then archive them outside the log directories: `mv {}/{pattern} ARCHIVE_DIR`",
+            text::quoted(dir)
+        );
+        report.warn((Check::Records, code), &[id], message, &fix);
+    }
+}
+
+fn check_hanging(hanging: &[OpenTransaction], report: &mut HealthReport) {
+    const KIND: (Check, &str) = (Check::Records, "transaction-hanging");
+    for OpenTransaction { topic, partition, producer_id, start_offset } in hanging.iter().take(DETAILED_MAX) {
+        let message = format!(
+            "read_committed consumers of {topic}-{partition} stop at offset {start_offset}, where producer {producer_id} \
+             has a transaction that no coordinator will end"
+        );
+        let fix = format!(
+            "run `kastle transactions abort --topic {topic} --partition {partition} --start-offset {start_offset}`. \
+             These consumers then skip its records"
+        );
+        report.error(KIND, &[], message, &fix);
+    }
+    let rest: Vec<String> =
+        hanging.iter().skip(DETAILED_MAX).map(|it| format!("{}-{}", it.topic, it.partition)).collect();
+    if !rest.is_empty() {
+        report.error(KIND, &[], format!("more transactions hang in {}", text::some_of(&rest)), REST_FIX);
+    }
+}
