@@ -316,8 +316,15 @@ impl MetadataApplier {
         let assigned_dir = image.partition(key.0, key.1).and_then(|it| it.directory(self.plane.options.node));
         let is_dir_offline = !self.loaded.contains_key(&name)
             && assigned_dir.is_some_and(|dir| self.plane.dirs.keeps_offline(dir, key, &name));
-        let dir = match self.loaded.get(&name) {
-            Some(loaded) => loaded.dir,
+        let dir = match self.loaded.get_mut(&name) {
+            Some(loaded) => {
+                let own_dir = self.plane.dirs.all[loaded.dir].1;
+                let is_elsewhere = assigned_dir.is_some_and(|dir| !dir.is_reserved() && dir != own_dir);
+                if let Some(log) = loaded.log.as_mut().ok().filter(|_| is_elsewhere) {
+                    log.set_aside_when_truncated();
+                }
+                loaded.dir
+            }
             None => {
                 let is_online = |dir: &usize| !self.plane.dirs.failed.contains(*dir);
                 let online_dirs = (0..self.dir_counts.len()).filter(is_online);

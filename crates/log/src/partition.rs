@@ -145,6 +145,8 @@ pub struct Log {
     followed_epoch: LeaderEpoch,
     /// Whether records that recovery removes are set aside.
     sets_aside: bool,
+    /// See [`Log::set_aside_when_truncated`].
+    was_missing: bool,
     /// Descriptions of the corrupt files that were repaired or discarded.
     repairs: Vec<String>,
 }

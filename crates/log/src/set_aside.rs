@@ -1,5 +1,5 @@
 //! Preserves the records that recovery removes, for as long as a migration from Kafka can be rolled back, and
-//! those that a follower truncates because of a quorum recovery.
+//! those that a follower truncates because of a quorum recovery, or because its log directory was missing.
 //!
 //! ```text
 //! LOG_DIR/orders-0.00000000000000004711.log.truncated-1.set-aside
@@ -161,7 +161,7 @@ fn commit(disk: &dyn Disk, path: &Path, position: u64, target: &Path, bytes: u64
     tracing::warn!(
         from = %path.display(), position, bytes, to = %target.display(),
         "set aside records instead of deleting them; `kastle migrate finalize` deletes the file after a migration, \
-         and after a quorum recovery it stays until you delete it"
+         and otherwise it stays, and may be the only copy of them"
     );
     Ok(())
 }

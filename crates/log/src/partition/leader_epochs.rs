@@ -52,7 +52,7 @@ impl Log {
             return Ok(());
         }
         if let Some(end) = truncate_to {
-            self.truncate(end, self.sets_aside || self.predates_quorum_recovery())?;
+            self.truncate(end, self.sets_aside || self.may_be_overlooked())?;
         }
         self.assumed_epoch =
             LeaderEpoch::from_wire(epoch.get() - 1).filter(|_| self.start_offset < self.end_offset);

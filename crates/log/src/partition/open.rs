@@ -179,6 +179,7 @@ impl Log {
             assumed_epoch: None,
             followed_epoch: LeaderEpoch::new(0),
             sets_aside: false,
+            was_missing: false,
             repairs: Vec::new(),
         }
     }

@@ -45,14 +45,20 @@ impl Log {
     /// The recovery point may decrease. The caller must checkpoint it before the next append, or recovery
     /// would trust unsynced bytes after a crash.
     pub fn truncate_to(&mut self, end: Offset) -> Result<(), LogError> {
-        self.truncate(end, self.predates_quorum_recovery())
+        self.truncate(end, self.may_be_overlooked())
     }
 
-    /// Whether the leader was elected after a quorum recovery, and this log ends before it. The recovery may not have
-    /// seen this replica, so the records that the leader lacks may have been acknowledged.
-    pub(super) fn predates_quorum_recovery(&self) -> bool {
+    /// Makes truncations [set aside](crate::set_aside) the records that they remove, because a leader may have been
+    /// elected while this log was missing.
+    pub fn set_aside_when_truncated(&mut self) {
+        self.was_missing = true;
+    }
+
+    /// Whether the leader's election may have overlooked this replica, so that the records that the leader lacks may have
+    /// been acknowledged: the log was missing, or it ends before a quorum recovery.
+    pub(super) fn may_be_overlooked(&self) -> bool {
         let last = self.epochs.epoch_for_offset(self.end_offset.plus(-1));
-        is_leader_epoch_gap(last.unwrap_or_default(), self.followed_epoch)
+        self.was_missing || is_leader_epoch_gap(last.unwrap_or_default(), self.followed_epoch)
     }
 
     /// Like [`Log::truncate_to`]. With `sets_aside`, the removed records are set aside first.
@@ -178,7 +184,7 @@ impl Log {
     /// Deletes all records and restarts the log at `start`. Used by a follower whose log end offset is below
     /// the leader's log start offset.
     pub fn truncate_fully_and_start_at(&mut self, start: Offset) -> Result<(), LogError> {
-        self.truncate_fully(start, start < self.end_offset && self.predates_quorum_recovery())
+        self.truncate_fully(start, start < self.end_offset && self.may_be_overlooked())
     }
 
     fn truncate_fully(&mut self, start: Offset, sets_aside: bool) -> Result<(), LogError> {

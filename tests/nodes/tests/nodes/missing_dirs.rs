@@ -88,6 +88,25 @@ fn a_stale_replica_is_not_elected_while_the_complete_one_is_in_a_missing_directo
     }
 }
 
+/// A broker whose directories are all new reports its logs as lost, so the stale replica is elected.
+#[test]
+fn records_that_only_a_returning_directory_has_are_set_aside() {
+    run(async {
+        let mut cluster = start(&[2, 3]).await;
+        cluster.stop(3).await;
+        assert_eq!(produce(&cluster.client(2).await, "t", -1, batch(&["only here"], None)).await, Ok(1));
+        restart(&mut cluster, 2, ALL_NEW).await;
+        boot(&mut cluster, 3, BOTH).await;
+        wait_for_isr(&cluster.client(1).await, "t", "3 [2, 3]").await;
+        restart(&mut cluster, 2, BOTH).await;
+        wait_for_isr(&cluster.client(1).await, "t", "3 [2, 3]").await;
+        let files = log::set_aside::list(cluster.disk(2), Path::new("/b")).expect("no fault");
+        let sizes: Vec<u64> = files.iter().map(|file| file.bytes).collect();
+        assert_eq!(sizes, [batch(&["only here"], None).len() as u64]);
+        cluster.stop_all().await;
+    });
+}
+
 #[test]
 fn a_topic_that_allows_unclean_elections_starts_again_empty() {
     for (replicas, mistake) in [(&[2][..], MISTYPED), (&[2], ALL_NEW), (&[2, 3], REMOVED), (&[2, 3], ALL_NEW)]
