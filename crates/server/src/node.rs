@@ -86,7 +86,7 @@ pub enum StartError {
     },
     /// The metadata log is not in the configured directory.
     #[error(
-        "cannot start the node: the metadata log is in {found}, but the configured metadata location is {configured}, \
+        "the metadata log is in {found}, but the configured metadata location is {configured}, \
          which has none; set metadata.log.dir={found}. Without that key, the location is the first entry of log.dirs",
         found = .found.display(), configured = .configured.display()
     )]
