@@ -114,12 +114,8 @@ pub(crate) fn repair_partitions(
         advance_epochs(partition, disk_epoch, voter)
             .ok_or_else(|| RecoveryError::Overflow(format!("an epoch of {name}")))?;
     }
-    for names in [
-        &mut report.ahead_of_metadata,
-        &mut report.lost_leader,
-        &mut report.offline,
-        &mut report.only_in_copies,
-    ] {
+    let PartitionReport { ahead_of_metadata, lost_leader, offline, only_in_copies, .. } = &mut report;
+    for names in [ahead_of_metadata, lost_leader, offline, only_in_copies] {
         names.sort();
     }
     Ok(report)

@@ -118,6 +118,12 @@ impl RecoveryReport<'_> {
             ),
         ];
         lines.extend(findings.into_iter().flatten());
+        lines.extend(self.quorum_warnings());
+        lines
+    }
+
+    fn quorum_warnings(&self) -> Vec<String> {
+        let (log, mut lines) = (&self.chosen().copy.log, Vec::new());
         let Some(voters) = &log.voters else { return lines };
         if voters.are_static() {
             lines.push("The static quorum becomes a dynamic one (kraft.version 1).".to_owned());
@@ -125,11 +131,14 @@ impl RecoveryReport<'_> {
         let is_intact =
             |it: &&Survivor| it.copy.damage.is_empty() && !self.missing_voters().contains(&it.node);
         let intact: BTreeSet<NodeId> = self.survivors.iter().filter(is_intact).map(|it| it.node).collect();
+        let has_one_history = (0..self.survivors.len()).all(|index| self.state(index) != "different");
         if is_recovered_start(log.end, log.epoch) {
             lines.push(
                 "This log is from an earlier recovery, and also lacks whatever that one reported.".to_owned(),
             );
-        } else if voters.0.keys().filter(|id| intact.contains(id)).count() > voters.0.len() / 2 {
+        } else if has_one_history
+            && voters.0.keys().filter(|id| intact.contains(id)).count() > voters.0.len() / 2
+        {
             lines.push(
                 "A majority of the voters has a metadata log, so starting them may be enough.".to_owned(),
             );
