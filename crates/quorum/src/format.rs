@@ -121,6 +121,15 @@ pub fn is_unused(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
     Ok(!has_vote(disk, &dir)?)
 }
 
+/// Returns the end offset of the metadata log in the directory `dir`, including its snapshots.
+pub fn log_end(disk: &dyn Disk, dir: &Path) -> io::Result<Offset> {
+    let dir = log_dir(dir);
+    let entries = disk.list(&dir)?;
+    let snapshots = entries.iter().filter_map(|entry| SnapshotId::from_file_name(&entry.name));
+    let segments = log::LogEnd::read(disk, &dir, Offset::new(i64::MAX))?.offset;
+    Ok(snapshots.map(|id| id.end_offset).fold(segments, Offset::max))
+}
+
 /// Reads the initial voters from `log_dir`, the `__cluster_metadata-0` directory.
 pub(crate) fn formatted_voters(disk: &dyn Disk, log_dir: &Path) -> Result<Option<Voters>, FormatError> {
     Ok(read_checkpoint(disk, &log_dir.join(BOOTSTRAP_SNAPSHOT_ID.file_name()))?

@@ -111,6 +111,14 @@ pub enum StartError {
         /// The way to join the other controllers.
         advice: &'static str,
     },
+    /// The metadata log is older than the partitions, and no other controller has a newer one.
+    #[error(
+        "the metadata log in {} is older than this node's partitions, as after it was restored from a backup, and no other \
+         controller reported a newer one; if one has it, start that controller first. Otherwise restore the current \
+         metadata log, or stop all nodes and run `kastle quorum recover`, which keeps the later topics and records",
+        .0.display()
+    )]
+    MetadataOutdated(PathBuf),
     /// A listener's address cannot be bound.
     #[error("cannot listen on {address} (listener {listener}): {source}; {advice}")]
     Bind {

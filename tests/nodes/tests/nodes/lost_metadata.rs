@@ -80,6 +80,47 @@ fn voters_without_partitions_found_no_quorum_with_one_that_has_some() {
     });
 }
 
+/// Replaces the metadata log on `disk` with the one on `source`.
+fn restore_metadata_log(disk: &MemDisk, source: &MemDisk) {
+    remove_metadata_log(disk);
+    disk.create_dir_all(Path::new(METADATA_LOG)).expect("no fault");
+    for (path, len) in source.files().into_iter().filter(|(path, _)| path.starts_with(METADATA_LOG)) {
+        let bytes = disk::read_file(source, &path, len).expect("no fault");
+        disk::write_atomically(disk, &path, &bytes).expect("no fault");
+    }
+}
+
+#[test]
+fn metadata_logs_from_a_backup_start_no_quorum_beside_newer_partitions() {
+    for size in [1, 3] {
+        run(async {
+            let nodes: Vec<i32> = (1..=size).collect();
+            let mut cluster = stopped_cluster(size, size, &nodes).await;
+            let backups: Vec<MemDisk> = nodes.iter().map(|&id| cluster.disk(id).deep_copy()).collect();
+            for &id in &nodes {
+                cluster.boot(id).await;
+            }
+            for &id in &nodes {
+                cluster.ready(id).await;
+            }
+            for &id in &nodes {
+                cluster.stop(id).await;
+            }
+            let current: Vec<MemDisk> = nodes.iter().map(|&id| cluster.disk(id).deep_copy()).collect();
+            for (&id, backup) in nodes.iter().zip(&backups) {
+                restore_metadata_log(cluster.disk(id), backup);
+                let error = cluster.try_boot(id).await.expect_err("the node must not start");
+                assert!(error.contains("is older than this node's partitions"), "{error}");
+            }
+            // Among three voters, the one that keeps the old log catches up.
+            for (&id, current) in nodes.iter().zip(&current).take(2) {
+                restore_metadata_log(cluster.disk(id), current);
+            }
+            check_intact(cluster, &nodes).await;
+        });
+    }
+}
+
 #[test]
 fn a_node_that_lost_only_its_metadata_log_rejoins() {
     for (lost, order) in [(1, [2, 3, 1, 4]), (4, [1, 2, 3, 4])] {

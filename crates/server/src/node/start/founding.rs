@@ -7,6 +7,9 @@
 //! | another directory has one | The start is refused. |
 //! | a voter has partitions | It opens its quorum only once another controller has had a leader. The first election needs every voter, so none takes place meanwhile. |
 //! | a broker has partitions | It stops unless the metadata that it gets has one of their topics. The controllers may have no partitions that would stop them. |
+//!
+//! A voter whose metadata log was restored from a backup, beside newer partitions, also waits for another controller. A
+//! quorum of such logs would lack the later topics, and would issue producer IDs and leader epochs a second time.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -14,14 +17,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use config::Roles;
 use disk::Disk;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use log::dirs::log_dir::DirName;
+use log::dirs::{RunningMarker, clean_shutdown};
 use log::{partition_metadata, set_aside};
 use metadata::Image;
+use model::recovery::METADATA_OFFSET_GAP;
 use model::{Mutant, TopicId};
-use quorum::format::{is_unused, log_dir, read_voters};
+use quorum::format::{is_unused, log_dir, log_end, read_voters};
 use quorum::{Observer, OpenError, Voters};
 
 use crate::node::start::NodeStartup;
@@ -53,6 +59,12 @@ impl NodeStartup {
         let io = |source| OpenError::Io { path: log.clone(), source };
         let is_empty = is_unused(disk, dir).map_err(io)?;
         self.check_metadata_location(is_empty)?;
+        if !is_empty
+            && self.is_metadata_log_outdated()
+            && !self.finds_other_controller("an outdated metadata log").await
+        {
+            return Err(StartError::MetadataOutdated(dir.clone()));
+        }
         if !is_empty && !disk.exists(&log.join(UNCONFIRMED)).map_err(io)? {
             return Ok(None);
         }
@@ -91,6 +103,22 @@ impl NodeStartup {
         Ok(())
     }
 
+    /// Whether the metadata log ends before this broker's last registration, whose offset is its epoch.
+    fn is_metadata_log_outdated(&self) -> bool {
+        let (disk, config) = (&self.options.disk, &self.config);
+        // The epochs of ZooKeeper mode are not offsets.
+        if config.roles != Roles::Both || set_aside::is_enabled(disk.as_ref(), &config.all_dirs()) {
+            return false;
+        }
+        let stopped =
+            config.log_dirs.iter().filter_map(|dir| clean_shutdown::read(disk.as_ref(), dir).ok()??);
+        let killed = RunningMarker::new(disk.clone(), config.log_dirs.clone(), self.options.boot.clone());
+        let Some(epoch) = stopped.chain(killed.last_epoch()).max() else { return false };
+        // A recovery has taken the partitions into account.
+        log_end(disk.as_ref(), &config.metadata_log_dir)
+            .is_ok_and(|end| end.get() <= epoch.get() && end.get() % METADATA_OFFSET_GAP != 0)
+    }
+
     /// Returns the logs that were ever written, with their topic IDs. Unreadable directories are reported later in the
     /// start.
     fn find_partitions(&self) -> Vec<(PathBuf, Option<TopicId>)> {
@@ -115,14 +143,23 @@ impl NodeStartup {
         if !config.roles.is_controller() || !voters.0.contains_key(&config.node_id) {
             return Ok(());
         }
+        let advice = if voters.0.len() == 1 {
+            "if the cluster has other controllers, format this one with --no-initial-controllers instead of --standalone"
+        } else if self.finds_other_controller("no metadata log").await {
+            return Ok(());
+        } else {
+            "no other controller reported one either; if one has it, start that controller first"
+        };
         let (partition, dir) = (partition.to_owned(), config.metadata_log_dir.clone());
-        if voters.0.len() == 1 {
-            let advice = "if the cluster has other controllers, format this one with --no-initial-controllers instead of --standalone";
-            return Err(StartError::PartitionsWithoutMetadata { partition, dir, advice });
-        }
+        Err(StartError::PartitionsWithoutMetadata { partition, dir, advice })
+    }
+
+    /// Waits for another controller that has had a leader, because this one has partitions but `problem`.
+    async fn finds_other_controller(&self, problem: &str) -> bool {
+        let (config, voters) = (&self.config, self.initial_voters());
         tracing::warn!(
-            partition = %partition.display(), dir = %dir.display(),
-            "this controller has partitions but no metadata log; waiting for another controller that has one"
+            dir = %config.metadata_log_dir.display(),
+            "this controller has partitions but {problem}; waiting for another controller that has the cluster's metadata"
         );
         let options = &self.observer_options();
         let others = voters.0.iter().filter(|(id, _)| **id != config.node_id);
@@ -140,11 +177,7 @@ impl NodeStartup {
                 }
             });
         }
-        if let Ok(Some(())) = tokio::time::timeout(config.session.registration_timeout, probes.next()).await {
-            return Ok(());
-        }
-        let advice = "no other controller reported one either; if one has it, start that controller first";
-        Err(StartError::PartitionsWithoutMetadata { partition, dir, advice })
+        tokio::time::timeout(config.session.registration_timeout, probes.next()).await == Ok(Some(()))
     }
 
     /// The voters with which an empty metadata log would begin. An unreadable file is reported when the quorum opens.
