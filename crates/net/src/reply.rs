@@ -3,7 +3,7 @@
 //! A request is handled in two stages. The first runs exclusively, in the order of the connection's requests.
 //! A Produce request appends in this stage, so pipelined batches keep their order. Anything that has to wait
 //! (for replicas, for data, for the controller) is in the second stage, which runs concurrently with later
-//! requests.
+//! requests only if no client can tell.
 
 use std::future::poll_fn;
 use std::io;
