@@ -134,11 +134,7 @@ fn a_stored_cause_wins_over_the_other_records_of_its_batch() {
 
 #[test]
 fn an_unclean_election_shows_the_logs_that_were_compared() {
-    let log = |(broker_id, leader_epoch, end_offset)| record_schemas::metadata::ComparedLog {
-        broker_id,
-        leader_epoch,
-        end_offset,
-    };
+    let log = |(broker_id, leader_epoch, end_offset)| ComparedLog { broker_id, leader_epoch, end_offset };
     let elected = PartitionChangeRecord {
         compared_logs: [(1, -1, 0), (2, 4, 1_000), (3, -1, -1)].map(log).to_vec(),
         ..change(2, &[2], Some((ChangeCause::UncleanElection, -1)))
