@@ -4,7 +4,7 @@
 //!
 //! Invariant: a line with an offset is applied, is reported as that of another group, or fails the whole file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use model::TopicName;
@@ -56,17 +56,7 @@ pub fn read(path: &Path, group: &str) -> CommandResult<Offsets> {
 
 /// Returns the offsets by group. Those without a group column belong to `group`.
 fn parse(bytes: &[u8], group: &str) -> Result<BTreeMap<String, Offsets>, LineError> {
-    let text = String::from_utf8_lossy(&config::without_byte_order_mark(bytes)).replace("\r\n", "\n");
-    let is_comment =
-        |line: &str| line.starts_with("sep=") || (line.starts_with('#') && !group.starts_with('#'));
-    let lines: Vec<(usize, &str)> =
-        (1..).zip(text.split(['\n', '\r'])).filter(|(_, line)| !is_comment(line)).collect();
-    let fitting = |separator: &u8| {
-        lines.iter().filter(|(_, line)| line.split(char::from(*separator)).count() >= 3).count()
-    };
-    let separator = SEPARATORS.into_iter().max_by_key(fitting).unwrap_or(b',');
-    let rows = lines.iter().map(|(number, line)| (*number, fields(line, separator)));
-    let rows: Vec<(usize, Vec<String>)> = rows.filter(|(_, fields)| !fields.is_empty()).collect();
+    let rows = rows(bytes, group);
     // Titles above a header row have too few fields to be offsets.
     let titles =
         rows.iter().position(|(_, fields)| fields.len() >= 3).filter(|at| header(&rows[*at].1).is_some());
@@ -100,6 +90,27 @@ fn parse(bytes: &[u8], group: &str) -> Result<BTreeMap<String, Offsets>, LineErr
         groups.entry(owner.to_owned()).or_default().insert(partition, offset);
     }
     Ok(groups)
+}
+
+/// Returns the fields of each line with its number, without comments, empty lines and empty columns.
+fn rows(bytes: &[u8], group: &str) -> Vec<(usize, Vec<String>)> {
+    let text = String::from_utf8_lossy(&config::without_byte_order_mark(bytes)).replace("\r\n", "\n");
+    let is_comment =
+        |line: &str| line.starts_with("sep=") || (line.starts_with('#') && !group.starts_with('#'));
+    let lines: Vec<(usize, &str)> =
+        (1..).zip(text.split(['\n', '\r'])).filter(|(_, line)| !is_comment(line)).collect();
+    let fitting = |separator: &u8| {
+        lines.iter().filter(|(_, line)| line.split(char::from(*separator)).count() >= 3).count()
+    };
+    let separator = SEPARATORS.into_iter().max_by_key(fitting).unwrap_or(b',');
+    let rows = lines.iter().map(|(number, line)| (*number, fields(line, separator)));
+    let mut rows: Vec<(usize, Vec<String>)> = rows.filter(|(_, fields)| !fields.is_empty()).collect();
+    let used: BTreeSet<usize> =
+        rows.iter().flat_map(|(_, fields)| (0..fields.len()).filter(|at| !fields[*at].is_empty())).collect();
+    for (_, fields) in &mut rows {
+        *fields = used.range(..fields.len()).map(|at| std::mem::take(&mut fields[*at])).collect();
+    }
+    rows
 }
 
 /// Splits a line, without the empty fields at its end.
@@ -196,6 +207,7 @@ mod tests {
             "g,t,0,5\ng,t,1,1500\n",
             "\u{feff}t,0,5\r\n\r\n,,\r\nt,1,1500,\r\n",
             "t;0;5\rt;1;1500,0\r",
+            ",t,0,,5\n,t,1,,1500\n",
             "t\t0\t5\nt\t1\t1500\t\n",
             "\"t\",\"0\",\"5\"\n t , \"1\" , 1500.0 \n",
             "# saved today\nsep=;\ntopic;partition;offset\nt;0;5\nt;1;1500\n",

@@ -29,6 +29,7 @@ struct Operator {
 
 impl Operator {
     fn start(brokers: i32, spec: ClusterSpec) -> Result<Self> {
+        let spec = spec.with("offsets.topic.replication.factor=1");
         let cluster = Cluster::start(ClusterSpec { nodes: brokers, ..spec })?;
         Ok(Self { cluster, doctor: format!("{DOCTOR} --json") })
     }
@@ -298,8 +299,8 @@ fn a_reassignment_is_left_alone_and_a_dead_broker_is_removed() -> Result<()> {
     operator.run("brokers throttle 1kB")?;
     let mut plan = tempfile::NamedTempFile::new()?;
     plan.write_all(br#"{"partitions":[{"topic":"moving","partition":0,"replicas":[3]}]}"#)?;
-    operator.run(&format!("reassign execute --plan {}", plan.path().display()))?;
-    operator.await_only(&[])?;
+    operator.run(&format!("reassign execute --no-wait --plan {}", plan.path().display()))?;
+    operator.await_only(&["too-few-voters"])?;
     assert!(operator.run("brokers moves")?.contains("moving"));
 
     operator.cluster.node(3).kill()?;
