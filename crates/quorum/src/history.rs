@@ -68,28 +68,32 @@ impl CommittedBatchId {
 pub(crate) struct Lineage {
     /// Topic ids, and incarnation ids with the broker epoch that they were given.
     ids: BTreeSet<(Uuid, i64)>,
+    /// Whether one of them is known to be committed. A descendant need not have any of the others.
+    has_committed_id: bool,
     voters: Option<Voters>,
 }
 
 impl Lineage {
-    /// Collects this node's lineage from its latest snapshot and its log up to `end`. `read` returns whole
-    /// batches from an offset on.
+    /// Collects this node's lineage from its latest snapshot and its log, which is committed at least up to
+    /// `committed`. `read` returns whole batches from an offset on, and none at the end of the log.
     pub(crate) fn from_local_log(
         snapshot: Option<SnapshotFile>,
         voters: Option<Voters>,
-        end: Offset,
+        committed: Offset,
         read: impl Fn(Offset) -> io::Result<Bytes>,
     ) -> io::Result<Self> {
-        let mut lineage = Self { ids: BTreeSet::new(), voters };
+        let mut lineage = Self { voters, ..Self::default() };
         let mut at = Offset::ZERO;
         if let Some(snapshot) = snapshot {
             lineage
                 .ids
                 .extend(snapshot.load().map_err(io::Error::other)?.records.iter().filter_map(lineage_id));
             at = snapshot.id.end_offset;
+            lineage.has_committed_id = !lineage.ids.is_empty();
         }
         let mut batches = Bytes::new();
-        while at < end {
+        loop {
+            lineage.has_committed_id |= at <= committed && !lineage.ids.is_empty();
             if batches.is_empty() {
                 batches = read(at)?;
             }
@@ -115,7 +119,7 @@ impl Lineage {
             return Err("its snapshot has different initial voters");
         }
         // A descendant has this node's own registration, unless that was removed along with every topic.
-        if self.ids.is_empty() || records.iter().filter_map(lineage_id).any(|id| self.ids.contains(&id)) {
+        if !self.has_committed_id || records.iter().filter_map(lineage_id).any(|id| self.ids.contains(&id)) {
             return Ok(());
         }
         Err("its snapshot has none of the topics and registrations that this node knows")
