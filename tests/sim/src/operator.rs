@@ -150,7 +150,7 @@ impl<'a> Operator<'a> {
     async fn perform(&mut self, action: OperatorAction) -> Result<bool, String> {
         match action {
             OperatorAction::TopicConfigs => Ok(Box::pin(self.change_topic_configs()).await),
-            OperatorAction::MinIsr => Ok(Box::pin(self.change_min_isr()).await),
+            OperatorAction::MinIsr => Box::pin(self.change_min_isr()).await,
             OperatorAction::UncleanElection => Box::pin(self.elect_uncleanly()).await,
             OperatorAction::DiskAdded => Ok(Box::pin(self.add_disk()).await),
             OperatorAction::DisksReordered => Ok(Box::pin(self.reorder_disks()).await),
@@ -234,12 +234,13 @@ impl<'a> Operator<'a> {
     }
 
     /// Records that the operator gives up the records of `partition` that `survivors` lack.
-    fn sacrifice(&mut self, partition: &TopicPartition, survivors: Vec<LogCopy>) {
+    fn sacrifice(&mut self, partition: &TopicPartition, survivors: Vec<LogCopy>, backup: Option<Millis>) {
         let remote = inventory::committed_remote_copies(&self.cluster, partition);
         self.copies.sacrifices.push(Sacrifice {
             at: self.now(),
             partition: partition.clone(),
             survivors,
+            backup,
             remote,
         });
         self.monitor.borrow_mut().permit_loss(partition.clone());
@@ -248,7 +249,7 @@ impl<'a> Operator<'a> {
     /// Gives up the records of `partitions` that no node has on its disks any more.
     fn sacrifice_missing_records(&mut self, partitions: &[TopicPartition]) {
         for partition in partitions {
-            self.sacrifice(partition, self.logs(partition, &self.all_nodes()));
+            self.sacrifice(partition, self.logs(partition, &self.all_nodes()), None);
         }
     }
 
@@ -274,6 +275,10 @@ impl<'a> Operator<'a> {
         let metadata = self.cluster.newest_metadata()?;
         let topic = metadata.image.topic(partition.topic.as_str())?;
         metadata.image.partition(topic.id, partition.partition).cloned()
+    }
+
+    fn has_leader(&self, partition: &TopicPartition) -> bool {
+        self.state(partition).is_some_and(|state| state.leader.is_some())
     }
 
     /// Returns whether the newest metadata of a running node has `node` as fenced, or `None` if it is unknown.

@@ -66,10 +66,18 @@ const TIERED_REGRESSIONS: &[(u64, &str)] = &[
     ),
 ];
 
+/// Regression seeds that need an operator.
+const OPERATOR_REGRESSIONS: &[(u64, &str)] = &[(
+    159,
+    "an old voter rejected the recovered quorum, because it did not know that its topics were committed",
+)];
+
 #[test]
 fn regression_seeds_pass() {
     let tiered = RunOptions { tiered: true, ..RunOptions::default() };
     let all = REGRESSIONS.iter().map(|bug| (bug, RunOptions::default()));
+    let operator = RunOptions { operator: true, ..RunOptions::default() };
+    let all = all.chain(OPERATOR_REGRESSIONS.iter().map(|bug| (bug, operator.clone())));
     for (&(seed, bug), options) in all.chain(TIERED_REGRESSIONS.iter().map(|bug| (bug, tiered.clone()))) {
         let outcome = run(seed, &options);
         let report = outcome.report.map(|report| report.to_string()).unwrap_or_default();

@@ -38,6 +38,8 @@ pub struct Sacrifice {
     pub partition: TopicPartition,
     /// The logs of the remaining replicas. A record that one of them has is not affected.
     pub survivors: Vec<LogCopy>,
+    /// The time of the backup, if all nodes were restored. A record that it has may not have been committed by then.
+    pub backup: Option<Millis>,
     /// The records in the remote storage at that time.
     pub remote: BTreeSet<RecordId>,
 }
@@ -115,7 +117,9 @@ impl CopyHistory {
     fn sacrifice_of(&self, record: &AckedRecord<'_>) -> Option<&Sacrifice> {
         let mut later =
             self.sacrifices.iter().filter(|it| it.partition == *record.partition && it.at >= record.sent);
-        later.find(|sacrifice| !sacrifice.spares(record.id))
+        later.find(|sacrifice| {
+            !sacrifice.spares(record.id) || sacrifice.backup.is_some_and(|at| at < record.acked)
+        })
     }
 
     /// Returns the rule that is violated for a record, and the time. `reads` are those of its offset.

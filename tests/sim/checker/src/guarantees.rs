@@ -30,7 +30,7 @@
 //!    logs weakens this, nor does a quorum recovery by itself.
 //! 7. Only a *sacrifice* ends that guarantee, and only for records that **no remaining replica has**: the
 //!    operator destroys or restores disks, or orders an unclean election. Backups and copies of lost disks are
-//!    not replicas.
+//!    not replicas, and restoring the whole cluster gives up all that was acknowledged after its backup.
 //! 8. In an unclean election, the remaining replicas are the **available** ones. Destroying or restoring the
 //!    only complete replica of a partition counts as ordering one.
 //! 9. A sacrificed record that a manifest lists is **still never destroyed**, and other data is served at its

@@ -52,7 +52,7 @@ impl Operator<'_> {
             return Ok(());
         }
         for partition in std::mem::take(&mut self.abandoned) {
-            let has_leader = |this: &Self| this.state(&partition).is_some_and(|state| state.leader.is_some());
+            let has_leader = |this: &Self| this.has_leader(&partition);
             if has_leader(self) {
                 continue;
             }

@@ -45,13 +45,15 @@ impl Operator<'_> {
         is_changed
     }
 
-    /// Changes `min.insync.replicas` while replicas are down. When they are back, the partition must have a leader.
-    pub(super) async fn change_min_isr(&mut self) -> bool {
-        let Some((partition, mut replicas)) = self.choose_partition() else { return false };
+    /// Changes `min.insync.replicas` while replicas are down. A replica that was complete must be able to lead alone.
+    pub(super) async fn change_min_isr(&mut self) -> Result<bool, String> {
+        let Some((partition, mut replicas)) = self.choose_partition() else { return Ok(false) };
         if self.rng.u8(..4) == 0 {
             replicas.pop();
         }
         self.stop_in_turn(&replicas).await;
+        let offline = self.state(&partition).filter(|state| state.leader.is_none());
+        let complete = offline.and_then(|state| state.isr.iter().chain(state.elr.iter()).copied().last());
         let (topic, mut is_changed) = (partition.topic.as_str(), false);
         for _ in 0..self.rng.u8(1..=2) {
             let value = [None, Some("1"), Some("1"), Some("2"), Some("3")][self.rng.usize(..5)];
@@ -63,7 +65,16 @@ impl Operator<'_> {
             self.coverage.count_many(Event::MinIsrChangedOffline, u64::from(is_done && is_offline));
             is_changed |= is_done;
         }
+        if let Some(node) = complete.filter(|_| self.rng.bool()) {
+            self.heal_faults();
+            let is_available = self.start_until_available(&[node]).await;
+            if is_available && !self.wait_until(|this| this.has_leader(&partition)).await {
+                return Err(format!(
+                    "{partition} has no leader although its complete replica on node {node} is back"
+                ));
+            }
+        }
         self.start(&replicas).await;
-        is_changed
+        Ok(is_changed)
     }
 }

@@ -14,13 +14,19 @@ impl Operator<'_> {
         self.created += 1;
         let dir = format!("/added{}", self.created);
         self.stop(&nodes).await;
+        let lists_metadata = self.cluster.spec.layout.log_dirs.iter().any(|dir| dir == DATA_DIR);
+        // A single node that cannot see its metadata log any more simply has a new disk, which is no mistake.
+        let moves_metadata = position == 1 && (lists_metadata || nodes.len() > 1);
+        if moves_metadata && !lists_metadata {
+            nodes.iter().for_each(|node| self.monitor.borrow_mut().lost_metadata_log(*node));
+        }
         nodes.iter().for_each(|node| self.cluster.format_dir(*node, &dir));
         self.edit(&nodes, |layout| match position {
-            0 => layout.log_dirs.push(dir.clone()),
-            1 => {
+            1 if moves_metadata => {
                 layout.log_dirs.push(dir.clone());
                 layout.metadata_dir = Some(dir.clone());
             }
+            0 | 1 => layout.log_dirs.push(dir.clone()),
             _ => layout.log_dirs.insert(0, dir.clone()),
         });
         self.start_and_correct(&nodes).await;

@@ -46,12 +46,12 @@ impl Operator<'_> {
             |node: &NodeId| *node != last && !state.isr.contains(node) && !state.elr.contains(node);
         let stale: Vec<NodeId> = replicas.iter().copied().filter(is_stale).collect();
         let are_available = self.start_until_available(&stale).await;
-        let has_leader = |this: &Self| this.state(&partition).is_some_and(|state| state.leader.is_some());
+        let has_leader = |this: &Self| this.has_leader(&partition);
         if stale.is_empty() || !are_available || has_leader(self) {
             return Ok(false);
         }
         self.take_inventory().await;
-        self.sacrifice(&partition, self.logs(&partition, &stale));
+        self.sacrifice(&partition, self.logs(&partition, &stale), None);
         let (topic, uses_config) = (Some(partition.topic.as_str()), self.rng.u8(..4) == 0);
         // The config would also apply to the topic's other partitions.
         let uses_config =

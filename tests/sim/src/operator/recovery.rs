@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use checker::coverage::Event;
 use disk::{Disk, MemDisk};
-use model::NodeId;
+use model::{NodeId, TopicPartition};
 use net::Clock;
 use quorum::recovery::log_dir;
 use quorum_recovery::{NodeDirs, RecoveryError, RecoveryOptions, RecoveryPlan, Survivor};
@@ -51,10 +51,20 @@ impl Operator<'_> {
             self.abandoned.extend(partitions);
         }
         self.coverage.count_many(Event::RecoveredWithCopies, u64::from(has_copies));
-        self.recover(voter, &survivors, &copies, if has_copies { &[] } else { &lost })?;
-        self.start(&survivors).await;
-        self.pause(0, 5_000).await;
-        self.start(&lost).await;
+        let sources = self.recover(voter, &survivors, &copies, if has_copies { &[] } else { &lost })?;
+        let (first, second) = if self.rng.u8(..3) > 0 { (&survivors, &lost) } else { (&lost, &survivors) };
+        self.start(first).await;
+        for partition in
+            self.partitions().iter().filter(|it| *first == survivors && is_tied(it, &sources, &lost))
+        {
+            if !self.wait_until(|this| this.has_leader(partition)).await {
+                return Err(format!(
+                    "{partition} waits for a lost machine, although a survivor has the same log"
+                ));
+            }
+        }
+        self.pause(0, 8_000).await;
+        self.start(second).await;
         self.nemesis.await_rejoin(voter).await;
         Ok(())
     }
@@ -148,8 +158,14 @@ impl Operator<'_> {
         self.take_inventory().await;
     }
 
-    /// Makes `voter` the only voter, from the directories of `nodes` and from `copies`.
-    fn recover(&mut self, voter: NodeId, nodes: &[NodeId], copies: &[DiskCopy], lost: &[NodeId]) -> Step {
+    /// Makes `voter` the only voter, from the directories of `nodes` and from `copies`. Returns these sources.
+    fn recover(
+        &mut self,
+        voter: NodeId,
+        nodes: &[NodeId],
+        copies: &[DiskCopy],
+        lost: &[NodeId],
+    ) -> Result<Vec<Survivor>, String> {
         let copied: Vec<NodeId> = copies.iter().map(|copy| copy.node).collect();
         self.note(format!("recovers the quorum on node {voter} from {nodes:?} and copies of {copied:?}"));
         let failed = |error: RecoveryError| format!("cannot recover the quorum: {error}");
@@ -179,6 +195,16 @@ impl Operator<'_> {
         plan.and_then(|plan| plan.install(machine.disk.raw(), Path::new(DATA_DIR))).map_err(failed)?;
         self.monitor.borrow_mut().quorum_recovered();
         self.cluster.boot(voter);
-        Ok(())
+        Ok(sources)
     }
+}
+
+/// Whether the most advanced log of `partition` is both on a `lost` node and on another.
+fn is_tied(partition: &TopicPartition, sources: &[Survivor], lost: &[NodeId]) -> bool {
+    let logs =
+        || sources.iter().flat_map(|source| &source.replicas).filter(|log| log.partition == *partition);
+    let end = logs().map(|log| log.end).max();
+    let is_best =
+        |is_lost: bool| logs().any(|log| Some(log.end) == end && lost.contains(&log.node) == is_lost);
+    is_best(true) && is_best(false)
 }

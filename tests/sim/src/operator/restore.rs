@@ -63,6 +63,7 @@ impl Operator<'_> {
         let (cluster, nodes) = (self.cluster.clone(), self.all_nodes());
         self.stop(&nodes).await;
         self.note("takes a backup".to_owned());
+        let backup_time = self.now();
         let backup: Vec<_> =
             cluster.machines.values().map(|machine| machine.disk.raw().deep_copy()).collect();
         self.start(&nodes).await;
@@ -81,7 +82,9 @@ impl Operator<'_> {
         }
         self.restored_at = Some(Instant::now());
         self.monitor.borrow_mut().cluster_restored();
-        self.sacrifice_missing_records(&self.partitions());
+        for partition in self.partitions() {
+            self.sacrifice(&partition, self.logs(&partition, &nodes), Some(backup_time));
+        }
         self.start(&nodes).await;
         self.start_applications();
         for _ in 0..self.rng.u8(..3) {

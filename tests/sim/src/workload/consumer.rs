@@ -112,6 +112,11 @@ impl SimConsumer {
         self.positions = positions.into_iter().map(to_position).collect();
     }
 
+    /// Stops reading the assigned partitions that are not in `keys`.
+    pub fn retain(&mut self, keys: &[PartitionName]) {
+        self.positions.retain(|key, _| keys.contains(key));
+    }
+
     /// Returns the next offset of an assigned partition, if it is known.
     pub fn position(&self, key: &PartitionName) -> Option<i64> {
         self.positions.get(key)?.next

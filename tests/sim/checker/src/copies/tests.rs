@@ -28,6 +28,7 @@ fn log(word: &str) -> LogCopy {
 #[track_caller]
 fn check(script: &str, expected: Option<&str>) {
     let (mut history, mut copy_history) = (History::default(), CopyHistory::default());
+    let mut backup = None;
     let client = history.process("c1");
     for (step, text) in (1..).zip(script.split("; ")) {
         let at = Millis::new(10 * step);
@@ -50,12 +51,19 @@ fn check(script: &str, expected: Option<&str>) {
                 history.record(client, at, OpKind::Poll(PollResult { runs: vec![run] }));
                 copy_history.full_reads.push((at, at));
             }
+            ["backup"] => backup = Some(at),
             ["copies", count] => copy_history.inventories.push((at, copies(count != "0"))),
             ["report", name] => copy_history.reports.push((at, format!("{name} diverges"))),
             ["survivors", ref words @ ..] => {
                 let survivors = words.iter().filter(|word| **word != "remote").copied().map(log).collect();
                 let remote = copies(words.contains(&"remote"));
-                copy_history.sacrifices.push(Sacrifice { at, partition: partition(), survivors, remote });
+                copy_history.sacrifices.push(Sacrifice {
+                    at,
+                    partition: partition(),
+                    survivors,
+                    backup,
+                    remote,
+                });
             }
             _ => panic!("unknown step {text}"),
         }
@@ -88,6 +96,12 @@ fn a_sacrifice_loses_only_what_the_survivors_lack() {
 fn a_sacrifice_excuses_no_earlier_violation_and_no_later_record() {
     check("ack; copies 0; survivors lacks", Some("destroyed"));
     check("survivors lacks; ack; copies 0", Some("destroyed"));
+}
+
+#[test]
+fn a_backup_guarantees_the_records_that_were_acknowledged_before_it() {
+    check("ack; backup; survivors has; copies 0", Some("destroyed"));
+    check("backup; ack; survivors has; copies 0", None);
 }
 
 #[test]

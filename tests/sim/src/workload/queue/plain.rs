@@ -33,18 +33,21 @@ impl Workload {
         self.lock().add(name, entry);
     }
 
-    /// Reads every partition from its start to its current end. Returns those that were not read within `bound`.
+    /// Reads every partition from its start to its current end. Returns those that are left after `bound` without progress.
     pub(crate) async fn read_all(&self, bound: Duration) -> Vec<PartitionName> {
-        let deadline = Instant::now() + bound;
+        let mut deadline = Instant::now() + bound;
         let (client, recorder) = self.client("verifier");
         let mut reader = SimConsumer::new(client, recorder, self.shared.clone());
         let (mut unread, mut ends) = (self.lock().partitions(), BTreeMap::new());
         reader.assign(unread.iter().cloned());
         while !unread.is_empty() && Instant::now() < deadline {
-            reader.poll(FINAL_WAIT_MS).await;
+            if reader.poll(FINAL_WAIT_MS).await {
+                deadline = Instant::now() + bound;
+            }
             let unknown: Vec<_> = unread.iter().filter(|key| !ends.contains_key(*key)).cloned().collect();
             ends.extend(reader.ends(&unknown).await);
             unread.retain(|key| ends.get(key).zip(reader.position(key)).is_none_or(|(end, at)| at < *end));
+            reader.retain(&unread);
         }
         unread
     }
