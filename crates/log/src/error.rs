@@ -24,7 +24,7 @@ pub enum LogError {
     #[error("{} accepts no more writes after a failed write or fsync; repair the disk and restart the node", .0.display())]
     Poisoned(PathBuf),
     /// A file is corrupt.
-    #[error("{}: {reason}; the file can be removed if another replica holds the partition", .path.display())]
+    #[error("{}: {reason}; keep the file, and run `kastle doctor` for the repair", .path.display())]
     Corrupt {
         /// The file.
         path: PathBuf,

@@ -191,12 +191,20 @@ fn assign_isr(
     let epoch = partition.recovered_logs.as_ref().map_or(partition.leader_epoch, |it| it.latest_epoch);
     let preference = |log: &ReplicaLog| partition.replicas.iter().position(|id| *id == log.node.get());
     let mut ranked = logs.to_vec();
-    ranked.sort_by_key(|log| (std::cmp::Reverse(log.end), preference(log).unwrap_or(usize::MAX)));
+    // A log without local records may have no epoch. It is compared by its length alone.
+    let disk_epoch = logs.iter().filter_map(|log| log.end.epoch).max();
+    let end = |log: &ReplicaLog| {
+        (log.end.epoch.or(disk_epoch.filter(|_| log.end.offset > Offset::ZERO)), log.end.offset)
+    };
+    ranked.sort_by_key(|log| (std::cmp::Reverse(end(log)), preference(log).unwrap_or(usize::MAX)));
     let is_lost = |id: &i32| lost.contains(&NodeId::new(*id));
     let awaited: Vec<i32> = eligible.iter().copied().filter(is_lost).collect();
     let best = best_replica(&ranked, &eligible, LeaderEpoch::new(epoch), !awaited.is_empty());
     let reference = best.or(ranked.first().copied());
-    let (best_epoch, best_offset) = reference.map_or(RecoveredLogs::EMPTY, ReplicaLog::last_record);
+    let (best_epoch, best_offset) = match reference.map_or(RecoveredLogs::EMPTY, ReplicaLog::last_record) {
+        (-1, offset @ 1..) => (logs.iter().map(|log| log.last_record().0).max().unwrap_or(-1), offset),
+        last_record => last_record,
+    };
     let latest_epoch = reference.and_then(|log| log.end.epoch).map_or(epoch, |it| it.get().max(epoch));
     let is_behind = best.is_none() && !awaited.is_empty();
     let mut recovered =

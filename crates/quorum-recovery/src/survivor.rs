@@ -82,6 +82,9 @@ impl ReplicaLog {
 
     /// Whether this log is ahead of `other`, and has all of its records.
     pub(crate) fn continues(&self, other: &Self) -> bool {
+        if self.end.epoch.is_none() || other.end.epoch.is_none() {
+            return self.end.offset > other.end.offset;
+        }
         let next = self.epochs.iter().find(|(epoch, _)| Some(*epoch) > other.end.epoch);
         let is_prefix = next.is_some_and(|(_, start)| *start >= other.end.offset);
         self.end > other.end && (self.end.epoch == other.end.epoch || is_prefix)

@@ -172,6 +172,32 @@ fn only_the_most_advanced_replica_can_be_elected() {
 }
 
 #[test]
+fn log_without_local_records_or_epochs_is_ranked_by_its_length() {
+    for (isr, emptied_at, best) in
+        [(&[1][..], 1_000, 1), (&[1, 2], 1_000, 1), (&[2], 1_000, 1), (&[1, 2], 50, 2)]
+    {
+        let node =
+            |id, end| TestNode::new(id).with_metadata(50, &cluster(isr)).with_log("orders-0", ORDERS, 5, end);
+        let nodes = [node(1, 1), node(2, 100)];
+        let segment = |base: i64| Path::new(DIR).join(format!("orders-0/{base:020}.log"));
+        nodes[0].1.remove_file(&segment(0)).expect("memory");
+        write_atomically(nodes[0].1.as_ref(), &segment(emptied_at), b"").expect("memory");
+        let (_, image) = plan(&nodes);
+        assert_eq!(
+            describe(&image, "orders", 0),
+            format!("replicas=1,2,3 isr={best} epoch=101005"),
+            "{isr:?}"
+        );
+        // The ranks of the logs that the brokers then report.
+        let partition =
+            image.topic("orders").and_then(|it| it.partition(PartitionIndex::new(0))).expect("exists");
+        let logs = partition.recovered_logs.as_ref().expect("it has no leader yet");
+        let complete = [(-1, emptied_at), (5, 100)].map(|end| logs.rank(end) >= logs.required());
+        assert_eq!(complete, [best == 1, best == 2], "{isr:?}");
+    }
+}
+
+#[test]
 fn stale_replica_does_not_replace_a_lost_isr() {
     check(&[3, 2], &[(1, 2, 10)], "replicas=1,2,3 isr=3 epoch=101005 offline");
     check(&[3, 2], &[(1, 5, 10)], "replicas=1,2,3 isr=3 epoch=101005 offline");

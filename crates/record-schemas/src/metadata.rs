@@ -45,6 +45,8 @@ impl RecoveredLogs {
         let is_deposed = self.best_epoch < end.0 && end.0 < self.latest_epoch;
         match end {
             (_, 0) => Self::EMPTY,
+            // Retention or tiering has emptied the local log, which they do only up to the high watermark.
+            (-1, offset) => (self.best_epoch, offset),
             _ if is_deposed && self.best_offset > 0 && !self.is_behind => (self.best_epoch, 0),
             _ => end,
         }

@@ -72,6 +72,8 @@ pub struct PartitionState {
     pub dirty_since: Option<Millis>,
     /// The time of the last file access. Idle files are closed.
     pub used_at: Option<Millis>,
+    /// The time at which this follower last discarded a fetch response because its disk is full.
+    pub discarded_at: Option<Millis>,
 }
 
 /// The parameters of a read from one partition.
@@ -293,6 +295,7 @@ impl PartitionState {
             is_syncing,
             dirty_since,
             used_at,
+            discarded_at: None,
         }
     }
 

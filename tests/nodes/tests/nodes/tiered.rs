@@ -43,6 +43,33 @@ const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING: i64 = -6;
 
+#[test]
+fn follower_on_a_full_disk_frees_the_segments_that_its_leader_has_deleted() {
+    run(async {
+        let configs = [CONFIGS[0], CONFIGS[1], ("file.delete.delay.ms", "100")];
+        let (cluster, client, second, _) = start_tiered(3, TIERED, &configs).await;
+        for offset in 0..30 {
+            assert_eq!(produce(&second, "t", -1, batch(&["a"], None)).await, Ok(offset));
+        }
+        let disk = cluster.disk(3);
+        let segments = || {
+            let files = disk.list(Path::new("/data/t-0")).expect("it exists");
+            files.iter().filter(|file| file.name.ends_with(".log")).count()
+        };
+        disk.set_capacity(Some(disk.used_bytes() + 20_000));
+        disk::write_atomically(disk, Path::new("/filler"), &[0; 19_000]).expect("it fits");
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        assert_eq!(produce(&second, "t", 1, batch(&["a"], None)).await, Ok(30));
+        wait_for_isr(&client, "t", "2 [2]").await;
+        assert!(segments() >= 10);
+        configure(&client, 2, "t", "local.retention.bytes", "250").await;
+        tokio::time::sleep(Duration::from_secs(15)).await;
+        assert!(segments() <= 3, "{} segments remain", segments());
+        disk.set_capacity(None);
+        cluster.stop_all().await;
+    });
+}
+
 /// Starts `nodes` nodes with a tiered topic on all but node 1. Also returns a client of node 1, a client of
 /// the leader (node 2) and the topic id.
 async fn start_tiered(

@@ -17,6 +17,7 @@ use crate::partitions::partition::{Partition, PartitionKey, PartitionState};
 use crate::partitions::plane::PlaneState;
 use crate::partitions::traffic::TrafficCounter;
 use crate::replication::fetchers::request::FetchPosition;
+use crate::replication::fetchers::throttle;
 
 /// The follow-up work after a response.
 #[derive(Default)]
@@ -132,10 +133,12 @@ fn process_partition(
             return PartitionOutcome::Failed;
         }
     }
+    let is_paused = throttle::is_paused(plane, &position.partition);
     let mut state = position.partition.write();
     if !is_current(&state, leader, position) {
         return PartitionOutcome::Applied;
     }
+    state.discarded_at = is_paused.then(|| plane.options.clock.now());
     let start = state.log.as_ref().map(log::Log::start_offset);
     let bytes = data.records.as_ref().map_or(0, |records| records.len());
     position.partition.traffic.add(TrafficCounter::ReplicationBytesIn, bytes);
@@ -201,7 +204,9 @@ fn truncate(state: &mut PartitionState, theirs: EpochEnd) -> Result<(), AppendEr
 
 fn append(plane: &PlaneState, state: &mut PartitionState, data: &PartitionData) -> Result<(), AppendError> {
     let Some(log) = &mut state.log else { return Ok(()) };
-    if let Some(records) = data.records.as_ref().filter(|records| !records.is_empty()) {
+    if let Some(records) =
+        data.records.as_ref().filter(|records| !records.is_empty() && state.discarded_at.is_none())
+    {
         let now = plane.options.clock.now();
         log.append_as_follower(records, plane.options.clock.wall())?;
         plane.dirs.space.record_append(state.dir, records.len());

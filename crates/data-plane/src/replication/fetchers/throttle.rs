@@ -2,7 +2,9 @@
 //!
 //! While a throttle is exceeded, its partitions are omitted from fetches. Replicas in the ISR are exempt,
 //! because the leader could not commit without them. When disk space is critical, only internal topics are
-//! fetched. While a checkpoint write is pending, no partition of that directory is fetched.
+//! replicated. The others are fetched now and then, to learn the leader's log start offset, which frees space. While a checkpoint write is pending, no partition of that directory is fetched.
+
+use std::time::Duration;
 
 use log::checkpoint::PER_LOG_CHECKPOINTS;
 use model::{Millis, is_internal_topic};
@@ -15,6 +17,9 @@ use crate::replication::fetchers::request::FetchPosition;
 use crate::storage::checkpoints::PENDING_RETRY;
 use crate::storage::disk_space::{self, SpaceLevel};
 use crate::throttle::Throttles;
+
+/// The interval between the fetches of a paused replica. Each wastes up to `replica.fetch.max.bytes`.
+const PAUSED_FETCH_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The time until which each throttle is exceeded, if it is.
 #[derive(Clone, Copy)]
@@ -53,14 +58,20 @@ fn checkpoint_delay(plane: &PlaneState, partition: &Partition) -> Option<Millis>
     waits.then(|| plane.options.clock.now().after(PENDING_RETRY))
 }
 
-/// Delays a replica while its disk space is critical. Internal topics are exempt.
+/// Delays a paused replica between the fetches whose records it discards.
 fn disk_space_delay(plane: &PlaneState, partition: &Partition) -> Option<Millis> {
+    let discarded_at = is_paused(plane, partition).then(|| partition.peek().discarded_at)??;
+    let now = plane.options.clock.now();
+    (now.since(discarded_at) < PAUSED_FETCH_INTERVAL).then(|| now.after(disk_space::INTERVAL))
+}
+
+/// Whether a replica must not append, because its disk space is critical. Internal topics are exempt.
+pub(super) fn is_paused(plane: &PlaneState, partition: &Partition) -> bool {
     let space = &plane.dirs.space;
     // Fast path: this runs for every partition, and disks normally have space.
-    let is_critical =
-        space.is_any_at(SpaceLevel::Critical) && space.level(partition.peek().dir) == SpaceLevel::Critical;
-    let waits = is_critical && !is_internal_topic(partition.name.topic.as_str());
-    waits.then(|| plane.options.clock.now().after(disk_space::INTERVAL))
+    space.is_any_at(SpaceLevel::Critical)
+        && space.level(partition.peek().dir) == SpaceLevel::Critical
+        && !is_internal_topic(partition.name.topic.as_str())
 }
 
 /// Charges the fetched bytes to the throttles.
