@@ -146,6 +146,8 @@ pub enum LostTails {
     Only(BTreeSet<TopicIdPartition>),
     /// The shutdown was unclean.
     All,
+    /// The same, and these logs may be old copies.
+    WithOutdated(BTreeSet<TopicIdPartition>),
 }
 
 /// Removes a broker's previous incarnation from its partitions, when the broker registers again or is
@@ -162,19 +164,24 @@ pub fn remove_incarnation(
     let lost_tails = if is_unproven { &LostTails::All } else { lost_tails };
     let has_lost_tail = |partition_id: &TopicIdPartition| match lost_tails {
         LostTails::Only(damaged) => damaged.contains(partition_id),
-        LostTails::All => true,
+        LostTails::All | LostTails::WithOutdated(_) => true,
     };
+    let outdated =
+        if let LostTails::WithOutdated(outdated) = lost_tails { outdated } else { &BTreeSet::new() };
     let is_intact = matches!(lost_tails, LostTails::Only(damaged) if damaged.is_empty());
     let eligible = if is_intact { Vec::new() } else { view.eligible_on(node) };
     let with_log = view.in_sync_on(node).into_iter().chain(eligible.into_iter().filter(has_lost_tail));
-    let (damaged, intact): (Vec<_>, Vec<_>) =
-        with_log.filter(|partition_id| !missing.contains(partition_id)).partition(has_lost_tail);
+    let (damaged, intact): (Vec<_>, Vec<_>) = with_log
+        .filter(|partition_id| !missing.contains(partition_id) && !outdated.contains(partition_id))
+        .partition(has_lost_tail);
     update_partitions(view, BrokerEvent::Deactivated(node), intact, records);
     let first_damaged = records.len();
     update_partitions(view, BrokerEvent::LostData(node, DataLoss::Tail), damaged, records);
+    let outdated = outdated.difference(missing).copied();
+    update_partitions(view, BrokerEvent::LostData(node, DataLoss::Outdated), outdated, records);
     let cause = match lost_tails {
         LostTails::Only(_) => ChangeCause::LogDamaged,
-        LostTails::All => ChangeCause::UncleanRestart,
+        LostTails::All | LostTails::WithOutdated(_) => ChangeCause::UncleanRestart,
     };
     set_cause(&mut records[first_damaged..], cause, Some(node));
     let first_missing = records.len();

@@ -322,6 +322,13 @@ impl MetadataApplier {
                 let is_elsewhere = assigned_dir.is_some_and(|dir| !dir.is_reserved() && dir != own_dir);
                 if let Some(log) = loaded.log.as_mut().ok().filter(|_| is_elsewhere) {
                     log.set_aside_when_truncated();
+                    if assigned_dir.is_some_and(|dir| !self.plane.dirs.contains(dir)) {
+                        tracing::warn!(
+                            partition = %name, log = %log.dir().display(),
+                            "the log directory that last held this replica is missing, and another one has a log of it; \
+                             unless you moved that log, it is an old copy: check the mounts and log.dirs"
+                        );
+                    }
                 }
                 loaded.dir
             }

@@ -245,7 +245,10 @@ fn report(kind: ElectionType, elections: &Elections, arguments: &Arguments) -> C
         ErrorCode::PreferredLeaderNotAvailable => {
             "the preferred replica is down or not in the ISR; start its broker, and retry when it has caught up"
         }
-        ErrorCode::EligibleLeadersNotAvailable => "no replica is available; start a broker that has one",
+        ErrorCode::EligibleLeadersNotAvailable => {
+            "no replica is available; start a broker that has one. If the log directories of all replicas are lost for \
+             good, set unclean.leader.election.enable=true on the topic until its partitions have leaders"
+        }
         code => return Err(response_error(&action, code, None)),
     };
     Err(Failure::rejected(format!("cannot {action}: {cause}")))

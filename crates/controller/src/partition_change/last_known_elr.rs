@@ -17,6 +17,8 @@ use super::PartitionChangeBuilder;
 pub enum DataLoss {
     /// Unflushed records may be lost, because the broker cannot prove a clean shutdown.
     Tail,
+    /// The log may be an old copy, such as one from a backup, so any number of records may be lost.
+    Outdated,
     /// The replica's directory was lost, and the broker did not report a copy in the new one.
     Directory,
     /// The log is missing, so the replica starts empty.
@@ -49,6 +51,16 @@ impl PartitionChangeBuilder<'_> {
                 lagging.retain(|other| !candidates.contains(other));
                 candidates.extend(lagging.into_iter().chain([node]));
             }
+        }
+        if loss == DataLoss::Outdated {
+            // It may have the best log or the worst. Without another candidate, the election waits for all replicas.
+            if candidates.first() == Some(&node) && self.replicas.len() > 1 {
+                candidates.rotate_left(1);
+                if candidates == [node] {
+                    candidates.clear();
+                }
+            }
+            return candidates;
         }
         // Drop the empty replica unless it is the only candidate, since an empty log is better than an
         // offline partition.

@@ -188,12 +188,21 @@ fn lost_tails(
         damaged.extend(view.image.topic(topic).map(|topic| (topic.id, index)));
     });
     let previous_epoch = reported_epoch.map_or(request.previous_broker_epoch, BrokerEpoch::get);
-    let is_clean = existing.is_none_or(|registered| registered.epoch.get() == previous_epoch);
-    if is_clean || Mutant::CleanShutdownClaimed.is_planted() {
-        LostTails::Only(damaged)
-    } else {
-        LostTails::All
-    }
+    let unclean = existing.filter(|registered| registered.epoch.get() != previous_epoch);
+    let Some(registered) = unclean.filter(|_| !Mutant::CleanShutdownClaimed.is_planted()) else {
+        return LostTails::Only(damaged);
+    };
+    // The marker of an earlier run shows a backup. A log outside its directory may be on a disk that was unmounted.
+    let is_restored = (0..registered.epoch.get()).contains(&previous_epoch);
+    let is_elsewhere =
+        |dir: DirectoryId| !dir.is_reserved() && !request.log_dirs.contains(&to_wire_uuid(dir));
+    let mut outdated = BTreeSet::new();
+    inventory::read(request, |topic, index| {
+        let Some(topic) = view.image.topic(topic) else { return };
+        let directory = topic.partition(index).and_then(|partition| partition.directory(registered.id));
+        outdated.extend(directory.filter(|dir| is_restored || is_elsewhere(*dir)).map(|_| (topic.id, index)));
+    });
+    LostTails::WithOutdated(outdated)
 }
 
 /// Returns the replicas whose logs the broker will have to recreate. Empty if the request has no log

@@ -60,9 +60,15 @@ fn check_offline(node: &NodeObservation, report: &mut HealthReport) {
         report.error(
             (Check::Records, "replicas-offline"),
             &[node.id],
-            format!("broker {} cannot open {}: {}", node.id, text::count(names.len(), "log"), text::some_of(&names)),
-            "if a log directory is missing, mount its disk or put it back in log.dirs; docs/production.md covers a disk \
-             that is lost for good. Otherwise repair the cause in the broker's log. Then restart the broker",
+            format!(
+                "broker {} cannot open {}: {}",
+                node.id,
+                text::count(names.len(), "log"),
+                text::some_of(&names)
+            ),
+            "if a log directory is missing, mount its disk or put it back in log.dirs; otherwise repair the \
+             cause in the broker's log. Then restart the broker. Only if the disk is lost for good, set \
+             unclean.leader.election.enable=true on each topic that stays offline, until it has leaders",
         );
     }
 }

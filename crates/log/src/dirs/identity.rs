@@ -50,7 +50,7 @@ pub struct NodeIdentity {
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// The directory has no `meta.properties`.
-    #[error("{} is missing: the directory is not formatted, or its disk is not mounted; mount it or correct the path, or if it is new, run `kastle storage format -t CLUSTER-ID -c FILE` (`kastle storage random-uuid` prints a new id)", .0.display())]
+    #[error("{} is missing: the directory is not formatted, or its disk is not mounted; mount it or correct the path, or if it is new, run `kastle storage format -t CLUSTER-ID -c FILE --ignore-formatted` with the cluster.id of the other directories (for a new cluster, `kastle storage random-uuid` prints one)", .0.display())]
     Unformatted(PathBuf),
     /// The file cannot be read or parsed.
     #[error("cannot read {}: {reason}; it is written by `kastle storage format` and must contain version, \

@@ -190,7 +190,14 @@ fn choose_voters(arguments: &Arguments, config: &NodeConfig) -> CommandResult<In
             "--standalone is for controllers; omit it, or add controller to process.roles",
         ));
     }
-    if !has_initial_voters && !arguments.no_initial_controllers && is_dynamic && config.roles.is_controller()
+    // Adding a log directory does not concern the quorum.
+    let keeps_metadata = arguments.ignore_formatted
+        && matches!(MetaProperties::read(&RealDisk, &config.metadata_log_dir), Ok(Some(_)));
+    if !has_initial_voters
+        && !arguments.no_initial_controllers
+        && !keeps_metadata
+        && is_dynamic
+        && config.roles.is_controller()
     {
         return Err(format_error(
             "controller.quorum.voters is not set on this controller; specify one of --standalone, \

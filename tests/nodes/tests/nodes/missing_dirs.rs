@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use disk::Disk;
+use disk::{Disk, MemDisk};
 
 use crate::support::records::{
     batch, configure, create_on, fetch, leader, leader_and_isr, produce, wait_for_isr,
@@ -14,6 +14,7 @@ use crate::support::{Cluster, format_dir, run};
 const BOTH: &str = "log.dirs=/data,/b\ncordoned.log.dirs=/data";
 const REMOVED: &str = "log.dirs=/data";
 const MISTYPED: &str = "log.dirs=/data,/typo";
+const MISTYPED_B: &str = "log.dirs=/data,/typo\ncordoned.log.dirs=/data";
 const ALL_NEW: &str = "log.dirs=/typo";
 
 /// Starts the controller 1 and the brokers 2 and 3, and writes record `a` to `t`.
@@ -42,6 +43,16 @@ async fn boot(cluster: &mut Cluster, id: i32, lines: &'static str) {
     cluster.boot(id).await;
     cluster.ready(id).await;
     tokio::time::sleep(Duration::from_secs(2)).await;
+}
+
+/// Replaces the directory `dir` with the one in `backup`.
+fn restore(disk: &MemDisk, backup: &MemDisk, dir: &str) {
+    disk.remove_dir_all(Path::new(dir)).expect("it exists");
+    for (path, len) in backup.files().into_iter().filter(|(path, _)| path.starts_with(dir)) {
+        disk.create_dir_all(path.parent().expect("a directory")).expect("no fault");
+        let bytes = disk::read_file(backup, &path, len).expect("no fault");
+        disk::write_atomically(disk, &path, &bytes).expect("no fault");
+    }
 }
 
 async fn check_offline(cluster: &Cluster) {
@@ -172,13 +183,7 @@ fn a_directory_from_an_older_backup_does_not_lead_over_a_complete_replica() {
         assert_eq!(produce(&cluster.client(3).await, "t", -1, batch(&["b"], None)).await, Ok(1));
         cluster.stop(2).await;
         cluster.stop(3).await;
-        let disk = cluster.disk(2);
-        disk.remove_dir_all(Path::new("/b")).expect("it exists");
-        for (path, len) in backup.files().into_iter().filter(|(path, _)| path.starts_with("/b")) {
-            disk.create_dir_all(path.parent().expect("a directory")).expect("no fault");
-            let bytes = disk::read_file(&backup, &path, len).expect("no fault");
-            disk::write_atomically(disk, &path, &bytes).expect("no fault");
-        }
+        restore(cluster.disk(2), &backup, "/b");
         let restored_first = "log.dirs=/b,/data\nmetadata.log.dir=/data";
         boot(&mut cluster, 2, restored_first).await;
         check_offline(&cluster).await;
@@ -186,4 +191,39 @@ fn a_directory_from_an_older_backup_does_not_lead_over_a_complete_replica() {
         assert_eq!(records(&cluster).await, "@0 a @1 b hw=2");
         cluster.stop_all().await;
     });
+}
+
+/// With a min ISR of 1, only broker 2 is known to have all records when it stops last.
+#[test]
+fn the_last_leader_waits_for_the_other_replicas_if_it_returns_with_an_old_log() {
+    // The directories of its last run, those that are then restored from a backup, and whether it is killed.
+    let cases: [(_, &[&str], _); 4] = [
+        (BOTH, &["/data", "/b"], false),
+        (BOTH, &["/b"], false),
+        (BOTH, &["/b"], true),
+        (MISTYPED_B, &[], false),
+    ];
+    for (last_run, restored, is_killed) in cases {
+        run(async {
+            let mut cluster = start(&[2, 3]).await;
+            cluster.stop(2).await;
+            let backup = cluster.disk(2).deep_copy();
+            boot(&mut cluster, 2, last_run).await;
+            wait_for_isr(&cluster.client(1).await, "t", "3 [2, 3]").await;
+            assert_eq!(produce(&cluster.client(3).await, "t", -1, batch(&["b"], None)).await, Ok(1));
+            cluster.stop(3).await;
+            wait_for_isr(&cluster.client(1).await, "t", "2 [2]").await;
+            match is_killed {
+                true => cluster.kill_for_restart(2),
+                false => cluster.stop(2).await,
+            }
+            restored.iter().for_each(|dir| restore(cluster.disk(2), &backup, dir));
+            boot(&mut cluster, 2, BOTH).await;
+            tokio::time::sleep(Duration::from_secs(20)).await;
+            check_offline(&cluster).await;
+            boot(&mut cluster, 3, BOTH).await;
+            assert_eq!(records(&cluster).await, "@0 a @1 b hw=2", "{last_run} {restored:?} {is_killed}");
+            cluster.stop_all().await;
+        });
+    }
 }

@@ -84,21 +84,25 @@ impl NodeStartup {
             match take_marker(self.options.disk.as_ref(), &dir) {
                 Ok(found) => {
                     markers.clean &= found.is_some();
-                    epochs.push(found.flatten());
+                    let (disk, boot) = (self.options.disk.clone(), self.options.boot.clone());
+                    epochs.push(
+                        found.unwrap_or_else(|| RunningMarker::new(disk, vec![dir], boot).last_epoch()),
+                    );
                 }
                 Err(source) => self.exclude_dir(&dir, StartError::Marker { dir: dir.clone(), source })?,
             }
         }
-        // A directory with another epoch missed a run, or was restored from a backup, so its logs may lack records.
-        epochs.dedup();
-        if let [epoch] = epochs[..] {
-            markers.epoch = epoch;
-        }
         let (disk, dirs) = (self.options.disk.clone(), self.config.log_dirs.clone());
         self.running = RunningMarker::new(disk, dirs, self.options.boot.clone());
-        if !markers.clean {
-            markers.epoch = self.running.last_epoch();
-        }
+        let (oldest, newest) = (epochs.iter().flatten().min(), epochs.iter().flatten().max());
+        markers.epoch = if oldest < newest {
+            // A directory missed a run, or is from a backup. Its epoch tells the controller so.
+            oldest.copied()
+        } else if markers.clean {
+            epochs.iter().min().copied().flatten()
+        } else {
+            self.running.last_epoch()
+        };
         Ok(markers)
     }
 
