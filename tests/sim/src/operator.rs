@@ -45,8 +45,8 @@ const CONVERGE_TIMEOUT: Duration = Duration::from_secs(120);
 const WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time after which the operator looks for the cause of a read that does not end.
 const READ_TIMEOUT: Duration = Duration::from_secs(8);
-/// Time limit for reporting a divergence: above the longest backoff of uploads, 30 s.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(40);
+/// Time limit for uploads to resume, and for reporting a divergence: above the longest backoff of uploads, 30 s.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(40);
 /// Interval for restarting nodes that have exited.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -143,6 +143,7 @@ impl<'a> Operator<'a> {
             }
         }
         self.await_reports().await;
+        self.await_uploads().await?;
         self.verify().await
     }
 
@@ -196,7 +197,7 @@ impl<'a> Operator<'a> {
             )
             .await;
         }
-        let deadline = Instant::now() + REPORT_TIMEOUT;
+        let deadline = Instant::now() + RESUME_TIMEOUT;
         while !self.copies.unreported().is_empty() && Instant::now() < deadline {
             sleep(RETRY_INTERVAL).await;
             self.collect_reports();

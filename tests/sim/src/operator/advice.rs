@@ -10,10 +10,14 @@ use log::dirs::log_dir::DirName;
 use model::{NodeId, Offset, TopicPartition};
 use server::StallCause;
 use tiering::names::ObjectName;
+use tokio::time::{Instant, sleep};
 
 use super::elections::UNCLEAN;
-use super::{Operator, Step, inventory};
+use super::{Operator, RESUME_TIMEOUT, RETRY_INTERVAL, Step, inventory};
 use crate::remote_storage;
+
+/// Following the advice of one error may lead to another.
+const ADVICE_ATTEMPTS: u32 = 2;
 
 impl Operator<'_> {
     /// If `node` refused to start with two logs of a partition, renames the one with the earlier leader epoch.
@@ -68,10 +72,26 @@ impl Operator<'_> {
         Ok(())
     }
 
+    /// Waits until no upload is stalled, which shows that the advice works.
+    pub(super) async fn await_uploads(&mut self) -> Step {
+        for _ in 0..ADVICE_ATTEMPTS {
+            if self.resolve_stalls().await.is_empty() {
+                return Ok(());
+            }
+            let deadline = Instant::now() + RESUME_TIMEOUT;
+            while !remote_storage::stalls(&self.cluster).is_empty() && Instant::now() < deadline {
+                sleep(RETRY_INTERVAL).await;
+            }
+        }
+        let stalls = self.resolve_stalls().await;
+        if stalls.is_empty() { Ok(()) } else { Err(format!("uploads stay stalled: {stalls:?}")) }
+    }
+
     /// Resolves the stalled uploads that a restore causes, and returns the reasons of all stalls.
     pub(super) async fn resolve_stalls(&mut self) -> Vec<String> {
         let stalls = remote_storage::stalls(&self.cluster);
-        for stall in stalls.iter().filter(|_| self.restored_at.is_some()).collect::<Vec<_>>() {
+        let was_restored = self.restored_at.is_some();
+        for stall in stalls.iter().filter(|_| was_restored) {
             match stall.cause {
                 StallCause::Fenced => self.remove_manifests(&stall.partition, stall.epoch).await,
                 StallCause::Gap(_) => {}
