@@ -306,6 +306,7 @@ pub fn operator_minimums(seeds: u64) -> MinimumCoverage {
         (Event::ConfigChanged, 0.2),
         (Event::MinIsrChangedOffline, 0.03),
         (Event::StartRefused, 0.1),
+        (Event::MetadataAwaited, 0.1),
         (Event::AdviceFollowed, 0.03),
         (Event::RecoveredWithCopies, 0.03),
         (Event::RecordSacrificed, 5.0),

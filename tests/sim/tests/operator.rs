@@ -15,10 +15,9 @@ fn effects(action: OperatorAction) -> &'static [Event] {
         OperatorAction::TopicConfigs => &[Event::ConfigChanged],
         OperatorAction::MinIsr => &[Event::MinIsrChangedOffline],
         OperatorAction::UncleanElection => &[Event::RecordSacrificed, Event::Truncation],
-        OperatorAction::DiskAdded | OperatorAction::DisksReordered | OperatorAction::MetadataOmitted => {
-            &[Event::StartRefused]
-        }
+        OperatorAction::DiskAdded | OperatorAction::DisksReordered => &[Event::StartRefused],
         OperatorAction::DiskOmitted | OperatorAction::DiskRemoved => &[Event::AdviceFollowed],
+        OperatorAction::MetadataOmitted => &[Event::MetadataAwaited],
         OperatorAction::NodeRestored => &[Event::RecordSacrificed],
         OperatorAction::ClusterRestored => &[Event::RecordDisplaced, Event::AdviceFollowed],
         OperatorAction::MachinesLost => &[Event::RecoveredWithCopies],

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use checker::coverage::Event;
 use model::NodeId;
 
 use super::Operator;
@@ -108,7 +109,8 @@ impl Operator<'_> {
             return;
         }
         self.pause(3_000, 8_000).await;
-        self.count_refusals(&wrong);
+        let refusals = wrong.iter().filter_map(|node| cluster.machine(*node).exit_error());
+        self.coverage.count_many(Event::StartRefused, refusals.count() as u64);
         self.stop(&wrong).await;
         self.edit(&wrong, |layout| layout.metadata_dir = Some(DATA_DIR.to_owned()));
         self.start(&wrong).await;

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use checker::coverage::Event;
 use model::NodeId;
 
 use super::Operator;
@@ -74,11 +73,6 @@ impl Operator<'_> {
 
     pub(super) fn is_available(&self, node: NodeId) -> bool {
         self.cluster.machine(node).is_serving() && self.is_fenced(node) == Some(false)
-    }
-
-    pub(super) fn count_refusals(&mut self, nodes: &[NodeId]) {
-        let refusals = nodes.iter().filter_map(|node| self.cluster.machine(*node).exit_error());
-        self.coverage.count_many(Event::StartRefused, refusals.count() as u64);
     }
 
     /// Restarts one node or all, which changes the leader epochs.

@@ -144,7 +144,8 @@ impl Operator<'_> {
         self.cluster.write_initial_voters();
         self.start(&nodes).await;
         self.pause(4_000, 8_000).await;
-        self.count_refusals(&nodes);
+        let waiting = self.cluster.machines.values().filter(|machine| !machine.is_serving());
+        self.coverage.count_many(Event::MetadataAwaited, waiting.count() as u64);
         self.stop(&nodes).await;
         self.remove_metadata_logs();
     }

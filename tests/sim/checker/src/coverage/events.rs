@@ -101,6 +101,8 @@ events! {
     MinIsrChangedOffline = "min ISR changes while offline",
     /// A node refused to start with the operator's directories.
     StartRefused = "refused starts",
+    /// A node did not serve while no node had a metadata log.
+    MetadataAwaited = "waits for a metadata log",
     /// The operator followed the advice of an error.
     AdviceFollowed = "errors whose advice was followed",
     /// The quorum was recovered with copies of lost disks among the sources.
