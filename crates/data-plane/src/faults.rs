@@ -30,6 +30,8 @@ pub enum FaultKind {
     RemoteUnreadable,
     /// Remote segments diverge from the leader's log.
     RemoteDiverged,
+    /// The log continues remote segments, but the topic has no `remote.storage.enable`, as after a quorum recovery.
+    TieringUnset,
 }
 
 /// A fault of one replica.
@@ -116,6 +118,9 @@ fn faults(state: &PartitionState) -> Vec<(FaultKind, String, Option<Offset>)> {
     }
     if let Some((_, error)) = known.shard_error.as_ref().filter(|(epoch, _)| state.is_leader_in(*epoch)) {
         found.push((FaultKind::ShardNotLoaded, error.clone(), None));
+    }
+    if known.is_tiering_unset && !state.settings.topic.remote.is_enabled {
+        found.push((FaultKind::TieringUnset, format!("it starts at offset {}", offsets.start), None));
     }
     let Some(loaded) = state.loaded_manifest() else { return found };
     for fault in known.remote.values().filter(|fault| remote::is_served(state, &fault.segment)) {

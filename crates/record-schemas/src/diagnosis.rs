@@ -74,6 +74,8 @@ pub mod fault_kind {
     pub const REMOTE_UNREADABLE: i8 = 4;
     /// Remote segments are not served, because they diverge from the leader's log.
     pub const REMOTE_DIVERGED: i8 = 5;
+    /// The log continues remote segments, but the topic has lost `remote.storage.enable`.
+    pub const TIERING_UNSET: i8 = 6;
 }
 
 impl DiagnosisRequest {

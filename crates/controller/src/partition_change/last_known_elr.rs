@@ -53,12 +53,9 @@ impl PartitionChangeBuilder<'_> {
             }
         }
         if loss == DataLoss::Outdated {
-            // It may have the best log or the worst. Without another candidate, the election waits for all replicas.
+            // It may have the best log or the worst. Without a candidate, the election waits for all replicas.
             if candidates.first() == Some(&node) && self.replicas.len() > 1 {
-                candidates.rotate_left(1);
-                if candidates == [node] {
-                    candidates.clear();
-                }
+                candidates.clear();
             }
             return candidates;
         }

@@ -192,10 +192,13 @@ fn lost_tails(
     let Some(registered) = unclean.filter(|_| !Mutant::CleanShutdownClaimed.is_planted()) else {
         return LostTails::Only(damaged);
     };
-    // The marker of an earlier run shows a backup. A log outside its directory may be on a disk that was unmounted.
+    // The marker of an earlier run shows a backup. A disk that was unmounted has missed a run: its directory is not in
+    // the previous registration, or its log has since been assigned to a directory that is now missing.
     let is_restored = (0..registered.epoch.get()).contains(&previous_epoch);
-    let is_elsewhere =
-        |dir: DirectoryId| !dir.is_reserved() && !request.log_dirs.contains(&to_wire_uuid(dir));
+    let is_elsewhere = |dir: DirectoryId| {
+        !(registered.has_online_dir(dir)
+            && (dir.is_reserved() || request.log_dirs.contains(&to_wire_uuid(dir))))
+    };
     let mut outdated = BTreeSet::new();
     inventory::read(request, |topic, index| {
         let Some(topic) = view.image.topic(topic) else { return };

@@ -7,7 +7,8 @@ use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
-use log::LogError;
+use log::{Log, LogError};
+use metadata::ConfigResource;
 use model::{Millis, Offset};
 use records::batch::Batches;
 use replica::ReplicaRole;
@@ -26,6 +27,7 @@ pub(super) fn validate(plane: &PlaneState, deadline: Millis) {
     let clock = &plane.options.clock;
     let (mut queue, mut unread) = (VecDeque::new(), Vec::new());
     for partition in plane.partitions() {
+        check_tiering_config(plane, &partition);
         let known = partition.peek().faults.corruption.as_ref().map(|it| it.offset);
         if let Some(offset) = known {
             let corruption = step(&partition, offset, clock.now()).err();
@@ -58,6 +60,17 @@ pub(super) fn validate(plane: &PlaneState, deadline: Millis) {
             }
         }
     }
+}
+
+/// Only a tiered log records the batch before its start. Disabling tiering sets the config to `false`.
+fn check_tiering_config(plane: &PlaneState, partition: &Partition) {
+    let (metadata, topic) =
+        (plane.options.published.get(), ConfigResource::topic(partition.name.topic.as_str()));
+    let is_set = metadata.image.configs(&topic).is_some_and(|it| it.contains_key("remote.storage.enable"));
+    let mut state = partition.peek();
+    let was_tiered = |log: &Log| log.start_offset() > Offset::ZERO && log.last_deleted_batch().is_some();
+    state.faults.is_tiering_unset =
+        !is_set && !state.remote.is_disabled() && state.log.as_ref().is_some_and(was_tiered);
 }
 
 /// Splits a log at the positions of its readers.

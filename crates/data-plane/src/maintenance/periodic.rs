@@ -18,6 +18,7 @@ use crate::partitions::partition::{Partition, PartitionState};
 use crate::partitions::plane::PlaneState;
 use crate::partitions::{checkpoint, durability};
 use crate::storage::checkpoints::PENDING_RETRY;
+use crate::storage::disk_space::SpaceLevel;
 use crate::storage::open::log_rebuilt_files;
 
 /// Interval of the checks for overdue syncs (`flush.ms`) and due deletions.
@@ -196,7 +197,8 @@ fn apply_retention_to(plane: &PlaneState, partition: &Partition, wall: model::Ti
     let retained = if state.settings.topic.remote.is_enabled {
         local::retain(&mut state, wall)
     } else {
-        apply_untiered_retention(&mut state, wall)
+        let is_paused = plane.dirs.space.level(state.dir) == SpaceLevel::Critical;
+        apply_untiered_retention(&mut state, wall, is_paused)
     };
     let Some(log) = &mut state.log else { return };
     match retained.and_then(|segments| Ok(segments + log.delete_segments_below_start()?)) {
@@ -212,13 +214,17 @@ fn apply_retention_to(plane: &PlaneState, partition: &Partition, wall: model::Ti
     plane.schedule_deletes(&mut state);
 }
 
-/// Applies retention on a leader. Followers learn the new log start offset from their next fetch.
-fn apply_untiered_retention(state: &mut PartitionState, wall: model::Timestamp) -> Result<usize, LogError> {
-    match (state.settings.retention(), state.as_leader()) {
-        (Some(retention), Ok((log, leader))) => {
-            let committed = leader.high_watermark();
-            log.delete_old_segments(&retention, wall, committed)
-        }
+/// Applies retention on a leader. Followers learn the new log start offset from their next fetch. One that a full
+/// disk has paused does not wait for its leader's next check.
+fn apply_untiered_retention(
+    state: &mut PartitionState,
+    wall: model::Timestamp,
+    is_paused: bool,
+) -> Result<usize, LogError> {
+    let applies = state.as_leader().is_ok() || is_paused;
+    let committed = state.replica.high_watermark();
+    match (state.settings.retention().filter(|_| applies), &mut state.log) {
+        (Some(retention), Some(log)) => log.delete_old_segments(&retention, wall, committed),
         _ => Ok(0),
     }
 }

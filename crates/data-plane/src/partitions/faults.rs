@@ -28,6 +28,8 @@ pub struct FaultState {
     pub shard_error: Option<(LeaderEpoch, String)>,
     /// The unreadable remote segments, by base offset.
     pub remote: BTreeMap<Offset, RemoteFault>,
+    /// Whether the records before the log were deleted as a tiered topic's, although the topic has no such config.
+    pub is_tiering_unset: bool,
     /// The last distinct offsets from which consumers fetched records, oldest first.
     fetches: [Offset; FETCHES_MAX],
 }

@@ -16,7 +16,7 @@ const DETAILED_MAX: usize = 10;
 const REST_FIX: &str = "fix the problems above, and check again";
 
 /// The code and the description of each kind of fault.
-const FAULTS: [(i8, &str, &str); 5] = [
+const FAULTS: [(i8, &str, &str); 6] = [
     (fault_kind::CORRUPT, "log-corrupt", "is corrupt"),
     (
         fault_kind::SHARD_NOT_LOADED,
@@ -29,6 +29,11 @@ const FAULTS: [(i8, &str, &str); 5] = [
         fault_kind::REMOTE_DIVERGED,
         "remote-segments-diverged",
         "has remote segments that are not served, because they diverge from its log",
+    ),
+    (
+        fault_kind::TIERING_UNSET,
+        "tiering-config-lost",
+        "hides its remote records, because its topic is no longer tiered",
     ),
 ];
 
@@ -114,6 +119,10 @@ fn fault_fix(cluster: &ClusterObservation, id: i32, fault: &ReplicaFault) -> Str
         (fault_kind::REMOTE_DIVERGED, _) => {
             "if you need those records, copy the segments out of the remote storage before retention deletes them".to_owned()
         }
+        (fault_kind::TIERING_UNSET, _) => format!(
+            "set the topic's retention.ms and retention.bytes again, and then run `kastle topics alter {topic} --set \
+             remote.storage.enable=true`. If you disabled tiering on purpose, set it to false"
+        ),
         (_, Some(other)) => format!(
             "broker {other} has another in-sync copy. Stop broker {id}, run `mv {path} {path}.{}-stray` on its machine, \
              and start it: it copies the partition again, and retains the old log",

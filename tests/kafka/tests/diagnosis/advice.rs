@@ -193,15 +193,17 @@ fn a_hanging_transaction_is_aborted_and_a_running_one_is_no_problem() -> Result<
     operator.await_records("orders", 7)
 }
 
-#[test]
-fn a_remote_segment_is_a_problem_until_it_is_restored() -> Result<()> {
-    let store = tempfile::tempdir()?;
+fn tiered_cluster(store: &Path) -> Result<Operator> {
     let spec = steady_cluster()
         .with("remote.log.storage.system.enable=true")
-        .with(&format!("remote.log.storage.location={}", store.path().display()))
+        .with(&format!("remote.log.storage.location={}", store.display()))
         .with("remote.log.manager.task.interval.ms=200")
         .with("log.retention.check.interval.ms=200");
-    let operator = Operator::start(1, spec)?;
+    Operator::start(1, spec)
+}
+
+/// Creates the tiered topic `archive`, with ten records that are only in the remote storage.
+fn create_archive(operator: &Operator) -> Result<()> {
     operator.run(
         "topics create archive -c remote.storage.enable=true -c local.retention.ms=100 -c retention.ms=-1",
     )?;
@@ -210,7 +212,34 @@ fn a_remote_segment_is_a_problem_until_it_is_restored() -> Result<()> {
         let offsets = operator.run("topics offsets archive")?;
         ensure!(offsets.split_whitespace().rev().take(3).all(|it| it == "10"), "{offsets}");
         Ok(())
-    })?;
+    })
+}
+
+#[test]
+fn a_tiered_topic_whose_configs_a_recovery_lost_is_a_problem_until_they_are_set() -> Result<()> {
+    let store = tempfile::tempdir()?;
+    let mut operator = tiered_cluster(store.path())?;
+    let (log, backup) =
+        (operator.cluster.data_dir(1).join("__cluster_metadata-0"), store.path().join("backup"));
+    ensure!(Command::new("cp").arg("-a").args([&log, &backup]).status()?.success());
+    create_archive(&operator)?;
+    let node = operator.cluster.node(1);
+    node.stop()?;
+    fs::remove_dir_all(&log)?;
+    fs::rename(&backup, &log)?;
+    cluster::run(&["quorum", "recover", "--yes", "--config", &node.config().to_string_lossy()])?;
+    node.start()?;
+
+    operator.follow(&operator.await_fix("tiering-config-lost", "archive-0")?)?;
+    operator.await_only(&[])?;
+    operator.await_records("archive", 10)
+}
+
+#[test]
+fn a_remote_segment_is_a_problem_until_it_is_restored() -> Result<()> {
+    let store = tempfile::tempdir()?;
+    let operator = tiered_cluster(store.path())?;
+    create_archive(&operator)?;
     let segment = find(store.path(), "segment")?.remove(0);
     let intact = fs::read(&segment)?;
 

@@ -227,3 +227,24 @@ fn the_last_leader_waits_for_the_other_replicas_if_it_returns_with_an_old_log() 
         });
     }
 }
+
+#[test]
+fn a_stale_replica_does_not_lead_after_all_brokers_ran_with_wrong_directories() {
+    for order in [[2, 3], [3, 2]] {
+        run(async {
+            let mut cluster = start(&[2, 3]).await;
+            cluster.stop(3).await;
+            assert_eq!(produce(&cluster.client(2).await, "t", -1, batch(&["b"], None)).await, Ok(1));
+            cluster.stop(2).await;
+            for id in order {
+                boot(&mut cluster, id, ALL_NEW).await;
+            }
+            restart(&mut cluster, 3, BOTH).await;
+            tokio::time::sleep(Duration::from_secs(20)).await;
+            check_offline(&cluster).await;
+            restart(&mut cluster, 2, BOTH).await;
+            assert_eq!(records(&cluster).await, "@0 a @1 b hw=2", "{order:?}");
+            cluster.stop_all().await;
+        });
+    }
+}

@@ -60,6 +60,7 @@ fn follower_on_a_full_disk_frees_the_segments_that_its_leader_has_deleted() {
         disk::write_atomically(disk, Path::new("/filler"), &[0; 19_000]).expect("it fits");
         tokio::time::sleep(Duration::from_secs(5)).await;
         assert_eq!(produce(&second, "t", 1, batch(&["a"], None)).await, Ok(30));
+        tokio::time::sleep(Duration::from_secs(45)).await;
         wait_for_isr(&client, "t", "2 [2]").await;
         assert!(segments() >= 10);
         configure(&client, 2, "t", "local.retention.bytes", "250").await;

@@ -178,8 +178,13 @@ mod tests {
             let change =
                 PartitionChangeRecord { partition_id: 0, topic_id: topic_id("t"), ..Default::default() };
             cluster.replay(&[PartitionChangeRecord { recovered_logs: Some(logs), ..change }.into()]);
+            let mut reports = String::new();
             let mut after = |broker| {
                 start(&mut cluster, broker);
+                // Without ELR, an unclean first leader is elected by comparing the logs once more.
+                let (epoch, offset) = broker.1.map_or((String::new(), 0), |it| (it.0.to_string(), it.1));
+                reports += &format!(" {}={epoch}/{offset}", broker.0);
+                cluster.recover(reports.trim());
                 let it = cluster.image.partition(topic_id("t"), PartitionIndex::new(0)).expect("exists");
                 assert_eq!(it.recovered_logs.is_some(), it.leader.is_none());
                 let mark = if it.leader_recovery_state.to_wire() == 1 { "!" } else { "" };

@@ -68,6 +68,7 @@ fn fault(image: &Image, fault: data_plane::ReplicaFault) -> ReplicaFault {
             FaultKind::ShardNotLoaded => fault_kind::SHARD_NOT_LOADED,
             FaultKind::RemoteUnreadable => fault_kind::REMOTE_UNREADABLE,
             FaultKind::RemoteDiverged => fault_kind::REMOTE_DIVERGED,
+            FaultKind::TieringUnset => fault_kind::TIERING_UNSET,
         },
         topic: topic.to_owned(),
         partition: index.get(),
