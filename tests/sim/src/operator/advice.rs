@@ -8,7 +8,7 @@ use disk::Disk;
 use log::LogEnd;
 use log::dirs::log_dir::DirName;
 use model::{NodeId, Offset, TopicPartition};
-use server::StallCause;
+use server::{Stall, StallCause};
 use tiering::names::ObjectName;
 use tokio::time::{Instant, sleep};
 
@@ -93,7 +93,7 @@ impl Operator<'_> {
         let was_restored = self.restored_at.is_some();
         for stall in stalls.iter().filter(|_| was_restored) {
             match stall.cause {
-                StallCause::Fenced => self.remove_manifests(&stall.partition, stall.epoch).await,
+                StallCause::Fenced => self.remove_manifests(stall).await,
                 StallCause::Gap(_) => {}
                 _ => continue,
             }
@@ -104,14 +104,15 @@ impl Operator<'_> {
         stalls.into_iter().map(|stall| stall.reason).collect()
     }
 
-    /// Removes the manifests that the lost history wrote from `epoch` on.
-    async fn remove_manifests(&self, partition: &TopicPartition, epoch: model::LeaderEpoch) {
+    /// Removes the manifests that the lost history wrote from the leader's epoch on. Some arrive after the restore.
+    async fn remove_manifests(&self, stall: &Stall) {
         let store = self.cluster.store.client("administrator");
-        for object in inventory::objects(&self.cluster, partition) {
+        let epoch = self.state(&stall.partition).map_or(stall.epoch, |state| state.leader_epoch);
+        for object in inventory::objects(&self.cluster, &stall.partition) {
             let name = object.name.rsplit('/').next().and_then(|name| name.parse().ok());
-            let is_later =
-                matches!(name, Some(ObjectName::Manifest(generation)) if generation.epoch >= epoch);
-            if is_later && Some(object.at) < self.restored_at {
+            let Some(ObjectName::Manifest(generation)) = name else { continue };
+            let is_foreign = Some(object.at) < self.restored_at || stall.reason.contains(&object.name);
+            if generation.epoch > epoch || generation.epoch == epoch && is_foreign {
                 store.remove(&object.name).await.expect("the remote storage is healthy");
             }
         }
