@@ -432,6 +432,14 @@ impl MetadataApplier {
                     assigned
                 }
             };
+            // The members of the ISR and the ELR have the leader's history, and must keep their log end offset.
+            let node = &self.plane.options.node;
+            let is_complete = registration.isr.contains(node) || registration.elr.contains(node);
+            if let (RoleTransition::BecomeFollower { .. }, Some(log), false) =
+                (&transition, &mut state.log, is_complete)
+            {
+                log.claim_first_epoch_if_emptied();
+            }
             drop(state);
             match transition {
                 RoleTransition::BecomeFollower { leader, epoch } => {

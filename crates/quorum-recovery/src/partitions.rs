@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::{DIRECTORY_UNASSIGNED, Image, ResourceKind};
 use model::recovery::PARTITION_EPOCH_GAP;
 use model::{
-    LeaderEpoch, Mutant, NodeId, OFFSETS_TOPIC, Offset, PartitionIndex, TRANSACTIONS_TOPIC, TopicId,
-    TopicName, TopicPartition,
+    DirectoryId, LeaderEpoch, Mutant, NodeId, OFFSETS_TOPIC, Offset, PartitionIndex, TRANSACTIONS_TOPIC,
+    TopicId, TopicName, TopicPartition,
 };
 use record_schemas::metadata::{
     ConfigRecord, MetadataRecord, PartitionRecord, RecoveredLog, RecoveredLogs, TopicRecord,
@@ -51,12 +51,33 @@ pub struct PartitionReport {
 /// The logs of each partition.
 type LogsByPartition<'a> = BTreeMap<(TopicId, PartitionIndex), Vec<&'a ReplicaLog>>;
 
+/// Tells which replicas may exist although the recovery has not read them.
+pub(crate) struct Unread<'a> {
+    /// The brokers that are declared lost.
+    pub(crate) lost: &'a BTreeSet<NodeId>,
+    /// The log directories that were read. Any other may be unmounted, or left out of `log.dirs`.
+    pub(crate) read: BTreeSet<DirectoryId>,
+}
+
+impl Unread<'_> {
+    /// Returns the brokers of such replicas of `partition`, whose surviving logs are `logs`.
+    fn replicas_of(&self, partition: &PartitionRecord, logs: &[&ReplicaLog]) -> BTreeSet<NodeId> {
+        let is_unread = |index: usize, node: NodeId| {
+            let directory = partition.directories.get(index);
+            let is_missing = directory.is_some_and(|dir| !dir.is_reserved() && !self.read.contains(dir));
+            self.lost.contains(&node) || is_missing && logs.iter().all(|log| log.node != node)
+        };
+        let replicas = partition.replicas.iter().map(|id| NodeId::new(*id)).enumerate();
+        replicas.filter(|&(index, node)| is_unread(index, node)).map(|(_, node)| node).collect()
+    }
+}
+
 /// Repairs the partitions among `records`, the snapshot of `image`, and adds those that exist only in `logs`. Topics
 /// that are `known` but not in the image were deleted. `voter` is the ID of the new voter.
 pub(crate) fn repair_partitions(
     image: &Image,
     logs: &[&ReplicaLog],
-    lost: &BTreeSet<NodeId>,
+    unread: &Unread<'_>,
     known: &BTreeSet<TopicId>,
     voter: i32,
     records: &mut Vec<MetadataRecord>,
@@ -96,6 +117,7 @@ pub(crate) fn repair_partitions(
             }
             _ => {}
         }
+        let lost = &unread.replicas_of(partition, logs);
         let had_lost_leader = lost.contains(&NodeId::new(partition.leader));
         let recovered = assign_isr(partition, logs, lost);
         let is_complete = |log: &&ReplicaLog| recovered.rank(log.last_record()) >= recovered.best();

@@ -16,7 +16,7 @@ use quorum::{SnapshotId, Voters};
 use record_schemas::metadata::{AbortTransactionRecord, MetadataRecord, ProducerIdsRecord};
 
 use crate::error::RecoveryError;
-use crate::partitions::{PartitionReport, repair_partitions};
+use crate::partitions::{PartitionReport, Unread, repair_partitions};
 use crate::survivor::Survivor;
 
 /// The operator's decisions.
@@ -73,7 +73,9 @@ impl RecoveryPlan {
         let mut records = surviving.to_records();
         let known = known_topics(&source.copy, survivors);
         let voter = options.voters.0.keys().next().map_or(0, |id| id.get());
-        let partitions = repair_partitions(&surviving, &logs, &lost, &known, voter, &mut records)?;
+        let unread =
+            Unread { lost: &lost, read: survivors.iter().flat_map(|it| &it.directories).copied().collect() };
+        let partitions = repair_partitions(&surviving, &logs, &unread, &known, voter, &mut records)?;
         for record in &mut records {
             if let MetadataRecord::RegisterBroker(broker) = record {
                 broker.fenced = true;

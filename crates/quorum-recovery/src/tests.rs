@@ -204,6 +204,19 @@ fn stale_replica_does_not_replace_a_lost_isr() {
     check(&[3, 2], &[(1, 6, 10)], "replicas=1,2,3 isr=1 epoch=101006");
 }
 
+#[test]
+fn stale_replica_does_not_replace_an_isr_whose_directory_was_not_read() {
+    let mut without_disk = TestNode::new(3).with_metadata(50, &cluster(&[3])).read();
+    without_disk.directories = vec![directory(99)];
+    let plan =
+        RecoveryPlan::new(&[replica(1, &[3], 5, 10).read(), without_disk], &options(&[2, 4])).expect("plans");
+    assert_eq!(
+        describe(&replay(plan.records.iter()).expect("replays"), "orders", 0),
+        "replicas=1,2,3 isr=3 epoch=101005"
+    );
+    assert_eq!(plan.partitions.offline.len(), 1);
+}
+
 /// A node with `end` records of `epoch` in `orders-0`, whose ISR is `isr`.
 fn replica(id: i32, isr: &[i32], epoch: i32, end: i64) -> TestNode {
     TestNode::new(id).with_metadata(50, &cluster(isr)).with_log("orders-0", ORDERS, epoch, end)

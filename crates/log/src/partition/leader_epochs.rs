@@ -59,6 +59,15 @@ impl Log {
         Ok(())
     }
 
+    /// Makes a follower without local records claim the first epoch, because it has forgotten the epoch of its last record.
+    /// After an unclean election, the leader may have other records below this log's start. It reports a divergence if it
+    /// has any there of a later epoch.
+    pub fn claim_first_epoch_if_emptied(&mut self) {
+        if self.start_offset == self.end_offset && self.start_offset > Offset::ZERO {
+            self.assumed_epoch = Some(LeaderEpoch::new(0));
+        }
+    }
+
     /// Stops claiming an epoch for a log that has none, after the leader has responded to the claim.
     pub fn clear_assumed_epoch(&mut self) {
         self.assumed_epoch = None;

@@ -196,9 +196,16 @@ fn diverging(data: &PartitionData) -> Option<EpochEnd> {
 
 fn truncate(state: &mut PartitionState, theirs: EpochEnd) -> Result<(), AppendError> {
     let Some(log) = &mut state.log else { return Ok(()) };
-    let ours = PartitionState::epoch_end(log, theirs.epoch);
-    let Divergence { truncate_to } = Divergence::resolve(theirs, ours, log.start_offset(), log.end_offset());
+    // If all local epochs are later than the leader's, no local record is shared.
+    let before_all = log.latest_epoch().map(|_| EpochEnd { epoch: theirs.epoch, end: log.start_offset() });
+    let ours = PartitionState::epoch_end(log, theirs.epoch).or(before_all);
+    let Divergence { truncate_to } = Divergence::resolve(theirs, ours, Offset::ZERO, log.end_offset());
     tracing::info!(dir = %log.dir().display(), from = %log.end_offset(), to = %truncate_to, leader_epoch_end = ?theirs, local_epoch_end = ?ours, "truncating the log to match the leader");
+    if truncate_to < log.start_offset() {
+        // After an unclean election, the leader has other records where this log has deleted its own. The next fetch
+        // finds the leader's log start offset.
+        return Ok(log.truncate_fully_and_start_at(Offset::ZERO)?);
+    }
     Ok(log.truncate_to(truncate_to)?)
 }
 

@@ -6,7 +6,7 @@ use model::ErrorCode;
 use wire::messages::{ElectLeadersRequest, ResponseKind};
 
 use crate::support::records::{
-    batch, configure, create_on, fetch, leader, leader_and_isr, produce, wait_for_isr,
+    batch, configure, create_on, delete_records, fetch, leader, leader_and_isr, produce, wait_for_isr,
 };
 use crate::support::{Client, Cluster, run};
 
@@ -94,6 +94,33 @@ fn elr_member_is_not_elected_after_a_lower_min_isr_let_it_fall_behind() {
         start(&mut cluster, &[2]).await;
         check(&cluster, &client, "2 [2, 3]", "@0 a @1 b hw=2").await;
     });
+}
+
+#[test]
+fn replica_that_has_deleted_the_point_of_divergence_copies_the_new_records() {
+    // Node 6 returns with only its last record, or with none.
+    for start_offset in [3, 4] {
+        run(async {
+            let mut cluster = offline_partition().await;
+            let client = cluster.client(1).await;
+            start(&mut cluster, &[6]).await;
+            wait_for_isr(&cluster.client(6).await, "t", "6 [6]").await;
+            write(&cluster, 6, "d").await;
+            delete_records(&cluster.client(6).await, "t", start_offset, 5_000).await;
+            cluster.stop(6).await;
+            start(&mut cluster, &[4]).await;
+            assert_eq!(elect_unclean(&client).await, [ErrorCode::None]);
+            wait_for_isr(&cluster.client(4).await, "t", "4 [4]").await;
+            for value in ["w", "x", "y", "z"] {
+                write(&cluster, 4, value).await;
+            }
+            start(&mut cluster, &[6]).await;
+            wait_for_isr(&client, "t", "4 [4, 6]").await;
+            cluster.stop(4).await;
+            wait_for_isr(&cluster.client(6).await, "t", "6 [6]").await;
+            check(&cluster, &client, "6 [6]", "@0 a @1 w @2 x @3 y @4 z hw=5").await;
+        });
+    }
 }
 
 #[test]
