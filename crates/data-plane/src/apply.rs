@@ -435,10 +435,10 @@ impl MetadataApplier {
             // The members of the ISR and the ELR have the leader's history, and must keep their log end offset.
             let node = &self.plane.options.node;
             let is_complete = registration.isr.contains(node) || registration.elr.contains(node);
-            if let (RoleTransition::BecomeFollower { .. }, Some(log), false) =
-                (&transition, &mut state.log, is_complete)
-            {
-                log.claim_first_epoch_if_emptied();
+            if matches!(transition, RoleTransition::BecomeFollower { .. }) {
+                let mut log = state.log.as_mut().filter(|_| !is_complete);
+                log.iter_mut().for_each(|log| log.claim_first_epoch_if_emptied());
+                state.is_unverified = log.is_some_and(|log| log.start_offset() < log.end_offset());
             }
             drop(state);
             match transition {

@@ -61,7 +61,7 @@ pub enum DataPlaneError {
     #[error(
         "cannot open the logs: these partitions are in two log directories, and either log may have records that exist \
          nowhere else:\n{0}\nChoose the log to serve, and add .old-stray to the name of the other, which keeps its files. \
-         The log that was created last is normally the current one. If the topic IDs differ, the other belongs to a deleted topic"
+         A log that has records and was created last is normally the current one. If the topic IDs differ, the other belongs to an earlier topic of that name"
     )]
     DuplicateLogs(String),
 }

@@ -74,6 +74,8 @@ pub struct PartitionState {
     pub used_at: Option<Millis>,
     /// The time at which this follower last discarded a fetch response because its disk is full.
     pub discarded_at: Option<Millis>,
+    /// Whether this follower has records that may be of another history, because its leader has not confirmed any yet.
+    pub is_unverified: bool,
 }
 
 /// The parameters of a read from one partition.
@@ -296,6 +298,7 @@ impl PartitionState {
             dirty_since,
             used_at,
             discarded_at: None,
+            is_unverified: false,
         }
     }
 

@@ -47,7 +47,8 @@ const EARLIEST_PENDING: i64 = -6;
 fn follower_on_a_full_disk_frees_the_segments_that_its_leader_has_deleted() {
     run(async {
         let configs = [CONFIGS[0], CONFIGS[1], ("file.delete.delay.ms", "100")];
-        let (cluster, client, second, _) = start_tiered(3, TIERED, &configs).await;
+        let (cluster, client, second, _) =
+            start_tiered(3, format!("{TIERED}log.dir.reserve.bytes=200000").leak(), &configs).await;
         for offset in 0..30 {
             assert_eq!(produce(&second, "t", -1, batch(&["a"], None)).await, Ok(offset));
         }
@@ -56,8 +57,7 @@ fn follower_on_a_full_disk_frees_the_segments_that_its_leader_has_deleted() {
             let files = disk.list(Path::new("/data/t-0")).expect("it exists");
             files.iter().filter(|file| file.name.ends_with(".log")).count()
         };
-        disk.set_capacity(Some(disk.used_bytes() + 20_000));
-        disk::write_atomically(disk, Path::new("/filler"), &[0; 19_000]).expect("it fits");
+        disk.set_capacity(Some(disk.used_bytes() + 50_000));
         tokio::time::sleep(Duration::from_secs(5)).await;
         assert_eq!(produce(&second, "t", 1, batch(&["a"], None)).await, Ok(30));
         tokio::time::sleep(Duration::from_secs(45)).await;

@@ -138,12 +138,20 @@ fn process_partition(
     if !is_current(&state, leader, position) {
         return PartitionOutcome::Applied;
     }
+    let leader_start = Offset::from_wire(data.log_start_offset).unwrap_or_default();
+    if state.is_unverified && diverging(data).is_none() {
+        if leader_start > Offset::ZERO && leader_start >= position.offset {
+            // The leader has nothing to compare, and the producer state here may come from records that it never had.
+            return PartitionOutcome::OutOfRange;
+        }
+        state.is_unverified = false;
+    }
     state.discarded_at = is_paused.then(|| plane.options.clock.now());
     let start = state.log.as_ref().map(log::Log::start_offset);
     let bytes = data.records.as_ref().map_or(0, |records| records.len());
     position.partition.traffic.add(TrafficCounter::ReplicationBytesIn, bytes);
     let result = match diverging(data) {
-        Some(theirs) => truncate(&mut state, theirs),
+        Some(theirs) => truncate(&mut state, theirs, leader_start),
         None => append(plane, &mut state, data),
     };
     match result {
@@ -194,16 +202,17 @@ fn diverging(data: &PartitionData) -> Option<EpochEnd> {
     Some(EpochEnd { epoch, end })
 }
 
-fn truncate(state: &mut PartitionState, theirs: EpochEnd) -> Result<(), AppendError> {
+fn truncate(state: &mut PartitionState, theirs: EpochEnd, leader_start: Offset) -> Result<(), AppendError> {
     let Some(log) = &mut state.log else { return Ok(()) };
     // If all local epochs are later than the leader's, no local record is shared.
     let before_all = log.latest_epoch().map(|_| EpochEnd { epoch: theirs.epoch, end: log.start_offset() });
     let ours = PartitionState::epoch_end(log, theirs.epoch).or(before_all);
     let Divergence { truncate_to } = Divergence::resolve(theirs, ours, Offset::ZERO, log.end_offset());
     tracing::info!(dir = %log.dir().display(), from = %log.end_offset(), to = %truncate_to, leader_epoch_end = ?theirs, local_epoch_end = ?ours, "truncating the log to match the leader");
-    if truncate_to < log.start_offset() {
-        // After an unclean election, the leader has other records where this log has deleted its own. The next fetch
+    if truncate_to < log.start_offset() || state.is_unverified && truncate_to <= leader_start {
+        // The logs diverge where one of them has no records, so no local record is known to be shared. The next fetch
         // finds the leader's log start offset.
+        state.is_unverified = false;
         return Ok(log.truncate_fully_and_start_at(Offset::ZERO)?);
     }
     Ok(log.truncate_to(truncate_to)?)
@@ -243,11 +252,15 @@ pub(super) fn relocate(
     if !is_current(&state, leader, position) {
         return true;
     }
+    let is_unverified = state.is_unverified;
     let Some(log) = &mut state.log else { return false };
     let (start, end) = (log.start_offset(), log.end_offset());
     // A Kafka leader without epochs responds to an assumed epoch with OFFSET_OUT_OF_RANGE.
     log.clear_assumed_epoch();
-    let relocation = OutOfRangeAction::resolve(start..end, leader_range.clone());
+    let relocation = match is_unverified && leader_range.start >= end {
+        true => OutOfRangeAction::RestartAt(leader_range.start),
+        false => OutOfRangeAction::resolve(start..end, leader_range.clone()),
+    };
     let result = match relocation {
         OutOfRangeAction::Truncate(at) => log.truncate_to(at),
         OutOfRangeAction::RestartAt(at) => {
@@ -264,6 +277,7 @@ pub(super) fn relocate(
     );
     match result {
         Ok(()) => {
+            state.is_unverified &= !matches!(relocation, OutOfRangeAction::RestartAt(_));
             state.update_follower_high_watermark(None);
             relocation != OutOfRangeAction::Retry
         }

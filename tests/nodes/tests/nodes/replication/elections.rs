@@ -5,6 +5,7 @@ use std::time::Duration;
 use model::ErrorCode;
 use wire::messages::{ElectLeadersRequest, ResponseKind};
 
+use crate::support::content::{RecordWriter, read_committed};
 use crate::support::records::{
     batch, configure, create_on, delete_records, fetch, leader, leader_and_isr, produce, wait_for_isr,
 };
@@ -119,6 +120,44 @@ fn replica_that_has_deleted_the_point_of_divergence_copies_the_new_records() {
             cluster.stop(4).await;
             wait_for_isr(&cluster.client(6).await, "t", "6 [6]").await;
             check(&cluster, &client, "6 [6]", "@0 a @1 w @2 x @3 y @4 z hw=5").await;
+        });
+    }
+}
+
+#[test]
+fn replica_that_shares_no_record_with_its_leader_forgets_the_producers_of_its_own() {
+    // Node 3 ends at the leader's log start offset, or diverges above it.
+    for abandoned in [2, 4] {
+        run(async {
+            let unverified = "transaction.partition.verification.enable=false";
+            let mut cluster = Cluster::start_configured(1, 3, unverified).await;
+            let client = cluster.client(1).await;
+            create_on(&client, "t", &[3, 2], &[]).await;
+            wait_for_isr(&cluster.client(3).await, "t", "3 [2, 3]").await;
+            write(&cluster, 3, "a").await;
+            cluster.stop(2).await;
+            let old_leader = cluster.client(3).await;
+            let mut writer = RecordWriter::new(&old_leader, "t");
+            for _ in 0..abandoned {
+                writer.put(Some(7), "open", Some("transaction")).await;
+            }
+            cluster.stop(3).await;
+            start(&mut cluster, &[2]).await;
+            assert_eq!(elect_unclean(&client).await, [ErrorCode::None]);
+            let new_leader = cluster.client(2).await;
+            wait_for_isr(&new_leader, "t", "2 [2]").await;
+            let mut writer = RecordWriter::new(&new_leader, "t");
+            for key in ["x", "y", "z"] {
+                writer.put(None, key, Some("new")).await;
+            }
+            delete_records(&new_leader, "t", 3, 5_000).await;
+            start(&mut cluster, &[3]).await;
+            wait_for_isr(&client, "t", "2 [2, 3]").await;
+            cluster.stop(2).await;
+            let old_leader = cluster.client(3).await;
+            wait_for_isr(&old_leader, "t", "3 [3]").await;
+            let consumed = read_committed(&old_leader, leader(&client, "t").await.1, 3).await;
+            assert_eq!(Vec::from_iter(consumed.records.keys().copied()), [3], "{abandoned}");
         });
     }
 }
