@@ -61,7 +61,8 @@ pub enum DataPlaneError {
     #[error(
         "cannot open the logs: these partitions are in two log directories, and either log may have records that exist \
          nowhere else:\n{0}\nChoose the log to serve, and add .old-stray to the name of the other, which keeps its files. \
-         A log that has records and was created last is normally the current one. If the topic IDs differ, the other belongs to an earlier topic of that name"
+         If the topic IDs are equal, normally serve a log that has records and the later leader epoch. Otherwise the topic was \
+         created again: serve the log that was created last"
     )]
     DuplicateLogs(String),
 }

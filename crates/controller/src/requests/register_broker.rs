@@ -200,8 +200,9 @@ fn lost_tails(
             && (dir.is_reserved() || request.log_dirs.contains(&to_wire_uuid(dir))))
     };
     let mut outdated = BTreeSet::new();
-    inventory::read(request, |topic, index| {
-        let Some(topic) = view.image.topic(topic) else { return };
+    // A broker that reports no log ends cannot be compared either, so it must remain known as the last leader.
+    inventory::read_ends(request, |topic, log| {
+        let (Some(topic), index) = (view.image.topic(topic), log.partition) else { return };
         let directory = topic.partition(index).and_then(|partition| partition.directory(registered.id));
         outdated.extend(directory.filter(|dir| is_restored || is_elsewhere(*dir)).map(|_| (topic.id, index)));
     });

@@ -18,9 +18,7 @@ pub fn describe(disk: &dyn Disk, logs: &BTreeSet<PathBuf>) -> String {
     let line = |path: &PathBuf| {
         let mut others = logs.iter().filter(|other| **other != path && other.file_name() == path.file_name());
         let is_last = others.all(|other| created(other).is_some_and(|time| Some(time) < created(path)));
-        let is_empty =
-            LogEnd::read(disk, path, Offset::new(i64::MAX)).is_ok_and(|end| end.offset == Offset::ZERO);
-        let note = if is_last && !is_empty { ", created last" } else { "" };
+        let note = if is_last { ", created last" } else { "" };
         let contents = contents(disk, path).unwrap_or_else(|error| format!("cannot be read: {error}"));
         format!("  {}: {contents}{note}", path.display())
     };

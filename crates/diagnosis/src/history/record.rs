@@ -6,6 +6,7 @@ use record_schemas::metadata::MetadataRecord;
 use crate::history::secrets;
 
 /// A record of either kind.
+#[expect(clippy::large_enum_variant, reason = "almost every record is of the large kind")]
 pub(super) enum LogRecord {
     Metadata(MetadataRecord),
     Control(ControlRecord),

@@ -184,7 +184,7 @@ impl Log {
     /// Deletes all records and restarts the log at `start`. Used by a follower whose log end offset is below
     /// the leader's log start offset.
     pub fn truncate_fully_and_start_at(&mut self, start: Offset) -> Result<(), LogError> {
-        self.truncate_fully(start, start < self.end_offset && self.may_be_overlooked())
+        self.truncate_fully(start, self.was_missing || start < self.end_offset && self.may_be_overlooked())
     }
 
     fn truncate_fully(&mut self, start: Offset, sets_aside: bool) -> Result<(), LogError> {

@@ -140,7 +140,10 @@ fn a_thread_that_waits_for_a_disk_is_logged_and_does_not_fail_the_liveness_probe
             Ok(())
         })
     })?;
-    until(|| Ok(ensure!(node.log().contains("all threads make progress again"), "{}", node.log())))?;
+    until(|| {
+        ensure!(node.log().contains("all threads make progress again"), "{}", node.log());
+        Ok(())
+    })?;
     ensure!(!node.log().contains("restart the node"), "{}", node.log());
     produce().map(drop)
 }

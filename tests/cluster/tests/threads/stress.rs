@@ -111,7 +111,11 @@ fn call_paths(node: &Node, is_done: &AtomicBool, paths: &[String]) -> Result<()>
     }
     // Shows that the calls were valid.
     paths.iter().try_for_each(|path| {
-        until(|| status_of(&address, path).and_then(|status| Ok(ensure!(status == 200, "{path}: {status}"))))
+        until(|| {
+            let status = status_of(&address, path)?;
+            ensure!(status == 200, "{path}: {status}");
+            Ok(())
+        })
     })
 }
 

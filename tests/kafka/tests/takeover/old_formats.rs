@@ -61,7 +61,8 @@ fn old_message_formats_are_served_replicated_compacted_and_rolled_back() -> Resu
     ensure!(cluster.read_all()? == written);
     ensure!(cluster.committed()? == Offset::Offset(7));
     await_in_sync(&cluster.server, "__consumer_offsets")?;
-    ensure!(nodes[0].log().contains("__consumer_offsets-0.00000000000000000000.log.truncated-1.set-aside"));
+    let log = nodes[0].log();
+    ensure!(log.contains("__consumer_offsets-0.00000000000000000000.log.truncated-1.set-aside"), "{log}");
     ensure!(fs::read(&diverged)? == committed);
     migrate(&files, &["verify"])?;
     cluster.check_tools()?;
