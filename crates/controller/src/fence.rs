@@ -159,16 +159,19 @@ pub fn remove_incarnation(
     missing: &BTreeSet<TopicIdPartition>,
     records: &mut Vec<MetadataRecord>,
 ) {
-    // An unregistered broker stays in the ELR, but without its last epoch it cannot prove a clean shutdown.
-    let is_unproven = view.image.broker(node).is_none() && !view.eligible_on(node).is_empty();
-    let lost_tails = if is_unproven { &LostTails::All } else { lost_tails };
+    // An unregistered broker stays in the ELR, but without its last epoch it cannot prove a clean shutdown. An ELR
+    // without a last leader is the ISR of an import from ZooKeeper, whose brokers have never registered.
+    let is_registered = view.image.broker(node).is_some();
+    let is_unproven = |&(topic, index): &TopicIdPartition| {
+        !is_registered && view.image.partition(topic, index).is_some_and(|it| !it.last_known_elr.is_empty())
+    };
     let has_lost_tail = |partition_id: &TopicIdPartition| match lost_tails {
-        LostTails::Only(damaged) => damaged.contains(partition_id),
+        LostTails::Only(damaged) => damaged.contains(partition_id) || is_unproven(partition_id),
         LostTails::All | LostTails::WithOutdated(_) => true,
     };
     let outdated =
         if let LostTails::WithOutdated(outdated) = lost_tails { outdated } else { &BTreeSet::new() };
-    let is_intact = matches!(lost_tails, LostTails::Only(damaged) if damaged.is_empty());
+    let is_intact = is_registered && matches!(lost_tails, LostTails::Only(damaged) if damaged.is_empty());
     let eligible = if is_intact { Vec::new() } else { view.eligible_on(node) };
     let with_log = view.in_sync_on(node).into_iter().chain(eligible.into_iter().filter(has_lost_tail));
     let (damaged, intact): (Vec<_>, Vec<_>) = with_log
@@ -180,8 +183,8 @@ pub fn remove_incarnation(
     let outdated = outdated.difference(missing).copied();
     update_partitions(view, BrokerEvent::LostData(node, DataLoss::Outdated), outdated, records);
     let cause = match lost_tails {
-        LostTails::Only(_) => ChangeCause::LogDamaged,
-        LostTails::All | LostTails::WithOutdated(_) => ChangeCause::UncleanRestart,
+        LostTails::Only(_) if is_registered => ChangeCause::LogDamaged,
+        _ => ChangeCause::UncleanRestart,
     };
     set_cause(&mut records[first_damaged..], cause, Some(node));
     let first_missing = records.len();

@@ -186,16 +186,13 @@ fn elr_of_an_offline_partition_outlasts_the_feature() {
 }
 
 #[test]
-fn unregistered_broker_leaves_the_elr_when_it_returns() {
-    let mut cluster = cluster(&format!("{ELR}\n {BROKERS}\n t-0 replicas=4,5 isr= elr=4,5 last=5"));
+fn unregistered_broker_leaves_the_elr_when_it_returns_unless_the_elr_was_imported() {
+    let mut cluster = cluster(&format!(
+        "{ELR}\n {BROKERS}\n t-0 replicas=4,5 isr= elr=4,5 last=5\n t-1 replicas=4,5 isr= elr=4,5"
+    ));
     let records = apply(&mut cluster, |view, records| {
-        remove_incarnation(
-            view,
-            NodeId::new(5),
-            &LostTails::Only(BTreeSet::new()),
-            &BTreeSet::new(),
-            records,
-        );
+        let none = BTreeSet::new();
+        remove_incarnation(view, NodeId::new(5), &LostTails::Only(none.clone()), &none, records);
     });
     assert_lines(&records, "t-0 elr=4");
 }
