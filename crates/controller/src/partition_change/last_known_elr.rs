@@ -69,16 +69,18 @@ impl PartitionChangeBuilder<'_> {
     }
 
     /// Without ELR, only the ISR can record which replica to wait for. If its sole member lost its log, or all its
-    /// members are removed, puts another replica in their place and marks it as recovering. Returns whether it did.
+    /// members are removed, puts another replica in their place and marks it as recovering. A sole member with an old
+    /// copy is marked too, so that the logs are compared. Returns whether the ISR was marked.
     pub(super) fn replace_lost_isr(&mut self, can_lead: &dyn Fn(NodeId) -> bool) -> bool {
         let Some(&member) = self.before.isr.first().filter(|_| !self.rules.elr_enabled) else { return false };
-        let is_emptied = self.before.isr.len() == 1 && self.loss == Some((member, DataLoss::Log));
+        let has_lost = |loss| self.before.isr.len() == 1 && self.loss == Some((member, loss));
+        let (is_emptied, is_outdated) = (has_lost(DataLoss::Log), has_lost(DataLoss::Outdated));
         let is_removed = self.isr.is_empty() && !self.before.isr.iter().any(|it| self.replicas.contains(it));
-        if !is_emptied && !is_removed {
+        if !is_emptied && !is_outdated && !is_removed {
             return false;
         }
         let Some(&candidate) = self.other_replicas(member, can_lead).first() else { return false };
-        (self.isr, self.recovering) = (vec![candidate], true);
+        (self.isr, self.recovering) = (vec![if is_outdated { member } else { candidate }], true);
         true
     }
 

@@ -74,7 +74,12 @@ fn decide(before: &str, target: &str) -> String {
         change.replicas = nodes(target.get("replicas"));
     }
     change.recovering &= target.get("recovering") != Some(&"0");
-    let losses = [("unclean", DataLoss::Tail), ("remade", DataLoss::Directory), ("emptied", DataLoss::Log)];
+    let losses = [
+        ("unclean", DataLoss::Tail),
+        ("remade", DataLoss::Directory),
+        ("emptied", DataLoss::Log),
+        ("outdated", DataLoss::Outdated),
+    ];
     change.loss = losses.into_iter().find_map(|(name, loss)| Some((*nodes(target.get(name)).first()?, loss)));
     let live = nodes(before.get("live"));
     // Kafka's unclean election takes the first live replica.
@@ -148,6 +153,14 @@ fn replica_on_a_new_disk_is_not_elected_while_another_has_data() {
     check("replicas=2 isr= elr= last=2 live=2 min=1 | isr= remade=2 | leader=2 isr=2 last= recovering=1");
     // A broker shut down cleanly and returned with one disk replaced.
     check("replicas=2,1 isr= elr=1,2 last=2 live=2 min=2 | isr= remade=2 | elr=1 last=");
+}
+
+#[test]
+fn sole_isr_member_with_an_old_copy_is_not_elected_without_a_comparison() {
+    check("replicas=1,2,3 isr=1 live=1,3 min=1 | isr=1 outdated=1 | recovering=1");
+    check("replicas=1,2,3 isr=1 leader=1 live=3 min=1 | isr= outdated=1 | leader=-1 recovering=1");
+    check("replicas=1,2,3 isr= elr=1 last=1 live=1,3 min=1 | isr= outdated=1 | elr= last=");
+    check("replicas=1 isr=1 live=1 min=1 | isr=1 outdated=1 | leader=1");
 }
 
 #[test]
