@@ -1,5 +1,6 @@
 //! Preserves the records that recovery removes, for as long as a migration from Kafka can be rolled back, and
-//! those that a follower truncates because of a quorum recovery, or because its log directory was missing.
+//! those that a follower truncates below its high watermark, because of a quorum recovery, or because its log directory
+//! was missing.
 //!
 //! ```text
 //! LOG_DIR/orders-0.00000000000000004711.log.truncated-1.set-aside

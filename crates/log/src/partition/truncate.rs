@@ -48,6 +48,12 @@ impl Log {
         self.truncate(end, self.may_be_overlooked())
     }
 
+    /// Like [`Log::truncate_to`] for an `end` below the high watermark. The removed records were committed, and this may
+    /// be their only copy, so they are [set aside](crate::set_aside). Below its start offset, the log restarts at `end`.
+    pub fn truncate_committed(&mut self, end: Offset) -> Result<(), LogError> {
+        if end < self.start_offset { self.truncate_fully(end, true) } else { self.truncate(end, true) }
+    }
+
     /// Makes truncations [set aside](crate::set_aside) the records that they remove, because a leader may have been
     /// elected while this log was missing.
     pub fn set_aside_when_truncated(&mut self) {

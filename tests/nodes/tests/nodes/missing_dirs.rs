@@ -118,6 +118,28 @@ fn records_that_only_a_returning_directory_has_are_set_aside() {
     });
 }
 
+/// The snapshot has the running marker of the broker's last epoch, so the election seems to be clean.
+#[test]
+fn committed_records_are_set_aside_when_a_snapshot_of_a_running_broker_leads() {
+    run(async {
+        let mut cluster = start(&[2, 3]).await;
+        let snapshot = cluster.disk(2).deep_copy();
+        assert_eq!(produce(&cluster.client(2).await, "t", -1, batch(&["later"], None)).await, Ok(1));
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        cluster.stop(3).await;
+        cluster.stop(2).await;
+        ["/data", "/b"].into_iter().for_each(|dir| restore(cluster.disk(2), &snapshot, dir));
+        boot(&mut cluster, 2, BOTH).await;
+        wait_for_isr(&cluster.client(1).await, "t", "2 [2]").await;
+        boot(&mut cluster, 3, BOTH).await;
+        wait_for_isr(&cluster.client(1).await, "t", "2 [2, 3]").await;
+        let files = log::set_aside::list(cluster.disk(3), Path::new("/b")).expect("no fault");
+        let sizes: Vec<u64> = files.iter().map(|file| file.bytes).collect();
+        assert_eq!(sizes, [batch(&["later"], None).len() as u64]);
+        cluster.stop_all().await;
+    });
+}
+
 #[test]
 fn a_topic_that_allows_unclean_elections_starts_again_empty() {
     for (replicas, mistake) in [(&[2][..], MISTYPED), (&[2], ALL_NEW), (&[2, 3], REMOVED), (&[2, 3], ALL_NEW)]

@@ -151,7 +151,7 @@ fn process_partition(
     let bytes = data.records.as_ref().map_or(0, |records| records.len());
     position.partition.traffic.add(TrafficCounter::ReplicationBytesIn, bytes);
     let result = match diverging(data) {
-        Some(theirs) => truncate(&mut state, theirs, leader_start),
+        Some(theirs) => truncate(&mut state, theirs),
         None => append(plane, &mut state, data),
     };
     match result {
@@ -202,20 +202,25 @@ fn diverging(data: &PartitionData) -> Option<EpochEnd> {
     Some(EpochEnd { epoch, end })
 }
 
-fn truncate(state: &mut PartitionState, theirs: EpochEnd, leader_start: Offset) -> Result<(), AppendError> {
+fn truncate(state: &mut PartitionState, theirs: EpochEnd) -> Result<(), AppendError> {
+    let committed = state.replica.high_watermark();
     let Some(log) = &mut state.log else { return Ok(()) };
     // If all local epochs are later than the leader's, no local record is shared.
     let before_all = log.latest_epoch().map(|_| EpochEnd { epoch: theirs.epoch, end: log.start_offset() });
     let ours = PartitionState::epoch_end(log, theirs.epoch).or(before_all);
     let Divergence { truncate_to } = Divergence::resolve(theirs, ours, Offset::ZERO, log.end_offset());
     tracing::info!(dir = %log.dir().display(), from = %log.end_offset(), to = %truncate_to, leader_epoch_end = ?theirs, local_epoch_end = ?ours, "truncating the log to match the leader");
-    if truncate_to < log.start_offset() || state.is_unverified && truncate_to <= leader_start {
-        // The logs diverge where one of them has no records, so no local record is known to be shared. The next fetch
+    if truncate_to < log.start_offset() {
+        // After an unclean election, the leader has other records where this log has deleted its own. The next fetch
         // finds the leader's log start offset.
         state.is_unverified = false;
-        return Ok(log.truncate_fully_and_start_at(Offset::ZERO)?);
+        log.truncate_committed(Offset::ZERO)?;
+    } else if truncate_to < committed {
+        log.truncate_committed(truncate_to)?;
+    } else {
+        log.truncate_to(truncate_to)?;
     }
-    Ok(log.truncate_to(truncate_to)?)
+    Ok(())
 }
 
 fn append(plane: &PlaneState, state: &mut PartitionState, data: &PartitionData) -> Result<(), AppendError> {
@@ -252,7 +257,7 @@ pub(super) fn relocate(
     if !is_current(&state, leader, position) {
         return true;
     }
-    let is_unverified = state.is_unverified;
+    let (is_unverified, committed) = (state.is_unverified, state.replica.high_watermark());
     let Some(log) = &mut state.log else { return false };
     let (start, end) = (log.start_offset(), log.end_offset());
     // A Kafka leader without epochs responds to an assumed epoch with OFFSET_OUT_OF_RANGE.
@@ -262,9 +267,12 @@ pub(super) fn relocate(
         false => OutOfRangeAction::resolve(start..end, leader_range.clone()),
     };
     let result = match relocation {
+        OutOfRangeAction::Truncate(at) if at < committed => log.truncate_committed(at),
         OutOfRangeAction::Truncate(at) => log.truncate_to(at),
         OutOfRangeAction::RestartAt(at) => {
-            log.truncate_fully_and_start_at(at).and_then(|()| match producers {
+            let restarted =
+                if at < start { log.truncate_committed(at) } else { log.truncate_fully_and_start_at(at) };
+            restarted.and_then(|()| match producers {
                 Some(producers) => log.restore_producer_state(&producers).map(drop),
                 None => Ok(()),
             })
