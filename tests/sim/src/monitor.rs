@@ -181,6 +181,12 @@ impl RunMonitor {
         self.update_lossy();
     }
 
+    /// Whether the disk of `node` was ever replaced.
+    pub fn has_lost_disk(&self, node: NodeId) -> bool {
+        let mut events = self.durability_faults.damage_events.iter();
+        events.any(|event| event.node == node && event.damage == DiskDamage::DiskLost)
+    }
+
     /// Permits the loss of a partition's records from now on, as after an unclean election.
     pub fn permit_loss(&mut self, partition: TopicPartition) {
         let span = TimeSpan { from: self.now(), until: None };

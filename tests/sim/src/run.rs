@@ -342,6 +342,7 @@ impl SimRun {
             Some(migration) => Box::pin(migration.run(&mut self.nemesis, self.length)).await,
             None => self.nemesis.run(Instant::now() + self.length).await,
         }
+        self.give_up_lost_partitions().await;
         let is_healthy = self.await_healthy(CONVERGE_TIMEOUT, "a healed cluster").await;
         stop.set();
         for client in clients {
@@ -364,6 +365,25 @@ impl SimRun {
             &self.cluster,
             &mut history.lock().expect("the lock is not poisoned"),
         );
+    }
+
+    /// Follows the manual for the partitions whose only replica was on a lost disk, which otherwise stay offline.
+    async fn give_up_lost_partitions(&mut self) {
+        let Some(metadata) = self.cluster.newest_metadata() else { return };
+        let mut lost = BTreeSet::new();
+        for topic in metadata.image.topics() {
+            for (partition, it) in topic.partitions() {
+                let replicas = Vec::from_iter(it.replicas.iter().filter(|node| !it.adding.contains(node)));
+                if matches!(*replicas, [node] if self.monitor.borrow().has_lost_disk(*node)) {
+                    lost.insert(model::TopicPartition { topic: topic.name.clone(), partition });
+                }
+            }
+        }
+        if !lost.is_empty() {
+            let (cluster, monitor, log) = (self.cluster.clone(), self.monitor.clone(), self.faults.clone());
+            Box::pin(Operator::new(cluster, monitor, log, &mut self.nemesis, &self.workload).give_up(lost))
+                .await;
+        }
     }
 
     /// Waits until every node is serving and every partition has a leader and a full ISR.

@@ -1,6 +1,6 @@
 //! Follows the advice of errors and of the manual, where a mistake or a loss leaves the cluster waiting.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use checker::coverage::Event;
@@ -48,6 +48,14 @@ impl Operator<'_> {
                 disk.sync_dir(path.parent().expect("a log is in a directory")).expect("memory");
             }
         }
+    }
+
+    /// Gives up the records of `partitions`, whose only replica was on a lost disk. The caller checks the result.
+    pub async fn give_up(mut self, partitions: BTreeSet<TopicPartition>) {
+        self.abandoned = partitions;
+        self.wait_until(|this| this.cluster.spec.nodes().all(|node| this.is_available(node))).await;
+        // The clients may delete a topic meanwhile.
+        _ = self.elect_abandoned().await;
     }
 
     /// Permits an unclean election for the abandoned partitions that have no leader although all nodes run.
