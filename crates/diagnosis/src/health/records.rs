@@ -163,8 +163,8 @@ fn check_retained(id: i32, retained: &[RetainedLog], report: &mut HealthReport) 
             text::some_of(&names)
         );
         let fix = format!(
-            "they may be the only copy. `kastle log dump` reads {files}; produce again the records that a topic lacks. \
-             Then archive them outside the log directories: `mv {}/{pattern} ARCHIVE_DIR`",
+            "they may be the only copy. `kastle log dump` reads {files}; produce again the records that a topic lacks, \
+             but not those that compaction has replaced. Then archive them outside the log directories: `mv {}/{pattern} ARCHIVE_DIR`",
             text::quoted(dir)
         );
         report.warn((Check::Records, code), &[id], message, &fix);
