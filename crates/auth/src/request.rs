@@ -2,6 +2,7 @@
 //! handled.
 
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::any::Any;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -47,6 +48,8 @@ pub struct ConnectionInfo {
     software: OnceLock<Box<Software>>,
     round_trip: OnceLock<Duration>,
     impersonator: OnceLock<Box<str>>,
+    /// State that the Produce handler keeps between requests.
+    pub produce_state: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
 /// The name and version of the client software (KIP-511).

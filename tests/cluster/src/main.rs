@@ -160,10 +160,7 @@ fn run_chaos(chaos: &chaos::ChaosParams, release: Option<&Path>) -> Result<()> {
     let outcome = chaos::run_from(chaos, release)?;
     println!("{outcome:#?}");
     ensure!(
-        outcome.lost == 0
-            && outcome.avoidable_duplicates() == 0
-            && outcome.conflicts == 0
-            && outcome.failed == 0,
+        outcome.lost == 0 && outcome.duplicates == 0 && outcome.conflicts == 0 && outcome.failed == 0,
         "records were lost, duplicated, overwritten or not delivered"
     );
     Ok(())

@@ -45,11 +45,7 @@ fn check_one(fault: Fault, rounds: u32) {
     let (records, interval) = (20_000, Duration::from_secs(4));
     let params = chaos::ChaosParams { records, fault, rounds, interval, idempotent: true };
     let outcome = chaos::run(&params).unwrap_or_else(|error| panic!("{fault:?}: {error:#}"));
-    assert_eq!(
-        (outcome.lost, outcome.avoidable_duplicates(), outcome.conflicts),
-        (0, 0, 0),
-        "{fault:?}: {outcome:?}"
-    );
+    assert_eq!((outcome.lost, outcome.duplicates, outcome.conflicts), (0, 0, 0), "{fault:?}: {outcome:?}");
     assert_eq!(outcome.acknowledged, outcome.sent, "{fault:?}: {outcome:?}");
 }
 

@@ -10,6 +10,7 @@
 mod append;
 mod pending;
 mod recompress;
+mod rejections;
 mod reply;
 
 use std::sync::Arc;
@@ -150,6 +151,7 @@ fn enqueue<'a>(
                 }
                 Err(code) => {
                     reply.set_code(slot, code);
+                    rejections::record(ctx, &reply, slot, &data.records.unwrap_or_default(), code);
                     is_complete = false;
                 }
             }

@@ -302,6 +302,6 @@ fn check_sequence(
 }
 
 /// Returns the next sequence number, wrapping from 2^31 - 1 to 0.
-fn next_sequence(sequence: i32) -> i32 {
+pub fn next_sequence(sequence: i32) -> i32 {
     sequence.checked_add(1).unwrap_or(0)
 }

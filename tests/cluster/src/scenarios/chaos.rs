@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use rdkafka::ClientContext;
-use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
+use rdkafka::config::ClientConfig;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::Message;
 use rdkafka::producer::{BaseRecord, DeliveryResult, Producer, ProducerContext, ThreadedProducer};
@@ -59,17 +59,6 @@ pub struct ChaosOutcome {
     pub duplicates: u64,
     /// Offsets acknowledged for one value and read with another.
     pub conflicts: u64,
-    /// The times that librdkafka bumped its producer epoch because of a gap in its sequence numbers.
-    pub epoch_bumps: u64,
-}
-
-impl ChaosOutcome {
-    /// Returns the duplicates that the brokers should have prevented. If a broker rejects a batch just before it becomes
-    /// the leader, the next one is out of sequence. librdkafka then sends the unacknowledged records of all partitions
-    /// again with a new producer epoch, and no broker can recognize those that it already has.
-    pub fn avoidable_duplicates(&self) -> u64 {
-        if self.epoch_bumps == 0 { self.duplicates } else { 0 }
-    }
 }
 
 #[derive(Clone, Default)]
@@ -82,16 +71,9 @@ struct Delivered {
     by_position: BTreeMap<(i32, i64), u64>,
     failed: u64,
     conflicts: u64,
-    epoch_bumps: u64,
 }
 
-impl ClientContext for Deliveries {
-    fn log(&self, _: RDKafkaLogLevel, facility: &str, message: &str) {
-        if facility == "DRAIN" && message.ends_with("skipped sequence numbers") {
-            self.inner.lock().expect("the lock is not poisoned").epoch_bumps += 1;
-        }
-    }
-}
+impl ClientContext for Deliveries {}
 
 impl ProducerContext for Deliveries {
     type DeliveryOpaque = usize;
@@ -130,8 +112,6 @@ pub fn run_from(chaos: &ChaosParams, release: Option<&Path>) -> Result<ChaosOutc
         .set("acks", "all")
         .set("enable.idempotence", chaos.idempotent.to_string())
         .set("linger.ms", "5")
-        .set("debug", "eos")
-        .set_log_level(RDKafkaLogLevel::Debug)
         .set("message.timeout.ms", "300000")
         .set("queue.buffering.max.messages", "50000")
         .create_with_context(deliveries.clone())?;
@@ -198,7 +178,16 @@ fn read_back(cluster: &Cluster, delivered: &Delivered) -> Result<BTreeMap<(i32, 
             }
             Some(Err(KafkaError::PartitionEOF(partition))) => at_eof[partition as usize] = true,
             Some(Err(_)) | None if Instant::now() < deadline => {}
-            other => bail!("cannot read the topic back: {other:?}"),
+            other => {
+                let lost: Vec<_> =
+                    delivered.by_position.keys().filter(|it| !read.contains_key(*it)).collect();
+                bail!(
+                    "cannot read the topic back: {other:?}; {} acknowledged records are unread, from {:?} to {:?}; at the end: {at_eof:?}",
+                    lost.len(),
+                    lost.first(),
+                    lost.last()
+                )
+            }
         }
     }
     Ok(read)
@@ -219,6 +208,5 @@ fn compare(sent: u64, delivered: &Delivered, read: &BTreeMap<(i32, i64), u64>) -
         lost: delivered.by_position.keys().filter(|position| !read.contains_key(*position)).count() as u64,
         duplicates: occurrences.values().filter(|&&count| count > 1).count() as u64,
         conflicts: delivered.conflicts + delivered.by_position.iter().filter(conflict).count() as u64,
-        epoch_bumps: delivered.epoch_bumps,
     }
 }

@@ -22,7 +22,7 @@ use crate::partitions::plane::PlaneState;
 use crate::partitions::traffic::TrafficCounter;
 use crate::requests::produce::pending::PendingAppend;
 use crate::requests::produce::reply::{ProduceError, ProduceReply, ResultSlot};
-use crate::requests::produce::{Acks, recompress};
+use crate::requests::produce::{Acks, recompress, rejections};
 
 /// The maximum number of batches of one partition that are handled together. It bounds the time under the
 /// partition lock, and the memory for recompressed batches.
@@ -165,7 +165,14 @@ impl Appender<'_> {
         }
         let mut next = 0;
         while let Some(&(first, _)) = accepted.get(next) {
-            match self.write(partition, &validated[next..], first.acks, &rules, dir) {
+            let admitted = rejections::check(
+                first.ctx,
+                &self.replies[first.request],
+                first.slot,
+                validated[next].header(),
+            );
+            let write = |()| Ok(self.write(partition, &validated[next..], first.acks, &rules, dir)?);
+            match admitted.map_err(ProduceError::Repeated).and_then(write) {
                 Ok(written) => {
                     let range = next..next + written.batches;
                     next = range.end;
@@ -178,7 +185,7 @@ impl Appender<'_> {
                     );
                 }
                 Err(error) => {
-                    self.fail(partition, first, &error.into());
+                    self.fail(partition, first, &error);
                     next += 1;
                     accepted.retain(|(batch, _)| batch.request <= self.last_request);
                     validated.truncate(accepted.len());
@@ -281,7 +288,7 @@ impl Appender<'_> {
 
     fn fail(&mut self, partition: &Partition, batch: &QueuedBatch<'_>, error: &ProduceError) {
         partition.traffic.add(TrafficCounter::ProduceFailed, 1);
-        let is_reported = matches!(error, ProduceError::DiskFull(_));
+        let is_reported = matches!(error, ProduceError::DiskFull(_) | ProduceError::Repeated(_));
         if error.code() == ErrorCode::KafkaStorageError && !is_reported {
             tracing::error!(partition = %partition.name, error = %error, "cannot append a batch");
             partition.waiters.wake();
@@ -291,6 +298,7 @@ impl Appender<'_> {
 
     fn set_error(&mut self, batch: &QueuedBatch<'_>, error: &ProduceError) {
         self.replies[batch.request].set_error(batch.slot, batch.key, error);
+        rejections::record(batch.ctx, &self.replies[batch.request], batch.slot, &batch.records, error.code());
         if batch.acks == Acks::None {
             self.last_request = self.last_request.min(batch.request);
         }

@@ -1,6 +1,7 @@
 //! Builds the Produce response from the results of its partitions.
 
 use std::collections::BTreeSet;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,6 +35,8 @@ const LOG_START_FROM: i16 = 5;
 pub(super) enum ProduceError {
     #[error("{}", .0.name())]
     Code(ErrorCode),
+    #[error("the producer's previous batch was rejected, and must be sent first")]
+    Repeated(ErrorCode),
     #[error(transparent)]
     Append(#[from] LeaderAppendError),
     #[error(transparent)]
@@ -61,7 +64,7 @@ impl From<ErrorCode> for ProduceError {
 impl ProduceError {
     pub(super) fn code(&self) -> ErrorCode {
         match self {
-            Self::Code(code) => *code,
+            Self::Code(code) | Self::Repeated(code) => *code,
             Self::Append(error) => error.code(),
             // Clients refresh their metadata and retry until their delivery timeout.
             Self::DiskFull(_) => ErrorCode::KafkaStorageError,
@@ -109,6 +112,14 @@ impl ProduceReply {
     /// Whether the client expects a response. If not, an error closes the connection.
     pub(super) fn has_response(&self) -> bool {
         self.acks != Acks::None
+    }
+
+    /// Identifies a partition as the request names it, whether or not it exists.
+    pub(super) fn partition_hash(&self, slot: ResultSlot) -> u64 {
+        let topic = &self.response.responses[slot.topic];
+        let partition =
+            (topic.name.as_str(), topic.topic_id, topic.partition_responses[slot.partition].index);
+        BuildHasherDefault::<DefaultHasher>::new().hash_one(partition)
     }
 
     /// Records a successful append.

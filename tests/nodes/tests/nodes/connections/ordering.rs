@@ -3,13 +3,16 @@
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use model::ErrorCode::{NotEnoughReplicas, NotLeaderOrFollower, UnknownTopicOrPartition};
 use net::{Network, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use wire::messages::{OffsetCommitRequest, OffsetFetchRequest, RequestKind, ResponseKind, topic};
 
 use crate::support::groups::TestGroup;
-use crate::support::records::{batch, create_on, fetch, leader, offset_at, produce, produce_request};
+use crate::support::records::{
+    batch, configure, create_on, fetch, leader, offset_at, produce, produce_request, reassign, wait_for_isr,
+};
 use crate::support::{Client, Cluster, run};
 
 /// Starts three nodes, with topics whose leader is node 1. A write with `acks=all` waits for node 2.
@@ -144,5 +147,38 @@ fn produce_requests_are_appended_while_earlier_ones_wait_for_replication() {
         };
         assert_eq!(tokio::join!(waiting, later, observed), (Ok(0), Ok(0), [0, 1]));
         cluster.stop_all().await;
+    });
+}
+
+/// librdkafka reports all earlier batches as delivered once a later one is acknowledged.
+#[test]
+fn a_batch_does_not_overtake_a_rejected_one_of_its_producer() {
+    run(async {
+        let mut cluster = Cluster::start_with(1, 2).await;
+        let client = cluster.client(1).await;
+        let send = async |producer, sequence| {
+            produce(&client, "t", -1, batch(&["a"], Some((producer, sequence)))).await
+        };
+        // Each producer writes three records.
+        let check = async |producer: i64, code| {
+            assert_eq!([send(producer, 1).await, send(producer, 2).await], [Err(code); 2]);
+            for sequence in 0..3 {
+                assert_eq!(send(producer, sequence).await, Ok(3 * producer + i64::from(sequence)));
+            }
+        };
+        assert_eq!(send(0, 0).await, Err(UnknownTopicOrPartition));
+        create_on(&client, "t", &[2], &[("min.insync.replicas", "2")]).await;
+        wait_for_isr(&client, "t", "2 [2]").await;
+        assert_eq!(send(1, 0).await, Err(NotLeaderOrFollower));
+        reassign(&client, "t", &[2, 1]).await;
+        wait_for_isr(&client, "t", "2 [1, 2]").await;
+        cluster.stop(2).await;
+        wait_for_isr(&client, "t", "1 [1]").await;
+        assert_eq!(send(2, 0).await, Err(NotEnoughReplicas));
+        configure(&client, 2, "t", "min.insync.replicas", "1").await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        for (producer, code) in (0..).zip([UnknownTopicOrPartition, NotLeaderOrFollower, NotEnoughReplicas]) {
+            check(producer, code).await;
+        }
     });
 }
