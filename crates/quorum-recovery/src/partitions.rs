@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::{DIRECTORY_UNASSIGNED, Image, ResourceKind};
+use metadata::{DIRECTORY_UNASSIGNED, Image, PartitionRegistration, ResourceKind};
 use model::recovery::PARTITION_EPOCH_GAP;
 use model::{
     DirectoryId, LeaderEpoch, Mutant, NodeId, OFFSETS_TOPIC, Offset, PartitionIndex, TRANSACTIONS_TOPIC,
@@ -60,15 +60,25 @@ pub(crate) struct Unread<'a> {
 }
 
 impl Unread<'_> {
+    /// Whether `log` may be an old copy of a replica that the metadata has in a directory that was not read.
+    fn is_superseded(&self, partition: &PartitionRecord, log: &ReplicaLog) -> bool {
+        self.lacks_directory(partition, log.node)
+            && partition.directories.iter().all(|dir| *dir != log.directory)
+            && log.end.epoch < Some(LeaderEpoch::new(partition.leader_epoch))
+    }
+
+    fn lacks_directory(&self, partition: &PartitionRecord, node: NodeId) -> bool {
+        let mut replicas = partition.replicas.iter().zip(&partition.directories);
+        replicas.any(|(id, dir)| *id == node.get() && !dir.is_reserved() && !self.read.contains(dir))
+    }
+
     /// Returns the brokers of such replicas of `partition`, whose surviving logs are `logs`.
     fn replicas_of(&self, partition: &PartitionRecord, logs: &[&ReplicaLog]) -> BTreeSet<NodeId> {
-        let is_unread = |index: usize, node: NodeId| {
-            let directory = partition.directories.get(index);
-            let is_missing = directory.is_some_and(|dir| !dir.is_reserved() && !self.read.contains(dir));
-            self.lost.contains(&node) || is_missing && logs.iter().all(|log| log.node != node)
+        let is_unread = |&node: &NodeId| {
+            self.lost.contains(&node)
+                || self.lacks_directory(partition, node) && logs.iter().all(|log| log.node != node)
         };
-        let replicas = partition.replicas.iter().map(|id| NodeId::new(*id)).enumerate();
-        replicas.filter(|&(index, node)| is_unread(index, node)).map(|(_, node)| node).collect()
+        partition.replicas.iter().map(|id| NodeId::new(*id)).filter(is_unread).collect()
     }
 }
 
@@ -94,7 +104,9 @@ pub(crate) fn repair_partitions(
     for &log in logs {
         let index = log.partition.partition;
         let id = ids.get(&log.partition.topic).filter(|id| log.topic_id.is_none_or(|own| own == **id));
-        let is_restorable = log.topic_id.is_some() && index.get() <= RESTORED_INDEX_MAX;
+        // A log that was never written has no topic ID. Without it, the partition count and so the partition of each key would change.
+        let is_restorable =
+            (log.topic_id.is_some() || log.end.offset == Offset::ZERO) && index.get() <= RESTORED_INDEX_MAX;
         match id.filter(|id| is_restorable || image.partition(**id, index).is_some()) {
             Some(&id) => by_partition.entry((id, index)).or_default().push(log),
             None if log.end.offset > Offset::ZERO => report.stray.push((log.node, log.partition.clone())),
@@ -117,6 +129,8 @@ pub(crate) fn repair_partitions(
             }
             _ => {}
         }
+        let logs: &Vec<_> =
+            &logs.iter().copied().filter(|log| !unread.is_superseded(partition, log)).collect();
         let lost = &unread.replicas_of(partition, logs);
         let had_lost_leader = lost.contains(&NodeId::new(partition.leader));
         let recovered = assign_isr(partition, logs, lost);
@@ -141,6 +155,31 @@ pub(crate) fn repair_partitions(
         names.sort();
     }
     Ok(report)
+}
+
+/// Returns the topics of `image` that were deleted and created again: all their directories were read, and the logs of
+/// that name belong to a topic that is not `known`.
+pub(crate) fn replaced_topics(
+    image: &Image,
+    logs: &[&ReplicaLog],
+    unread: &Unread<'_>,
+    known: &BTreeSet<TopicId>,
+) -> BTreeSet<TopicId> {
+    let (mut replaced, mut present) = (BTreeSet::new(), BTreeSet::new());
+    for log in logs {
+        let Some(topic) = image.topic(log.partition.topic.as_str()) else { continue };
+        match log.topic_id {
+            Some(id) if !known.contains(&id) => replaced.insert(topic.id),
+            None if log.end.offset == Offset::ZERO => continue,
+            _ => present.insert(topic.id),
+        };
+    }
+    let is_read = |it: &PartitionRegistration| it.directories.iter().all(|dir| unread.read.contains(dir));
+    replaced.retain(|id| {
+        !present.contains(id)
+            && image.topic_by_id(*id).is_some_and(|topic| topic.partitions().all(|(_, it)| is_read(it)))
+    });
+    replaced
 }
 
 /// Returns the topics that only the logs know. Of several with one name, that with the most logs is restored.

@@ -13,10 +13,12 @@ use model::{NodeId, Offset, Timestamp, TopicId};
 use quorum::migration::InitialQuorumState;
 use quorum::recovery::{MetadataLogCopy, install, most_advanced, recovered_position};
 use quorum::{SnapshotId, Voters};
-use record_schemas::metadata::{AbortTransactionRecord, MetadataRecord, ProducerIdsRecord};
+use record_schemas::metadata::{
+    AbortTransactionRecord, MetadataRecord, ProducerIdsRecord, RemoveTopicRecord,
+};
 
 use crate::error::RecoveryError;
-use crate::partitions::{PartitionReport, Unread, repair_partitions};
+use crate::partitions::{PartitionReport, Unread, repair_partitions, replaced_topics};
 use crate::survivor::Survivor;
 
 /// The operator's decisions.
@@ -70,12 +72,17 @@ impl RecoveryPlan {
             return Err(RecoveryError::NotCompared(forgotten.into_iter().collect()));
         }
         let logs: Vec<_> = survivors.iter().flat_map(|survivor| &survivor.replicas).collect();
-        let mut records = surviving.to_records();
         let known = known_topics(&source.copy, survivors);
         let voter = options.voters.0.keys().next().map_or(0, |id| id.get());
         let unread =
             Unread { lost: &lost, read: survivors.iter().flat_map(|it| &it.directories).copied().collect() };
-        let partitions = repair_partitions(&surviving, &logs, &unread, &known, voter, &mut records)?;
+        let mut current = surviving.clone();
+        for topic_id in replaced_topics(&surviving, &logs, &unread, &known) {
+            let removal = RemoveTopicRecord { topic_id }.into();
+            current.replay(Offset::ZERO, &removal, &mut MetadataDelta::default()).map_err(invalid)?;
+        }
+        let mut records = current.to_records();
+        let partitions = repair_partitions(&current, &logs, &unread, &known, voter, &mut records)?;
         for record in &mut records {
             if let MetadataRecord::RegisterBroker(broker) = record {
                 broker.fenced = true;
@@ -84,6 +91,8 @@ impl RecoveryPlan {
         let next_producer_id = surviving.next_producer_id().get().checked_add(PRODUCER_ID_GAP);
         let next_producer_id =
             next_producer_id.ok_or_else(|| RecoveryError::Overflow("the next producer ID".to_owned()))?;
+        // An earlier recovery from the same backup has left the same gap, but at an earlier time.
+        let next_producer_id = next_producer_id.max(options.now.get().saturating_mul(1_000));
         records.push(ProducerIdsRecord { broker_id: -1, broker_epoch: -1, next_producer_id }.into());
         // A snapshot that nodes cannot replay must never replace a log.
         let records = replay(records.iter()).map_err(invalid)?.to_records();

@@ -206,15 +206,19 @@ fn stale_replica_does_not_replace_a_lost_isr() {
 
 #[test]
 fn stale_replica_does_not_replace_an_isr_whose_directory_was_not_read() {
-    let mut without_disk = TestNode::new(3).with_metadata(50, &cluster(&[3])).read();
-    without_disk.directories = vec![directory(99)];
-    let plan =
-        RecoveryPlan::new(&[replica(1, &[3], 5, 10).read(), without_disk], &options(&[2, 4])).expect("plans");
-    assert_eq!(
-        describe(&replay(plan.records.iter()).expect("replays"), "orders", 0),
-        "replicas=1,2,3 isr=3 epoch=101005"
-    );
-    assert_eq!(plan.partitions.offline.len(), 1);
+    // The directory in its place is empty, or has an old log.
+    for node in [TestNode::new(3).with_metadata(50, &cluster(&[3])), replica(3, &[3], 2, 5)] {
+        let mut without_disk = node.read();
+        without_disk.replicas.iter_mut().for_each(|log| log.directory = directory(99));
+        without_disk.directories = vec![directory(99)];
+        let plan = RecoveryPlan::new(&[replica(1, &[3], 5, 10).read(), without_disk], &options(&[2, 4]))
+            .expect("plans");
+        assert_eq!(
+            describe(&replay(plan.records.iter()).expect("replays"), "orders", 0),
+            "replicas=1,2,3 isr=3 epoch=101005"
+        );
+        assert_eq!(plan.partitions.offline.len(), 1);
+    }
 }
 
 /// A node with `end` records of `epoch` in `orders-0`, whose ISR is `isr`.
@@ -284,17 +288,37 @@ fn topics_and_partitions_that_exist_only_on_disk_are_restored_without_retention(
         TestNode::new(3).with_log("new-2", 600, 1, 9).with_log("new-2000000000", 600, 1, 9),
         TestNode::new(4).with_metadata(40, &older).with_log("deleted-0", 700, 0, 5),
     ];
+    nodes[1].1.create_dir_all(&Path::new(DIR).join("new-3")).expect("memory");
     let (plan, image) = plan(&nodes);
     assert_eq!(describe(&image, "new", 2), "replicas=2,3 isr=3 epoch=101001");
     assert_eq!(describe(&image, "new", 1), "replicas=3,2 isr=3 epoch=101000");
     assert_eq!(describe(&image, "orders", 2), "replicas=2 isr=2 epoch=101000");
     let counts: Vec<_> = image.topics().map(|topic| (topic.name.as_str(), topic.partition_count())).collect();
-    assert_eq!(counts, [("new", 3), ("orders", 3)]);
+    assert_eq!(counts, [("new", 4), ("orders", 3)], "new-3 was never written");
     let configs = image.configs(&ConfigResource::topic("new")).expect("it has configs");
     assert_eq!([&configs["retention.ms"], &configs["retention.bytes"]], ["-1", "-1"]);
     let stray: Vec<String> =
         plan.partitions.stray.iter().map(|(node, name)| format!("{node}:{name}")).collect();
     assert_eq!(stray, ["1:orders-1", "3:new-2000000000", "4:deleted-0"]);
+}
+
+#[test]
+fn later_recovery_from_the_same_backup_issues_other_producer_ids() {
+    let first_id = |now| {
+        let options = RecoveryOptions { now: Timestamp::new(now), ..options(&[2, 3, 4]) };
+        let plan = RecoveryPlan::new(&[replica(1, &[1], 5, 10).read()], &options).expect("plans");
+        replay(plan.records.iter()).expect("replays").next_producer_id().get()
+    };
+    assert_eq!(first_id(1_800_000_001_000) - first_id(1_800_000_000_000), 1_000_000);
+}
+
+#[test]
+fn topic_that_was_created_again_replaces_its_predecessor_if_all_replicas_were_read() {
+    let node = |id| TestNode::new(id).with_metadata(50, &cluster(&[1])).with_log("orders-0", 800, 0, 5);
+    let topic_id = |nodes: &[TestNode]| plan(nodes).1.topic("orders").map(|topic| topic.id);
+    assert_eq!(topic_id(&[1, 2, 3].map(node)), Some(Uuid::from_u128(800)));
+    assert_eq!(topic_id(&[1, 2].map(node)), Some(Uuid::from_u128(ORDERS)));
+    assert_eq!(topic_id(&[node(1), node(2), replica(3, &[1], 5, 1)]), Some(Uuid::from_u128(ORDERS)));
 }
 
 #[test]

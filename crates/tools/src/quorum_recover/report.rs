@@ -140,7 +140,7 @@ impl RecoveryReport<'_> {
             && voters.0.keys().filter(|id| intact.contains(id)).count() > voters.0.len() / 2
         {
             lines.push(
-                "A majority of the voters has a metadata log, so starting them may be enough.".to_owned(),
+                "A majority of the voters has a metadata log, so starting them may be enough, unless those logs are from a backup.".to_owned(),
             );
         }
         lines
