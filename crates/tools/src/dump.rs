@@ -1,7 +1,8 @@
 //! `kastle log dump FILE...`: prints the contents of the files in a data directory.
 //!
 //! Segments and snapshots are streamed batch by batch, so memory use is bounded by the largest batch. A corrupt file is
-//! printed up to the corruption, which is reported with its position. Secrets are hidden unless `--show-secrets` is set.
+//! printed as far as its batches can be found, and the first corruption is reported with its position. Secrets are hidden
+//! unless `--show-secrets` is set.
 
 mod batches;
 mod indexes;
@@ -60,7 +61,7 @@ impl FileKind {
             }
             _ if name.ends_with("-checkpoint") => Self::Text,
             _ if name.ends_with(".checkpoint") || name.ends_with(".checkpoint.part") => Self::Metadata,
-            _ if name.ends_with(".log") || name.ends_with(".set-aside") => {
+            _ if [".log", ".set-aside", ".segment"].iter().any(|suffix| name.ends_with(suffix)) => {
                 if is_metadata {
                     Self::Metadata
                 } else {
@@ -129,10 +130,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
                 failures.push(format!("{}: {error}; check that the file is readable", file.display()))
             }
             Err(DumpError::Corrupt(reason)) => {
-                failures.push(format!(
-                    "{}: {reason}; the contents up to this point were printed",
-                    file.display()
-                ));
+                failures.push(format!("{}: {reason}; the readable contents were printed", file.display()));
             }
         }
     }

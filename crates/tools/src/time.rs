@@ -17,6 +17,8 @@ const DAY_MS: i64 = 86_400_000;
 const LIKELY_SECONDS: Range<i64> = 100_000_000..100_000_000_000;
 /// The numbers that are a time in those years in microseconds or nanoseconds. The largest one stands for "never".
 const LIKELY_FINER: Range<i64> = 100_000_000_000_000..i64::MAX;
+/// The first number with 13 digits, a time in 2001.
+const CUTOFF_MIN: i64 = 1_000_000_000_000;
 /// The years with which a number is a date, such as `20260131`.
 const COMPACT_YEARS: RangeInclusive<i32> = 1970..=2199;
 const EXPECTED: &str = "expected a time such as 2026-01-31T08:30:00Z, a date, or milliseconds since 1970";
@@ -50,7 +52,7 @@ pub fn timestamp(text: &str) -> Result<i64, String> {
 /// select everything.
 pub fn cutoff(text: &str) -> Result<i64, String> {
     let time = timestamp(text)?;
-    if text.trim().parse() == Ok(time) && (1..LIKELY_SECONDS.end).contains(&time) {
+    if text.trim().parse() == Ok(time) && (1..CUTOFF_MIN).contains(&time) {
         return Err(format!(
             "as milliseconds it is {}, and it is not a date as YYYYMMDD; {EXPECTED}",
             self::text(time)
@@ -209,6 +211,7 @@ mod tests {
         ] {
             assert_eq!(cutoff(time).map(text).as_deref(), Ok("2026-12-27T08:30:00.000Z"), "{time}");
         }
+        assert!(["271220260830", "202613270830", "179841916112"].iter().all(|typo| cutoff(typo).is_err()));
         assert_eq!((cutoff("0"), cutoff("1970-01-01T00:00:05Z"), timestamp("5")), (Ok(0), Ok(5_000), Ok(5)));
     }
 

@@ -15,17 +15,27 @@ use crate::dump::{DumpError, DumpWriter, metadata};
 const BATCH_BYTES_MAX: usize = 256 << 20;
 /// The largest batch that is decompressed.
 const RECORDS_BYTES_MAX: usize = 1 << 30;
+/// The version of the index that follows the batches of a remote segment. No base offset is that large.
+const REMOTE_INDEX_START: [u8; 2] = [0, 1];
 
 pub fn dump<W: Write>(path: &Path, is_metadata: bool, out: &mut DumpWriter<W>) -> Result<(), DumpError> {
     let mut file = BufReader::with_capacity(1 << 20, File::open(path)?);
     let mut buffer = Vec::new();
-    let mut position = 0_u64;
-    while read_batch(&mut file, position, &mut buffer)? {
+    let (mut position, mut mismatch) = (0_u64, None);
+    let is_remote = path.extension().is_some_and(|it| it == "segment");
+    loop {
+        match read_batch(&mut file, position, &mut buffer) {
+            _ if is_remote && buffer.starts_with(&REMOTE_INDEX_START) => break,
+            Ok(true) => {}
+            Ok(false) => break,
+            Err(error) => return Err(mismatch.unwrap_or(error)),
+        }
         let corrupt = |reason: String| DumpError::Corrupt(format!("at byte {position}: {reason}"));
         let batch = BatchRef::parse(&buffer).map_err(|error| corrupt(error.to_string()))?;
         print_batch(&batch, position, out)?;
-        batch.check_crc().map_err(|error| corrupt(error.to_string()))?;
-        if out.with_records {
+        if let Err(error) = batch.check_crc() {
+            mismatch.get_or_insert(corrupt(error.to_string()));
+        } else if out.with_records {
             let records = batch.records(RECORDS_BYTES_MAX).map_err(|error| corrupt(error.to_string()))?;
             for record in records.iter() {
                 let record = record.map_err(|error| corrupt(error.to_string()))?;
@@ -34,7 +44,7 @@ pub fn dump<W: Write>(path: &Path, is_metadata: bool, out: &mut DumpWriter<W>) -
         }
         position += buffer.len() as u64;
     }
-    Ok(())
+    mismatch.map_or(Ok(()), Err)
 }
 
 /// Reads the next batch into `buffer`. Returns `false` at the end of the file, or at the zeros of a

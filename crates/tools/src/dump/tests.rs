@@ -172,6 +172,7 @@ fn corruption_is_reported_with_its_position_after_valid_batches() {
     let mut flipped = [valid.clone(), valid.clone()].concat();
     flipped[2 * at - 1] ^= 1;
     check("t-0/0.log", &flipped, &["batch 7..7", &format!("! at byte {at}: "), "CRC"]);
+    check("t-0/0.log", &[flipped, valid.clone()].concat(), &[&format!("position={}", 2 * at), "CRC"]);
     let mut long = valid.clone();
     long[8..12].copy_from_slice(&i32::MAX.to_be_bytes());
     check("t-0/0.log", &long, &["! at byte 0: a batch declares 2147483659 bytes"]);

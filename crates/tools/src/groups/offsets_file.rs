@@ -58,8 +58,10 @@ pub fn read(path: &Path, group: &str) -> CommandResult<Offsets> {
 fn parse(bytes: &[u8], group: &str) -> Result<BTreeMap<String, Offsets>, LineError> {
     let rows = rows(bytes, group);
     // Titles above a header row have too few fields to be offsets.
+    let is_title =
+        |fields: &[String]| fields.iter().flat_map(|it| it.split(SEPARATORS.map(char::from))).count() < 3;
     let titles =
-        rows.iter().position(|(_, fields)| fields.len() >= 3).filter(|at| header(&rows[*at].1).is_some());
+        rows.iter().position(|(_, fields)| !is_title(fields)).filter(|at| header(&rows[*at].1).is_some());
     let (mut layout, mut first_lines) = (None::<(usize, Columns)>, BTreeMap::new());
     let mut groups: BTreeMap<String, Offsets> = BTreeMap::new();
     for (number, fields) in &rows[titles.unwrap_or(0)..] {
@@ -131,9 +133,10 @@ fn header(fields: &[String]) -> Option<Result<Columns, String>> {
         fields.iter().map(|it| it.replace(|it: char| !it.is_alphanumeric(), "").to_lowercase()).collect();
     let find = |known: &[&str]| names.iter().position(|name| known.contains(&name.as_str()));
     let (topic, partition) = (find(&["topic", "topicname"])?, find(&["partition", "partitionid"])?);
-    let is_offset = |at: &usize| names[*at].contains("offset") || names[*at] == "new";
+    let is_offset =
+        |at: &usize| names[*at].contains("offset") || ["new", "target"].contains(&names[*at].as_str());
     let offsets: Vec<usize> = (0..names.len()).filter(is_offset).collect();
-    let group = names.iter().position(|name| name.contains("group"));
+    let group = names.iter().position(|name| name.contains("group") || name == "consumer");
     Some(match offsets[..] {
         [offset] => Ok(Columns { group, topic, partition, offset, count: fields.len() }),
         _ => Err(format!("the header names {} columns of offsets instead of one", offsets.len())),
@@ -233,6 +236,8 @@ mod tests {
             ("t;0;1.000", "1: \"1.000\" is not an offset"),
             ("t;0;1,500,000", "1: \"1,500,000\" is not an offset"),
             ("t,0,1.5E+10", "1: \"1.5E+10\" is not an offset"),
+            ("topic,partition,current-offset,target\nt,0,5,9", "1: the header names 2 columns"),
+            ("t;0;5\ntopic,partition,offset\nt,1,7", "1: found 1 fields"),
             ("t,0,-1", "1: \"-1\" is not an offset"),
             ("t,x,5", "1: \"x\" is not a partition number"),
             ("t,0,5\nt,1,", "2: found 2 fields"),
