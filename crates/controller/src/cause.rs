@@ -91,7 +91,13 @@ mod tests {
     fn a_restart_stores_the_loss_of_each_partition() {
         let (cluster, mut records) = (two_partitions(), Vec::new());
         let missing = BTreeSet::from([(topic_id("t"), PartitionIndex::new(1))]);
-        remove_incarnation(&cluster.view(), NodeId::new(1), &LostTails::All, &missing, &mut records);
+        remove_incarnation(
+            &cluster.view(),
+            NodeId::new(1),
+            &LostTails::All(BTreeSet::new()),
+            &missing,
+            &mut records,
+        );
         super::set_cause(&mut records, C::BrokerRestarted, None);
         check(&records, &[(C::UncleanRestart, 1), (C::LogMissing, 1)]);
     }

@@ -144,10 +144,8 @@ pub fn registration_offset(epoch: BrokerEpoch) -> Offset {
 pub enum LostTails {
     /// The broker shut down cleanly, and found damage in at most these logs.
     Only(BTreeSet<TopicIdPartition>),
-    /// The shutdown was unclean.
-    All,
-    /// The same, and these logs may be old copies.
-    WithOutdated(BTreeSet<TopicIdPartition>),
+    /// The shutdown was unclean, and these logs may even be old copies.
+    All(BTreeSet<TopicIdPartition>),
 }
 
 /// Removes a broker's previous incarnation from its partitions, when the broker registers again or is
@@ -167,10 +165,14 @@ pub fn remove_incarnation(
     };
     let has_lost_tail = |partition_id: &TopicIdPartition| match lost_tails {
         LostTails::Only(damaged) => damaged.contains(partition_id) || is_unproven(partition_id),
-        LostTails::All | LostTails::WithOutdated(_) => true,
+        LostTails::All(_) => true,
     };
-    let outdated =
-        if let LostTails::WithOutdated(outdated) = lost_tails { outdated } else { &BTreeSet::new() };
+    let outdated = match lost_tails {
+        LostTails::All(outdated) => outdated,
+        // Without ELR, the last ISR member would otherwise lead at once with a log that is known to be damaged.
+        LostTails::Only(damaged) if !view.elr_enabled() => damaged,
+        LostTails::Only(_) => &BTreeSet::new(),
+    };
     let is_intact = is_registered && matches!(lost_tails, LostTails::Only(damaged) if damaged.is_empty());
     let eligible = if is_intact { Vec::new() } else { view.eligible_on(node) };
     let with_log = view.in_sync_on(node).into_iter().chain(eligible.into_iter().filter(has_lost_tail));

@@ -260,6 +260,7 @@ fn partition_record(
         eligible_leader_replicas: list("elr"),
         last_known_elr: list("last"),
         recovered_logs: None,
+        unclean_epoch: Default::default(),
     }
 }
 

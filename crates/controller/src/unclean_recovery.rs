@@ -170,6 +170,10 @@ impl<'a> UncleanElection<'a> {
         if self.view.unclean_allowed(self.topic.name.as_str()) {
             return Some(Trigger::Enabled);
         }
+        // A replica that a reassignment is still copying may have only the start of the log.
+        if self.candidates.iter().all(|it| partition.adding.contains(&it.broker)) {
+            return None;
+        }
         let awaited = match *partition.isr {
             [] if partition.elr.is_empty() => {
                 partition.last_known_elr.iter().copied().find(|node| partition.replicas.contains(node))

@@ -44,6 +44,8 @@ pub struct MetadataApplier {
     loaded: BTreeMap<TopicPartition, LoadedLog>,
     /// The destination directories of those that were being moved.
     moving: BTreeMap<TopicPartition, usize>,
+    /// The logs that had records and were missing at startup, until the first step.
+    vanished: BTreeSet<TopicPartition>,
     /// The number of partitions in each log directory.
     dir_counts: Vec<usize>,
     /// Whether steps are new changes, rather than the replay of metadata from before the startup.
@@ -62,6 +64,8 @@ struct NewReplica {
     settings: Arc<TopicSettings>,
     /// Whether its log is in an offline or missing log directory.
     is_dir_offline: bool,
+    /// Whether it is the only replica, and the log that it last served is missing.
+    is_superseded: bool,
 }
 
 impl MetadataApplier {
@@ -70,6 +74,7 @@ impl MetadataApplier {
         plane: Arc<PlaneState>,
         fetchers: Arc<ReplicaFetcherManager>,
         loaded: BTreeMap<TopicPartition, LoadedLog>,
+        vanished: BTreeSet<TopicPartition>,
     ) -> Self {
         let options = &plane.options;
         let settings = SettingsResolver::new(options.node, options.config.clone());
@@ -90,11 +95,22 @@ impl MetadataApplier {
             settings,
             loaded,
             moving,
+            vanished,
             dir_counts,
             is_up_to_date: false,
             versioned,
             backlog,
         }
+    }
+
+    /// Returns a log loaded at startup whose records are from a leader epoch that its offline partition has not reached.
+    pub fn log_ahead_of(&self, image: &Image) -> Option<PathBuf> {
+        self.loaded.iter().find_map(|(name, loaded)| {
+            let log = loaded.log.as_ref().ok()?;
+            let partition =
+                image.partition(log.topic_id()?, name.partition).filter(|it| it.leader.is_none())?;
+            (log.last_fetched_epoch()? > partition.leader_epoch).then(|| loaded.path.clone())
+        })
     }
 
     /// Applies one step. Its disk work is complete on return if it fits one round.
@@ -122,6 +138,7 @@ impl MetadataApplier {
         let (urgent, queued): (Vec<PartitionKey>, Vec<PartitionKey>) =
             new_replicas.into_iter().partition(|key| is_first || is_internal(key));
         self.create(CreationRound { completed: urgent.clone(), create: urgent }).await;
+        self.vanished.clear();
         self.backlog.add(&queued);
         let mut completed = Vec::new();
         if !queued.is_empty() || !removed_partitions.is_empty() {
@@ -313,7 +330,8 @@ impl MetadataApplier {
 
     fn new_replica(&mut self, image: &Image, key: PartitionKey, topic: &TopicName) -> NewReplica {
         let name = TopicPartition { topic: topic.clone(), partition: key.1 };
-        let assigned_dir = image.partition(key.0, key.1).and_then(|it| it.directory(self.plane.options.node));
+        let (registration, mut is_superseded) = (image.partition(key.0, key.1), false);
+        let assigned_dir = registration.and_then(|it| it.directory(self.plane.options.node));
         let is_dir_offline = !self.loaded.contains_key(&name)
             && assigned_dir.is_some_and(|dir| self.plane.dirs.keeps_offline(dir, key, &name));
         let dir = match self.loaded.get_mut(&name) {
@@ -323,6 +341,10 @@ impl MetadataApplier {
                 if let Some(log) = loaded.log.as_mut().ok().filter(|_| is_elsewhere) {
                     log.set_aside_when_truncated();
                     if assigned_dir.is_some_and(|dir| !self.plane.dirs.contains(dir)) {
+                        is_superseded = registration.is_some_and(|it| {
+                            it.replicas.len() == 1
+                                && it.unclean_epoch > log.latest_epoch().unwrap_or_default()
+                        });
                         tracing::warn!(
                             partition = %name, log = %log.dir().display(),
                             "the log directory that last held this replica is missing, and another one has a log of it; \
@@ -333,6 +355,10 @@ impl MetadataApplier {
                 loaded.dir
             }
             None => {
+                if self.vanished.contains(&name) {
+                    tracing::warn!(partition = %name, "a log that had records is missing; other replicas are preferred as leader, and without one it starts empty");
+                    is_superseded = registration.is_some_and(|it| it.replicas.len() == 1);
+                }
                 let is_online = |dir: &usize| !self.plane.dirs.failed.contains(*dir);
                 let online_dirs = (0..self.dir_counts.len()).filter(is_online);
                 let disks = &self.plane.dirs.space;
@@ -351,6 +377,7 @@ impl MetadataApplier {
             path,
             settings: self.settings.for_topic(image, topic.as_str()),
             is_dir_offline,
+            is_superseded,
         }
     }
 
@@ -419,6 +446,11 @@ impl MetadataApplier {
                 partition_epoch: registration.partition_epoch,
             };
             let mut state = partition.write();
+            let node = &self.plane.options.node;
+            if let Some(log) = &mut state.log {
+                let is_in_isr = registration.leader.is_some() && registration.isr.contains(node);
+                log.observe_election(registration.unclean_epoch, is_in_isr);
+            }
             let (transition, outcome) = match &self.versioned.zookeeper {
                 None => state.assign(now, &assignment),
                 Some(view) if view.paused.contains(&partition.key) => {
@@ -433,7 +465,6 @@ impl MetadataApplier {
                 }
             };
             // The members of the ISR and the ELR have the leader's history, and must keep their log end offset.
-            let node = &self.plane.options.node;
             let is_complete = registration.isr.contains(node) || registration.elr.contains(node);
             if matches!(transition, RoleTransition::BecomeFollower { .. }) {
                 let mut log = state.log.as_mut().filter(|_| !is_complete);
@@ -466,8 +497,11 @@ impl MetadataApplier {
         if state.log.as_ref().is_none_or(|log| log.end_offset() > Offset::ZERO) {
             self.backlog.checkpointed.push((state.dir, partition.name.clone()));
         }
-        if let Some(log) = state.log.take() {
-            let is_deleted = !self.versioned.has_vanished(partition.key.0);
+        if let Some(mut log) = state.log.take() {
+            // After an unclean election, the replicas of a reassignment may lack records that this one has.
+            let reassigned = self.versioned.image.partition(partition.key.0, partition.key.1);
+            let is_overlooked = reassigned.is_some_and(|it| log.observe_election(it.unclean_epoch, false));
+            let is_deleted = !is_overlooked && !self.versioned.has_vanished(partition.key.0);
             let removed = RemovedLog {
                 log,
                 delete_delay: is_deleted.then_some(state.settings.topic.file_delete_delay),
@@ -530,7 +564,7 @@ fn rename_for_deletion(plane: &PlaneState, partition: &TopicPartition, removed: 
             plane.dirs.pending_deletes.schedule(plane.options.clock.now().after(delay), renamed)
         }
         (Ok(renamed), None) => {
-            tracing::warn!(%partition, to = %renamed.display(), "renamed a stray log: its topic's znode was removed without a deletion");
+            tracing::warn!(%partition, to = %renamed.display(), "renamed a stray log: it missed an unclean election, or its topic's znode was removed without a deletion");
         }
         (Err(error), _) => {
             tracing::error!(%partition, %error, "cannot rename the directory of a deleted partition");
@@ -539,7 +573,7 @@ fn rename_for_deletion(plane: &PlaneState, partition: &TopicPartition, removed: 
 }
 
 fn open_partition(plane: &PlaneState, new_replica: NewReplica, loaded: Option<LoadedLog>) -> Arc<Partition> {
-    let NewReplica { key, name, dir, path, settings, is_dir_offline } = new_replica;
+    let NewReplica { key, name, dir, path, settings, is_dir_offline, is_superseded } = new_replica;
     let (dir_and_failed, remote) =
         ((dir, plane.dirs.failed.clone()), RemoteLog::new(key, plane.remote_logs.clone()));
     if is_dir_offline {
@@ -572,6 +606,12 @@ fn open_partition(plane: &PlaneState, new_replica: NewReplica, loaded: Option<Lo
             created => (created, Offset::ZERO),
         },
     };
+    let unopened = match &log {
+        Err(LogError::Corrupt { path: file, reason }) => {
+            Some((path, format!("{}: {reason}", file.display())))
+        }
+        _ => None,
+    };
     let log = match log {
         Ok(mut log) => {
             log.set_config(settings.log.clone());
@@ -586,8 +626,9 @@ fn open_partition(plane: &PlaneState, new_replica: NewReplica, loaded: Option<Lo
             None
         }
     };
-    let state =
+    let mut state =
         PartitionState::new(plane.options.node, log, high_watermark, settings, remote, dir_and_failed);
+    (state.faults.is_superseded, state.faults.unopened) = (is_superseded, unopened);
     Partition::new(key, name, state)
 }
 

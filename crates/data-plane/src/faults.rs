@@ -32,6 +32,10 @@ pub enum FaultKind {
     RemoteDiverged,
     /// The log continues remote segments, but the topic has no `remote.storage.enable`, as after a quorum recovery.
     TieringUnset,
+    /// A local segment, or its end, is missing.
+    SegmentMissing,
+    /// The log that the only replica last served is missing.
+    Superseded,
 }
 
 /// A fault of one replica.
@@ -66,12 +70,19 @@ impl DataPlane {
         let mut all = Vec::new();
         for partition in self.plane.partitions() {
             let state = partition.peek();
-            all.extend(faults(&state).into_iter().map(|(kind, error, resume_offset)| ReplicaFault {
-                partition: partition.name.clone(),
-                path: state.log.as_ref().map(|log| log.dir().to_owned()).unwrap_or_default(),
-                kind,
-                error,
-                resume_offset,
+            all.extend(faults(&state).into_iter().map(|(kind, error, resume_offset)| {
+                ReplicaFault {
+                    partition: partition.name.clone(),
+                    path: state
+                        .log
+                        .as_ref()
+                        .map(|log| log.dir().to_owned())
+                        .or_else(|| Some(state.faults.unopened.clone()?.0))
+                        .unwrap_or_default(),
+                    kind,
+                    error,
+                    resume_offset,
+                }
             }));
         }
         all
@@ -104,13 +115,20 @@ impl DataPlane {
 }
 
 fn faults(state: &PartitionState) -> Vec<(FaultKind, String, Option<Offset>)> {
-    let Some(log) = &state.log else { return vec![(FaultKind::Offline, String::new(), None)] };
+    let Some(log) = &state.log else {
+        return vec![match &state.faults.unopened {
+            Some((_, error)) => (FaultKind::Corrupt, error.clone(), None),
+            None => (FaultKind::Offline, String::new(), None),
+        }];
+    };
     let (known, mut found) = (&state.faults, Vec::new());
     let offsets = log.start_offset()..log.end_offset();
     // Corruption is also the cause of the other local faults.
-    if let Some(corruption) = known.corruption.as_ref().filter(|it| offsets.contains(&it.offset)) {
+    for (_, corruption) in known.corruptions.range(offsets.clone()) {
         found.push((FaultKind::Corrupt, corruption.error.clone(), corruption.next));
-    } else if let Some((start, error)) = &known.cleaner_error
+    }
+    if found.is_empty()
+        && let Some((start, error)) = &known.cleaner_error
         && *start == offsets.start
         && state.settings.topic.cleanup.compact
     {
@@ -118,6 +136,24 @@ fn faults(state: &PartitionState) -> Vec<(FaultKind, String, Option<Offset>)> {
     }
     if let Some((_, error)) = known.shard_error.as_ref().filter(|(epoch, _)| state.is_leader_in(*epoch)) {
         found.push((FaultKind::ShardNotLoaded, error.clone(), None));
+    }
+    let is_compacted = known.was_compacted || state.settings.topic.cleanup.compact;
+    if let Some(end) =
+        known.gap_ends.iter().copied().find(|end| !is_compacted && offsets.start < *end && *end < offsets.end)
+    {
+        found.push((
+            FaultKind::SegmentMissing,
+            format!("consumers skip to offset {end}, which is expected only if the topic was once compacted"),
+            None,
+        ));
+    }
+    if log.recorded_start_offset() < offsets.start && !state.settings.topic.remote.is_enabled {
+        let error =
+            format!("it starts at offset {} instead of {}", offsets.start, log.recorded_start_offset());
+        found.push((FaultKind::SegmentMissing, error, None));
+    }
+    if known.is_superseded {
+        found.push((FaultKind::Superseded, log.dir().display().to_string(), None));
     }
     if known.is_tiering_unset && !state.settings.topic.remote.is_enabled {
         found.push((FaultKind::TieringUnset, format!("it starts at offset {}", offsets.start), None));
@@ -129,7 +165,11 @@ fn faults(state: &PartitionState) -> Vec<(FaultKind, String, Option<Offset>)> {
         found.push((FaultKind::RemoteUnreadable, error, Some(end)));
     }
     if let Some(first) = loaded.manifest.diverged().iter().min_by_key(|segment| segment.base()) {
-        found.push((FaultKind::RemoteDiverged, format!("the first is {}", first.id), None));
+        found.push((
+            FaultKind::RemoteDiverged,
+            format!("the first is {}; the `apart` lines of the partition's manifest list all", first.id),
+            None,
+        ));
     }
     found
 }

@@ -124,7 +124,7 @@ impl DataPlane {
         };
         let opened = options.blocking.run(move || storage::open::open_all(&plan)).await?;
         let inventory = opened.inventory(dirs.absent.is_empty()).with_ends(&log_ends(&opened));
-        let LoadedLogs { logs, failed, .. } = opened;
+        let LoadedLogs { logs, failed, vanished, .. } = opened;
         let damaged = logs.iter().filter(|(_, found)| found.has_lost_records);
         let damaged_logs: Vec<_> = damaged.map(|(partition, _)| partition.clone()).collect();
         if !damaged_logs.is_empty() {
@@ -142,7 +142,8 @@ impl DataPlane {
         }
         // Must happen before the broker registers and reports its online directories.
         maintenance::failed_dirs::handle_failures(&plane, &fetchers);
-        let applier = tokio::sync::Mutex::new(MetadataApplier::new(plane.clone(), fetchers.clone(), logs));
+        let applier =
+            tokio::sync::Mutex::new(MetadataApplier::new(plane.clone(), fetchers.clone(), logs, vanished));
         let shares = Arc::<SharePartitionManager>::default();
         let data = Arc::new(Self {
             plane: plane.clone(),
@@ -189,6 +190,14 @@ impl DataPlane {
             self.plane.dirs.failed.report(index);
         }
         index.is_some()
+    }
+
+    /// Returns a log that shows `image` to be older than the partitions. Call before the first metadata step.
+    pub async fn log_ahead_of(&self, image: &metadata::Image) -> Option<std::path::PathBuf> {
+        let ahead = self.applier.lock().await.log_ahead_of(image)?;
+        // A migration has checked the logs.
+        let dirs: Vec<_> = self.plane.dirs.all.iter().map(|(dir, _)| dir.clone()).collect();
+        (!log::set_aside::is_enabled(self.plane.dirs.disk.as_ref(), &dirs)).then_some(ahead)
     }
 
     /// Applies a metadata step. Call once per step, in log order, and await each call.

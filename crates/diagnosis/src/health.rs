@@ -18,8 +18,9 @@ mod versions;
 
 pub use clocks::ClockOffset;
 pub use observation::{
-    AddressObservation, AddressOutcome, ClusterObservation, LogDirObservation, NodeObservation, Observed,
-    PartitionObservation, QuorumObservation, TopicObservation, TopicSettings, VoterState,
+    AddressObservation, AddressOutcome, ClusterObservation, CommitBeyondEnd, LogDirObservation,
+    NodeObservation, Observed, PartitionObservation, QuorumObservation, TopicObservation, TopicSettings,
+    VoterState,
 };
 pub use report::{Check, HealthReport, Problem, Severity, SkippedCheck};
 pub use resources::{FreeSpace, Thresholds};

@@ -91,6 +91,10 @@ pub trait Disk: Send + Sync + 'static {
     fn file_len(&self, path: &Path) -> io::Result<u64>;
     /// Returns the modification time of a file.
     fn modified(&self, path: &Path) -> io::Result<Timestamp>;
+    /// Returns a number that differs between a file and any copy of it, if this disk can tell them apart.
+    fn file_id(&self, _path: &Path) -> Option<u128> {
+        None
+    }
     /// Locks the file at `path`, creating it if necessary. Fails with `WouldBlock` if another process holds
     /// the lock.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DirLock>>;

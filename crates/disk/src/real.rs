@@ -175,6 +175,14 @@ impl Disk for RealDisk {
         Ok(Timestamp::new(i64::try_from(since.as_millis()).unwrap_or(i64::MAX)))
     }
 
+    fn file_id(&self, path: &Path) -> Option<u128> {
+        let _call = Call::begin();
+        let metadata = fs::metadata(path).ok()?;
+        // A copy often gets the inode of the file that it replaces, and some file systems have no creation time.
+        let created = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        Some(created.unwrap_or_default().as_nanos() << u64::BITS | u128::from(metadata.ino()))
+    }
+
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DirLock>> {
         let file = retry_on_emfile(|| File::options().write(true).create(true).truncate(false).open(path))?;
         flock(&file, FlockOperation::NonBlockingLockExclusive)?;

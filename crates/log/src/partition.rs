@@ -146,7 +146,9 @@ pub struct Log {
     /// Whether records that recovery removes are set aside.
     sets_aside: bool,
     /// See [`Log::set_aside_when_truncated`].
-    was_missing: bool,
+    was_overlooked: bool,
+    /// The leader epoch of the last unclean election that was observed.
+    unclean_epoch: LeaderEpoch,
     /// Descriptions of the corrupt files that were repaired or discarded.
     repairs: Vec<String>,
 }
@@ -228,6 +230,11 @@ impl Log {
     /// Returns the number of segments.
     pub fn segment_count(&self) -> usize {
         self.segments.len()
+    }
+
+    /// Returns the base offset of each segment.
+    pub fn base_offsets(&self) -> impl Iterator<Item = Offset> {
+        self.segments.iter().map(|segment| segment.base_offset)
     }
 
     /// Whether a write or sync has failed. The log then rejects writes until it is reopened.

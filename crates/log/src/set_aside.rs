@@ -1,6 +1,5 @@
 //! Preserves the records that recovery removes, for as long as a migration from Kafka can be rolled back, and
-//! those that a follower truncates below its high watermark, because of a quorum recovery, or because its log directory
-//! was missing.
+//! those that recovery or a follower truncates although they may have been committed.
 //!
 //! ```text
 //! LOG_DIR/orders-0.00000000000000004711.log.truncated-1.set-aside

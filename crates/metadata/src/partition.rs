@@ -95,6 +95,8 @@ pub struct PartitionRegistration {
     pub partition_epoch: PartitionEpoch,
     /// The ends of the replicas' logs, from a quorum recovery until the partition has a leader.
     pub recovered_logs: Option<Box<RecoveredLogs>>,
+    /// The leader epoch of the last unclean election, or 0. Its leader may lack committed records of earlier epochs.
+    pub unclean_epoch: LeaderEpoch,
 }
 
 impl PartitionRegistration {
@@ -130,6 +132,7 @@ impl PartitionRegistration {
             leader_epoch: LeaderEpoch::new(record.leader_epoch),
             partition_epoch: PartitionEpoch::new(record.partition_epoch),
             recovered_logs: record.recovered_logs.clone().map(Box::new),
+            unclean_epoch: LeaderEpoch::new(record.unclean_epoch),
         };
         ctx.check(partition)
     }
@@ -157,6 +160,9 @@ impl PartitionRegistration {
         next.recovered_logs = recovered_logs.filter(|_| next.leader.is_none());
         if record.leader_recovery_state != NO_RECOVERY_CHANGE {
             next.leader_recovery_state = ctx.recovery(record.leader_recovery_state)?;
+        }
+        if record.leader >= 0 && next.leader_recovery_state == LeaderRecoveryState::Recovering {
+            next.unclean_epoch = next.leader_epoch;
         }
         let epoch = ctx.next_epoch("partition epoch", self.partition_epoch.get())?;
         next.partition_epoch = PartitionEpoch::new(epoch);
@@ -203,6 +209,7 @@ impl PartitionRegistration {
             eligible_leader_replicas: elr_ids(&self.elr),
             last_known_elr: elr_ids(&self.last_known_elr),
             recovered_logs: self.recovered_logs.as_deref().cloned(),
+            unclean_epoch: self.unclean_epoch.get(),
         }
     }
 }

@@ -135,11 +135,15 @@ pub enum Mutant {
     RecoveredTieringPurged,
     /// A quorum recovery elects a replica that it saw only in the copy of a lost disk.
     RecoveryElectsCopy,
+    /// A replica that missed an unclean election deletes the records that the new leader lacks.
+    UncleanElectionForgotten,
+    /// Local retention assumes that the leader's own uploads are still in the remote storage.
+    UploadsAssumedPresent,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 63] = [
+    pub const ALL: [Self; 65] = [
         Self::PartitionSyncSkipped,
         Self::QuorumSyncSkipped,
         Self::VoteNotPersisted,
@@ -203,6 +207,8 @@ impl Mutant {
         Self::RemoteContentAssumed,
         Self::RecoveredTieringPurged,
         Self::RecoveryElectsCopy,
+        Self::UncleanElectionForgotten,
+        Self::UploadsAssumedPresent,
     ];
 
     /// Whether this mutant is planted on the current thread.

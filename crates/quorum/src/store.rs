@@ -268,7 +268,8 @@ impl State {
             {
                 return Err(io::Error::other(format!(
                     "entry {} has a batch with offset {} and epoch {}, but the log ends at index {} and \
-                     offset {}",
+                     offset {}. If only some voters were restored from a backup, stop every node, and run \
+                     `kastle quorum recover`",
                     entry.id,
                     header.base_offset,
                     header.epoch,

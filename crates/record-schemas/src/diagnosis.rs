@@ -76,6 +76,10 @@ pub mod fault_kind {
     pub const REMOTE_DIVERGED: i8 = 5;
     /// The log continues remote segments, but the topic has lost `remote.storage.enable`.
     pub const TIERING_UNSET: i8 = 6;
+    /// A local segment, or its end, is missing.
+    pub const SEGMENT_MISSING: i8 = 7;
+    /// The log that the only replica last served is missing.
+    pub const SUPERSEDED: i8 = 8;
 }
 
 impl DiagnosisRequest {

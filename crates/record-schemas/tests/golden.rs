@@ -37,7 +37,10 @@ fn check_metadata(sample: &Sample<'_>) {
     // Kafka writes none of Kastle's own tagged fields.
     let fields = format!("{record:?}").replace(", cause: 0", "").replace(", cause_broker: -1", "");
     let fields = fields.replace(", compared_logs: []", "");
-    assert_eq!(inner(&fields.replace(", recovered_logs: None", "")), sample.fields);
+    assert_eq!(
+        inner(&fields.replace(", recovered_logs: None", "").replace(", unclean_epoch: 0", "")),
+        sample.fields
+    );
     let mut ours = Vec::new();
     record.to_value_in(sample.version, &mut ours).expect("a decoded record can be encoded");
     assert_eq!(ours, sample.bytes, "{} v{}", sample.record, sample.version);

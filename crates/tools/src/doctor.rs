@@ -2,6 +2,7 @@
 //!
 //! `observe` gathers the input, and `diagnosis::health` decides what is a problem.
 
+mod groups;
 pub mod observe;
 mod relay;
 mod transactions;

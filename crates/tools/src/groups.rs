@@ -9,7 +9,7 @@ mod delete_offsets;
 mod describe;
 pub mod description;
 mod lag;
-mod list;
+pub(crate) mod list;
 mod members;
 pub mod offsets;
 mod offsets_file;

@@ -185,6 +185,7 @@ fn needs_tiering(mutant: Mutant) -> bool {
             | Mutant::LocationUnchecked
             | Mutant::RemoteContentAssumed
             | Mutant::RecoveredTieringPurged
+            | Mutant::UploadsAssumedPresent
     )
 }
 
@@ -194,7 +195,10 @@ fn required_action(mutant: Mutant) -> Option<OperatorAction> {
         Mutant::FoundedBesideLogs => OperatorAction::MetadataOmitted,
         Mutant::MissingDirServedEmpty => OperatorAction::DiskOmitted,
         Mutant::LeaderlessElrCleared => OperatorAction::MinIsr,
-        Mutant::UncleanElectsFirstReplica => OperatorAction::UncleanElection,
+        Mutant::UploadsAssumedPresent => OperatorAction::StoreRolledBack,
+        Mutant::UncleanElectsFirstReplica | Mutant::UncleanElectionForgotten => {
+            OperatorAction::UncleanElection
+        }
         Mutant::RemoteContentAssumed => OperatorAction::ClusterRestored,
         Mutant::RecoveredTieringPurged => OperatorAction::MetadataLost,
         Mutant::RecoveryElectsCopy => OperatorAction::MachinesLost,

@@ -160,6 +160,7 @@ impl<'a> Operator<'a> {
             OperatorAction::MetadataOmitted => Ok(Box::pin(self.omit_metadata()).await),
             OperatorAction::NodeRestored => Ok(Box::pin(self.restore_node()).await),
             OperatorAction::ClusterRestored => Box::pin(self.restore_cluster()).await.map(|()| true),
+            OperatorAction::StoreRolledBack => Box::pin(self.roll_back_store()).await,
             OperatorAction::MachinesLost => Box::pin(self.lose_machines()).await.map(|()| true),
             OperatorAction::MetadataLost => Box::pin(self.lose_metadata()).await.map(|()| true),
         }
@@ -243,6 +244,7 @@ impl<'a> Operator<'a> {
             survivors,
             backup,
             remote,
+            local: self.logs(partition, &self.all_nodes()).into_iter().flat_map(|log| log.records).collect(),
         });
         self.monitor.borrow_mut().permit_loss(partition.clone());
     }

@@ -86,6 +86,8 @@ fn bugs_that_need_an_operator_are_caught() {
         Mutant::RemoteContentAssumed,
         Mutant::RecoveredTieringPurged,
         Mutant::RecoveryElectsCopy,
+        Mutant::UncleanElectionForgotten,
+        Mutant::UploadsAssumedPresent,
     ];
     for result in test_mutants(&mutants, &campaign, |_| ()) {
         assert!(result.detected_by.is_some(), "{:?} survived 30 seeds", result.mutant);

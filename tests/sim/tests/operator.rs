@@ -21,7 +21,9 @@ fn effects(action: OperatorAction) -> &'static [Event] {
         OperatorAction::NodeRestored => &[Event::RecordSacrificed],
         OperatorAction::ClusterRestored => &[Event::RecordDisplaced, Event::AdviceFollowed],
         OperatorAction::MachinesLost => &[Event::RecoveredWithCopies],
-        OperatorAction::MetadataLost => &[Event::ConfigChanged, Event::LocalStartAdvanced],
+        OperatorAction::MetadataLost | OperatorAction::StoreRolledBack => {
+            &[Event::ConfigChanged, Event::LocalStartAdvanced]
+        }
     }
 }
 

@@ -17,9 +17,13 @@ fn check(spec: &str, event: &str, expected: &str) {
     match event {
         "fence" => fence(&cluster.view(), node, &mut records),
         "unfence" => unfence(&cluster.view(), node, &mut records),
-        "lost" => {
-            remove_incarnation(&cluster.view(), node, &super::LostTails::All, &BTreeSet::new(), &mut records)
-        }
+        "lost" => remove_incarnation(
+            &cluster.view(),
+            node,
+            &super::LostTails::All(BTreeSet::new()),
+            &BTreeSet::new(),
+            &mut records,
+        ),
         other => panic!("no such event: {other}"),
     }
     assert_lines(&cluster.apply(Decision::new(records, ())).0, expected);

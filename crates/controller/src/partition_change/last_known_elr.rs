@@ -70,10 +70,14 @@ impl PartitionChangeBuilder<'_> {
 
     /// Without ELR, only the ISR can record which replica to wait for. If its sole member lost its log, or all its
     /// members are removed, puts another replica in their place and marks it as recovering. A sole member with an old
-    /// copy is marked too, so that the logs are compared. Returns whether the ISR was marked.
+    /// copy or a recreated log is marked too, so that the logs are compared. Returns whether the ISR was marked.
     pub(super) fn replace_lost_isr(&mut self, can_lead: &dyn Fn(NodeId) -> bool) -> bool {
         let Some(&member) = self.before.isr.first().filter(|_| !self.rules.elr_enabled) else { return false };
         let has_lost = |loss| self.before.isr.len() == 1 && self.loss == Some((member, loss));
+        if has_lost(DataLoss::Directory) && self.before.leader.is_none() {
+            self.recovering = true;
+            return true;
+        }
         let (is_emptied, is_outdated) = (has_lost(DataLoss::Log), has_lost(DataLoss::Outdated));
         let is_removed = self.isr.is_empty() && !self.before.isr.iter().any(|it| self.replicas.contains(it));
         if !is_emptied && !is_outdated && !is_removed {

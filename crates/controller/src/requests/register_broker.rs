@@ -20,10 +20,10 @@ mod recovered;
 
 use std::collections::BTreeSet;
 
-use metadata::BrokerRegistration;
+use metadata::{BrokerRegistration, PartitionRegistration};
 use model::{BrokerEpoch, DirectoryId, ErrorCode, IncarnationId, Mutant, NodeId};
 use record_schemas::metadata::{
-    BrokerEndpoint, BrokerFeature, ChangeCause, MetadataRecord, RegisterBrokerRecord,
+    BrokerEndpoint, BrokerFeature, ChangeCause, MetadataRecord, PartitionChangeRecord, RegisterBrokerRecord,
 };
 use wire::inventory::{self, Coverage};
 use wire::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse, from_wire_uuid, to_wire_uuid};
@@ -139,7 +139,14 @@ pub fn decide(
         None => {
             let lost_tails = lost_tails(view, existing, request);
             record.broker_epoch = view.next_offset.get();
-            let missing = missing_logs(view, node, request);
+            let (mut missing, coverage) = missing_logs(view, node, request);
+            let absent =
+                existing.into_iter().flat_map(|it| &it.log_dirs).find(|dir| !record.log_dirs.contains(dir));
+            if let Some(&absent) = absent.filter(|_| {
+                coverage == Some(Coverage::Partial) && view.image.metadata_version().has_directories()
+            }) {
+                records.extend(assign_to_absent_dir(view, node, absent, &mut missing));
+            }
             remove_incarnation(view, node, &lost_tails, &missing, &mut records);
             recovered::rank_replicas(view, node, request, &missing, &mut records);
             set_cause(&mut records, ChangeCause::BrokerRestarted, Some(node));
@@ -206,16 +213,15 @@ fn lost_tails(
         let directory = topic.partition(index).and_then(|partition| partition.directory(registered.id));
         outdated.extend(directory.filter(|dir| is_restored || is_elsewhere(*dir)).map(|_| (topic.id, index)));
     });
-    LostTails::WithOutdated(outdated)
+    LostTails::All(outdated)
 }
 
-/// Returns the replicas whose logs the broker will have to recreate. Empty if the request has no log
-/// inventory.
+/// Returns the replicas whose logs the broker will have to recreate, and the coverage of its log inventory.
 fn missing_logs(
     view: &ControllerView<'_>,
     node: NodeId,
     request: &BrokerRegistrationRequest,
-) -> BTreeSet<TopicIdPartition> {
+) -> (BTreeSet<TopicIdPartition>, Option<Coverage>) {
     let mut missing = BTreeSet::new();
     missing.extend(view.image.partitions_on(node).map(|(topic, index, _)| (topic.id, index)));
     let coverage = inventory::read(request, |topic, index| {
@@ -230,7 +236,32 @@ fn missing_logs(
         }
         None => missing.clear(),
     }
-    missing
+    (missing, coverage)
+}
+
+/// Assigns the `missing` logs that no other broker leads to a directory that the broker no longer has. They may be there,
+/// because a broker reports a new or moved log only afterwards. So they wait for that directory instead of starting empty.
+fn assign_to_absent_dir(
+    view: &ControllerView<'_>,
+    node: NodeId,
+    absent: DirectoryId,
+    missing: &mut BTreeSet<TopicIdPartition>,
+) -> Vec<MetadataRecord> {
+    let mut records = Vec::new();
+    missing.retain(|&(topic_id, index)| {
+        let is_needed = |it: &&PartitionRegistration| {
+            it.leader.is_none_or(|leader| leader == node) && it.recovered_logs.is_none()
+        };
+        let Some(partition) = view.image.partition(topic_id, index).filter(is_needed) else { return true };
+        let replicas = partition.replicas.iter().zip(&partition.directories);
+        let directories = Some(replicas.map(|(id, dir)| if *id == node { absent } else { *dir }).collect());
+        records.push(
+            PartitionChangeRecord { partition_id: index.get(), topic_id, directories, ..Default::default() }
+                .into(),
+        );
+        false
+    });
+    records
 }
 
 fn check_identity(

@@ -150,7 +150,7 @@ fn logs_are_compared_without_elr_when_the_last_isr_member_lost_its_log() {
     let mut cluster = cluster(&format!("{BROKERS}\n t-0 replicas=4,1,2 isr=4"));
     let missing = cluster.view().partitions().map(|(topic, index, _)| (topic.id, index)).collect();
     let records = apply(&mut cluster, |view, records| {
-        remove_incarnation(view, NodeId::new(4), &LostTails::All, &missing, records)
+        remove_incarnation(view, NodeId::new(4), &LostTails::All(BTreeSet::new()), &missing, records)
     });
     assert_lines(&records, "t-0 isr=1 recovering=1");
     assert_lines(&unfence_broker(&mut cluster, 4), "broker 4 unfenced");
@@ -178,7 +178,7 @@ fn elr_of_an_offline_partition_outlasts_the_feature() {
     let mut cluster = cluster(stopped);
     assert_lines(&unfence_broker(&mut cluster, 1), "broker 1 unfenced");
     let records = apply(&mut cluster, |view, records| {
-        remove_incarnation(view, NodeId::new(2), &LostTails::All, &BTreeSet::new(), records);
+        remove_incarnation(view, NodeId::new(2), &LostTails::All(BTreeSet::new()), &BTreeSet::new(), records);
     });
     assert_lines(&records, "t-0 elr=3 last=3,2");
     assert_lines(&unfence_broker(&mut cluster, 2), "broker 2 unfenced");

@@ -2,15 +2,16 @@
 //!
 //! Logs are too large to read on every request. Each is split at the offsets where a consumer, a follower or the
 //! cleaner last read, and all parts advance in turns, so the batch that stops a reader is among the first to be read.
+//! The end of each segment is read too, to find missing segments.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
-use log::{Log, LogError};
-use metadata::ConfigResource;
+use log::LogError;
 use model::{Millis, Offset};
-use records::batch::Batches;
+use records::batch::{BatchHeader, Batches};
 use replica::ReplicaRole;
 
 use crate::partitions::faults::Corruption;
@@ -21,29 +22,36 @@ use crate::partitions::plane::PlaneState;
 const STEP_BYTES: usize = 64 << 10;
 /// The bytes that one validation reads. More would evict the records that consumers need from the page cache.
 const BYTES_MAX: usize = 256 << 20;
+/// The corrupt batches at which the validation of a log stops.
+const CORRUPTIONS_MAX: usize = 8;
+/// The number of gaps from which a log is taken to have been compacted.
+const COMPACTED_GAPS: usize = 3;
 
 /// Validates until `deadline`, and records the result in each replica. Blocks on the file system.
 pub(super) fn validate(plane: &PlaneState, deadline: Millis) {
-    let clock = &plane.options.clock;
-    let (mut queue, mut unread) = (VecDeque::new(), Vec::new());
+    let (clock, metadata) = (&plane.options.clock, plane.options.published.get());
+    let (mut queue, mut unread, mut segment_ends) = (VecDeque::new(), Vec::new(), Vec::new());
     for partition in plane.partitions() {
-        check_tiering_config(plane, &partition);
-        let known = partition.peek().faults.corruption.as_ref().map(|it| it.offset);
-        if let Some(offset) = known {
-            let corruption = step(&partition, offset, clock.now()).err();
-            partition.peek().faults.corruption = corruption;
-        }
+        partition.peek().check_tiering_config(&metadata.image, &partition.name);
+        let known: Vec<Offset> = partition.peek().faults.corruptions.keys().copied().collect();
+        let remaining = known.into_iter().filter_map(|offset| step(&partition, offset, clock.now()).err());
+        let remaining = remaining.map(|it| (it.offset, it)).collect();
+        partition.peek().faults.corruptions = remaining;
         let mut parts = parts(&partition).into_iter().map(|part| (Arc::clone(&partition), part));
         unread.extend(parts.next());
         queue.extend(parts);
+        if let Some(log) = &partition.peek().log {
+            segment_ends
+                .extend(log.base_offsets().skip(1).map(|base| (Arc::clone(&partition), base.plus(-1)..base)));
+        }
     }
-    queue.extend(unread);
+    queue.extend(unread.into_iter().chain(segment_ends));
     let mut total = 0;
     while let Some((partition, part)) = queue.pop_front() {
         if total >= BYTES_MAX || clock.now() >= deadline {
             break;
         }
-        if partition.peek().faults.corruption.is_some() {
+        if partition.peek().faults.corruptions.len() >= CORRUPTIONS_MAX {
             continue;
         }
         // A concurrent truncation also fails a read, but not the next one.
@@ -55,22 +63,15 @@ pub(super) fn validate(plane: &PlaneState, deadline: Millis) {
             }
             Ok(None) => {}
             Err(corruption) => {
-                tracing::error!(partition = %partition.name, error = corruption.error, "a log is corrupt");
-                partition.peek().faults.corruption = Some(corruption);
+                let next = corruption.next.filter(|next| *next < part.end);
+                if let Entry::Vacant(entry) = partition.peek().faults.corruptions.entry(corruption.offset) {
+                    tracing::error!(partition = %partition.name, error = corruption.error, "a log is corrupt");
+                    entry.insert(corruption);
+                }
+                queue.extend(next.map(|next| (partition, next..part.end)));
             }
         }
     }
-}
-
-/// Only a tiered log records the batch before its start. Disabling tiering sets the config to `false`.
-fn check_tiering_config(plane: &PlaneState, partition: &Partition) {
-    let (metadata, topic) =
-        (plane.options.published.get(), ConfigResource::topic(partition.name.topic.as_str()));
-    let is_set = metadata.image.configs(&topic).is_some_and(|it| it.contains_key("remote.storage.enable"));
-    let mut state = partition.peek();
-    let was_tiered = |log: &Log| log.start_offset() > Offset::ZERO && log.last_deleted_batch().is_some();
-    state.faults.is_tiering_unset =
-        !is_set && !state.remote.is_disabled() && state.log.as_ref().is_some_and(was_tiered);
 }
 
 /// Splits a log at the positions of its readers.
@@ -118,8 +119,22 @@ fn step(partition: &Partition, from: Offset, now: Millis) -> Result<Option<(Offs
         let batch = batch.map_err(|error| unreadable(next, None, &error))?;
         let batch_end = Some(batch.header.next_offset()).filter(|it| next < *it && *it <= end);
         batch.check_crc().map_err(|error| unreadable(next, batch_end, &error))?;
+        record_gaps(partition, next, &batch.header);
         // The CRC does not cover the base offset.
         next = batch_end.ok_or_else(|| unreadable(next, None, &"the base offset of its batch is invalid"))?;
     }
     Ok((next > from).then_some((next, bytes.len())))
+}
+
+/// Records the offsets that are missing in a batch, or between `expected` and that batch.
+fn record_gaps(partition: &Partition, expected: Offset, header: &BatchHeader) {
+    let is_sparse = header.count <= header.last_offset_delta;
+    if header.is_legacy() || !is_sparse && header.base_offset <= expected {
+        return;
+    }
+    let faults = &mut partition.peek().faults;
+    if !faults.was_compacted {
+        faults.gap_ends.insert(header.base_offset);
+        faults.was_compacted = is_sparse || faults.gap_ends.len() >= COMPACTED_GAPS;
+    }
 }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use log::checkpoint::{HIGH_WATERMARK, LOG_START, PER_LOG_CHECKPOINTS, RECOVERY_POINT};
@@ -25,6 +26,9 @@ use crate::storage::open::log_rebuilt_files;
 const FLUSH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Files that are unused for this long are closed.
 const IDLE: Duration = Duration::from_secs(60);
+/// A `log.retention.check.interval.ms` from which the operator means to postpone retention, as after a quorum recovery.
+/// Tiered topics, whose retention has its own schedule, then wait for the first check too.
+const RETENTION_POSTPONED: Duration = Duration::from_secs(3_600);
 
 /// A periodic job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,6 +48,10 @@ enum PeriodicJob {
 pub async fn run(plane: Arc<PlaneState>) {
     let stop = plane.stop.clone();
     let working = async {
+        pause_remote_retention(
+            &plane,
+            plane.options.config.log.retention_check_interval >= RETENTION_POSTPONED,
+        );
         let now = plane.options.clock.now();
         let mut due: BTreeMap<PeriodicJob, Millis> =
             intervals(&plane).into_iter().map(|(job, interval)| (job, now.after(interval))).collect();
@@ -181,6 +189,7 @@ async fn delete_due(plane: &Arc<PlaneState>) {
 
 /// Applies retention to all logs.
 pub async fn apply_retention(plane: &Arc<PlaneState>) {
+    pause_remote_retention(plane, false);
     let plane = plane.clone();
     let blocking = plane.options.blocking.clone();
     let work = move || {
@@ -192,10 +201,20 @@ pub async fn apply_retention(plane: &Arc<PlaneState>) {
     blocking.run(work).await;
 }
 
+fn pause_remote_retention(plane: &PlaneState, is_paused: bool) {
+    if let Some(remote_logs) = &plane.remote_logs {
+        remote_logs.is_retention_paused.store(is_paused, Ordering::Relaxed);
+    }
+}
+
 fn apply_retention_to(plane: &PlaneState, partition: &Partition, wall: model::Timestamp) {
+    let metadata = plane.options.published.get();
     let mut state = partition.write();
     let retained = if state.settings.topic.remote.is_enabled {
         local::retain(&mut state, wall)
+    } else if state.check_tiering_config(&metadata.image, &partition.name) {
+        tracing::warn!(partition = %partition.name, "retention is paused, because the topic has lost remote.storage.enable; run `kastle doctor`");
+        Ok(0)
     } else {
         let is_paused = plane.dirs.space.level(state.dir) == SpaceLevel::Critical;
         apply_untiered_retention(&mut state, wall, is_paused)
@@ -208,6 +227,13 @@ fn apply_retention_to(plane: &PlaneState, partition: &Partition, wall: model::Ti
         }
         Err(error) => {
             tracing::error!(partition = %partition.name, %error, "retention failed");
+            if error.is_full() {
+                // The next check can then roll the active segment, and delete it.
+                _ = log::dirs::headroom::release_if_full(
+                    plane.dirs.disk.as_ref(),
+                    &plane.dirs.all[state.dir].0,
+                );
+            }
             state.fail_if_poisoned();
         }
     }

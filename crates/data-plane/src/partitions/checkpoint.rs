@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use disk::is_temporary;
 use log::checkpoint::{CheckpointOffsets, HIGH_WATERMARK, PER_LOG_CHECKPOINTS, RECOVERY_POINT};
+use log::dirs::RunningMarker;
 use model::Offset;
 
 use crate::partitions::plane::PlaneState;
@@ -18,7 +19,7 @@ fn collect_entries(plane: &PlaneState, name: &str) -> Vec<CheckpointOffsets> {
             HIGH_WATERMARK => state.replica.high_watermark(),
             // The next startup must validate the same suspect range as this one.
             RECOVERY_POINT => log.recovery_point().min(log.verified_end_offset()),
-            _ => log.start_offset(),
+            _ => log.recorded_start_offset(),
         };
         // A missing entry means zero.
         if offset > Offset::ZERO {
@@ -73,9 +74,13 @@ async fn write_for(plane: &Arc<PlaneState>, name: &'static str, reason: WriteRea
         }
         let offsets = collect_entries(&plane, name);
         for (dir_index, ((dir, _), offsets)) in dirs.all.iter().zip(&offsets).enumerate() {
-            if !dirs.failed.contains(dir_index)
-                && let Err(error) = dirs.checkpoints.write(dirs.disk.as_ref(), dir, name, offsets)
-            {
+            if dirs.failed.contains(dir_index) {
+                continue;
+            }
+            let written = dirs.checkpoints.write(dirs.disk.as_ref(), dir, name, offsets);
+            if let Ok(true) = written {
+                RunningMarker::touch(dirs.disk.as_ref(), dir, plane.options.clock.wall());
+            } else if let Err(error) = written {
                 tracing::warn!(dir = %dir.display(), name, %error, "cannot write a checkpoint");
                 if reason == WriteReason::Invalid {
                     dirs.checkpoints.mark_pending(dir, name);

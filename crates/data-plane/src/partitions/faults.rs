@@ -2,8 +2,9 @@
 //!
 //! The state is in memory and belongs to the replica, so it ends when the replica is removed or the broker restarts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::path::PathBuf;
 
 use model::{LeaderEpoch, Offset};
 use tiering::RemoteSegment;
@@ -18,8 +19,10 @@ const FETCHES_MAX: usize = 4;
 /// The known faults of a replica.
 #[derive(Default)]
 pub struct FaultState {
-    /// The first corrupt batch that was found.
-    pub corruption: Option<Corruption>,
+    /// The corrupt batches that were found, by offset.
+    pub corruptions: BTreeMap<Offset, Corruption>,
+    /// The directory of a log that is too corrupt to be opened, and the error.
+    pub unopened: Option<(PathBuf, String)>,
     /// The offset at which the cleaner found corruption.
     pub suspect: Option<Offset>,
     /// The error of the last compaction, and the log start offset at that time.
@@ -30,6 +33,12 @@ pub struct FaultState {
     pub remote: BTreeMap<Offset, RemoteFault>,
     /// Whether the records before the log were deleted as a tiered topic's, although the topic has no such config.
     pub is_tiering_unset: bool,
+    /// Whether it is the only replica, and the log that it last served is missing.
+    pub is_superseded: bool,
+    /// The offsets of the batches that follow a gap.
+    pub gap_ends: BTreeSet<Offset>,
+    /// Whether the log has more gaps than missing segments would explain.
+    pub was_compacted: bool,
     /// The last distinct offsets from which consumers fetched records, oldest first.
     fetches: [Offset; FETCHES_MAX],
 }

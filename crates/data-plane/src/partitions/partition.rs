@@ -574,7 +574,8 @@ impl PartitionState {
         let (high_watermark, upper) = (leader.high_watermark(), log.end_offset());
         let mut actions = PartitionActions::from_effects(effects);
         actions.wake |= has_start_changed;
-        Ok((read(log, params, high_watermark, upper)?, actions))
+        let log_start = log.recorded_start_offset();
+        Ok((LogReadResult { log_start, ..read(log, params, high_watermark, upper)? }, actions))
     }
 
     /// Starts a sync of the records below `end`, unless they are synced or a sync is in progress.

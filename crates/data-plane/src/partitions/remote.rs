@@ -18,9 +18,8 @@ mod writes;
 
 use std::collections::BTreeSet;
 use std::io;
-use std::ops::Range;
 use std::os::fd::RawFd;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
@@ -66,6 +65,8 @@ pub struct RemoteLogManager {
     pub copiers: AtomicUsize,
     /// `remote.log.reader.threads`.
     pub readers: AtomicUsize,
+    /// Whether `retention.ms` and `retention.bytes` wait for the first retention check.
+    pub is_retention_paused: AtomicBool,
     /// Held while this broker binds the cluster to its location.
     pub binding_lock: tokio::sync::Mutex<()>,
 }
@@ -94,8 +95,10 @@ pub struct RemoteLog {
     is_disabled: bool,
     /// Whether this replica saw the decision to delete them as a new change, so that no upload can be later.
     saw_deletion: bool,
-    /// The offsets that earlier leaders uploaded, and that this leader has not compared with its log yet.
-    pub unverified: Range<Offset>,
+    /// The offset up to which this leader has verified the remote copies, just before it deleted the local ones.
+    pub verified_end: Offset,
+    /// The end of the segments that earlier leaders uploaded, whose content may differ from this leader's log.
+    pub inherited_end: Offset,
     /// The leader epoch in which the remote objects were deleted, and the time of a second pass for late
     /// writes.
     cleared: Option<(LeaderEpoch, Option<Millis>)>,
@@ -134,6 +137,7 @@ impl RemoteLogManager {
             has_scheduled: Notify::new(),
             copiers: AtomicUsize::new(1),
             readers: AtomicUsize::new(1),
+            is_retention_paused: AtomicBool::new(false),
             binding_lock: tokio::sync::Mutex::default(),
         }
     }
@@ -207,11 +211,17 @@ impl RemoteLog {
             unstable: None,
             is_disabled: false,
             saw_deletion: false,
-            unverified: Range::default(),
+            verified_end: Offset::ZERO,
+            inherited_end: Offset::ZERO,
             cleared: None,
             start: Offset::ZERO,
             fails_until: None,
         }
+    }
+
+    /// See [`RemoteLogManager::is_retention_paused`].
+    pub fn is_retention_paused(&self) -> bool {
+        self.shared.as_ref().is_some_and(|shared| shared.is_retention_paused.load(Ordering::Relaxed))
     }
 
     /// Returns the manifest if it was loaded in `epoch`.

@@ -60,23 +60,24 @@ impl Checkpoints {
         }
     }
 
-    /// Writes `lines` to the checkpoint `name` of `dir`, unless it already has them.
+    /// Writes `lines` to the checkpoint `name` of `dir`, unless it already has them. Returns whether it wrote.
     pub fn write(
         &self,
         disk: &dyn Disk,
         dir: &Path,
         name: &'static str,
         lines: &CheckpointOffsets,
-    ) -> io::Result<()> {
+    ) -> io::Result<bool> {
         let mut merged = self.retained().get(&(name, dir.to_owned())).cloned();
         merged.iter_mut().for_each(|merged| merged.extend(lines.clone()));
         let lines = merged.as_ref().unwrap_or(lines);
         let written = CheckpointState::Written(digest(lines));
-        if self.states().get(&(name, dir.to_owned())) != Some(&written) {
+        let is_changed = self.states().get(&(name, dir.to_owned())) != Some(&written);
+        if is_changed {
             self.replace(disk, dir, name, lines)?;
             self.set_state(dir, name, written);
         }
-        Ok(())
+        Ok(is_changed)
     }
 
     /// Marks the checkpoint `name` of `dir` as invalid until its next write.

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use disk::Disk;
 use log::dirs::log_dir::{self, MOVED_AWAY};
 
-use crate::storage::pending_deletes::DELETE_SUFFIX;
+use crate::storage::pending_deletes::{self, DELETE_SUFFIX, STRAY_SUFFIX};
 
 /// The suffix of a future log's directory.
 pub const FUTURE_SUFFIX: &str = "-future";
@@ -40,6 +40,18 @@ pub fn recover(
     disk.rename(old, &deleted)?;
     log_dir::remove(disk, &deleted, log_dirs)?;
     Ok(Some(current.to_owned()))
+}
+
+/// Renames a future log whose original is unavailable to a stray log, because it may be the only copy.
+pub fn retain_future(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    let name = dir.file_name().unwrap_or_default().to_string_lossy();
+    let to = pending_deletes::rename(
+        disk,
+        dir,
+        &format!("{}{STRAY_SUFFIX}", name.trim_end_matches(FUTURE_SUFFIX)),
+    )?;
+    tracing::warn!(to = %to.display(), "renamed a stray log: it is a partial copy of a log that is unavailable");
+    Ok(())
 }
 
 /// Removes the marker from a log whose copy never replaced it.

@@ -87,8 +87,8 @@ struct LoadJob {
 struct FoundLogs {
     jobs: Vec<LoadJob>,
     paths: BTreeMap<TopicPartition, PathBuf>,
-    /// The destination directories of interrupted moves.
-    moving: BTreeMap<TopicPartition, usize>,
+    /// The future logs of interrupted moves, with their directories.
+    moving: Vec<(TopicPartition, usize, PathBuf)>,
     /// The logs of partitions that have several.
     duplicates: BTreeSet<PathBuf>,
 }
@@ -99,6 +99,8 @@ pub struct LoadedLogs {
     pub logs: BTreeMap<TopicPartition, LoadedLog>,
     /// The unusable log directories and their errors.
     pub failed: BTreeMap<usize, DataPlaneError>,
+    /// The logs that are missing although a checkpoint shows that they had records.
+    pub vanished: BTreeSet<TopicPartition>,
     /// Whether no broker has used any of the directories.
     is_new: bool,
 }
@@ -151,8 +153,15 @@ pub fn open_all(load_options: &LoadOptions) -> Result<LoadedLogs, DataPlaneError
     {
         return Err(DataPlaneError::OutOfDescriptors(loaded.path.clone()));
     }
-    for (partition, to) in moving {
-        if let Some(loaded) = loaded.get_mut(&partition).filter(|loaded| loaded.dir != to) {
+    for (partition, to, path) in moving {
+        let retired = match loaded.get(&partition) {
+            Some(LoadedLog { log: Ok(_), .. }) => remove_obsolete(load_options, &path),
+            _ => moved::retain_future(disk, &path),
+        };
+        if let Err(error) = retired {
+            loaded.retain(|_, loaded| loaded.dir != to);
+            failed.insert(to, DataPlaneError::for_dir(&load_options.dirs[to], &error));
+        } else if let Some(loaded) = loaded.get_mut(&partition).filter(|loaded| loaded.dir != to) {
             loaded.moving_to = Some(to);
         }
     }
@@ -174,7 +183,10 @@ pub fn open_all(load_options: &LoadOptions) -> Result<LoadedLogs, DataPlaneError
     {
         return Err(error);
     }
-    Ok(LoadedLogs { logs: loaded, failed, is_new })
+    let committed = checkpointed.iter().flat_map(|[_, committed, _]| committed);
+    let vanished = committed.filter(|(it, end)| **end > Offset::ZERO && !loaded.contains_key(it));
+    let vanished = vanished.map(|(partition, _)| partition.clone()).collect();
+    Ok(LoadedLogs { logs: loaded, failed, vanished, is_new })
 }
 
 fn open_in_parallel(load_options: &LoadOptions, jobs: &[LoadJob]) -> BTreeMap<TopicPartition, LoadedLog> {
@@ -230,12 +242,6 @@ fn correct_checkpoints(
 ) -> Result<(), DataPlaneError> {
     let in_dir: BTreeSet<_> = jobs.iter().filter(|job| job.dir == index).map(|job| &job.partition).collect();
     let dir = &load_options.dirs[index];
-    let [_, committed, _] = checkpointed;
-    for (partition, _) in
-        committed.iter().filter(|(it, end)| **end > Offset::ZERO && !loaded.contains_key(it))
-    {
-        tracing::warn!(%partition, dir = %dir.display(), "a log that had records is missing; other replicas are preferred as leader");
-    }
     for (name, checkpointed) in PER_LOG_CHECKPOINTS.into_iter().zip(checkpointed) {
         let lines = checkpointed.iter().filter(|(partition, _)| in_dir.contains(partition));
         let corrected = lines.map(|(partition, &checkpointed)| {
@@ -279,21 +285,14 @@ fn collect(
     // A link whose target is inaccessible may still be a partition's directory.
     for entry in entries.into_iter().filter(|entry| entry.is_dir || entry.is_link) {
         let path = dir.join(&entry.name);
-        let remove = || {
-            if sets_aside {
-                log_dir::set_aside(disk, &path, &load_options.dirs).map_err(failed)?;
-            }
-            log_dir::remove(disk, &path, &load_options.dirs).map_err(failed)
-        };
         let partition = match DirName::parse(&entry.name) {
             DirName::Current(partition) => partition,
             DirName::Delete => {
-                remove()?;
+                remove_obsolete(load_options, &path).map_err(failed)?;
                 continue;
             }
             DirName::Future(partition) => {
-                moving.insert(partition, index);
-                remove()?;
+                moving.push((partition, index, path));
                 continue;
             }
             // A live migration keeps the controller of a combined node beside the metadata log.
@@ -321,12 +320,22 @@ fn collect(
             recovery_point: at(recovery),
             start_offset: at(start),
             first_dirty: at(&cleaned),
+            high_watermark: if load_options.lost_power { Offset::ZERO } else { at(high_watermarks) },
             sets_aside,
         };
         let (is_link, high_watermark) = (entry.is_link, at(high_watermarks));
         jobs.push(LoadJob { dir: index, path, is_link, opening, high_watermark, partition });
     }
     Ok(())
+}
+
+/// Removes a deleted log, or the future log of an interrupted move.
+fn remove_obsolete(load_options: &LoadOptions, path: &Path) -> std::io::Result<()> {
+    let (disk, dirs) = (load_options.disk.as_ref(), &load_options.dirs);
+    if set_aside::is_enabled(disk, dirs) {
+        log_dir::set_aside(disk, path, dirs)?;
+    }
+    log_dir::remove(disk, path, dirs)
 }
 
 /// Opens a log. A broken link takes only this partition offline, because the log directory itself is intact.

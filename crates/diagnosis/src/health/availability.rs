@@ -67,6 +67,9 @@ fn node_down_fix(cluster: &ClusterObservation, node: &NodeObservation) -> String
     let mut steps = Vec::from_iter(is_voter.then(|| format!("run `kastle quorum remove {id}`")));
     if node.is_broker {
         let (down, running): (Vec<_>, Vec<_>) = cluster.brokers().partition(|broker| cluster.is_down(broker));
+        if cluster.partitions().any(|it| !it.copying_to.is_empty()) {
+            steps.push("run `kastle brokers moves --cancel`".to_owned());
+        }
         let factor = cluster.partitions().map(|it| it.expected_isr()).max().unwrap_or(0);
         if factor > running.len() {
             let missing = text::count(factor - running.len(), "broker");

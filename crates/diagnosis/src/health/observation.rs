@@ -32,6 +32,8 @@ pub struct ClusterObservation {
     pub all_topics: Observed<()>,
     /// The open transactions that no coordinator will end.
     pub hanging_transactions: Observed<Vec<OpenTransaction>>,
+    /// The committed offsets that are beyond the end of their logs.
+    pub commits_beyond_end: Observed<Vec<CommitBeyondEnd>>,
 }
 
 /// A broker or controller.
@@ -165,6 +167,21 @@ pub struct PartitionObservation {
     pub isr: usize,
     /// The brokers among the replicas that a reassignment adds, and that are not in the ISR yet.
     pub copying_to: Vec<i32>,
+}
+
+/// A committed offset above its partition's high watermark.
+#[derive(Clone, Debug)]
+pub struct CommitBeyondEnd {
+    /// The group.
+    pub group: String,
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// The committed offset.
+    pub committed: i64,
+    /// The high watermark.
+    pub end: i64,
 }
 
 impl PartitionObservation {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use record_schemas::diagnosis::{OpenTransaction, ReplicaFault, RetainedLog, fault_kind};
 
-use crate::health::observation::{ClusterObservation, NodeObservation};
+use crate::health::observation::{ClusterObservation, CommitBeyondEnd, NodeObservation};
 use crate::health::report::{Check, HealthReport};
 use crate::text;
 
@@ -16,8 +16,14 @@ const DETAILED_MAX: usize = 10;
 const REST_FIX: &str = "fix the problems above, and check again";
 
 /// The code and the description of each kind of fault.
-const FAULTS: [(i8, &str, &str); 6] = [
+const FAULTS: [(i8, &str, &str); 8] = [
     (fault_kind::CORRUPT, "log-corrupt", "is corrupt"),
+    (fault_kind::SEGMENT_MISSING, "segment-missing", "lacks a segment or its end"),
+    (
+        fault_kind::SUPERSEDED,
+        "log-superseded",
+        "is served from an older or empty log, because its last one is missing",
+    ),
     (
         fault_kind::SHARD_NOT_LOADED,
         "coordinator-not-loaded",
@@ -50,6 +56,9 @@ pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
     }
     if let Some(hanging) = report.input(Check::Records, None, &cluster.hanging_transactions) {
         check_hanging(hanging, report);
+    }
+    if let Some(commits) = report.input(Check::Records, None, &cluster.commits_beyond_end) {
+        check_commits(commits, report);
     }
 }
 
@@ -117,11 +126,15 @@ fn fault_fix(cluster: &ClusterObservation, id: i32, fault: &ReplicaFault) -> Str
             "repair the access to the remote storage, or restore that object from a backup or an earlier version{skip}"
         ),
         (fault_kind::REMOTE_DIVERGED, _) => {
-            "if you need those records, copy the segments out of the remote storage before retention deletes them".to_owned()
+            "if you need those records, copy the segments out of the remote storage before retention deletes them. `kastle log dump` reads them".to_owned()
         }
         (fault_kind::TIERING_UNSET, _) => format!(
             "set the topic's retention.ms and retention.bytes again, and then run `kastle topics alter {topic} --set \
              remote.storage.enable=true`. If you disabled tiering on purpose, set it to false"
+        ),
+        (fault_kind::SUPERSEDED, _) => format!(
+            "find that log: its directory was moved, or the disk of {path} is mounted over it. `kastle log dump` reads its \
+             segments; produce again the records that the topic lacks. Restarting broker {id} ends this report"
         ),
         (_, Some(other)) => format!(
             "broker {other} has another in-sync copy. Stop broker {id}, run `mv {path} {path}.{}-stray` on its machine, \
@@ -138,7 +151,8 @@ fn fault_fix(cluster: &ClusterObservation, id: i32, fault: &ReplicaFault) -> Str
 /// Returns another broker in the ISR that is running, and reports no fault of its replica.
 fn intact_replica(cluster: &ClusterObservation, id: i32, fault: &ReplicaFault) -> Option<i32> {
     let is_intact = |node: &&NodeObservation| {
-        let kinds = [fault_kind::OFFLINE, fault_kind::CORRUPT, fault_kind::UNCLEANABLE];
+        let kinds =
+            [fault_kind::OFFLINE, fault_kind::CORRUPT, fault_kind::SEGMENT_MISSING, fault_kind::UNCLEANABLE];
         let mut faults = kinds.into_iter().flat_map(|kind| node.faults(kind));
         !faults.any(|it| it.topic == fault.topic && it.partition == fault.partition)
     };
@@ -155,7 +169,7 @@ fn check_retained(id: i32, retained: &[RetainedLog], report: &mut HealthReport) 
     for ((dir, is_stray), names) in by_dir {
         let (code, noun, pattern, files) = match is_stray {
             true => ("stray-logs", "stray log", "*-stray", "the .log files in them"),
-            false => ("records-set-aside", "set-aside file", "*.set-aside", "a copy whose name ends in .log"),
+            false => ("records-set-aside", "set-aside file", "*.set-aside", "them"),
         };
         let message = format!(
             "broker {id} does not serve the records of {} in {dir}: {}",
@@ -168,6 +182,29 @@ fn check_retained(id: i32, retained: &[RetainedLog], report: &mut HealthReport) 
             text::quoted(dir)
         );
         report.warn((Check::Records, code), &[id], message, &fix);
+    }
+}
+
+fn check_commits(commits: &[CommitBeyondEnd], report: &mut HealthReport) {
+    const KIND: (Check, &str) = (Check::Records, "commit-beyond-end");
+    for CommitBeyondEnd { group, topic, partition, committed, end } in commits.iter().take(DETAILED_MAX) {
+        let group = text::quoted(group);
+        let message = format!(
+            "group {group} can skip new records: it has committed offset {committed} of {topic}-{partition}, which ends at {end}"
+        );
+        let fix = format!(
+            "stop the group, and run `kastle groups reset-offsets {group} --topic {topic}:{partition} --to-earliest --execute`. \
+             To repeat fewer records, use --to-datetime with the time of the unclean election or the restore"
+        );
+        report.warn(KIND, &[], message, &fix);
+    }
+    if let Some(rest @ 1..) = commits.len().checked_sub(DETAILED_MAX) {
+        report.warn(
+            KIND,
+            &[],
+            format!("{rest} more committed offsets are beyond the end of their logs"),
+            REST_FIX,
+        );
     }
 }
 

@@ -74,6 +74,7 @@ fn healthy() -> ClusterObservation {
         topics: Ok(vec![topic]),
         all_topics: Ok(()),
         hanging_transactions: Ok(Vec::new()),
+        commits_beyond_end: Ok(Vec::new()),
     }
 }
 

@@ -9,6 +9,9 @@
 //! under the same boot id, it reports its previous epoch as after a clean shutdown and stays in the ISR. A
 //! cluster whose processes were all killed thus restarts with all replicas in sync. The marker is never
 //! synced, because it is meaningless after a power loss.
+//!
+//! A backup of a running broker has the same marker, but lacks the later records. So the marker also contains its own
+//! file ID, which a copy does not have.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,11 +19,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use disk::{Disk, OpenMode, read_file};
-use model::BrokerEpoch;
+use model::{BrokerEpoch, Timestamp};
 
 /// The file name of the marker.
 const MARKER: &str = ".kastle_running";
-/// The marker is one short line.
+/// The marker has two short lines.
 const BYTES_MAX: u64 = 4 << 10;
 
 /// The running markers in a node's log directories.
@@ -41,13 +44,21 @@ impl RunningMarker {
     }
 
     /// Returns the broker epoch of the previous run, if the machine has not rebooted since and every
-    /// directory has that run's marker.
+    /// directory has that run's marker. A copied marker yields a lower epoch, which tells the controller that the
+    /// logs are from a backup.
     pub fn last_epoch(&self) -> Option<BrokerEpoch> {
-        let boot_id = self.boot_id.as_ref()?;
         let mut epochs = self.dirs.iter().map(|dir| {
-            let text = read_file(self.disk.as_ref(), &dir.join(MARKER), BYTES_MAX).ok()?;
-            let (epoch, marker_boot_id) = std::str::from_utf8(&text).ok()?.trim_end().split_once(' ')?;
-            (marker_boot_id == boot_id).then(|| BrokerEpoch::from_wire(epoch.parse().ok()?))?
+            let path = dir.join(MARKER);
+            let text = read_file(self.disk.as_ref(), &path, BYTES_MAX).ok()?;
+            let mut lines = std::str::from_utf8(&text).ok()?.strip_suffix('\n')?.lines();
+            let (epoch, boot_id) = lines.next()?.split_once(' ')?;
+            let epoch = BrokerEpoch::from_wire(epoch.parse().ok()?)?;
+            match lines.next().zip(self.disk.file_id(&path)) {
+                Some((written, actual)) if written.parse() != Ok(actual) => {
+                    BrokerEpoch::from_wire(epoch.get() - 1)
+                }
+                _ => (self.boot_id.as_deref() == Some(boot_id)).then_some(epoch),
+            }
         });
         let first = epochs.next()??;
         epochs.all(|epoch| epoch == Some(first)).then_some(first)
@@ -61,9 +72,19 @@ impl RunningMarker {
             return;
         };
         for dir in &self.dirs {
-            if let Err(error) = self.write(&dir.join(MARKER), format!("{epoch} {boot_id}\n").as_bytes()) {
+            if let Err(error) = self.write(&dir.join(MARKER), epoch, boot_id) {
                 tracing::warn!(dir = %dir.display(), %error, "cannot write the running marker; a crash will be treated as a possible data loss");
             }
+        }
+    }
+
+    /// Updates the modification time of the marker in `dir`, so that a restore that skips unchanged files replaces it.
+    pub fn touch(disk: &dyn Disk, dir: &Path, now: Timestamp) {
+        let path = dir.join(MARKER);
+        if disk.file_id(&path).is_some()
+            && let Err(error) = disk.open(&path, OpenMode::Read).and_then(|file| file.set_modified(now))
+        {
+            tracing::debug!(dir = %dir.display(), %error, "cannot update the running marker");
         }
     }
 
@@ -88,10 +109,11 @@ impl RunningMarker {
         }
     }
 
-    fn write(&self, path: &Path, text: &[u8]) -> io::Result<()> {
+    fn write(&self, path: &Path, epoch: BrokerEpoch, boot_id: &str) -> io::Result<()> {
         let file = self.disk.open(path, OpenMode::ReadWrite)?;
         file.truncate(0)?;
-        file.write_at(text, 0)
+        let file_id = self.disk.file_id(path).map(|id| format!("\n{id}")).unwrap_or_default();
+        file.write_at(format!("{epoch} {boot_id}{file_id}\n").as_bytes(), 0)
     }
 }
 
@@ -100,11 +122,11 @@ mod tests {
     use std::path::{Path, PathBuf};
     use std::sync::Arc;
 
-    use model::BrokerEpoch;
+    use model::{BrokerEpoch, Timestamp};
 
-    use super::RunningMarker;
+    use super::{MARKER, RunningMarker};
     use disk::Disk;
-    use disk::{Corruption, Crash, MemDisk};
+    use disk::{Corruption, Crash, MemDisk, RealDisk};
 
     fn marker(disk: &MemDisk, boot_id: Option<&str>) -> RunningMarker {
         let dirs = ["/a", "/b"].map(PathBuf::from).to_vec();
@@ -148,6 +170,27 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn restored_marker_yields_an_earlier_epoch() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let marker = |boot: &str| {
+            RunningMarker::new(Arc::new(RealDisk), vec![dir.path().to_owned()], Some(boot.to_owned()))
+        };
+        let (path, copy) = (dir.path().join(MARKER), dir.path().join("copy"));
+        marker("boot").write_all(BrokerEpoch::new(17));
+        RunningMarker::touch(&RealDisk, dir.path(), Timestamp::new(5_000));
+        assert_eq!(RealDisk.modified(&path).expect("it exists"), Timestamp::new(5_000));
+        assert_eq!(marker("boot").last_epoch(), Some(BrokerEpoch::new(17)));
+        std::fs::copy(&path, &copy).and_then(|_| std::fs::rename(&copy, &path)).expect("no fault");
+        assert_eq!(["boot", "later"].map(|boot| marker(boot).last_epoch()), [Some(BrokerEpoch::new(16)); 2]);
+        std::fs::write(&path, "17 boot\n").expect("no fault");
+        assert_eq!(
+            marker("boot").last_epoch(),
+            Some(BrokerEpoch::new(17)),
+            "earlier releases wrote no file ID"
+        );
     }
 
     #[test]

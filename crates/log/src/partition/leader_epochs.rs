@@ -147,8 +147,8 @@ impl Log {
 
     /// Verifies the log start offset against the first entry of a trusted epoch checkpoint, which must start
     /// at the same offset. If they differ, the lower one is used, because it hides and deletes no records.
-    pub(super) fn verify_start_offset(&mut self, first_epoch_start: Option<Offset>) {
-        if let Some(first) = first_epoch_start.filter(|&first| first < self.start_offset) {
+    pub(super) fn verify_start_offset(&mut self, first_epoch_start: Option<Offset>, checkpointed: Offset) {
+        if let Some(first) = first_epoch_start.filter(|&first| first < self.start_offset.min(checkpointed)) {
             let (path, start) = (self.dir.join(epochs::FILE_NAME), self.start_offset);
             self.start_offset = first.max(self.segments[0].base_offset);
             self.repairs.push(format!(
@@ -157,7 +157,13 @@ impl Log {
                 self.start_offset
             ));
         }
-        self.epochs.truncate_from_start(self.start_offset);
+        self.epochs.truncate_from_start(self.start_offset.min(checkpointed));
+    }
+
+    /// Returns the offset below which records were deleted on purpose. It is below the log start offset if the oldest
+    /// segments are missing, and followers must then keep their copies. The epoch checkpoint stores it.
+    pub fn recorded_start_offset(&self) -> Offset {
+        self.epochs.starts().next().map_or(self.start_offset, |first| first.min(self.start_offset))
     }
 
     /// Whether the cache matches the last batch and all epoch boundaries in the active segment.

@@ -39,6 +39,8 @@ pub struct RecoveryParams {
     pub start_offset: Offset,
     /// From `cleaner-offset-checkpoint`. The log below it was compacted and may have gaps.
     pub first_dirty: Offset,
+    /// From `replication-offset-checkpoint`. A write below it was complete.
+    pub high_watermark: Offset,
     /// Whether removed records are [set aside](crate::set_aside) instead of deleted.
     pub sets_aside: bool,
 }
@@ -127,6 +129,7 @@ impl Log {
         if segments.is_empty() {
             log.start_at(params.start_offset);
             log.epochs.truncate_from_end(log.end_offset);
+            log.epochs.truncate_from_start(log.start_offset);
             return Ok((log, None));
         }
         segments.sort_by_key(|segment: &LogSegment| segment.base_offset);
@@ -137,7 +140,7 @@ impl Log {
         let (report, rescanned) = log.recover(params)?;
         log.start_offset = params.start_offset.clamp(log.segments[0].base_offset, log.end_offset);
         log.verify_epochs(epochs_error, rescanned)?;
-        log.verify_start_offset(first_epoch_start.filter(|_| !log.epochs_verified));
+        log.verify_start_offset(first_epoch_start.filter(|_| !log.epochs_verified), params.start_offset);
         log.remove_stale_snapshots(&entries)?;
         if !Mutant::ProducersForgotten.is_planted() {
             log.reload_producers(rescanned)?;
@@ -179,7 +182,8 @@ impl Log {
             assumed_epoch: None,
             followed_epoch: LeaderEpoch::new(0),
             sets_aside: false,
-            was_missing: false,
+            was_overlooked: false,
+            unclean_epoch: Default::default(),
             repairs: Vec::new(),
         }
     }
@@ -229,7 +233,8 @@ impl Log {
                     self.truncate_overlap(index, &corruption)?;
                     continue;
                 }
-                corruption.is_torn &= index == last;
+                let end = self.end_offset.max(self.segments[index].base_offset);
+                corruption.is_torn &= index == last && end >= params.high_watermark;
                 report = Some(self.truncate_at_corruption(index, corruption)?);
                 break;
             }
@@ -432,7 +437,8 @@ impl Log {
         let path = self.segments[index].path(&self.dir);
         let file = self.segment_file(index)?;
         let mut bytes = file.len().map_err(LogError::io("stat", &path))?.saturating_sub(u64::from(position));
-        if self.sets_aside {
+        // Intact batches may follow the corruption, and this may be their only copy.
+        if self.sets_aside || !is_torn {
             self.set_aside_from(index, position)?;
         }
         let removed = self.segments.split_off(index + 1);

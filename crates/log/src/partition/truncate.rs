@@ -8,7 +8,7 @@ use std::io;
 use std::time::Duration;
 
 use model::recovery::is_leader_epoch_gap;
-use model::{Offset, Timestamp};
+use model::{LeaderEpoch, Mutant, Offset, Timestamp};
 
 use crate::error::LogError;
 use crate::partition::Log;
@@ -48,23 +48,41 @@ impl Log {
         self.truncate(end, self.may_be_overlooked())
     }
 
-    /// Like [`Log::truncate_to`] for an `end` below the high watermark. The removed records were committed, and this may
-    /// be their only copy, so they are [set aside](crate::set_aside). Below its start offset, the log restarts at `end`.
-    pub fn truncate_committed(&mut self, end: Offset) -> Result<(), LogError> {
-        if end < self.start_offset { self.truncate_fully(end, true) } else { self.truncate(end, true) }
+    /// Truncates a follower's log to match its leader. Below its start offset, the log restarts at `end`. Records below
+    /// `high_watermark` were committed, and this may be their only copy, so they are [set aside](crate::set_aside).
+    pub fn truncate_follower(&mut self, end: Offset, high_watermark: Offset) -> Result<(), LogError> {
+        if end < self.start_offset {
+            return self.truncate_fully(end, true);
+        }
+        self.truncate(end, end < high_watermark || self.may_be_overlooked())
     }
 
     /// Makes truncations [set aside](crate::set_aside) the records that they remove, because a leader may have been
-    /// elected while this log was missing.
+    /// elected without regard to this log. That lasts until the replica is in the ISR.
     pub fn set_aside_when_truncated(&mut self) {
-        self.was_missing = true;
+        self.was_overlooked = true;
+    }
+
+    /// Notes the partition's last unclean election, and whether this replica is in the ISR of a leader. Returns whether
+    /// it may have committed records that the leader lacks. Its high watermark cannot show that: it lags, and the
+    /// leader may no longer have the offsets at which the logs diverge.
+    pub fn observe_election(&mut self, unclean_epoch: LeaderEpoch, is_in_isr: bool) -> bool {
+        let is_missed = unclean_epoch > self.unclean_epoch.max(self.last_record_epoch())
+            && self.start_offset < self.end_offset
+            && !Mutant::UncleanElectionForgotten.is_planted();
+        self.unclean_epoch = unclean_epoch;
+        self.was_overlooked = !is_in_isr && (self.was_overlooked || is_missed);
+        self.was_overlooked
     }
 
     /// Whether the leader's election may have overlooked this replica, so that the records that the leader lacks may have
-    /// been acknowledged: the log was missing, or it ends before a quorum recovery.
+    /// been acknowledged: the log was missing, or it ends before an unclean election or a quorum recovery.
     pub(super) fn may_be_overlooked(&self) -> bool {
-        let last = self.epochs.epoch_for_offset(self.end_offset.plus(-1));
-        self.was_missing || is_leader_epoch_gap(last.unwrap_or_default(), self.followed_epoch)
+        self.was_overlooked || is_leader_epoch_gap(self.last_record_epoch(), self.followed_epoch)
+    }
+
+    fn last_record_epoch(&self) -> LeaderEpoch {
+        self.epochs.epoch_for_offset(self.end_offset.plus(-1)).unwrap_or_default()
     }
 
     /// Like [`Log::truncate_to`]. With `sets_aside`, the removed records are set aside first.
@@ -173,7 +191,7 @@ impl Log {
     /// again.
     pub fn truncate_suspect_gap(&mut self) -> Result<(), LogError> {
         let Some(from) = self.suspect_gap_start.take() else { return Ok(()) };
-        self.truncate(from, self.sets_aside)
+        self.truncate(from, self.sets_aside || self.was_overlooked)
             .inspect_err(|_| self.suspect_gap_start = (from < self.end_offset).then_some(from))
     }
 
@@ -190,14 +208,14 @@ impl Log {
     /// Deletes all records and restarts the log at `start`. Used by a follower whose log end offset is below
     /// the leader's log start offset.
     pub fn truncate_fully_and_start_at(&mut self, start: Offset) -> Result<(), LogError> {
-        self.truncate_fully(start, self.was_missing || start < self.end_offset && self.may_be_overlooked())
+        self.truncate_fully(start, self.may_be_overlooked())
     }
 
     fn truncate_fully(&mut self, start: Offset, sets_aside: bool) -> Result<(), LogError> {
         self.prepare_write()?;
         self.abandon_swap()?;
         self.persist_topic_id()?;
-        if sets_aside {
+        if sets_aside && self.start_offset < self.end_offset {
             self.set_aside_from(0, 0)?;
         }
         self.assumed_epoch = None;
@@ -238,6 +256,9 @@ impl Log {
     /// Advances the log start offset, for DeleteRecords or to follow the leader.
     pub fn advance_start_offset(&mut self, start: Offset) -> Result<(), LogError> {
         if start <= self.start_offset {
+            if start > self.recorded_start_offset() {
+                self.epochs.truncate_from_start(start);
+            }
             return Ok(());
         }
         if start > self.end_offset {
@@ -267,10 +288,13 @@ impl Log {
         if start <= self.start_offset {
             return Ok(0);
         }
+        let mut before = self.segments.len();
         if start == self.end_offset && self.active_segment().size > 0 {
+            // The roll may need the disk space of the closed segments.
+            self.advance_start_offset(self.active_segment().base_offset)?;
             self.roll(self.end_offset)?;
+            before += 1;
         }
-        let before = self.segments.len();
         self.advance_start_offset(start)?;
         Ok(before - self.segments.len())
     }

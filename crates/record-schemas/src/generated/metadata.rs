@@ -356,6 +356,8 @@ pub struct PartitionRecord {
     pub last_known_elr: Option<Vec<i32>>,
     /// In every version, tag 9003, default null.
     pub recovered_logs: Option<RecoveredLogs>,
+    /// In every version, tag 9004.
+    pub unclean_epoch: i32,
 }
 
 impl Default for PartitionRecord {
@@ -375,6 +377,7 @@ impl Default for PartitionRecord {
             eligible_leader_replicas: None,
             last_known_elr: None,
             recovered_logs: None,
+            unclean_epoch: 0,
         }
     }
 }
@@ -424,6 +427,9 @@ impl Wire for PartitionRecord {
         if self.recovered_logs.is_some() {
             tags.put(9003, &self.recovered_logs, form)?;
         }
+        if self.unclean_epoch != 0 {
+            tags.put(9004, &self.unclean_epoch, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -443,6 +449,7 @@ impl Wire for PartitionRecord {
             eligible_leader_replicas: None,
             last_known_elr: None,
             recovered_logs: None,
+            unclean_epoch: 0,
         };
         reader.tags(form, |tag, reader| {
             match tag {
@@ -450,6 +457,7 @@ impl Wire for PartitionRecord {
                 1 if form.version >= 2 => record.eligible_leader_replicas = Wire::get(form, reader)?,
                 2 if form.version >= 2 => record.last_known_elr = Wire::get(form, reader)?,
                 9003 => record.recovered_logs = Wire::get(form, reader)?,
+                9004 => record.unclean_epoch = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -477,6 +485,7 @@ impl Arbitrary for PartitionRecord {
             eligible_leader_replicas: if form.version >= 2 { Arbitrary::arbitrary(form, random) } else { None },
             last_known_elr: if form.version >= 2 { Arbitrary::arbitrary(form, random) } else { None },
             recovered_logs: Arbitrary::arbitrary(form, random),
+            unclean_epoch: Arbitrary::arbitrary(form, random),
         }
     }
 }

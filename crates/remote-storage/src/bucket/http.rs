@@ -56,7 +56,10 @@ impl<N: Network + Debug> Http for RotatingClient<N> {
         let rotation = &self.resolver.rotation;
         let mut guard = RotateOnDrop { rotation, from: Some(rotation.load(Ordering::Relaxed)) };
         let response = self.client.execute(request).await?;
-        guard.from.take();
+        // A proxy without a backend, or a server that is starting or stopping.
+        if !matches!(response.status().as_u16(), 502..=504) {
+            guard.from.take();
+        }
         Ok(response)
     }
 }

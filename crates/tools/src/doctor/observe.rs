@@ -94,6 +94,14 @@ pub async fn cluster(
         .await;
     probed.into_iter().for_each(|probed| survey.add_probed(probed));
     let hanging = Box::pin(transactions::hanging(connect(), &survey.nodes, &survey.relays, timeout)).await;
+    // A broker or partition that is unavailable is a problem already, and would delay the report.
+    let is_available =
+        survey.nodes.values().all(|node| !node.is_broker || node.is_running && !node.is_fenced)
+            && topics.iter().flat_map(|topic| &topic.partitions).all(|partition| partition.has_leader);
+    let commits_beyond_end = match is_available {
+        true => Box::pin(super::groups::commits_beyond_end(connect(), timeout)).await,
+        false => Ok(Vec::new()),
+    };
     let finalized =
         versions.finalized_features.iter().find(|it| it.name.as_str() == MetadataVersion::FEATURE);
     let observation = ClusterObservation {
@@ -107,6 +115,7 @@ pub async fn cluster(
         quorum: quorum.map(|(quorum, _)| quorum),
         topics: Ok(topics),
         hanging_transactions: hanging,
+        commits_beyond_end,
         nodes: survey.nodes.into_values().collect(),
         addresses: survey.addresses,
     };

@@ -17,7 +17,7 @@ use serde_json::Value;
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::{ProduceRequest, ResponseKind, TransactionalId, text, topic};
 
-use super::{DOCTOR, eventually, items, kastle, steady_cluster};
+use super::{DOCTOR, configure, eventually, items, kastle, steady_cluster};
 
 const SEGMENT: &str = "00000000000000000000.log";
 
@@ -242,6 +242,7 @@ fn a_remote_segment_is_a_problem_until_it_is_restored() -> Result<()> {
     create_archive(&operator)?;
     let segment = find(store.path(), "segment")?.remove(0);
     let intact = fs::read(&segment)?;
+    assert!(cluster::run(&["log", "dump", &segment.to_string_lossy()])?.contains("batch 0.."));
 
     fs::remove_file(&segment)?;
     let fix = operator.await_fix("remote-segment-unreadable", "archive-0")?;
@@ -287,6 +288,163 @@ fn corrupt_replicas_are_copied_again_and_their_logs_archived() -> Result<()> {
     follow(operator.await_fix("records-set-aside", "orders-0")?)?;
     assert_eq!((find(archive.path(), "log")?.len(), find(archive.path(), "set-aside")?.len()), (1, 1));
     operator.await_only(&[])
+}
+
+#[test]
+fn a_replica_that_lacks_a_segment_is_copied_again() -> Result<()> {
+    [0, 1].into_iter().try_for_each(check_removed_segment)
+}
+
+fn check_removed_segment(index: usize) -> Result<()> {
+    let mut operator = Operator::start(3, steady_cluster())?;
+    operator.run("topics create orders --replica-assignment 1:2:3 -c segment.bytes=1048576")?;
+    operator.produce("orders", 4_000)?;
+    operator.cluster.node(1).stop()?;
+    fs::remove_file(&find(&operator.cluster.data_dir(1).join("orders-0"), "log")?[index])?;
+    // The evidence outlasts a restart, and the followers keep their copies while this replica leads.
+    operator.cluster.spawn_all()?;
+    operator.cluster.node(1).stop()?;
+    operator.cluster.spawn_all()?;
+    operator.await_only(&["segment-missing"])?;
+    operator.run("leaders elect orders")?;
+    operator.produce("orders", 1)?;
+    operator.follow_stopped(1, &operator.await_fix("segment-missing", "orders-0 on broker 1")?)?;
+    operator.await_only(&["stray-logs"])?;
+    operator.run("leaders elect orders")?;
+    operator.await_records("orders", 4_001)
+}
+
+#[test]
+fn an_old_disk_that_hides_a_later_log_is_a_problem() -> Result<()> {
+    let (mut operator, disks) = (Operator::start(1, steady_cluster())?, tempfile::tempdir()?);
+    let metadata = operator.cluster.data_dir(1);
+    configure(operator.cluster.node(1), "metadata.log.dir", &metadata.to_string_lossy())?;
+    let mount = |operator: &mut Operator, name: &str| {
+        let node = operator.cluster.node(1);
+        node.stop()?;
+        configure(node, "log.dirs", &disks.path().join(name).to_string_lossy())?;
+        format(node.config(), &metadata, "--ignore-formatted")?;
+        node.start()
+    };
+    mount(&mut operator, "old")?;
+    operator.run("topics create orders -c unclean.leader.election.enable=true")?;
+    operator.produce("orders", 3)?;
+    mount(&mut operator, "new")?;
+    operator.produce("orders", 5)?;
+    mount(&mut operator, "old")?;
+    operator.await_fix("log-superseded", "orders-0 on broker 1")?;
+    operator.await_records("orders", 3)
+}
+
+#[test]
+fn records_behind_a_corrupt_batch_are_set_aside_after_a_kill() -> Result<()> {
+    let mut operator = Operator::start(1, steady_cluster())?;
+    operator.run("topics create orders")?;
+    operator.produce("orders", 1)?;
+    operator.produce("orders", 5)?;
+    operator.cluster.node(1).kill()?;
+    operator.corrupt(1, "orders-0")?;
+    let data = operator.cluster.data_dir(1);
+    let segment = fs::read(data.join("orders-0").join(SEGMENT))?;
+    operator.cluster.spawn_all()?;
+    operator.await_fix("records-set-aside", "orders-0")?;
+    ensure!(fs::read(&find(&data, "set-aside")?[0])? == segment);
+    Ok(())
+}
+
+#[test]
+fn a_backup_that_is_restored_over_later_segments_needs_a_recovery() -> Result<()> {
+    let (mut operator, backup) = (Operator::start(1, steady_cluster())?, tempfile::tempdir()?);
+    let data = operator.cluster.data_dir(1);
+    let copy = |from: &Path, to: &Path| shell(&format!("cp -a '{}/.' '{}'", from.display(), to.display()));
+    operator.run("topics create orders -c segment.ms=1")?;
+    operator.produce("orders", 1)?;
+    operator.cluster.node(1).stop()?;
+    copy(&data, backup.path())?;
+    operator.cluster.node(1).start()?;
+    operator.produce("orders", 1)?;
+    let node = operator.cluster.node(1);
+    node.stop()?;
+    copy(backup.path(), &data)?;
+    ensure!(node.start().is_err() && node.log().contains("run `kastle quorum recover`"), "{}", node.log());
+    cluster::run(&["quorum", "recover", "--yes", "--config", &node.config().to_string_lossy()])?;
+    node.start()?;
+    operator.produce("orders", 1)?;
+    operator.await_records("orders", 3)
+}
+
+#[test]
+fn each_corrupt_batch_and_a_removed_log_are_problems() -> Result<()> {
+    let mut operator = Operator::start(1, steady_cluster())?;
+    operator.run("topics create orders")?;
+    (0..3).try_for_each(|_| operator.produce("orders", 1))?;
+    let dir = operator.cluster.data_dir(1).join("orders-0");
+    operator.corrupt(1, "orders-0")?;
+    let file = fs::File::options().write(true).open(dir.join(SEGMENT))?;
+    file.write_all_at(b"XXXX", file.metadata()?.len() - 10)?;
+    operator.await_fix("log-corrupt", "offset 0")?;
+    operator.await_fix("log-corrupt", "offset 2")?;
+    operator.run("groups reset-offsets readers -t orders --to-latest --execute")?;
+    operator.cluster.node(1).stop()?;
+    fs::rename(&dir, dir.with_extension("bak"))?;
+    operator.cluster.spawn_all()?;
+    operator.await_fix("log-superseded", "orders-0")?;
+    operator.follow(&operator.await_fix("commit-beyond-end", "offset 3 of orders-0")?)?;
+    operator.await_only(&["log-superseded"])
+}
+
+/// Formats the directories of `config` for the cluster that `formatted` belongs to.
+fn format(config: &Path, formatted: &Path, flag: &str) -> Result<String> {
+    let properties = fs::read_to_string(formatted.join("meta.properties"))?;
+    let id = properties.lines().find_map(|line| line.strip_prefix("cluster.id=")).context("no cluster ID")?;
+    cluster::run(&[
+        "storage",
+        "format",
+        &format!("--cluster-id={id}"),
+        "--config",
+        &config.to_string_lossy(),
+        flag,
+    ])
+}
+
+#[test]
+fn topics_are_recovered_without_any_copy_of_the_metadata() -> Result<()> {
+    let (mut operator, empty) = (Operator::start(1, steady_cluster())?, tempfile::tempdir()?);
+    operator.run("topics create orders")?;
+    operator.produce("orders", 10)?;
+    let (data, empty) = (operator.cluster.data_dir(1), empty.path().to_string_lossy());
+    let node = operator.cluster.node(1);
+    node.stop()?;
+    fs::remove_dir_all(data.join("__cluster_metadata-0"))?;
+    configure(node, "log.dirs", &empty)?;
+    format(node.config(), &data, "--ignore-formatted")?;
+    node.start()?;
+    node.stop()?;
+    configure(node, "log.dirs", &data.to_string_lossy())?;
+    cluster::run(&["quorum", "recover", "--yes", "--config", &node.config().to_string_lossy(), &empty])?;
+    node.start()?;
+    operator.await_records("orders", 10)
+}
+
+#[test]
+fn a_restored_copy_of_a_running_broker_waits_for_the_other_replicas() -> Result<()> {
+    let (mut operator, backups) =
+        (Operator::start(2, steady_cluster().with_controllers(1))?, tempfile::tempdir()?);
+    let [last, other] = [0, 1].map(|index| operator.cluster.brokers()[index].id);
+    operator.run(&format!("topics create orders --replica-assignment {last}:{other}"))?;
+    operator.produce("orders", 3)?;
+    let (data, backup) = (operator.cluster.data_dir(last), backups.path().join("backup"));
+    operator.cluster.node(last).pause()?;
+    ensure!(Command::new("cp").arg("-a").args([&data, &backup]).status()?.success());
+    operator.cluster.node(last).resume()?;
+    operator.produce("orders", 4)?;
+    operator.cluster.node(other).stop()?;
+    operator.cluster.node(last).stop()?;
+    fs::remove_dir_all(&data)?;
+    fs::rename(&backup, &data)?;
+    operator.cluster.node(last).start()?;
+    operator.cluster.node(other).start()?;
+    operator.await_records("orders", 7)
 }
 
 #[test]

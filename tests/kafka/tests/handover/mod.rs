@@ -38,9 +38,8 @@ const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(20);
 /// Expected warnings: a config that only Kafka supports, discovery of the active controller, and Kafka's
 /// retention and cleaner conflicting when both run constantly. Kafka also tries to auto-create a topic once
 /// per concurrent request, and before its metadata shows that the topic exists. The directory changes its owner
-/// without `kastle migrate`. Kafka lists a deleted log in its high watermark checkpoint until it next writes that file.
-const HARMLESS: [&str; 6] = [
-    "a log that had records is missing; other replicas are preferred as leader partition=passing-0",
+/// without `kastle migrate`.
+const HARMLESS: [&str; 5] = [
     "Kafka last used these directories",
     "without effect in Kastle",
     "cannot fetch the metadata log; retrying",

@@ -244,3 +244,20 @@ fn a_node_starts_on_a_disk_without_free_bytes_and_retention_frees_space() {
         });
     }
 }
+
+#[test]
+fn retention_frees_space_while_the_active_segment_cannot_be_rolled() {
+    run(async {
+        let cluster = Cluster::start_configured(1, 2, WITH_RESERVE).await;
+        let (client, disk) = (cluster.client(2).await, cluster.disk(2));
+        create_on(&client, "t", &[2], &[&SMALL[..], &[("retention.ms", "30000")]].concat()).await;
+        wait_for_isr(&client, "t", "2 [2]").await;
+        for offset in 0..40 {
+            assert_eq!(produce(&client, "t", -1, large("x")).await, Ok(offset));
+        }
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        disk.set_capacity(Some(disk.used_bytes()));
+        tokio::time::sleep(Duration::from_secs(40)).await;
+        assert!(disk.free_bytes(Path::new("/data")).expect("no fault") > 300_000);
+    });
+}

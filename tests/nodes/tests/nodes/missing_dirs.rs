@@ -6,7 +6,7 @@ use std::time::Duration;
 use disk::{Disk, MemDisk};
 
 use crate::support::records::{
-    batch, configure, create_on, fetch, leader, leader_and_isr, produce, wait_for_isr,
+    batch, configure, create_on, fetch, leader, leader_and_isr, produce, reassign, wait_for_isr,
 };
 use crate::support::{Cluster, format_dir, run};
 
@@ -99,6 +99,42 @@ fn a_stale_replica_is_not_elected_while_the_complete_one_is_in_a_missing_directo
     }
 }
 
+/// The same happens if a move between directories completes while no controller is available.
+#[test]
+fn a_replica_whose_move_was_not_reported_waits_for_its_new_directory() {
+    run(async {
+        let mut cluster = start(&[2]).await;
+        let all = "log.dirs=/data,/b,/typo";
+        restart(&mut cluster, 2, all).await;
+        cluster.stop(2).await;
+        cluster.disk(2).rename(Path::new("/b/t-0"), Path::new("/typo/t-0")).expect("it exists");
+        boot(&mut cluster, 2, BOTH).await;
+        check_offline(&cluster).await;
+        restart(&mut cluster, 2, BOTH).await;
+        check_offline(&cluster).await;
+        restart(&mut cluster, 2, all).await;
+        assert_eq!(records(&cluster).await, "@0 a hw=1");
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_replica_that_is_being_added_does_not_replace_a_missing_directory() {
+    run(async {
+        let mut cluster = start(&[2]).await;
+        cluster.stop(3).await;
+        reassign(&cluster.client(1).await, "t", &[3]).await;
+        restart(&mut cluster, 2, ALL_NEW).await;
+        boot(&mut cluster, 3, BOTH).await;
+        tokio::time::sleep(Duration::from_secs(20)).await;
+        check_offline(&cluster).await;
+        restart(&mut cluster, 2, BOTH).await;
+        wait_for_isr(&cluster.client(1).await, "t", "3 [3]").await;
+        assert_eq!(records(&cluster).await, "@0 a hw=1");
+        cluster.stop_all().await;
+    });
+}
+
 /// A broker whose directories are all new reports its logs as lost, so the stale replica is elected.
 #[test]
 fn records_that_only_a_returning_directory_has_are_set_aside() {
@@ -118,7 +154,7 @@ fn records_that_only_a_returning_directory_has_are_set_aside() {
     });
 }
 
-/// The snapshot has the running marker of the broker's last epoch, so the election seems to be clean.
+/// A rollback of the block device keeps the file ID of the running marker, so the election seems to be clean.
 #[test]
 fn committed_records_are_set_aside_when_a_snapshot_of_a_running_broker_leads() {
     run(async {

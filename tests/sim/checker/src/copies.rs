@@ -1,4 +1,4 @@
-//! Checks the copies of each acknowledged record in a run with an operator: rules 6 to 9 of [`crate::guarantees`].
+//! Checks the copies of each acknowledged record in a run with an operator: rules 6 to 10 of [`crate::guarantees`].
 //!
 //! ```text
 //! acknowledged ──> guaranteed ──[a sacrifice]──> displaced, if the remote storage has it
@@ -42,6 +42,8 @@ pub struct Sacrifice {
     pub backup: Option<Millis>,
     /// The records in the remote storage at that time.
     pub remote: BTreeSet<RecordId>,
+    /// The records in the logs of all replicas at that time, also of those that are unavailable.
+    pub local: BTreeSet<RecordId>,
 }
 
 /// The operator's observations and sacrifices, each in the order of time.
@@ -131,6 +133,12 @@ impl CopyHistory {
         let destroyed = inventories.find(|(_, copies)| !copies.contains(&record.id));
         if let Some((at, _)) = destroyed.filter(|(at, _)| is_guaranteed(*at) || displaced.is_some()) {
             return Some(("were destroyed", *at));
+        }
+        // The operator's next action may destroy the disk that has it, so only the first inventory counts.
+        let retained = sacrifice.filter(|it| it.backup.is_none() && it.local.contains(&record.id));
+        let next = retained.and_then(|it| self.inventories.iter().find(|(at, _)| *at > it.at));
+        if let Some((at, _)) = next.filter(|(_, copies)| !copies.contains(&record.id)) {
+            return Some(("were destroyed instead of set aside", *at));
         }
         if let Some(read) = reads.iter().find(|read| read.value != record.id.1 && read.invoked > record.acked)
         {

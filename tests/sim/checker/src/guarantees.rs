@@ -36,6 +36,7 @@
 //! 9. A sacrificed record that a manifest lists is **still never destroyed**, and other data is served at its
 //!    offset only if a node **reports** the divergence of that partition. The report may come later, but no
 //!    later than the partition's next upload or local deletion at that offset.
+//! 10. A sacrificed record that an unavailable replica has is **set aside** when that replica returns.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -25,6 +25,8 @@ kinds! {
     NodeRestored = "node-restored",
     /// All nodes are restored from a cold backup, and the remote storage stays newer.
     ClusterRestored = "cluster-restored",
+    /// The remote storage loses the latest segments of a partition, whose records are still in its local log.
+    StoreRolledBack = "store-rolled-back",
     /// Most voters' machines are lost, and the quorum is recovered with or without copies of their disks.
     MachinesLost = "machines-lost",
     /// All metadata logs are lost, and the quorum is recovered from a backup that is older than a topic.

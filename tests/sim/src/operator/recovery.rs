@@ -88,6 +88,12 @@ impl Operator<'_> {
             (format!("late{}", self.created), TopicPlan { partitions: 1, ..TopicPlan::standard() });
         self.create_topic(&name, &if cluster.spec.tiered { plan.with_tiering() } else { plan }).await?;
         self.pause(3_000, 8_000).await;
+        // A topic that was never written has no ID on disk, and is not restored.
+        let late =
+            self.partitions().into_iter().find(|it| it.topic.as_str() == name).expect("it was created");
+        if !self.wait_until(|this| this.logs(&late, &nodes).iter().any(|log| !log.records.is_empty())).await {
+            return Ok(());
+        }
         self.stop_for_recovery().await;
         self.remove_metadata_logs();
         if self.rng.u8(..3) == 0 {

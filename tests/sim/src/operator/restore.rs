@@ -1,4 +1,4 @@
-//! Restores one node or the whole cluster from older snapshots of the disks.
+//! Restores one node, the whole cluster or the remote storage from an older snapshot.
 
 use std::path::Path;
 
@@ -6,7 +6,8 @@ use model::{NodeId, TopicPartition};
 use tokio::time::Instant;
 use world::disk::TornWrites;
 
-use super::{Operator, Step};
+use super::configs::{SMALL_SEGMENTS, TIERING_ON};
+use super::{Operator, Step, inventory};
 
 impl Operator<'_> {
     /// Takes a snapshot of a stopped or a running node, and rolls the machine back to it later.
@@ -56,6 +57,39 @@ impl Operator<'_> {
         }
         self.take_inventory().await;
         Some(sole_copies)
+    }
+
+    /// Removes the segments that a partition uploaded while it had no local retention, and then turns that on again.
+    pub(super) async fn roll_back_store(&mut self) -> Result<bool, String> {
+        let Some(partition) = self.rng.choice(self.partitions()).filter(|_| self.cluster.spec.tiered) else {
+            return Ok(false);
+        };
+        // Every replica must have the new retention before the first of those uploads.
+        self.heal_faults();
+        self.await_healthy().await?;
+        let topic = Some(partition.topic.as_str());
+        let retain_all = [
+            &TIERING_ON[..2],
+            &[("local.retention.bytes", Some("-2")), ("local.retention.ms", Some("-2"))],
+            SMALL_SEGMENTS,
+        ]
+        .concat();
+        if !self.alter(topic, &retain_all).await {
+            return Ok(false);
+        }
+        self.pause(2_000, 3_000).await;
+        let snapshot_time = Instant::now();
+        self.pause(2_000, 6_000).await;
+        self.note(format!("rolls back the remote segments of {partition}"));
+        let store = self.cluster.store.client("administrator");
+        for object in inventory::objects(&self.cluster, &partition) {
+            if object.at > snapshot_time && object.name.ends_with(".segment") {
+                store.remove(&object.name).await.expect("the remote storage is healthy");
+            }
+        }
+        self.alter(topic, TIERING_ON).await;
+        self.pause(2_000, 4_000).await;
+        Ok(true)
     }
 
     /// Takes a cold backup of all nodes, and restores it after the cluster has written and uploaded more.

@@ -129,6 +129,7 @@ fn observation(survey: &Survey, has_details: bool) -> ClusterObservation {
         topics: summary.map(|summary| summary.degraded.iter().map(degraded_topic).collect()),
         all_topics,
         hanging_transactions: Err(OMITTED.to_owned()),
+        commits_beyond_end: Err(OMITTED.to_owned()),
         quorum,
     }
 }

@@ -1,8 +1,8 @@
 //! Local retention on the leader of a tiered topic. Followers adopt the leader's local log start offset.
 //!
 //! Records deleted by DeleteRecords are removed once the manifest reflects it. Otherwise two limits apply.
-//! `local.retention.*` deletes only segments that a committed manifest lists, and that this leader has uploaded or
-//! compared with the remote copy. `retention.*` applies to the whole log from its oldest end, so it deletes local
+//! `local.retention.*` deletes only segments that a committed manifest lists, and whose remote copy this leader
+//! has just verified. `retention.*` applies to the whole log from its oldest end, so it deletes local
 //! segments, uploaded or not, only when all remote segments have expired.
 
 use log::{ClosedSegment, LogError, RetentionLimits};
@@ -19,7 +19,7 @@ pub fn retain(state: &mut PartitionState, wall: Timestamp) -> Result<usize, LogE
     let topic = &state.settings.topic;
     let (local, unverified) = (local_retention(state), first_unverified(state));
     let (total, deletes) =
-        (RetentionLimits { age: topic.retention, bytes: topic.retention_bytes }, topic.cleanup.delete);
+        (RetentionLimits { age: total_retention.age, bytes: total_retention.bytes }, topic.cleanup.delete);
     let committed = state.replica.high_watermark();
     let Some(log) = &mut state.log else { return Ok(0) };
     let manifest = &loaded.manifest;
@@ -98,7 +98,8 @@ pub fn to_inactive_segment(segment: ClosedSegment) -> InactiveSegment {
 
 /// Returns the retention limits of the whole log.
 pub fn remote_retention(state: &PartitionState) -> RemoteRetention {
-    let retention = state.settings.retention().unwrap_or_default();
+    let retention =
+        state.settings.retention().filter(|_| !state.remote.is_retention_paused()).unwrap_or_default();
     RemoteRetention { age: retention.age, bytes: retention.bytes }
 }
 
@@ -109,8 +110,8 @@ fn local_retention(state: &PartitionState) -> RetentionLimits {
 
 /// Returns the first local offset whose remote copy is not known to be equal.
 fn first_unverified(state: &PartitionState) -> Option<Offset> {
-    let unverified = &state.remote.unverified;
-    Some(unverified.start.max(state.log.as_ref()?.start_offset())).filter(|&from| from < unverified.end)
+    let from = state.remote.verified_end.max(state.log.as_ref()?.start_offset());
+    (from < state.remote.inherited_end || !Mutant::UploadsAssumedPresent.is_planted()).then_some(from)
 }
 
 /// Returns the size of the local log that is not uploaded.

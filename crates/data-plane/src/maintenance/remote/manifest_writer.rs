@@ -54,7 +54,7 @@ pub enum TieringError {
     /// Records are missing between the manifest and the local log.
     #[error(
         "{gap}; nothing was deleted. To rebuild the manifest from the segments, create the object {folder}/{RECOVER}; \
-         to give up the older records, also delete records up to offset {}", .gap.end()
+         to give up the older records, copy their segments elsewhere, and also delete records up to offset {}", .gap.end()
     )]
     Gap {
         /// The missing records.
@@ -162,8 +162,10 @@ impl ManifestWriter<'_> {
         if manifest.end().is_none_or(|end| end < start.local) {
             manifest.advance_start(start.local);
         }
-        if !Mutant::RemoteContentAssumed.is_planted() {
-            self.partition.peek().remote.unverified = start.local..manifest.end().unwrap_or(start.local);
+        {
+            let remote = &mut self.partition.peek().remote;
+            (remote.verified_end, remote.inherited_end) =
+                (start.local, manifest.end().unwrap_or(start.local));
         }
         self.write(listing.newest(), manifest).await
     }

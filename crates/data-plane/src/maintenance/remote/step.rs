@@ -158,7 +158,9 @@ fn decide(
         return Ok(TieringAction::Commit(pending));
     }
     let Some(loaded) = state.remote.loaded_manifest(epoch).cloned() else {
-        let needs_manifest = local::backlog(&mut state).segments > 0
+        // An earlier leader may have uploaded records that this log lacks.
+        let needs_manifest = epoch > LeaderEpoch::default()
+            || local::backlog(&mut state).segments > 0
             || state.log_start_offset() > Offset::ZERO
             || state.remote.start() > Offset::ZERO;
         return Ok(if needs_manifest { TieringAction::LoadManifest } else { TieringAction::Idle });

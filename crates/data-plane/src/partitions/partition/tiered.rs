@@ -5,8 +5,9 @@
 //! followers never get `OFFSET_MOVED_TO_TIERED_STORAGE`. A follower serves its local records, and redirects
 //! consumers to the leader for older ones.
 
-use log::LogError;
-use model::{LeaderEpoch, Millis, Offset};
+use log::{Log, LogError};
+use metadata::{ConfigResource, Image};
+use model::{LeaderEpoch, Millis, Offset, TopicPartition};
 use replica::ReplicaRole;
 
 use super::{LogReadResult, PartitionError, PartitionState, ReadParams, read};
@@ -25,6 +26,17 @@ impl PartitionState {
         !self.settings.topic.remote.is_enabled && self.uses_remote_storage() && !is_cleared
     }
 
+    /// Checks whether the topic has lost `remote.storage.enable`, and records that as a fault. Only a tiered log records the
+    /// batch before its start, and disabling tiering sets the config to `false`. Blocks on the file system.
+    pub fn check_tiering_config(&mut self, image: &Image, name: &TopicPartition) -> bool {
+        let configs = image.configs(&ConfigResource::topic(name.topic.as_str()));
+        let is_set = configs.is_some_and(|it| it.contains_key("remote.storage.enable"));
+        let was_tiered = |log: &Log| log.start_offset() > Offset::ZERO && log.last_deleted_batch().is_some();
+        self.faults.is_tiering_unset =
+            !is_set && !self.uses_remote_storage() && self.log.as_ref().is_some_and(was_tiered);
+        self.faults.is_tiering_unset
+    }
+
     /// Returns this leader's manifest, once it is loaded.
     pub fn loaded_manifest(&self) -> Option<&LoadedManifest> {
         match self.replica.role() {
@@ -37,7 +49,7 @@ impl PartitionState {
 
     /// Returns the log start offset, including remote records.
     pub fn log_start_offset(&self) -> Offset {
-        let local = self.log.as_ref().map_or(Offset::ZERO, log::Log::start_offset);
+        let local = self.log.as_ref().map_or(Offset::ZERO, Log::start_offset);
         self.loaded_manifest()
             .map_or(local, |loaded_manifest| self.remote.log_start_offset(loaded_manifest, local))
     }
@@ -61,7 +73,7 @@ impl PartitionState {
     pub fn remote_epoch_end(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         let manifest = &self.loaded_manifest()?.manifest;
         // During an outage, retention deletes records beyond the manifest's end. Consumers may have read those.
-        let local = self.log.as_ref().map_or(Offset::ZERO, log::Log::start_offset);
+        let local = self.log.as_ref().map_or(Offset::ZERO, Log::start_offset);
         manifest.epochs().end_offset_for(epoch, manifest.end()?.max(local))
     }
 

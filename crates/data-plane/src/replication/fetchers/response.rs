@@ -214,11 +214,9 @@ fn truncate(state: &mut PartitionState, theirs: EpochEnd) -> Result<(), AppendEr
         // After an unclean election, the leader has other records where this log has deleted its own. The next fetch
         // finds the leader's log start offset.
         state.is_unverified = false;
-        log.truncate_committed(Offset::ZERO)?;
-    } else if truncate_to < committed {
-        log.truncate_committed(truncate_to)?;
+        log.truncate_follower(Offset::ZERO, committed)?;
     } else {
-        log.truncate_to(truncate_to)?;
+        log.truncate_follower(truncate_to, committed)?;
     }
     Ok(())
 }
@@ -267,11 +265,13 @@ pub(super) fn relocate(
         false => OutOfRangeAction::resolve(start..end, leader_range.clone()),
     };
     let result = match relocation {
-        OutOfRangeAction::Truncate(at) if at < committed => log.truncate_committed(at),
-        OutOfRangeAction::Truncate(at) => log.truncate_to(at),
+        OutOfRangeAction::Truncate(at) => log.truncate_follower(at, committed),
         OutOfRangeAction::RestartAt(at) => {
-            let restarted =
-                if at < start { log.truncate_committed(at) } else { log.truncate_fully_and_start_at(at) };
+            let restarted = if at < start {
+                log.truncate_follower(at, committed)
+            } else {
+                log.truncate_fully_and_start_at(at)
+            };
             restarted.and_then(|()| match producers {
                 Some(producers) => log.restore_producer_state(&producers).map(drop),
                 None => Ok(()),

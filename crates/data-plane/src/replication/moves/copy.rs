@@ -18,7 +18,7 @@ use crate::partitions::checkpoint;
 use crate::partitions::partition::{Partition, PartitionKey, PartitionState};
 use crate::partitions::plane::PlaneState;
 use crate::storage::disk_space::{self, SpaceLevel};
-use crate::storage::moved::{FUTURE_SUFFIX, mark};
+use crate::storage::moved::{FUTURE_SUFFIX, mark, retain_future};
 use crate::storage::pending_deletes::{self, DELETE_SUFFIX};
 
 /// Bytes copied per step.
@@ -279,7 +279,9 @@ impl FutureLog {
     fn discard(self) {
         drop(self.log);
         let disk = self.plane.dirs.disk.as_ref();
+        let has_source_failed = self.plane.dirs.failed.contains(self.partition.peek().dir);
         let removed = disk.exists(&self.path).and_then(|exists| match exists {
+            true if has_source_failed => retain_future(disk, &self.path),
             true => disk.remove_dir_all(&self.path),
             false => Ok(()),
         });

@@ -205,6 +205,23 @@ fn an_interrupted_move_restarts() {
     });
 }
 
+#[test]
+fn a_future_log_is_retained_if_its_original_is_missing() {
+    run(async {
+        let disk = disk();
+        let mut harness = open_with_partition(&disk).await;
+        harness.apply_records(vec![throttle_config("10")]).await;
+        assert!((0..100).all(|number| write(&harness, &format!("v{number}"))));
+        assert_eq!(request_move(&harness, "/b", "t", 0).await, ErrorCode::None);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert!(harness.data.stop().await);
+        let future = names(&disk, "/b").remove(0);
+        disk.remove_dir_all(Path::new("/a/t-0")).expect("it exists");
+        Harness::open(&disk, true).await;
+        assert_eq!(names(&disk, "/b"), [future.replace("-future", "-stray")]);
+    });
+}
+
 /// Stops the disk after `changes` more writes, crashes the node and restarts it. Returns whether the move had
 /// completed.
 async fn check_crash(changes: u64, crash: fn() -> Crash) -> bool {

@@ -106,6 +106,7 @@ fn partition(args: &LineArgs<'_>) -> PartitionRecord {
         eligible_leader_replicas: args.list("elr"),
         last_known_elr: args.list("last"),
         recovered_logs: None,
+        unclean_epoch: Default::default(),
     }
 }
 

@@ -69,6 +69,8 @@ fn fault(image: &Image, fault: data_plane::ReplicaFault) -> ReplicaFault {
             FaultKind::RemoteUnreadable => fault_kind::REMOTE_UNREADABLE,
             FaultKind::RemoteDiverged => fault_kind::REMOTE_DIVERGED,
             FaultKind::TieringUnset => fault_kind::TIERING_UNSET,
+            FaultKind::SegmentMissing => fault_kind::SEGMENT_MISSING,
+            FaultKind::Superseded => fault_kind::SUPERSEDED,
         },
         topic: topic.to_owned(),
         partition: index.get(),

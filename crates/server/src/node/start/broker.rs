@@ -40,6 +40,10 @@ const HEARTBEAT_INTERVAL_MIN: Duration = Duration::from_millis(10);
 const RECOVERED_WHILE_RUNNING: &str = "the metadata quorum was recovered while this broker was running; its \
                                        partitions are unchanged. Start it again to join the recovered quorum";
 
+const LOG_AHEAD: &str = "has records of a later leader epoch than the cluster metadata, as after a restore of only the \
+                         metadata, or one over existing files. Producer IDs would be issued twice, and records dropped \
+                         as duplicates. Stop every node, and run `kastle quorum recover`";
+
 /// A broker that has not registered yet.
 pub(super) struct UnregisteredBroker {
     lifecycle: BrokerLifecycle,
@@ -294,6 +298,15 @@ async fn apply_metadata(
     }
     if let Some(Err(failure)) = unconfirmed.map(|topics| topics.confirm(&published.get().image)) {
         failed.send_replace(Some(failure));
+        return;
+    }
+    if context.zookeeper.is_none()
+        && let Some(log) = data.log_ahead_of(&published.get().image).await
+    {
+        failed.send_replace(Some(NodeFailure(format!(
+            "cannot join the cluster: {} {LOG_AHEAD}",
+            log.display()
+        ))));
         return;
     }
     // Positions in ZooKeeper mode are not offsets of the metadata log.

@@ -38,7 +38,13 @@ impl ClientConnection {
                 | CloseReason::SessionExpired
                 | CloseReason::Frame(FrameError::Length { .. })
         );
-        if has_unread && self.write.shutdown().await.is_ok() {
+        // Other clients lose nothing by a reset, and must not delay a shutdown.
+        let may_be_producing = self.last_api_key == ApiKey::Produce as i16
+            && matches!(
+                reason,
+                CloseReason::Draining | CloseReason::LimitLowered | CloseReason::CredentialsChanged
+            );
+        if (has_unread || may_be_producing) && self.write.shutdown().await.is_ok() {
             let _ = timeout(LINGER_MAX, self.frames.discard_rest()).await;
         }
     }

@@ -7,7 +7,8 @@ use wire::messages::{ElectLeadersRequest, ResponseKind};
 
 use crate::support::content::{RecordWriter, read_committed};
 use crate::support::records::{
-    batch, configure, create_on, delete_records, fetch, leader, leader_and_isr, produce, wait_for_isr,
+    batch, configure, create_on, delete_records, fetch, leader, leader_and_isr, produce, reassign,
+    wait_for_isr,
 };
 use crate::support::{Client, Cluster, run};
 
@@ -160,6 +161,66 @@ fn replica_that_shares_no_record_with_its_leader_forgets_the_producers_of_its_ow
             assert_eq!(Vec::from_iter(consumed.records.keys().copied()), [3], "{abandoned}");
         });
     }
+}
+
+/// Whether a file of `node` whose path contains `part` has the bytes of `value`.
+fn has_copy(cluster: &Cluster, node: i32, part: &str, value: &str) -> bool {
+    let disk = cluster.disk(node);
+    disk.files().iter().filter(|(path, _)| path.to_string_lossy().contains(part)).any(|(path, len)| {
+        String::from_utf8_lossy(&disk::read_file(disk, path, *len).expect("no fault")).contains(value)
+    })
+}
+
+/// Returns a cluster in which node 3 is stopped, and only the leader, node 2, has the last record.
+async fn with_one_complete_replica() -> Cluster {
+    let mut cluster = Cluster::start_with(1, 3).await;
+    create_on(&cluster.client(1).await, "t", &[2, 3], &[]).await;
+    wait_for_isr(&cluster.client(2).await, "t", "2 [2, 3]").await;
+    write(&cluster, 2, "a").await;
+    cluster.stop(3).await;
+    write(&cluster, 2, "only here").await;
+    cluster
+}
+
+async fn elect_stale_replica(cluster: &mut Cluster) {
+    wait_for_isr(&cluster.client(1).await, "t", "-1 []").await;
+    start(cluster, &[3]).await;
+    assert_eq!(elect_unclean(&cluster.client(1).await).await, [ErrorCode::None]);
+    wait_for_isr(&cluster.client(3).await, "t", "3 [3]").await;
+}
+
+#[test]
+fn replica_that_missed_an_unclean_election_sets_its_records_aside() {
+    // The leader still has the point of divergence, starts at the end of the other log, or starts after it.
+    for leader_start in [0, 2, 3] {
+        run(async {
+            let mut cluster = with_one_complete_replica().await;
+            // Its high watermark is not checkpointed yet.
+            cluster.kill_for_restart(2);
+            elect_stale_replica(&mut cluster).await;
+            for value in ["x", "y", "z"] {
+                write(&cluster, 3, value).await;
+            }
+            delete_records(&cluster.client(3).await, "t", leader_start, 5_000).await;
+            start(&mut cluster, &[2]).await;
+            wait_for_isr(&cluster.client(1).await, "t", "3 [2, 3]").await;
+            assert!(has_copy(&cluster, 2, ".set-aside", "only here"), "{leader_start}");
+        });
+    }
+}
+
+#[test]
+fn replica_that_missed_an_unclean_election_and_a_reassignment_becomes_stray() {
+    run(async {
+        let mut cluster = with_one_complete_replica().await;
+        ["n1", "n3"].into_iter().for_each(|other| cluster.network.partition("n2", other));
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        elect_stale_replica(&mut cluster).await;
+        reassign(&cluster.client(1).await, "t", &[3]).await;
+        ["n1", "n3"].into_iter().for_each(|other| cluster.network.heal_partition("n2", other));
+        tokio::time::sleep(Duration::from_secs(90)).await;
+        assert!(has_copy(&cluster, 2, "-stray/", "only here"));
+    });
 }
 
 #[test]

@@ -66,7 +66,7 @@ impl Site {
         self.restart_on(|node, current| {
             let (disk, dir) = (backup[node as usize - 1].deep_copy(), Path::new("/data/t-0"));
             if node > 1 {
-                disk.remove_dir_all(dir).and_then(|()| disk.create_dir_all(dir)).expect("no fault");
+                disk.create_dir_all(dir).expect("no fault");
             }
             for (path, len) in current.files().into_iter().filter(|(path, _)| path.starts_with(dir)) {
                 let bytes = read_file(current, &path, len).expect("the file exists");
@@ -218,15 +218,19 @@ fn a_newer_backup_gets_its_history_back_after_an_older_one_was_restored() {
 
 #[test]
 fn local_records_are_uploaded_again_if_their_remote_segment_is_missing() {
-    run(async {
-        let mut site = Site::start(2, &CONFIGS[..2]).await;
-        write(&site.leader, 0..20).await;
-        site.restart().await;
-        site.cluster.shared.remove_file(&site.uploaded().await[2]).expect("the path exists");
-        site.set(CONFIGS[2].0, CONFIGS[2].1).await;
-        site.check(0..20, &[]).await;
-        site.cluster.stop_all().await;
-    });
+    for is_new_leader in [true, false] {
+        run(async {
+            let mut site = Site::start(2, &CONFIGS[..2]).await;
+            write(&site.leader, 0..20).await;
+            if is_new_leader {
+                site.restart().await;
+            }
+            site.cluster.shared.remove_file(&site.uploaded().await[2]).expect("the path exists");
+            site.set(CONFIGS[2].0, CONFIGS[2].1).await;
+            site.check(0..20, &[]).await;
+            site.cluster.stop_all().await;
+        });
+    }
 }
 
 #[test]
@@ -247,19 +251,26 @@ fn setting_lost_configs_again_makes_the_remote_records_readable() {
     for deletes_on_disable in [false, true] {
         run(async {
             let mut site = Site::start(2, &CONFIGS[1..]).await;
-            let backup = site.restart().await;
+            // The leader epoch does not change after this backup, so the broker cannot tell that it is older than the log.
+            let backup = [1, 2].map(|node| site.cluster.disk(node).deep_copy());
             site.set("remote.storage.enable", "true").await;
             write(&site.leader, 0..40).await;
             let uploaded = site.uploaded().await;
             site.restore_metadata(&backup).await;
             site.restart().await;
             assert!(offset_at(&site.leader, "t", EARLIEST).await >= 30);
-            if deletes_on_disable {
+            write(&site.leader, 40..50).await;
+            if !deletes_on_disable {
+                // Retention would leave a gap after the remote segments.
+                site.set("retention.bytes", "250").await;
+                sleep(Duration::from_secs(2)).await;
+                site.set("retention.bytes", "-1").await;
+            } else {
                 site.set("remote.log.delete.on.disable", "true").await;
                 check_stalled(&site.cluster, 2, "Set remote.storage.enable=true").await;
             }
             site.set("remote.storage.enable", "true").await;
-            site.check(0..40, &uploaded).await;
+            site.check(0..50, &uploaded).await;
             site.cluster.stop_all().await;
         });
     }
@@ -297,5 +308,19 @@ fn a_deletion_that_waits_for_the_remote_storage_survives_a_restart() {
         sleep(RETRY).await;
         assert_eq!(segments(&site.cluster), 0);
         site.cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_postponed_retention_check_also_postpones_remote_retention() {
+    run(async {
+        let postponed = TIERED.replace("check.interval.ms=100", "check.interval.ms=86400000").leak();
+        let configs = [&CONFIGS[..], &[("retention.bytes", "500")]].concat();
+        let (cluster, _, leader, id) = start_tiered(2, postponed, &configs).await;
+        write(&leader, 0..40).await;
+        wait_for_local_start(&leader, 30).await;
+        sleep(RETRY).await;
+        read(&leader, id, 0, 40).await;
+        cluster.stop_all().await;
     });
 }

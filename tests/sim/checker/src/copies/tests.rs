@@ -55,7 +55,12 @@ fn check(script: &str, expected: Option<&str>) {
             ["copies", count] => copy_history.inventories.push((at, copies(count != "0"))),
             ["report", name] => copy_history.reports.push((at, format!("{name} diverges"))),
             ["survivors", ref words @ ..] => {
-                let survivors = words.iter().filter(|word| **word != "remote").copied().map(log).collect();
+                let survivors = words
+                    .iter()
+                    .filter(|word| !["remote", "unavailable"].contains(word))
+                    .copied()
+                    .map(log)
+                    .collect();
                 let remote = copies(words.contains(&"remote"));
                 copy_history.sacrifices.push(Sacrifice {
                     at,
@@ -63,6 +68,7 @@ fn check(script: &str, expected: Option<&str>) {
                     survivors,
                     backup,
                     remote,
+                    local: copies(words.contains(&"unavailable")),
                 });
             }
             _ => panic!("unknown step {text}"),
@@ -110,4 +116,10 @@ fn a_displaced_record_is_retained_and_reported() {
     check("ack; survivors lacks remote; copies 0", Some("destroyed"));
     check("ack; survivors lacks remote; read 8; report t-0", None);
     check("ack; report t-0; survivors lacks remote; report u-0; read 8", Some("without a report"));
+}
+
+#[test]
+fn the_record_of_an_unavailable_replica_is_set_aside() {
+    check("ack; survivors lacks unavailable; copies 1; read 8; copies 0", None);
+    check("ack; survivors lacks unavailable; copies 0", Some("instead of set aside"));
 }

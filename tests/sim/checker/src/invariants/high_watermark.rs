@@ -13,7 +13,8 @@ use crate::view::{NodeView, PartitionId, PartitionView, RoleView};
 
 #[derive(Debug, Default)]
 pub(super) struct HighWatermarkChecker {
-    last: BTreeMap<(NodeId, PartitionId), (Option<LeaderEpoch>, Offset)>,
+    /// The epoch and the high watermark of each replica, and whether it had no local records.
+    last: BTreeMap<(NodeId, PartitionId), (Option<LeaderEpoch>, Offset, bool)>,
 }
 
 impl HighWatermarkChecker {
@@ -24,9 +25,13 @@ impl HighWatermarkChecker {
                 continue;
             };
             check_within_log(*key, replica, ctx);
-            let now = (replica.leader_epoch, replica.high_watermark);
-            let Some((epoch, previous)) = self.last.insert((view.node, *key), now) else { continue };
-            let is_exempt = replica.role != RoleView::Leader && ctx.is_lossy(*key);
+            let is_empty = replica.log.as_ref().is_some_and(|log| log.start == log.end);
+            let now = (replica.leader_epoch, replica.high_watermark, is_empty);
+            let Some((epoch, previous, was_empty)) = self.last.insert((view.node, *key), now) else {
+                continue;
+            };
+            // A follower without records cannot prove that it shares its leader's history, and starts its log again.
+            let is_exempt = replica.role != RoleView::Leader && (was_empty || ctx.is_lossy(*key));
             if epoch == replica.leader_epoch && replica.high_watermark < previous && !is_exempt {
                 let epoch = epoch.map_or_else(|| "none".to_owned(), |epoch| epoch.to_string());
                 let (name, current) = (&replica.name, replica.high_watermark);

@@ -22,11 +22,13 @@ use crate::partitions::partition::Partition;
 use crate::partitions::remote::LoadedManifest;
 
 impl ManifestWriter<'_> {
-    /// Compares the remote segment at `from` with the log, and commits a new manifest if they differ.
+    /// Compares the remote segment at `from` with the log, and commits a new manifest if they differ. Of this leader's
+    /// own upload only the index is read, which shows that the object has not been removed or rolled back.
     pub async fn verify(&self, loaded: LoadedManifest, from: Offset) -> Result<LoadedManifest, TieringError> {
         let segment = *loaded.manifest.find(from).expect("only uploaded offsets are verified");
-        let Some(at) = self.first_difference(&segment, from..segment.end).await? else {
-            self.partition.peek().remote.unverified.start = segment.end;
+        let inherited = from..self.partition.peek().remote.inherited_end;
+        let Some(at) = self.first_difference(&segment, inherited).await? else {
+            self.partition.peek().remote.verified_end = segment.end;
             return Ok(loaded);
         };
         let mut manifest = Manifest::clone(&loaded.manifest);
