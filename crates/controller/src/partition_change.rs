@@ -111,6 +111,10 @@ impl<'a> PartitionChangeBuilder<'a> {
             }
             self.recovering |= unclean;
         }
+        if unclean {
+            // The new leader may be the last replica that a reassignment waited for.
+            self.complete_reassignment();
+        }
         self.assert_safe(elected, &elr);
         // A leader from the ELR may meet the min ISR alone, and then commits records that the other members lack.
         if unclean || self.isr.len() >= self.rules.min_insync_replicas {

@@ -352,6 +352,7 @@ impl MetadataApplier {
                         );
                     }
                 }
+                is_superseded |= loaded.is_emptied && registration.is_some_and(|it| it.replicas.len() == 1);
                 loaded.dir
             }
             None => {
@@ -498,9 +499,11 @@ impl MetadataApplier {
             self.backlog.checkpointed.push((state.dir, partition.name.clone()));
         }
         if let Some(mut log) = state.log.take() {
-            // After an unclean election, the replicas of a reassignment may lack records that this one has.
+            // The remaining replicas may lack records that this one has, after an unclean election or if none can lead.
             let reassigned = self.versioned.image.partition(partition.key.0, partition.key.1);
-            let is_overlooked = reassigned.is_some_and(|it| log.observe_election(it.unclean_epoch, false));
+            let is_overlooked = reassigned.is_some_and(|it| {
+                log.observe_election(it.unclean_epoch, false) || it.leader.is_none() && log.size_bytes() > 0
+            });
             let is_deleted = !is_overlooked && !self.versioned.has_vanished(partition.key.0);
             let removed = RemovedLog {
                 log,
@@ -564,7 +567,7 @@ fn rename_for_deletion(plane: &PlaneState, partition: &TopicPartition, removed: 
             plane.dirs.pending_deletes.schedule(plane.options.clock.now().after(delay), renamed)
         }
         (Ok(renamed), None) => {
-            tracing::warn!(%partition, to = %renamed.display(), "renamed a stray log: it missed an unclean election, or its topic's znode was removed without a deletion");
+            tracing::warn!(%partition, to = %renamed.display(), "renamed a stray log: the other replicas may lack its records, or its topic's znode was removed without a deletion");
         }
         (Err(error), _) => {
             tracing::error!(%partition, %error, "cannot rename the directory of a deleted partition");
@@ -592,6 +595,8 @@ fn open_partition(plane: &PlaneState, new_replica: NewReplica, loaded: Option<Lo
         renamed.map_err(|source| LogError::Io { action: "rename", path: path.clone(), source })?;
         create()
     };
+    // Recovery may lack the space to set records aside. The other logs must stay online, so that retention frees it.
+    let lacks_space = loaded.as_ref().is_some_and(|it| it.log.as_ref().is_err_and(LogError::is_full));
     let (log, high_watermark) = match loaded {
         Some(loaded) if has_other_topic_id(&loaded, key.0) => {
             drop(loaded.log);
@@ -620,7 +625,7 @@ fn open_partition(plane: &PlaneState, new_replica: NewReplica, loaded: Option<Lo
         Err(error) => {
             let code = error.code();
             tracing::error!(partition = %name, %error, code = code.code(), "a partition is offline");
-            if matches!(error, LogError::Io { .. }) && !error.is_exhausted() {
+            if matches!(error, LogError::Io { .. }) && !error.is_exhausted() && !lacks_space {
                 plane.dirs.failed.report(dir);
             }
             None

@@ -143,14 +143,14 @@ fn faults(state: &PartitionState) -> Vec<(FaultKind, String, Option<Offset>)> {
     {
         found.push((
             FaultKind::SegmentMissing,
-            format!("consumers skip to offset {end}, which is expected only if the topic was once compacted"),
+            format!("consumers skip to offset {end}. If the topic was compacted and has lost its cleanup.policy, set that instead"),
             None,
         ));
     }
-    if log.recorded_start_offset() < offsets.start && !state.settings.topic.remote.is_enabled {
+    if state.lacks_oldest_records() {
         let error =
             format!("it starts at offset {} instead of {}", offsets.start, log.recorded_start_offset());
-        found.push((FaultKind::SegmentMissing, error, None));
+        found.push((FaultKind::SegmentMissing, error, Some(offsets.start)));
     }
     if known.is_superseded {
         found.push((FaultKind::Superseded, log.dir().display().to_string(), None));

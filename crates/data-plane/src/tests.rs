@@ -563,6 +563,7 @@ fn a_start_without_file_descriptors_fails_no_log_directory() {
 fn directories_that_a_start_deletes_are_set_aside_only_during_a_migration() {
     for (is_migrating, expected) in [(false, 0), (true, 2)] {
         let disk = disk();
+        disk.create_dir_all(Path::new("/a/t-0")).expect("no fault");
         for suffix in ["delete", "future"] {
             let dir = Path::new("/b").join(format!("t-0.0123456789abcdef0123456789abcdef-{suffix}"));
             disk.create_dir_all(&dir).expect("no fault");

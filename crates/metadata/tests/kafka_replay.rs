@@ -54,6 +54,18 @@ fn values(image: &Image) -> Vec<Vec<u8>> {
     image.to_records().iter().map(value).collect()
 }
 
+/// Removes the one field that only Kastle derives from Kafka's records.
+fn without_unclean_epochs(image: &Image) -> Image {
+    let mut stripped = Image::default();
+    for mut record in image.to_records() {
+        if let MetadataRecord::Partition(partition) = &mut record {
+            partition.unclean_epoch = 0;
+        }
+        stripped.replay(Offset::ZERO, &record, &mut MetadataDelta::default()).expect("a snapshot replays");
+    }
+    stripped
+}
+
 /// Renders a snapshot record. Directories are re-sorted, because Kafka sorts them as signed numbers.
 fn text(value: &[u8]) -> String {
     let mut record = MetadataRecord::from_value(value).expect("just written");
@@ -66,7 +78,7 @@ fn text(value: &[u8]) -> String {
 
 /// Ignores the order of records of the same type, which Kafka writes in hash map order.
 fn check(run: &GoldenRun) {
-    let image = replay(&run.records);
+    let image = without_unclean_epochs(&replay(&run.records));
     let ours: BTreeSet<String> = values(&image).iter().map(|value| text(value)).collect();
     let kafkas: BTreeSet<String> = run.snapshot.iter().map(|value| text(value)).collect();
     let extra: Vec<_> = ours.difference(&kafkas).collect();

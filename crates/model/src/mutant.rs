@@ -139,11 +139,13 @@ pub enum Mutant {
     UncleanElectionForgotten,
     /// Local retention assumes that the leader's own uploads are still in the remote storage.
     UploadsAssumedPresent,
+    /// A batch is accepted although the producer's previous one on its connection was just rejected.
+    RejectedBatchOvertaken,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 65] = [
+    pub const ALL: [Self; 66] = [
         Self::PartitionSyncSkipped,
         Self::QuorumSyncSkipped,
         Self::VoteNotPersisted,
@@ -209,6 +211,7 @@ impl Mutant {
         Self::RecoveryElectsCopy,
         Self::UncleanElectionForgotten,
         Self::UploadsAssumedPresent,
+        Self::RejectedBatchOvertaken,
     ];
 
     /// Whether this mutant is planted on the current thread.

@@ -273,7 +273,7 @@ fn assign_isr(
 
     // The reassignment that moved the partition to these brokers was lost.
     let is_current = |log: &ReplicaLog| {
-        best.is_some_and(|best| log.end == best.end || log.end.epoch > Some(LeaderEpoch::new(epoch)))
+        reference.is_some_and(|best| log.end == best.end || log.end.epoch > Some(LeaderEpoch::new(epoch)))
     };
     let moved = ranked.iter().filter(|log| is_current(log)).map(|log| log.node.get());
     partition.replicas = distinct(partition.replicas.iter().copied().chain(moved));

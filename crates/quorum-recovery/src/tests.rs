@@ -202,6 +202,8 @@ fn stale_replica_does_not_replace_a_lost_isr() {
     check(&[3, 2], &[(1, 2, 10)], "replicas=1,2,3 isr=3 epoch=101005 offline");
     check(&[3, 2], &[(1, 5, 10)], "replicas=1,2,3 isr=3 epoch=101005 offline");
     check(&[3, 2], &[(1, 6, 10)], "replicas=1,2,3 isr=1 epoch=101006");
+    // An unclean election can choose the broker to which an idle partition was moved.
+    check(&[3, 2], &[(4, 5, 10)], "replicas=1,2,3,4 isr=3 epoch=101005 offline");
 }
 
 #[test]

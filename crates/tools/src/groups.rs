@@ -8,7 +8,7 @@ mod delete;
 mod delete_offsets;
 mod describe;
 pub mod description;
-mod lag;
+pub(crate) mod lag;
 pub(crate) mod list;
 mod members;
 pub mod offsets;

@@ -194,7 +194,7 @@ fn required_action(mutant: Mutant) -> Option<OperatorAction> {
     Some(match mutant {
         Mutant::FoundedBesideLogs => OperatorAction::MetadataOmitted,
         Mutant::MissingDirServedEmpty => OperatorAction::DiskOmitted,
-        Mutant::LeaderlessElrCleared => OperatorAction::MinIsr,
+        Mutant::LeaderlessElrCleared | Mutant::RejectedBatchOvertaken => OperatorAction::MinIsr,
         Mutant::UploadsAssumedPresent => OperatorAction::StoreRolledBack,
         Mutant::UncleanElectsFirstReplica | Mutant::UncleanElectionForgotten => {
             OperatorAction::UncleanElection

@@ -369,6 +369,13 @@ impl SimRun {
 
     /// Follows the manual for the partitions whose only replica was on a lost disk, which otherwise stay offline.
     async fn give_up_lost_partitions(&mut self) {
+        // Nodes that have just started have no metadata yet.
+        for _ in 0..600 {
+            if self.cluster.machines.values().any(|machine| machine.is_serving()) {
+                break;
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
         let Some(metadata) = self.cluster.newest_metadata() else { return };
         let mut lost = BTreeSet::new();
         for topic in metadata.image.topics() {

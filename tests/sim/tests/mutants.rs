@@ -88,6 +88,7 @@ fn bugs_that_need_an_operator_are_caught() {
         Mutant::RecoveryElectsCopy,
         Mutant::UncleanElectionForgotten,
         Mutant::UploadsAssumedPresent,
+        Mutant::RejectedBatchOvertaken,
     ];
     for result in test_mutants(&mutants, &campaign, |_| ()) {
         assert!(result.detected_by.is_some(), "{:?} survived 30 seeds", result.mutant);

@@ -528,6 +528,7 @@ impl PartitionState {
         updates_position: bool,
     ) -> Result<(LogReadResult, PartitionActions), PartitionError> {
         self.used_at = Some(now);
+        let is_incomplete = self.lacks_oldest_records();
         let (log, leader) = self.as_leader_in(params.current_epoch)?;
         if !leader.is_follower(reader.node) {
             return Err(PartitionError::NotLeader);
@@ -550,6 +551,10 @@ impl PartitionState {
                 is_cold,
             };
             return Ok((result, PartitionActions::default()));
+        }
+        if is_incomplete && params.offset < log.start_offset() {
+            // A copy of this log would pass for complete, and make the intact replicas delete their oldest records.
+            return Err(PartitionError::NotLeader);
         }
         if params.offset < log.start_offset() || params.offset > log.end_offset() {
             return Err(LogError::OutOfRange {

@@ -40,7 +40,7 @@ pub struct LoadedLog {
     /// apply again when the link is repaired.
     pub retained_offsets: Option<[Offset; PER_LOG_CHECKPOINTS.len()]>,
     /// Whether all of its records are lost.
-    is_emptied: bool,
+    pub is_emptied: bool,
 }
 
 impl LoadedLog {

@@ -114,6 +114,10 @@ fn fault_fix(cluster: &ClusterObservation, id: i32, fault: &ReplicaFault) -> Str
     let ReplicaFault { topic, partition, resume_offset, .. } = fault;
     // Groups do not consume the coordinators' topics.
     let skip = match *resume_offset >= 0 && !topic.starts_with("__") {
+        true if fault.kind == fault_kind::SEGMENT_MISSING => format!(
+            ". No replica can be copied from it until then. Only if no broker and no backup has those records, delete \
+             records up to offset {resume_offset}"
+        ),
         true => format!(
             ". To let a group that is stuck there skip those records, stop it and run `kastle groups reset-offsets GROUP \
              --topic {topic}:{partition} --to-offset {resume_offset} --execute`"
@@ -217,7 +221,8 @@ fn check_hanging(hanging: &[OpenTransaction], report: &mut HealthReport) {
         );
         let fix = format!(
             "run `kastle transactions abort --topic {topic} --partition {partition} --start-offset {start_offset}`. \
-             These consumers then skip its records"
+             These consumers then skip its records. After an unclean election or a restore it may have been committed: \
+             then read them with read_uncommitted, and produce them again"
         );
         report.error(KIND, &[], message, &fix);
     }

@@ -142,7 +142,18 @@ impl Log {
         if batch.header.next_offset() != start || batch.check_crc().is_err() {
             return;
         }
-        let line = format!("{:020} {:08x}\n", start.get(), batch.header.crc);
+        self.write_last_deleted_batch(start, batch.header.crc);
+    }
+
+    /// Takes that CRC over from the log that this one is a copy of.
+    pub fn inherit_last_deleted_batch(&self, original: &Self) {
+        if let Some(crc) = original.last_deleted_batch() {
+            self.write_last_deleted_batch(original.start_offset, crc);
+        }
+    }
+
+    fn write_last_deleted_batch(&self, start: Offset, crc: u32) {
+        let line = format!("{:020} {crc:08x}\n", start.get());
         let file = self.disk.open(&self.dir.join(LAST_DELETED_BATCH), OpenMode::ReadWrite);
         // A full disk must not prevent the deletion.
         if let Err(error) = file.and_then(|file| file.write_at(line.as_bytes(), 0)) {

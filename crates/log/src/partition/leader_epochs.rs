@@ -166,6 +166,11 @@ impl Log {
         self.epochs.starts().next().map_or(self.start_offset, |first| first.min(self.start_offset))
     }
 
+    /// Whether records are missing between the [recorded start](Self::recorded_start_offset) and the first segment.
+    pub fn lacks_oldest_segments(&self) -> bool {
+        self.recorded_start_offset() < self.start_offset
+    }
+
     /// Whether the cache matches the last batch and all epoch boundaries in the active segment.
     fn epochs_match_active_segment(&mut self, last_batch: Option<BatchHeader>) -> Result<bool, LogError> {
         let last = Offset::new(self.end_offset.get() - 1);

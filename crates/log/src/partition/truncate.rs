@@ -77,7 +77,7 @@ impl Log {
 
     /// Whether the leader's election may have overlooked this replica, so that the records that the leader lacks may have
     /// been acknowledged: the log was missing, or it ends before an unclean election or a quorum recovery.
-    pub(super) fn may_be_overlooked(&self) -> bool {
+    pub fn may_be_overlooked(&self) -> bool {
         self.was_overlooked || is_leader_epoch_gap(self.last_record_epoch(), self.followed_epoch)
     }
 

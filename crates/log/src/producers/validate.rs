@@ -242,7 +242,11 @@ impl ProducerStateEntry {
             duplicate.first_sequence == batch.base_sequence
                 && duplicate.last_sequence == header.last_sequence()
         };
-        self.batches.iter().find(same).copied()
+        // A producer retries no batch of a transaction that has ended. Its epoch was issued twice, as after an unclean
+        // election of the coordinator's partition, and these are new records.
+        let is_open =
+            |it: &BatchMetadata| self.transaction_start.is_some_and(|start| start <= it.last_offset);
+        self.batches.iter().find(same).copied().filter(|it| !header.is_transactional() || is_open(it))
     }
 }
 

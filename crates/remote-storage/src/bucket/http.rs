@@ -203,8 +203,9 @@ mod tests {
     #[tokio::test]
     async fn requests_move_past_addresses_that_close_or_hang_and_stay_with_one_that_responds() {
         let bind = async || TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let [closes, hangs, responds] = [bind().await, bind().await, bind().await];
-        let addresses = [&closes, &hangs, &responds].map(|listener| listener.local_addr().expect("bound"));
+        let [closes, hangs, unavailable, responds] = [bind().await, bind().await, bind().await, bind().await];
+        let addresses =
+            [&closes, &hangs, &unavailable, &responds].map(|listener| listener.local_addr().expect("bound"));
         let tls = rustls::ClientConfig::builder_with_provider(tls::provider().into())
             .with_safe_default_protocol_versions()
             .map(|it| it.with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth());
@@ -218,14 +219,14 @@ mod tests {
             response = get() => panic!("{response:?}"),
             accepted = hangs.accept() => accepted,
         };
-        for _ in 0..2 {
+        for (listener, status) in [(&unavailable, 503), (&responds, 204), (&responds, 204)] {
             let respond = async {
-                let (mut stream, _) = responds.accept().await.expect("the client connects");
+                let (mut stream, _) = listener.accept().await.expect("the client connects");
                 assert!(stream.read(&mut [0; 1_024]).await.expect("a request") > 0);
-                let response = b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n";
-                stream.write_all(response).await.expect("the client reads");
+                let response = format!("HTTP/1.1 {status} Status\r\nConnection: close\r\n\r\n");
+                stream.write_all(response.as_bytes()).await.expect("the client reads");
             };
-            assert_eq!(tokio::join!(get(), respond).0.expect("a response").status(), 204);
+            assert_eq!(tokio::join!(get(), respond).0.expect("a response").status(), status);
         }
     }
 }

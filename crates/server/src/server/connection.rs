@@ -122,6 +122,8 @@ pub(super) struct ClientConnection {
     overlap: Option<OverlapClass>,
     /// The API of the last request that entered its second stage.
     last_api_key: i16,
+    /// Whether a Produce response has been sent.
+    has_produced: bool,
     /// A request that was read, and starts once the pending responses are sent.
     deferred: Option<Bytes>,
     last_active: Instant,
@@ -217,6 +219,7 @@ impl ClientConnection {
             pending: FuturesOrdered::new(),
             overlap: None,
             last_api_key: -1,
+            has_produced: false,
             deferred: None,
             last_active: Instant::now(),
             mute: Mute::default(),
@@ -434,6 +437,7 @@ impl ClientConnection {
 
     async fn send(&mut self, meta: ResponseMeta, reply: Reply) -> Result<(), CloseReason> {
         let now = Instant::now();
+        self.has_produced |= meta.api_key == wire::api::ApiKey::Produce as i16;
         self.last_active = now;
         if meta.throttle_ms > 0 {
             self.mute.start_delay(meta.throttle_ms, &self.shared.context.quotas);

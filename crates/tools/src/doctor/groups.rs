@@ -7,8 +7,7 @@ use diagnosis::health::{CommitBeyondEnd, Observed};
 use crate::client::{ClusterClient, within};
 use crate::doctor::visit;
 use crate::failure::CommandResult;
-use crate::groups::selection::NamedPartition;
-use crate::groups::{list, offsets};
+use crate::groups::{description, lag, list};
 
 /// Returns such offsets of the groups and topics that the user may describe.
 pub(super) async fn commits_beyond_end(
@@ -20,22 +19,15 @@ pub(super) async fn commits_beyond_end(
 }
 
 async fn find(client: &mut ClusterClient) -> CommandResult<Vec<CommitBeyondEnd>> {
-    let (groups, mut commits) = (list::group_ids(client).await?, Vec::new());
-    let mut add =
-        |group: &str, partition: NamedPartition, offset| commits.push((group.to_owned(), partition, offset));
-    offsets::for_each_committed(client, &groups, &mut add).await?;
-    // The end offsets are read last, so that they are not older than the committed offsets.
-    let partitions = commits.iter().map(|(_, partition, _)| partition.clone()).collect();
-    let (ends, _) = offsets::list_available(client, partitions, offsets::LATEST, false).await?;
-    let beyond_end = commits.into_iter().filter_map(|(group, partition, committed)| {
-        let end = ends.get(&partition).copied().filter(|end| (0..committed).contains(end))?;
-        Some(CommitBeyondEnd {
-            group,
-            topic: partition.topic,
-            partition: partition.partition,
-            committed,
-            end,
-        })
+    let groups = list::group_ids(client).await?;
+    let described = description::find_all(client, &groups).await?;
+    let report = lag::for_groups(client, &described.found).await?;
+    let lags = report.groups.iter().flat_map(|(group, lags)| lags.iter().map(move |lag| (group, lag)));
+    let beyond_end = lags.filter_map(|(group, lag)| {
+        let (committed, end) =
+            lag.committed.zip(lag.end).filter(|(committed, end)| (0..*committed).contains(end))?;
+        let (topic, partition) = (lag.partition_id.topic.clone(), lag.partition_id.partition);
+        Some(CommitBeyondEnd { group: group.clone(), topic, partition, committed, end })
     });
     Ok(beyond_end.collect())
 }

@@ -261,3 +261,27 @@ fn retention_frees_space_while_the_active_segment_cannot_be_rolled() {
         assert!(disk.free_bytes(Path::new("/data")).expect("no fault") > 300_000);
     });
 }
+
+#[test]
+fn a_corrupt_log_that_cannot_be_set_aside_stays_whole_and_alone_is_offline() {
+    run(async {
+        let mut cluster = Cluster::start_with(1, 2).await;
+        let client = cluster.client(2).await;
+        for name in ["t", "other"] {
+            create_on(&client, name, &[2], &[]).await;
+            wait_for_isr(&client, name, "2 [2]").await;
+        }
+        for offset in 0..40 {
+            assert_eq!(produce(&client, "t", -1, large("x")).await, Ok(offset));
+        }
+        cluster.kill_for_restart(2);
+        let (disk, segment) = (cluster.disk(2).clone(), Path::new("/data/t-0/00000000000000000000.log"));
+        let len = disk.file_len(segment).expect("it exists");
+        disk.flip(segment, 200, 1).expect("it exists");
+        disk.set_capacity(Some(disk.used_bytes() + len / 2));
+        cluster.boot(2).await;
+        cluster.ready(2).await;
+        assert_eq!(produce_with_retries(&cluster.client(2).await, "other").await, 0);
+        assert_eq!(disk.file_len(segment).expect("it exists"), len);
+    });
+}

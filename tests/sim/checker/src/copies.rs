@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::{Millis, Offset, TopicPartition};
 
-use crate::history::History;
+use crate::history::{History, SendOutcome};
 
 /// The offset and the value of a record.
 pub type RecordId = (Offset, u64);
@@ -97,7 +97,27 @@ impl CopyHistory {
         let describe = |((partition, kind), (first, count)): ((&TopicPartition, &str), (String, usize))| {
             format!("copies: {partition}: {count} acknowledged records {kind}; the first {first}")
         };
-        found.into_iter().map(describe).collect()
+        found.into_iter().map(describe).chain(self.check_without_offsets(history)).collect()
+    }
+
+    /// Checks that the records which were acknowledged without an offset are in the next inventory.
+    fn check_without_offsets(&self, history: &History) -> Option<String> {
+        let batches = history.ops().iter().flat_map(|op| op.batches().map(move |batch| (op, batch)));
+        batches.filter(|(_, batch)| batch.outcome == SendOutcome::Acked(None)).find_map(|(op, batch)| {
+            let (acked, value) = (op.completed?.at, *batch.values.first()?);
+            let (at, copies) = self.inventories.iter().find(|(at, _)| *at > acked)?;
+            let is_sacrificed = self
+                .sacrifices
+                .iter()
+                .any(|it| it.partition == batch.partition && (op.invoked.at..*at).contains(&it.at));
+            (!is_sacrificed && copies.iter().all(|copy| copy.1 != value)).then(|| {
+                format!(
+                    "copies: {}: {value} was acknowledged at {} ms, and is in no log",
+                    batch.partition,
+                    acked.get()
+                )
+            })
+        })
     }
 
     /// Returns the numbers of acknowledged records that are lost and that are displaced.

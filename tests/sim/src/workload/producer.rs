@@ -8,7 +8,8 @@
 //! Outcomes follow Jepsen: acknowledged only on a successful response, rejected only if no attempt can have
 //! appended anything, and otherwise unknown.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -36,6 +37,7 @@ use crate::workload::shared::{RecordContent, SharedState};
 const IN_FLIGHT_MAX: usize = 5;
 /// Range of the random `delivery.timeout.ms`.
 const DELIVERY_TIMEOUT_MS: (u64, u64) = (8_000, 15_000);
+const SEND_PAUSE_MS_MAX: u64 = 1_000;
 const RECORDS_PER_BATCH: u64 = 6;
 const PARTITIONS_PER_BURST: usize = 3;
 /// The first version that supports zstd (KIP-110).
@@ -50,6 +52,9 @@ pub struct SimProducerOptions {
     pub is_idempotent: bool,
     /// Average pause between bursts.
     pub think: Duration,
+    /// Whether it takes a new producer ID for each burst, and pauses between the requests in flight. The state of a
+    /// partition can then change between the first batches of a producer.
+    pub is_short_lived: bool,
 }
 
 /// One producer.
@@ -143,6 +148,7 @@ impl SimProducer {
             self.client.refresh_if_stale().await;
             if self.ensure_producer_id().await {
                 self.burst().await;
+                self.idempotence.take_if(|_| self.options.is_short_lived);
             }
         }
     }
@@ -230,7 +236,11 @@ impl SimProducer {
         let mut batches = Vec::new();
         for key in keys {
             let rng = &mut self.client.rng;
-            let count = if rng.u8(..3) > 0 { 1 } else { rng.usize(2..=IN_FLIGHT_MAX) };
+            let count = if rng.u8(..3) > 0 && !self.options.is_short_lived {
+                1
+            } else {
+                rng.usize(2..=IN_FLIGHT_MAX)
+            };
             for _ in 0..count {
                 batches.push(self.random_batch(&key));
             }
@@ -277,15 +287,15 @@ impl SimProducer {
         }
         let mut requests_in_flight = Vec::new();
         // Try each node only once, because connecting to a dead one can take the whole connect timeout.
-        let mut unreachable = BTreeSet::new();
-        for ((_, node), chosen) in requests {
-            if unreachable.contains(&node) {
-                continue;
+        let mut links = BTreeMap::new();
+        for ((position, node), chosen) in requests {
+            if position == 1 && self.options.is_short_lived {
+                tokio::time::sleep(Duration::from_millis(self.client.rng.u64(..=SEND_PAUSE_MS_MAX))).await;
             }
-            let Ok(link) = self.client.link_to(node).await else {
-                unreachable.insert(node);
-                continue;
-            };
+            if let Entry::Vacant(entry) = links.entry(node) {
+                entry.insert(self.client.link_to(node).await.ok());
+            }
+            let Some(link) = &links[&node] else { continue };
             let needs_zstd = chosen.iter().any(|&index| batches[index].codec == Codec::Zstd);
             let has_ids = chosen.iter().all(|&index| self.client.topic_id(&batches[index].key.0).is_some());
             let at_least = if needs_zstd { ZSTD_FROM } else { 0 };
@@ -295,7 +305,7 @@ impl SimProducer {
             for &index in &chosen {
                 self.recorder.send_attempted(batches[index].op);
             }
-            let response = start_request(&link, version, request, self.client.request_timeout);
+            let response = start_request(link, version, request, self.client.request_timeout);
             requests_in_flight.push(InFlightProduce { pending: response, batches: chosen });
         }
         requests_in_flight
@@ -351,8 +361,18 @@ impl SimProducer {
             }
         }
         // Process in batch order, so that a rejection is known before those that it causes.
-        for (index, (result, cause)) in results {
-            batches[index].record_attempt(result, &cause);
+        for (&index, &(mut result, ref cause)) in &results {
+            batches[index].record_attempt(result, cause);
+            // librdkafka takes the acknowledgement of a batch for that of all earlier ones.
+            let mut later =
+                results.range(index + 1..).filter(|(other, _)| batches[**other].key == batches[index].key);
+            let is_overtaken =
+                later.next().is_some_and(|(_, (it, _))| matches!(it, ProduceResult::Acked { .. }));
+            if is_overtaken
+                && matches!((result, cause), (ProduceResult::Retry { .. }, ResultCause::Response(_)))
+            {
+                result = ProduceResult::Acked { base: None };
+            }
             any_acked |= self.apply(index, result, batches);
         }
         any_acked

@@ -23,7 +23,7 @@ use crate::workload::client::{HostPort, PartitionName, SimClient, SimClientOptio
 use crate::workload::consumer::SimConsumer;
 use crate::workload::group::SimGroupMember;
 use crate::workload::keyed;
-use crate::workload::producer::{SimProducer, SimProducerOptions};
+use crate::workload::producer::SimProducerOptions;
 use crate::workload::record::{
     Recorder, SharedHistory, offsets_partition, states_partition, txn_state_partition,
 };
@@ -357,11 +357,12 @@ impl Workload {
         let idempotent = (0..self.options.idempotent_producers).map(|_| true);
         let plain = (0..self.options.plain_producers).map(|_| false);
         for is_idempotent in idempotent.chain(plain) {
-            let options = SimProducerOptions { is_idempotent, think: self.options.producer_think };
-            let (client, recorder) = self.client(&host());
-            let clock = self.env.clock.clone();
-            let producer = SimProducer::new(client, recorder, self.shared.clone(), clock, options);
-            tasks.push(net::task::spawn(Box::pin(producer.run(stop.clone()))));
+            let options = SimProducerOptions {
+                is_idempotent,
+                think: self.options.producer_think,
+                is_short_lived: false,
+            };
+            tasks.push(self.start_producer(&host(), options, stop));
         }
         for _ in 0..self.options.consumers {
             let (client, recorder) = self.client(&host());

@@ -54,6 +54,7 @@ pub enum TieringError {
     /// Records are missing between the manifest and the local log.
     #[error(
         "{gap}; nothing was deleted. To rebuild the manifest from the segments, create the object {folder}/{RECOVER}; \
+         if that fails, let each other replica lead, which may still have the records; only then, \
          to give up the older records, copy their segments elsewhere, and also delete records up to offset {}", .gap.end()
     )]
     Gap {

@@ -37,6 +37,13 @@ impl PartitionState {
         self.faults.is_tiering_unset
     }
 
+    /// Whether the oldest local segments are missing, and the remote storage does not replace them. Of a tiered topic,
+    /// only the leader knows that: it cannot load a manifest that ends before its log.
+    pub fn lacks_oldest_records(&self) -> bool {
+        self.log.as_ref().is_some_and(Log::lacks_oldest_segments)
+            && !(self.settings.topic.remote.is_enabled && self.is_log_start_known())
+    }
+
     /// Returns this leader's manifest, once it is loaded.
     pub fn loaded_manifest(&self) -> Option<&LoadedManifest> {
         match self.replica.role() {

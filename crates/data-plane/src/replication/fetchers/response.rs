@@ -210,7 +210,11 @@ fn truncate(state: &mut PartitionState, theirs: EpochEnd) -> Result<(), AppendEr
     let ours = PartitionState::epoch_end(log, theirs.epoch).or(before_all);
     let Divergence { truncate_to } = Divergence::resolve(theirs, ours, Offset::ZERO, log.end_offset());
     tracing::info!(dir = %log.dir().display(), from = %log.end_offset(), to = %truncate_to, leader_epoch_end = ?theirs, local_epoch_end = ?ours, "truncating the log to match the leader");
-    if truncate_to < log.start_offset() {
+    // Compaction may have removed earlier values in favor of the records that are truncated now. It leaves the active segment alone.
+    let may_lack_values = state.settings.topic.cleanup.compact
+        && log.may_be_overlooked()
+        && Some(truncate_to) < log.base_offsets().last();
+    if truncate_to < log.start_offset() || may_lack_values {
         // After an unclean election, the leader has other records where this log has deleted its own. The next fetch
         // finds the leader's log start offset.
         state.is_unverified = false;

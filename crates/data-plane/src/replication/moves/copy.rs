@@ -47,6 +47,8 @@ enum MoveError {
     Append(#[from] AppendError),
     #[error("cannot read or rename: {0}")]
     Disk(#[from] std::io::Error),
+    #[error("its oldest segments are missing; run `kastle doctor` for the repair")]
+    Incomplete,
 }
 
 /// The future log of a move.
@@ -155,6 +157,10 @@ impl FutureLog {
                 self.log = Some(copy);
                 return Ok(MoveStep::Removed);
             };
+            // The copy would pass for complete, and the followers would delete those records too.
+            if log.lacks_oldest_segments() {
+                return Err(MoveError::Incomplete);
+            }
             let (start, truncate_at) = (log.start_offset(), divergence(log, &mut copy));
             let slice = match truncate_at {
                 Some(_) => None,
@@ -212,6 +218,7 @@ impl FutureLog {
             start_offset: log.start_offset(),
             ..RecoveryParams::default()
         };
+        copy.inherit_last_deleted_batch(log);
         drop(copy);
         mark(disk.as_ref(), &old)?;
         let path = pending_deletes::rename(disk.as_ref(), &self.path, &partition.name.to_string())?;

@@ -12,7 +12,7 @@ use std::sync::PoisonError;
 use auth::RequestContext;
 use locks::Mutex;
 use log::producers::next_sequence;
-use model::{ErrorCode, ProducerId};
+use model::{ErrorCode, Mutant, ProducerId};
 use records::batch::{BatchHeader, BatchProducer};
 
 use crate::requests::produce::reply::{ProduceReply, ResultSlot};
@@ -63,7 +63,7 @@ pub(super) fn check(
     let Some((rejections, producer)) = state.zip(header.producer()) else { return Ok(()) };
     let key = (producer.id, reply.partition_hash(slot));
     match rejections.lock().unwrap_or_else(PoisonError::into_inner).remove(&key) {
-        Some((next, code)) if next == producer => Err(code),
+        Some((next, code)) if next == producer && !Mutant::RejectedBatchOvertaken.is_planted() => Err(code),
         _ => Ok(()),
     }
 }

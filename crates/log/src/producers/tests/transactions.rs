@@ -243,3 +243,8 @@ fn transaction_is_unstable_until_its_marker_is_committed() {
     assert_eq!(stable(&mut log, 1), Some(0));
     assert_eq!(stable(&mut log, 2), Some(2));
 }
+
+#[test]
+fn a_batch_is_no_duplicate_of_one_in_an_earlier_transaction() {
+    check("t 1.0.0, c 1.0.0, t 1.0.0", "ok<0, ok, OUT_OF_ORDER_SEQUENCE_NUMBER");
+}

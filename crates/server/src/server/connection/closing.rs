@@ -39,7 +39,7 @@ impl ClientConnection {
                 | CloseReason::Frame(FrameError::Length { .. })
         );
         // Other clients lose nothing by a reset, and must not delay a shutdown.
-        let may_be_producing = self.last_api_key == ApiKey::Produce as i16
+        let may_be_producing = self.has_produced
             && matches!(
                 reason,
                 CloseReason::Draining | CloseReason::LimitLowered | CloseReason::CredentialsChanged

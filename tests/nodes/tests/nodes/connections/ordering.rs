@@ -182,3 +182,22 @@ fn a_batch_does_not_overtake_a_rejected_one_of_its_producer() {
         }
     });
 }
+
+/// A request that reaches a closed socket resets the connection, which discards the responses in transit.
+#[test]
+fn a_stopping_node_keeps_reading_from_a_producer_after_its_last_response() {
+    run(async {
+        let (mut cluster, _) = start(&["t"]).await;
+        let stream = cluster.network.host("client").connect("n1", 9092).await;
+        let (mut read, mut write) = stream.and_then(Stream::split).expect("the node listens");
+        let request = produce_frame("t", 1, batch(&["a"], None));
+        write.write_all(&request).await.expect("the node reads");
+        read.read_u32().await.expect("a response");
+        let produce_late = async {
+            read.read_to_end(&mut Vec::new()).await.expect("the node closes its side");
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            write.write_all(&request).await.expect("the node still reads");
+        };
+        tokio::join!(cluster.stop(1), produce_late);
+    });
+}

@@ -1,11 +1,14 @@
 //! Elections for offline partitions: the ELR outlasts config changes, and an unclean election compares the logs.
 
+use std::path::Path;
 use std::time::Duration;
 
+use disk::Disk;
 use model::ErrorCode;
-use wire::messages::{ElectLeadersRequest, ResponseKind};
+use wire::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use wire::messages::{AlterPartitionReassignmentsRequest, ElectLeadersRequest, ResponseKind, topic};
 
-use crate::support::content::{RecordWriter, read_committed};
+use crate::support::content::{RecordWriter, latest_values, read_committed};
 use crate::support::records::{
     batch, configure, create_on, delete_records, fetch, leader, leader_and_isr, produce, reassign,
     wait_for_isr,
@@ -220,6 +223,99 @@ fn replica_that_missed_an_unclean_election_and_a_reassignment_becomes_stray() {
         ["n1", "n3"].into_iter().for_each(|other| cluster.network.heal_partition("n2", other));
         tokio::time::sleep(Duration::from_secs(90)).await;
         assert!(has_copy(&cluster, 2, "-stray/", "only here"));
+    });
+}
+
+#[test]
+fn replica_copies_the_values_again_that_it_compacted_in_favor_of_lost_records() {
+    run(async {
+        let mut cluster = Cluster::start_configured(1, 3, "log.cleaner.backoff.ms=200").await;
+        let client = cluster.client(2).await;
+        let configs = [
+            ("cleanup.policy", "compact"),
+            ("internal.segment.bytes", "250"),
+            ("min.cleanable.dirty.ratio", "0.01"),
+        ];
+        create_on(&client, "t", &[2, 3], &configs).await;
+        wait_for_isr(&client, "t", "2 [2, 3]").await;
+        let mut writer = RecordWriter::new(&client, "t");
+        writer.put(None, "key", Some("surviving")).await;
+        writer.put(None, "other", Some("unchanged")).await;
+        let expected = writer.latest();
+        cluster.stop(3).await;
+        for _ in 0..20 {
+            writer.put(None, "key", Some("lost")).await;
+        }
+        tokio::time::sleep(Duration::from_secs(70)).await;
+        assert!(!has_copy(&cluster, 2, "t-0/", "surviving"));
+        cluster.stop(2).await;
+        elect_stale_replica(&mut cluster).await;
+        start(&mut cluster, &[2]).await;
+        let client = cluster.client(2).await;
+        wait_for_isr(&client, "t", "3 [2, 3]").await;
+        cluster.stop(3).await;
+        wait_for_isr(&client, "t", "2 [2]").await;
+        let consumed = read_committed(&client, leader(&client, "t").await.1, 0).await;
+        assert_eq!(latest_values(&consumed.records), expected);
+    });
+}
+
+#[test]
+fn reassignment_waits_while_the_leader_lacks_its_oldest_segment() {
+    run(async {
+        let mut cluster = Cluster::start_with(1, 3).await;
+        let client = cluster.client(1).await;
+        create_on(&client, "t", &[2, 3], &[("internal.segment.bytes", "100")]).await;
+        wait_for_isr(&cluster.client(2).await, "t", "2 [2, 3]").await;
+        for value in ["oldest", "second", "third"] {
+            write(&cluster, 2, value).await;
+        }
+        cluster.stop(3).await;
+        cluster.stop(2).await;
+        cluster.disk(2).remove_file(Path::new("/data/t-0/00000000000000000000.log")).expect("it exists");
+        start(&mut cluster, &[2, 3]).await;
+        reassign(&client, "t", &[2, 1]).await;
+        tokio::time::sleep(Duration::from_secs(90)).await;
+        assert!(has_copy(&cluster, 3, "t-0/", "oldest") && !has_copy(&cluster, 1, "t-0/", "second"));
+        delete_records(&cluster.client(2).await, "t", 1, 5_000).await;
+        wait_for_isr(&client, "t", "2 [1, 2]").await;
+    });
+}
+
+#[test]
+fn reassignment_completes_when_its_target_is_elected_uncleanly() {
+    run(async {
+        let mut cluster = Cluster::start_with(1, 3).await;
+        let client = cluster.client(1).await;
+        create_on(&client, "t", &[2], &[]).await;
+        cluster.stop(2).await;
+        reassign(&client, "t", &[3]).await;
+        assert_eq!(elect_unclean(&client).await, [ErrorCode::None]);
+        start(&mut cluster, &[2]).await;
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        let entries = cluster.disk(2).list(Path::new("/data")).expect("no fault");
+        assert!(entries.iter().any(|entry| entry.name.ends_with("-stray")), "node 2 was still a replica");
+    });
+}
+
+#[test]
+fn replica_that_is_removed_while_no_other_can_lead_becomes_stray() {
+    run(async {
+        let mut cluster = Cluster::start_with(1, 4).await;
+        let client = cluster.client(1).await;
+        create_on(&client, "t", &[2], &[(UNCLEAN, "true")]).await;
+        cluster.stop(4).await;
+        reassign(&client, "t", &[3, 4]).await;
+        wait_for_isr(&client, "t", "2 [2, 3]").await;
+        cluster.stop(2).await;
+        wait_for_isr(&cluster.client(3).await, "t", "3 [3]").await;
+        write(&cluster, 3, "only here").await;
+        let cancel = ReassignableTopic::default()
+            .with_name(topic("t"))
+            .with_partitions(vec![ReassignablePartition::default().with_replicas(None)]);
+        client.send(0, AlterPartitionReassignmentsRequest::default().with_topics(vec![cancel])).await;
+        tokio::time::sleep(Duration::from_secs(90)).await;
+        assert!(has_copy(&cluster, 3, "-stray/", "only here"));
     });
 }
 

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use super::{FINAL_WAIT_MS, StopSignal, TopicPlan, Workload};
 use crate::workload::client::PartitionName;
 use crate::workload::consumer::SimConsumer;
+use crate::workload::producer::{SimProducer, SimProducerOptions};
 use crate::workload::shared::TopicEntry;
 
 impl Workload {
@@ -16,7 +17,27 @@ impl Workload {
     pub(crate) fn start_plain(&self) -> Vec<JoinHandle<()>> {
         let mut hosts = (1..).map(|number| format!("c{number}"));
         let mut host = || hosts.next().expect("the range is infinite");
-        self.start_producers_and_consumers(&mut host, &StopSignal::new())
+        let stop = StopSignal::new();
+        let mut tasks = self.start_producers_and_consumers(&mut host, &stop);
+        let options = SimProducerOptions {
+            is_idempotent: true,
+            think: self.options.producer_think,
+            is_short_lived: true,
+        };
+        tasks.push(self.start_producer(&host(), options, &stop));
+        tasks
+    }
+
+    pub(super) fn start_producer(
+        &self,
+        host: &str,
+        options: SimProducerOptions,
+        stop: &StopSignal,
+    ) -> JoinHandle<()> {
+        let (client, recorder) = self.client(host);
+        let producer =
+            SimProducer::new(client, recorder, self.shared.clone(), self.env.clock.clone(), options);
+        net::task::spawn(Box::pin(producer.run(stop.clone())))
     }
 
     /// Makes a topic available to the clients.
