@@ -8,6 +8,7 @@
 //! is a hosted partition, because checkpoints are written from those.
 
 mod backlog;
+mod new_replica;
 #[cfg(test)]
 mod tests;
 
@@ -16,17 +17,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use cluster_link::{MetadataUpdate, VersionedImage};
-use log::{Log, LogError};
 use metadata::{ConfigResource, Image, MetadataDelta, ResourceKind};
 use model::{Offset, TopicId, TopicName, TopicPartition, is_internal_topic};
 use replica::{PartitionAssignment, RoleTransition};
 
 use crate::apply::backlog::{CreationRound, LogDirBacklog, RemovedLog};
-use crate::partitions::partition::{Partition, PartitionActions, PartitionKey, PartitionState};
+use crate::apply::new_replica::{NewReplica, has_other_topic_id, open_partition};
+use crate::partitions::partition::{Partition, PartitionActions, PartitionKey};
 use crate::partitions::plane::PlaneState;
-use crate::partitions::remote::RemoteLog;
 use crate::replication::fetchers::{FetcherChanges, ReplicaFetcherManager};
-use crate::settings::{SettingsResolver, TopicSettings};
+use crate::settings::SettingsResolver;
 use crate::storage::open::LoadedLog;
 use crate::storage::pending_deletes::{self, DELETE_SUFFIX, STRAY_SUFFIX};
 
@@ -53,19 +53,6 @@ pub struct MetadataApplier {
     /// The metadata of the last step.
     versioned: Arc<VersionedImage>,
     backlog: LogDirBacklog,
-}
-
-/// A replica that has no log yet.
-struct NewReplica {
-    key: PartitionKey,
-    name: TopicPartition,
-    dir: usize,
-    path: PathBuf,
-    settings: Arc<TopicSettings>,
-    /// Whether its log is in an offline or missing log directory.
-    is_dir_offline: bool,
-    /// Whether it is the only replica, and the log that it last served is missing.
-    is_superseded: bool,
 }
 
 impl MetadataApplier {
@@ -573,79 +560,4 @@ fn rename_for_deletion(plane: &PlaneState, partition: &TopicPartition, removed: 
             tracing::error!(%partition, %error, "cannot rename the directory of a deleted partition");
         }
     }
-}
-
-fn open_partition(plane: &PlaneState, new_replica: NewReplica, loaded: Option<LoadedLog>) -> Arc<Partition> {
-    let NewReplica { key, name, dir, path, settings, is_dir_offline, is_superseded } = new_replica;
-    let (dir_and_failed, remote) =
-        ((dir, plane.dirs.failed.clone()), RemoteLog::new(key, plane.remote_logs.clone()));
-    if is_dir_offline {
-        let state =
-            PartitionState::new(plane.options.node, None, Offset::ZERO, settings, remote, dir_and_failed);
-        return Partition::new(key, name, state);
-    }
-    let create = || {
-        plane.dirs.check(dir)?;
-        Log::create(plane.dirs.disk.clone(), path.clone(), settings.log.clone(), Some(key.0))
-    };
-    let replace = |reason: &str| {
-        let stray_name = plane.dirs.pending_deletes.name(&name, STRAY_SUFFIX);
-        tracing::warn!(partition = %name, aside = stray_name, "renamed a stray log: {reason}");
-        let renamed = pending_deletes::rename(plane.dirs.disk.as_ref(), &path, &stray_name);
-        renamed.map_err(|source| LogError::Io { action: "rename", path: path.clone(), source })?;
-        create()
-    };
-    // Recovery may lack the space to set records aside. The other logs must stay online, so that retention frees it.
-    let lacks_space = loaded.as_ref().is_some_and(|it| it.log.as_ref().is_err_and(LogError::is_full));
-    let (log, high_watermark) = match loaded {
-        Some(loaded) if has_other_topic_id(&loaded, key.0) => {
-            drop(loaded.log);
-            (replace("it belongs to an earlier topic with the same name"), Offset::ZERO)
-        }
-        Some(loaded) => (loaded.log.map(|log| with_topic_id(log, key.0)), loaded.high_watermark),
-        None => match create() {
-            // At startup the files may be this replica's own, on a disk that was mounted too late.
-            Err(LogError::Exists(_)) if plane.has_applied_metadata() => {
-                (replace("it is in the place of a new replica"), Offset::ZERO)
-            }
-            created => (created, Offset::ZERO),
-        },
-    };
-    let unopened = match &log {
-        Err(LogError::Corrupt { path: file, reason }) => {
-            Some((path, format!("{}: {reason}", file.display())))
-        }
-        _ => None,
-    };
-    let log = match log {
-        Ok(mut log) => {
-            log.set_config(settings.log.clone());
-            Some(log)
-        }
-        Err(error) => {
-            let code = error.code();
-            tracing::error!(partition = %name, %error, code = code.code(), "a partition is offline");
-            if matches!(error, LogError::Io { .. }) && !error.is_exhausted() && !lacks_space {
-                plane.dirs.failed.report(dir);
-            }
-            None
-        }
-    };
-    let mut state =
-        PartitionState::new(plane.options.node, log, high_watermark, settings, remote, dir_and_failed);
-    (state.faults.is_superseded, state.faults.unopened) = (is_superseded, unopened);
-    Partition::new(key, name, state)
-}
-
-/// Assigns `topic` to a log that has no topic ID.
-fn with_topic_id(mut log: Log, topic: TopicId) -> Log {
-    if log.topic_id().is_none() {
-        log.assign_topic_id(topic);
-    }
-    log
-}
-
-/// Whether a log was written for another topic of the same name.
-fn has_other_topic_id(loaded: &LoadedLog, topic: TopicId) -> bool {
-    loaded.log.as_ref().is_ok_and(|log| log.topic_id().is_some_and(|id| id != topic))
 }

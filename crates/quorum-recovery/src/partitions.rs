@@ -28,6 +28,8 @@ const RESTORED_INDEX_MAX: i32 = 100_000;
 /// Each new voter adds its own multiple of this, up to half a gap, to the leader epochs. If two recoveries both lead, their records then
 /// have different epochs, so that replication notices where the logs diverge.
 const VOTER_EPOCH_STEP: i32 = 1_000;
+/// A prime, so that round IDs such as 100 and 200 get different multiples.
+const VOTER_EPOCH_SLOTS: i32 = 47;
 
 /// The findings from comparing the partition logs with the surviving metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -349,7 +351,9 @@ fn advance_epochs(partition: &mut PartitionRecord, disk_epoch: i32, voter: i32) 
     let advance = |epoch: i32| epoch.checked_add(2 * PARTITION_EPOCH_GAP).map(|it| it - PARTITION_EPOCH_GAP);
     partition.leader_epoch = match Mutant::RecoveryReusesEpochs.is_planted() {
         true => partition.leader_epoch + 1,
-        false => advance(partition.leader_epoch.max(disk_epoch))? + voter % 50 * VOTER_EPOCH_STEP,
+        false => {
+            advance(partition.leader_epoch.max(disk_epoch))? + voter % VOTER_EPOCH_SLOTS * VOTER_EPOCH_STEP
+        }
     };
     partition.partition_epoch = advance(partition.partition_epoch)?;
     Some(())

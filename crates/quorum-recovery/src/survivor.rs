@@ -128,6 +128,14 @@ impl Survivor {
         }
         survivor.replicas.iter_mut().for_each(|log| log.is_copy = source.node.is_none());
         survivor.is_complete = has_all_dirs && survivor.problems.is_empty();
+        for (dir, _) in formatted.iter().filter(|(dir, _)| *dir != source.metadata_dir) {
+            if quorum::format::is_unused(disk, dir).is_ok_and(|is_unused| !is_unused) {
+                survivor.problems.push(format!(
+                    "{} has a metadata log that was not read; if it is the current one, set metadata.log.dir",
+                    dir.display()
+                ));
+            }
+        }
         Ok(survivor)
     }
 

@@ -324,6 +324,20 @@ fn topic_that_was_created_again_replaces_its_predecessor_if_all_replicas_were_re
 }
 
 #[test]
+fn voters_with_round_ids_use_different_leader_epochs() {
+    let partitions = [100, 200, 1_000, 2_000].map(|id| {
+        let voters = Voters(voters().0.into_values().map(|voter| (NodeId::new(id), voter)).collect());
+        let plan = RecoveryPlan::new(
+            &[replica(1, &[1], 5, 10).read()],
+            &RecoveryOptions { voters, ..options(&[2, 3, 4]) },
+        )
+        .expect("plans");
+        describe(&replay(plan.records.iter()).expect("replays"), "orders", 0)
+    });
+    assert!((1..4).all(|at| !partitions[..at].contains(&partitions[at])), "{partitions:?}");
+}
+
+#[test]
 fn second_recovery_keeps_the_result_of_the_first() {
     let nodes = [
         TestNode::new(1).with_metadata(50, &cluster(&[1])).with_log("orders-0", ORDERS, 5, 4),

@@ -87,7 +87,16 @@ impl RecoveryReport<'_> {
                 it.node, it.copy.committed_end
             )
         }));
+        let is_read = |dir| self.survivors.iter().any(|it| it.directories.contains(dir));
+        let brokers = self.plan.surviving.brokers().filter(|it| !self.plan.lost.contains(&it.id));
+        let incomplete: Vec<_> =
+            brokers.filter(|it| !it.log_dirs.iter().all(is_read)).map(|it| it.id).collect();
         let findings = [
+            listed(
+                "Brokers with a log directory that no source has. Unless its disk is lost, correct log.dirs first, or \
+                 restored topics lack its partitions",
+                &incomplete,
+            ),
             listed("Voters whose metadata logs were not compared, and may be newer", &self.missing_voters()),
             listed("Lost brokers", &self.plan.lost.iter().collect::<Vec<_>>()),
             listed(

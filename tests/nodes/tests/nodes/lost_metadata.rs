@@ -59,6 +59,24 @@ fn a_node_whose_metadata_log_is_in_another_directory_names_it_and_does_not_start
 }
 
 #[test]
+fn a_directory_that_once_ran_alone_makes_no_log_stray() {
+    run(async {
+        let mut cluster = stopped_cluster(1, 1, &[1]).await;
+        format_dir(cluster.disk(1), 1, "/new", 50);
+        cluster.extra = "log.dirs=/new";
+        cluster.boot(1).await;
+        cluster.ready(1).await;
+        cluster.stop(1).await;
+        cluster.extra = "log.dirs=/new,/data";
+        cluster.boot(1).await;
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        cluster.kill_for_restart(1);
+        cluster.extra = "log.dirs=/new,/data\nmetadata.log.dir=/data";
+        check_intact(cluster, &[1]).await;
+    });
+}
+
+#[test]
 fn voters_without_partitions_found_no_quorum_with_one_that_has_some() {
     run(async {
         let mut cluster = stopped_cluster(3, 3, &[1]).await;

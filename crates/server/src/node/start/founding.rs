@@ -8,6 +8,8 @@
 //! | a voter has partitions | It opens its quorum only once another controller has had a leader. The first election needs every voter, so none takes place meanwhile. |
 //! | a broker has partitions | It stops unless the metadata that it gets has one of their topics. The controllers may have no partitions that would stop them. |
 //!
+//! The last check also applies to a node with two metadata logs, one of which may be that of such a cluster.
+//!
 //! A voter whose metadata log was restored from a backup, beside newer partitions, also waits for another controller. A
 //! quorum of such logs would lack the later topics, and would issue producer IDs and leader epochs a second time.
 
@@ -58,14 +60,14 @@ impl NodeStartup {
         let log = log_dir(dir);
         let io = |source| OpenError::Io { path: log.clone(), source };
         let is_empty = is_unused(disk, dir).map_err(io)?;
-        self.check_metadata_location(is_empty)?;
+        let is_ambiguous = self.check_metadata_location(is_empty)?;
         if !is_empty
             && self.is_metadata_log_outdated()
             && !self.finds_other_controller("an outdated metadata log").await
         {
             return Err(StartError::MetadataOutdated(dir.clone()));
         }
-        if !is_empty && !disk.exists(&log.join(UNCONFIRMED)).map_err(io)? {
+        if !is_empty && !is_ambiguous && !disk.exists(&log.join(UNCONFIRMED)).map_err(io)? {
             return Ok(None);
         }
         let partitions = self.find_partitions();
@@ -83,7 +85,8 @@ impl NodeStartup {
         Ok(Some(UnconfirmedTopics { disk: self.options.disk.clone(), log, topics }))
     }
 
-    fn check_metadata_location(&self, is_empty: bool) -> Result<(), StartError> {
+    /// Returns whether another directory has a metadata log too.
+    fn check_metadata_location(&self, is_empty: bool) -> Result<bool, StartError> {
         let (disk, configured) = (self.options.disk.as_ref(), &self.config.metadata_log_dir);
         let mut others =
             self.identity.directories.iter().map(|(dir, _)| dir).filter(|dir| *dir != configured);
@@ -98,9 +101,9 @@ impl NodeStartup {
                 used = %configured.display(), ignored = %found.display(),
                 "two directories have a metadata log; if the wrong one is used, set metadata.log.dir"
             ),
-            None => {}
+            None => return Ok(false),
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Whether the metadata log ends before this broker's last registration, whose offset is its epoch.
@@ -198,8 +201,9 @@ impl UnconfirmedTopics {
     pub(super) fn confirm(&self, image: &Image) -> Result<(), NodeFailure> {
         if !self.topics.is_empty() && self.topics.iter().all(|topic| image.topic_by_id(*topic).is_none()) {
             return Err(NodeFailure(format!(
-                "cannot join the cluster: this broker had no metadata log, and the controllers have none of the topics in \
-                 its log directories, which are unchanged. If the controllers were formatted again, give them their \
+                "cannot join the cluster: the controllers have none of the topics in this broker's log directories, which are \
+                 unchanged. If two directories have a metadata log, set metadata.log.dir to the original one. \
+                 If the controllers were formatted again, give them their \
                  metadata logs back or run `kastle quorum recover`, and move {} out of its directory. If the topics were \
                  deleted, move the partitions out of log.dirs",
                 self.log.display()
