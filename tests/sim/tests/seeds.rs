@@ -67,10 +67,13 @@ const TIERED_REGRESSIONS: &[(u64, &str)] = &[
 ];
 
 /// Regression seeds that need an operator.
-const OPERATOR_REGRESSIONS: &[(u64, &str)] = &[(
-    159,
-    "an old voter rejected the recovered quorum, because it did not know that its topics were committed",
-)];
+const OPERATOR_REGRESSIONS: &[(u64, &str)] = &[
+    (
+        159,
+        "an old voter rejected the recovered quorum, because it did not know that its topics were committed",
+    ),
+    (8200111, "a reelected leader accepted a new producer's second batch after it had truncated the first"),
+];
 
 #[test]
 fn regression_seeds_pass() {

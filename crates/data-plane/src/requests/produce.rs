@@ -151,7 +151,12 @@ fn enqueue<'a>(
                 }
                 Err(code) => {
                     reply.set_code(slot, code);
-                    rejections::record(ctx, &reply, slot, &data.records.unwrap_or_default(), code);
+                    rejections::record(
+                        &ctx.peer,
+                        reply.partition_hash(slot),
+                        &data.records.unwrap_or_default(),
+                        code,
+                    );
                     is_complete = false;
                 }
             }

@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use log::AppendError;
+use log::checkpoint::{self, CLEANER_OFFSET};
 use model::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex};
 use replica::{Divergence, EpochEnd, OutOfRangeAction};
 use wire::messages::fetch_response::PartitionData;
@@ -151,7 +152,12 @@ fn process_partition(
     let bytes = data.records.as_ref().map_or(0, |records| records.len());
     position.partition.traffic.add(TrafficCounter::ReplicationBytesIn, bytes);
     let result = match diverging(data) {
-        Some(theirs) => truncate(&mut state, theirs),
+        Some(theirs) => {
+            let dir = &plane.dirs.all[state.dir].0;
+            let cleaned_end =
+                || checkpoint::read(plane.dirs.disk.as_ref(), dir, CLEANER_OFFSET).ok()?.remove(name);
+            truncate(&mut state, theirs, cleaned_end)
+        }
         None => append(plane, &mut state, data),
     };
     match result {
@@ -202,7 +208,11 @@ fn diverging(data: &PartitionData) -> Option<EpochEnd> {
     Some(EpochEnd { epoch, end })
 }
 
-fn truncate(state: &mut PartitionState, theirs: EpochEnd) -> Result<(), AppendError> {
+fn truncate(
+    state: &mut PartitionState,
+    theirs: EpochEnd,
+    cleaned_end: impl FnOnce() -> Option<Offset>,
+) -> Result<(), AppendError> {
     let committed = state.replica.high_watermark();
     let Some(log) = &mut state.log else { return Ok(()) };
     // If all local epochs are later than the leader's, no local record is shared.
@@ -210,10 +220,12 @@ fn truncate(state: &mut PartitionState, theirs: EpochEnd) -> Result<(), AppendEr
     let ours = PartitionState::epoch_end(log, theirs.epoch).or(before_all);
     let Divergence { truncate_to } = Divergence::resolve(theirs, ours, Offset::ZERO, log.end_offset());
     tracing::info!(dir = %log.dir().display(), from = %log.end_offset(), to = %truncate_to, leader_epoch_end = ?theirs, local_epoch_end = ?ours, "truncating the log to match the leader");
-    // Compaction may have removed earlier values in favor of the records that are truncated now. It leaves the active segment alone.
+    // Compaction may have removed earlier values in favor of the records that are truncated now. It reads only committed
+    // records in closed segments, but the high watermark may lag after a kill.
     let may_lack_values = state.settings.topic.cleanup.compact
         && log.may_be_overlooked()
-        && Some(truncate_to) < log.base_offsets().last();
+        && Some(truncate_to) < log.base_offsets().last()
+        && (truncate_to < committed || Some(truncate_to) < cleaned_end());
     if truncate_to < log.start_offset() || may_lack_values {
         // After an unclean election, the leader has other records where this log has deleted its own. The next fetch
         // finds the leader's log start offset.

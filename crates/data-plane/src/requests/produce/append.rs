@@ -165,12 +165,8 @@ impl Appender<'_> {
         }
         let mut next = 0;
         while let Some(&(first, _)) = accepted.get(next) {
-            let admitted = rejections::check(
-                first.ctx,
-                &self.replies[first.request],
-                first.slot,
-                validated[next].header(),
-            );
+            let hash = || self.replies[first.request].partition_hash(first.slot);
+            let admitted = rejections::check(&first.ctx.peer, hash, validated[next].header());
             let write = |()| Ok(self.write(partition, &validated[next..], first.acks, &rules, dir)?);
             match admitted.map_err(ProduceError::Repeated).and_then(write) {
                 Ok(written) => {
@@ -263,6 +259,7 @@ impl Appender<'_> {
                 reply.wait_for(
                     batch.slot,
                     PendingAppend { partition: partition.clone(), epoch, end, needs_sync },
+                    rejections::successor(valid.header()),
                 );
             }
             if let (Some(requested_at), Some(appending)) = (self.requested_at, appending)
@@ -298,7 +295,8 @@ impl Appender<'_> {
 
     fn set_error(&mut self, batch: &QueuedBatch<'_>, error: &ProduceError) {
         self.replies[batch.request].set_error(batch.slot, batch.key, error);
-        rejections::record(batch.ctx, &self.replies[batch.request], batch.slot, &batch.records, error.code());
+        let partition = self.replies[batch.request].partition_hash(batch.slot);
+        rejections::record(&batch.ctx.peer, partition, &batch.records, error.code());
         if batch.acks == Acks::None {
             self.last_request = self.last_request.min(batch.request);
         }

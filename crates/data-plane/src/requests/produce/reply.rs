@@ -9,6 +9,7 @@ use auth::{ListenerSpec, RequestContext};
 use log::AppendError;
 use model::{ErrorCode, Offset, Timestamp};
 use net::{HandlerResult, Reply};
+use records::batch::BatchProducer;
 use records::batch::{RecordError, ValidationError};
 use tokio::time::Instant;
 use wire::messages::produce_response::{
@@ -19,8 +20,8 @@ use wire::messages::{BrokerId, ProduceRequest, ProduceResponse, StrBytes, text};
 use crate::partitions::partition::{LeaderAppendError, PartitionKey};
 use crate::partitions::plane::PlaneState;
 use crate::requests::hints;
-use crate::requests::produce::Acks;
 use crate::requests::produce::pending::{PendingAppend, wait};
+use crate::requests::produce::{Acks, rejections};
 use crate::storage::disk_space::LowDiskSpace;
 
 /// The first version with error messages and record errors.
@@ -85,8 +86,8 @@ pub(super) struct ProduceReply {
     version: i16,
     acks: Acks,
     timeout: Duration,
-    /// The appends that must complete before the response is sent.
-    pending: Vec<(ResultSlot, PendingAppend)>,
+    /// The appends that must complete before the response is sent, each with its producer's next batch.
+    pending: Vec<(ResultSlot, PendingAppend, Option<BatchProducer>)>,
     /// The partitions that this broker does not lead, which get a leader hint.
     moved: Vec<(ResultSlot, PartitionKey)>,
 }
@@ -139,8 +140,8 @@ impl ProduceReply {
     }
 
     /// Delays the response until an append is replicated or synced.
-    pub(super) fn wait_for(&mut self, slot: ResultSlot, pending: PendingAppend) {
-        self.pending.push((slot, pending));
+    pub(super) fn wait_for(&mut self, slot: ResultSlot, pending: PendingAppend, next: Option<BatchProducer>) {
+        self.pending.push((slot, pending, next));
     }
 
     /// Records an error without details.
@@ -176,9 +177,12 @@ impl ProduceReply {
         }
         let (plane, peer, deadline) = (plane.clone(), ctx.peer.clone(), Instant::now() + self.timeout);
         HandlerResult::Later(Box::pin(async move {
-            for (slot, pending) in std::mem::take(&mut self.pending) {
+            for (slot, pending, next) in std::mem::take(&mut self.pending) {
                 if let Err(code) = wait(&plane, &pending, self.acks == Acks::All, deadline).await {
                     self.set_error(slot, pending.partition.key, &code.into());
+                    if let Some(next) = next.filter(|_| code == ErrorCode::NotLeaderOrFollower) {
+                        rejections::record_deposed(&peer, self.partition_hash(slot), next);
+                    }
                 }
             }
             self.into_reply(&plane, &peer.listener)
