@@ -1,5 +1,5 @@
 //! Build script. For release builds, it adds the commit and date to `kastle --version`, and linker flags that
-//! shrink the binary and its resident memory.
+//! shrink the binary.
 //!
 //! The flags are set here because `cargo install --git` ignores the package's `.cargo/config.toml`. Debug
 //! builds get neither, so that a commit does not force a relink.
@@ -11,8 +11,6 @@ use std::{env, fs};
 /// Linker flags that together shrink the binary by about 10%: identical code folding, which GNU ld lacks, and
 /// packed relative relocations, which need glibc 2.36.
 const SIZE_FLAGS: [&str; 2] = ["-Wl,--icf=all", "-Wl,-z,pack-relative-relocs"];
-/// The linker script that groups the functions that every node runs.
-const CODE_ORDER: &str = "code-order.ld";
 
 fn main() {
     let version = env::var("CARGO_PKG_VERSION").expect("cargo sets it");
@@ -21,10 +19,7 @@ fn main() {
     let commit = commit.map(|commit| format!(" ({commit})")).unwrap_or_default();
     println!("cargo::rustc-env=KASTLE_VERSION={version}{commit}");
     println!("cargo::rerun-if-changed=build.rs");
-    println!("cargo::rerun-if-changed={CODE_ORDER}");
-    let order = format!("-T{}/{CODE_ORDER}", env::var("CARGO_MANIFEST_DIR").expect("cargo sets it"));
-    let flags = SIZE_FLAGS.into_iter().chain([&*order]);
-    for flag in flags.filter(|flag| is_release && try_link(flag).is_some()) {
+    for flag in SIZE_FLAGS.into_iter().filter(|flag| is_release && try_link(flag).is_some()) {
         println!("cargo::rustc-link-arg-bins={flag}");
     }
 }

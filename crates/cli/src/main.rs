@@ -17,7 +17,6 @@ mod reference;
 mod run;
 mod spellings;
 mod start;
-mod startup_code;
 mod supervisor;
 mod usage;
 

@@ -21,8 +21,8 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::live_start::KafkaLeaderWatch;
+use crate::log_format;
 use crate::supervisor::Supervisor;
-use crate::{log_format, startup_code};
 use tools::failure::{CommandResult, Failure};
 use tools::log_output::LogOutput;
 
@@ -145,7 +145,6 @@ async fn serve(node: &Node, ready_line: fn(&Node) -> String) -> CommandResult {
     node.ready().await.map_err(node_error)?;
     LogOutput::new(io::stdout()).write_line(format!("{}\n", ready_line(node)).as_bytes());
     notify_systemd(NotifyState::Ready);
-    startup_code::release();
     Err(node_error(node.failed().await))
 }
 
