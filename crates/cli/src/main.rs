@@ -12,6 +12,7 @@ mod log_levels;
 mod log_repeats;
 mod manual;
 mod migrate;
+mod os;
 #[cfg(test)]
 mod reference;
 mod run;

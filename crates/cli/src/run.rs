@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::live_start::KafkaLeaderWatch;
 use crate::log_format;
+use crate::os::{boot_id, disable_huge_pages};
 use crate::supervisor::Supervisor;
 use tools::failure::{CommandResult, Failure};
 use tools::log_output::LogOutput;
@@ -61,13 +62,6 @@ fn runtime_error(error: io::Error) -> Failure {
 /// Returns the number of CPU cores, which is the number of connection threads.
 fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, NonZeroUsize::get)
-}
-
-/// Disables transparent huge pages. An idle node touches small parts of many regions, and each would occupy 2
-/// MiB. The allocator does not request huge pages, but some kernels use them by default.
-fn disable_huge_pages() {
-    // A kernel without this option has no transparent huge pages.
-    let _ = rustix::thread::disable_transparent_huge_pages(true);
 }
 
 async fn run_node(
@@ -131,13 +125,6 @@ async fn run_node(
     node.stop().await;
     // A component may have failed during the shutdown.
     node.faults().first().map_or(outcome, |fault| Err(node_error(fault)))
-}
-
-/// Returns Linux's boot id. Other systems have none, so there every unclean shutdown is treated as a power
-/// loss.
-fn boot_id() -> Option<String> {
-    let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
-    Some(id.trim().to_owned())
 }
 
 /// Announces readiness, and returns only if the node fails.

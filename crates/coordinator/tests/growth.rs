@@ -30,6 +30,7 @@ thread_local! {
 struct Counting;
 
 // SAFETY: every call is forwarded to the system allocator unchanged.
+#[expect(unsafe_code, reason = "only a global allocator can count allocations")]
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         ALLOCATIONS.set(ALLOCATIONS.get() + 1);

@@ -8,6 +8,8 @@
 //! - each returned handle is owned by one value, which releases it once;
 //! - a context is used by one thread at a time, and the library itself locks names and credentials.
 
+#![expect(unsafe_code, reason = "every item here calls the C library or owns one of its handles")]
+
 use std::ffi::{CString, c_char, c_int, c_void};
 use std::ptr::{null, null_mut};
 use std::sync::OnceLock;

@@ -17,6 +17,7 @@ static LIVE_BYTES: AtomicIsize = AtomicIsize::new(0);
 static ALLOCATED: AtomicIsize = AtomicIsize::new(0);
 
 // SAFETY: every call is forwarded unchanged to the system allocator.
+#[expect(unsafe_code, reason = "only a global allocator can count allocations")]
 unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         LIVE_BYTES.fetch_add(rounded(layout), Ordering::Relaxed);

@@ -204,6 +204,7 @@ impl WriteHalf for TcpWrite {
     ) -> Poll<io::Result<usize>> {
         self.poll_send(cx, |to| {
             // SAFETY: the caller holds the file open for the call.
+            #[expect(unsafe_code, reason = "the caller passes a raw descriptor")]
             let from = unsafe { BorrowedFd::borrow_raw(file) };
             let mut at = offset;
             rustix::fs::sendfile(to, from, Some(&mut at), len).map_err(|errno| match errno {

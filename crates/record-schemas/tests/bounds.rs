@@ -15,6 +15,7 @@ thread_local! {
 }
 
 // SAFETY: every call goes to the system's allocator unchanged.
+#[expect(unsafe_code, reason = "only a global allocator can count allocations")]
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // A thread that is ending has no counter left, and nothing to count.

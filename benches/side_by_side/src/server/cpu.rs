@@ -9,6 +9,7 @@ use anyhow::{Context, Result};
 pub fn process_seconds(pid: u32) -> Result<f64> {
     let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
     // SAFETY: the function writes only to `clock`, which is valid and initialized.
+    #[expect(unsafe_code, reason = "rustix cannot read the CPU clock of another process")]
     let error = match unsafe { libc::clock_getcpuclockid(libc::pid_t::try_from(pid)?, &raw mut clock) } {
         // SAFETY: the function writes only to `time`, which is valid and initialized.
         0 if unsafe { libc::clock_gettime(clock, &raw mut time) } == 0 => {

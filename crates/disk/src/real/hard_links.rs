@@ -59,6 +59,7 @@ fn replace_with_copy(file: &File, path: &Path, kept_bytes: u64) -> io::Result<()
     fs::rename(&temporary, path)?;
     // SAFETY: `file` keeps the descriptor open, and `ManuallyDrop` prevents a second close. `dup3` replaces
     // the open file atomically, so concurrent readers see the same bytes through either.
+    #[expect(unsafe_code, reason = "rustix replaces only an owned descriptor")]
     let mut descriptor = ManuallyDrop::new(unsafe { OwnedFd::from_raw_fd(file.as_raw_fd()) });
     dup3(&copy, &mut descriptor, DupFlags::CLOEXEC)?;
     dir.sync_all().map_err(sync_error)

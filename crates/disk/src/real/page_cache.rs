@@ -65,6 +65,7 @@ fn load_blocks(file: &File, position: u64, len: usize) -> io::Result<()> {
 fn load_block(file: &File, position: u64) -> Result<(), Errno> {
     // SAFETY: the mapping is new and is removed before returning. It is never dereferenced, so a concurrent
     // truncation or a read error fails `madvise` instead of raising SIGBUS.
+    #[expect(unsafe_code, reason = "memory mappings have no safe interface")]
     unsafe {
         let block =
             mm::mmap(ptr::null_mut(), BLOCK_BYTES, ProtFlags::READ, MapFlags::SHARED, file, position)?;

@@ -48,6 +48,7 @@ fn note(grown: usize, shrunk: usize) {
 }
 
 // SAFETY: every call goes to the system's allocator unchanged; counting allocates nothing.
+#[expect(unsafe_code, reason = "only a global allocator can count allocations")]
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         note(layout.size(), 0);

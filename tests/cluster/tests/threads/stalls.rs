@@ -28,6 +28,7 @@ fn stop_threads(node: &Node, name: &str) -> Result<Vec<libc::pid_t>> {
             let id: libc::pid_t = task.file_name().to_string_lossy().parse()?;
             let none = ptr::null_mut::<libc::c_void>();
             // SAFETY: these requests access no memory.
+            #[expect(unsafe_code, reason = "only ptrace can stop a single thread")]
             let is_stopped = unsafe {
                 libc::ptrace(libc::PTRACE_SEIZE, id, none, none) == 0
                     && libc::ptrace(libc::PTRACE_INTERRUPT, id, none, none) == 0
