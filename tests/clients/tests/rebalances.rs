@@ -20,7 +20,8 @@ fn check(client: Result<Client>, style: RebalanceStyle) {
 }
 
 fn kafka() -> Result<Client> {
-    java(Path::new(env!("CARGO_TARGET_TMPDIR")))
+    // One directory per process, so that no other test replaces the classes while a JVM loads them.
+    java(&Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("classes-{}", std::process::id())))
 }
 
 fn rust_rdkafka() -> Result<Client> {

@@ -40,6 +40,7 @@ impl Kafka {
         let install_hint = "apt-get install default-jdk-headless (17 or later)";
         needs::program(Path::new("javac"), &["-version"], install_hint)?;
         let mut compiler = Command::new("javac");
+        compiler.args(needs::jars::FAST_STARTUP_FLAGS.iter().map(|flag| format!("-J{flag}")));
         let output = compiler.args(["-cp", &self.classpath, "-d"]).arg(classes).arg(source).output()?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         Ok(Self { classpath: format!("{}:{}", self.classpath, classes.display()), ..self })
