@@ -176,11 +176,11 @@ impl FloorConnection {
         head.extend_from_slice(&records.to_be_bytes());
         let length = u32::try_from(head.len() - 4)? + records;
         head[..4].copy_from_slice(&length.to_be_bytes());
-        rustix::net::send(&self.stream, &head, rustix::net::SendFlags::MORE)?;
+        crate::os::send_more(&self.stream, &head)?;
         let mut at = range.start;
         while at < range.end {
             let left = usize::try_from(range.end - at)?;
-            let sent = rustix::fs::sendfile(&self.stream, &*file, Some(&mut at), left)?;
+            let sent = crate::os::send_file(&self.stream, &file, &mut at, left)?;
             ensure!(sent > 0, "the file is shorter than the appended data");
         }
         Ok(())

@@ -13,6 +13,7 @@ mod arguments;
 mod client;
 mod floor;
 mod load;
+mod os;
 mod report;
 mod rounds;
 mod scenario;
@@ -48,6 +49,7 @@ fn main() -> Result<()> {
 
 fn measure(arguments: &Arguments, scenarios: &[Scenario]) -> Result<BenchReport> {
     ensure!(!scenarios.is_empty(), "no scenario matches {:?}; use --list to see all", arguments.scenarios);
+    ensure!(cfg!(target_os = "linux"), "the benchmarks need Linux");
     raise_file_limit()?;
     let kinds = arguments.kinds();
     let software = Software::find(&kinds, arguments.baseline.as_deref())?;

@@ -292,6 +292,7 @@ fn json_log_format_has_one_object_per_line() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn node_serves_when_its_output_is_not_writable() {
     let dir = node_files("");
     let cwd = dir.path();

@@ -14,6 +14,7 @@ mod guards;
 mod int64;
 mod login;
 mod origin;
+mod os;
 mod paging;
 mod policy;
 mod schema_registry;

@@ -165,14 +165,7 @@ impl ConsoleRuntime {
             .thread_name("console")
             .thread_stack_size(record_formats::STACK_BYTES)
             .enable_all();
-        // Only Linux has a priority for each thread. A lower one would stall the console on a saturated node, where
-        // it is needed most.
-        #[cfg(target_os = "linux")]
-        if let Ok(nice) = rustix::process::getpriority_process(None) {
-            builder.on_thread_start(move || {
-                let _ = rustix::process::setpriority_process(None, nice + 5);
-            });
-        }
+        crate::os::lower_priority(&mut builder);
         Ok(Self(Some(builder.build()?)))
     }
 }

@@ -49,6 +49,8 @@ pub struct ControllerSettings {
     pub default_replication_factor: i16,
     /// `delete.topic.enable`.
     pub may_delete_topics: bool,
+    /// Whether this node's file system ignores case. Those of the brokers are assumed to be alike.
+    pub ignores_case: bool,
     /// `leader.imbalance.per.broker.percentage`.
     pub leader_imbalance_percent: u32,
     /// The size at which a new batch of records starts.
@@ -82,6 +84,7 @@ impl Default for ControllerSettings {
             num_partitions: 1,
             default_replication_factor: 1,
             may_delete_topics: true,
+            ignores_case: false,
             leader_imbalance_percent: 10,
             batch_limit: BatchSize::LIMIT,
             delegation: None,

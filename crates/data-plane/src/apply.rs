@@ -187,6 +187,9 @@ impl MetadataApplier {
         let same_name =
             new_replicas.iter().filter_map(|new| self.backlog.removed.remove_entry(&new.name)).collect();
         self.rename_removed(same_name).await;
+        if self.plane.dirs.ignores_case {
+            self.free_similar_names(image, &new_replicas).await;
+        }
         let created = self.create_replicas(new_replicas).await;
         self.plane.insert(created.iter().cloned());
         self.resume_moves(&created);
@@ -195,6 +198,18 @@ impl MetadataApplier {
         self.assign(image, &completed, &mut fetcher_changes);
         self.fetchers.change(&self.plane, fetcher_changes, &BTreeSet::new());
         round.completed
+    }
+
+    /// Renames the logs of deleted topics whose names differ from those of `new_replicas` only in case.
+    async fn free_similar_names(&mut self, image: &Image, new_replicas: &[NewReplica]) {
+        let fold = |name: &TopicPartition| name.to_string().to_ascii_lowercase();
+        let needed: BTreeSet<String> = new_replicas.iter().map(|new| fold(&new.name)).collect();
+        let is_needed = |name: &TopicPartition| needed.contains(&fold(name));
+        let removed = self.backlog.removed.extract_if(.., |name, _| is_needed(name)).collect();
+        self.rename_removed(removed).await;
+        let is_stray = |name: &TopicPartition| is_needed(name) && image.topic(name.topic.as_str()).is_none();
+        let strays = self.loaded.extract_if(.., |name, _| is_stray(name)).collect();
+        self.rename_as_strays(strays).await;
     }
 
     fn count_moves(&mut self) {
@@ -213,6 +228,10 @@ impl MetadataApplier {
     pub async fn rename_strays(&mut self) {
         self.mark_up_to_date();
         let strays = std::mem::take(&mut self.loaded);
+        self.rename_as_strays(strays).await;
+    }
+
+    async fn rename_as_strays(&mut self, strays: BTreeMap<TopicPartition, LoadedLog>) {
         self.remove_from_checkpoints(
             strays.iter().map(|(partition, loaded)| (loaded.dir, partition.clone())).collect(),
         )

@@ -20,12 +20,13 @@ struct DescriptorBudget {
 }
 
 /// Raises the soft limit on open files to the hard limit, as the JVM does, and returns the limit now in
-/// effect. Shells and systemd default to a soft limit of 1,024 for programs that use `select`.
+/// effect. Shells and systemd default to a soft limit of 1,024 for programs that use `select`, and macOS to 256.
 pub fn raise_limit() -> usize {
     let limit = getrlimit(Resource::Nofile);
-    if limit.current != limit.maximum {
+    let usable = crate::os::open_files_max(limit.maximum);
+    if limit.current != usable {
         // On failure the old limit stays in effect, and all budgets are derived from it.
-        let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum });
+        let _ = setrlimit(Resource::Nofile, Rlimit { current: usable, maximum: limit.maximum });
     }
     soft_limit()
 }
@@ -91,7 +92,7 @@ mod tests {
     fn soft_limit_is_raised_to_the_hard_limit() {
         let hard = rustix::process::getrlimit(rustix::process::Resource::Nofile).maximum;
         let raised = raise_limit();
-        assert_eq!(Some(raised as u64), hard.or(Some(u64::MAX)));
+        assert_eq!(Some(raised as u64), crate::os::open_files_max(hard).or(Some(u64::MAX)));
         assert!(connections_max() < raised);
     }
 

@@ -17,6 +17,7 @@ mod mem;
 mod mem_file;
 mod mem_state;
 pub mod open_files;
+pub mod os;
 mod power_loss;
 mod real;
 

@@ -117,6 +117,11 @@ impl MemDisk {
         self.lock().capacity = bytes;
     }
 
+    /// Makes names that differ only in ASCII case refer to one entry, which keeps its first spelling, as on macOS.
+    pub fn ignore_case(&self) {
+        self.lock().ignores_case = true;
+    }
+
     /// Sets whether the disk rejects all mutations.
     pub fn set_read_only(&self, read_only: bool) {
         self.lock().read_only = read_only;
@@ -146,6 +151,8 @@ impl MemDisk {
     /// Returns an independent copy of the disk with all files synced.
     pub fn deep_copy(&self) -> Self {
         let copy = Self::new();
+        let ignores_case = self.lock().ignores_case;
+        copy.lock().ignores_case = ignores_case;
         for (path, file) in self.lock().files() {
             let dir = path.parent().expect("a file has a parent directory");
             copy.create_dir_all(dir).expect("a new directory");

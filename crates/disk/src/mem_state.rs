@@ -4,6 +4,7 @@
 //! entries, its durable entries, and the ordered changes between the two. A power loss discards the current
 //! entries. A directory that no durable entry leads to is lost with all its contents.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -61,6 +62,7 @@ pub struct MemDiskState {
     pub now: Option<Timestamp>,
     pub capacity: Option<u64>,
     pub read_only: bool,
+    pub ignores_case: bool,
     pub fail_next_sync: bool,
     /// The number of mutations so far. All mutations fail once it reaches `stop_after`.
     pub operations: u64,
@@ -144,6 +146,7 @@ impl MemDiskState {
         let mut node = FsNode::Dir(self.root.clone());
         for part in parts(path) {
             let FsNode::Dir(dir) = &node else { return Err(io::ErrorKind::NotADirectory.into()) };
+            let part = &*self.stored_name(dir, part);
             let next = locked(dir).entries.get(part).cloned();
             node = next.ok_or_else(|| not_found(path))?;
         }
@@ -187,6 +190,7 @@ impl MemDiskState {
                 self.used += file.len();
             }
         }
+        let name = &*self.stored_name(dir, name);
         let mut dir = locked(dir);
         dir.changes.push(DirChange { number, name: name.to_owned(), node: node.clone() });
         let previous = match node {
@@ -219,6 +223,7 @@ impl MemDiskState {
     pub fn create_dirs(&mut self, path: &Path) -> io::Result<()> {
         let mut current = self.root.clone();
         for part in parts(path) {
+            let part = &*self.stored_name(&current, part);
             let existing = locked(&current).entries.get(part).cloned();
             let next = match existing {
                 Some(FsNode::Dir(dir)) => dir,
@@ -242,6 +247,7 @@ impl MemDiskState {
         locked(&dir).commit(|_| true);
         let mut current = self.root.clone();
         for part in parts(path) {
+            let part = &*self.stored_name(&current, part);
             locked(&current).commit_entry(part);
             let next = locked(&current).entries.get(part).cloned();
             let Some(FsNode::Dir(dir)) = next else { break };
@@ -292,6 +298,12 @@ impl MemDiskState {
             *left = left.checked_sub(1).ok_or(rustix::io::Errno::MFILE)?;
         }
         Ok(())
+    }
+
+    /// Returns the spelling that the entry `name` has, or would get, in `dir`.
+    fn stored_name<'a>(&self, dir: &DirRef, name: &'a OsStr) -> Cow<'a, OsStr> {
+        let find = || locked(dir).entries.keys().find(|stored| stored.eq_ignore_ascii_case(name)).cloned();
+        self.ignores_case.then(find).flatten().map_or(Cow::Borrowed(name), Cow::Owned)
     }
 }
 

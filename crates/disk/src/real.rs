@@ -2,7 +2,6 @@
 
 mod hard_links;
 mod in_flight;
-mod page_cache;
 
 use std::fs::{self, File};
 use std::io::{self, IoSlice};
@@ -14,7 +13,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use model::Timestamp;
-use rustix::fs::{FallocateFlags, FlockOperation, fallocate, fcntl_lock, flock};
 use rustix::io::{Errno, pwritev};
 
 use self::hard_links::SharedFile;
@@ -22,7 +20,7 @@ use self::in_flight::Call;
 pub use self::in_flight::{has_marked_calls, mark_calls};
 use crate::descriptors;
 use crate::open_files::OpenFileCache;
-use crate::{DirEntry, DirLock, Disk, DiskFile, OpenMode, is_full};
+use crate::{DirEntry, DirLock, Disk, DiskFile, OpenMode, is_full, os};
 
 /// The number of retries after running out of file descriptors, and the backoff when no cached file can be
 /// evicted.
@@ -156,7 +154,7 @@ impl Disk for RealDisk {
         let _call = Call::begin();
         // The parent of a bare file name is the empty path.
         let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
-        retry_on_emfile(|| File::open(dir))?.sync_all().map_err(sync_error)
+        os::sync_all(&retry_on_emfile(|| File::open(dir))?).map_err(sync_error)
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
@@ -185,10 +183,7 @@ impl Disk for RealDisk {
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DirLock>> {
         let file = retry_on_emfile(|| File::options().write(true).create(true).truncate(false).open(path))?;
-        flock(&file, FlockOperation::NonBlockingLockExclusive)?;
-        // Java uses fcntl locks, which are independent of flock. Take one too, to detect a running Kafka
-        // broker.
-        fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive)?;
+        os::lock(&file)?;
         let path = path.parent().unwrap_or(Path::new(".")).to_owned();
         let dir = retry_on_emfile(|| File::open(&path))?;
         Ok(Box::new(RealLock { file, dir, path }))
@@ -279,7 +274,7 @@ impl DiskFile for RealFile {
             return Err(io::Error::other("an earlier fsync of this file failed, so written data was lost"));
         }
         let changes = self.changes.load(Ordering::SeqCst);
-        self.file.sync_data().map_err(|error| {
+        os::sync_data(&self.file).map_err(|error| {
             self.sync_failed.store(true, Ordering::Relaxed);
             sync_error(error)
         })?;
@@ -305,8 +300,7 @@ impl DiskFile for RealFile {
         let available =
             rustix::fs::fstatvfs(&self.file).map_or(0, |stat| stat.f_bavail.saturating_mul(stat.f_frsize));
         if available / PREALLOCATION_DIVISOR >= len {
-            // Best effort: without fallocate support, blocks are allocated on write.
-            let _ = fallocate(&self.file, FallocateFlags::KEEP_SIZE, 0, len);
+            os::preallocate(&self.file, len);
         }
     }
 
@@ -323,12 +317,12 @@ impl DiskFile for RealFile {
     }
 
     fn is_cached(&self, position: u64, len: usize) -> bool {
-        page_cache::contains(&self.file, position, len)
+        os::is_cached(&self.file, position, len)
     }
 
     fn load(&self, position: u64, len: usize) {
         let _call = Call::begin();
-        page_cache::load(&self.file, position, len);
+        os::load(&self.file, position, len);
     }
 
     fn raw_fd(&self) -> Option<RawFd> {

@@ -18,7 +18,8 @@ use std::time::Duration;
 use auth::sasl::TicketError;
 use libloading::Library;
 
-use crate::{KerberosError, LIBRARY};
+use crate::KerberosError;
+use crate::os::LIBRARY;
 
 /// An opaque handle of the library; null means none.
 type Handle = *mut c_void;
@@ -29,7 +30,9 @@ struct Buffer {
     value: *mut c_void,
 }
 
+/// On Intel Macs, `gssapi.h` packs its structures. Only this one has padding to lose.
 #[repr(C)]
+#[cfg_attr(all(target_os = "macos", target_arch = "x86_64"), repr(packed(2)))]
 struct Oid {
     length: u32,
     elements: *const c_void,

@@ -9,9 +9,12 @@ mod acceptor;
 mod gss;
 mod initiator;
 mod names;
+mod os;
 
 pub use acceptor::Acceptor;
 pub use initiator::Initiator;
+
+use crate::os::{INSTALL, LIBRARY};
 
 /// Checks that the Kerberos library can be loaded.
 pub fn check() -> Result<(), KerberosError> {
@@ -22,10 +25,7 @@ pub fn check() -> Result<(), KerberosError> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KerberosError {
     /// The library is not installed.
-    #[error(
-        "GSSAPI needs {LIBRARY}, which cannot be loaded: {0}; install it (in Debian and Ubuntu: apt \
-         install libgssapi-krb5-2)"
-    )]
+    #[error("GSSAPI needs {LIBRARY}, which cannot be loaded: {0}; install it ({INSTALL})")]
     NoLibrary(String),
     /// A statically linked binary cannot load libraries.
     #[error(
@@ -47,6 +47,3 @@ pub enum KerberosError {
     #[error("sasl.kerberos.principal.to.local.rules: {0}")]
     Rules(String),
 }
-
-/// The file name of the GSS-API library.
-const LIBRARY: &str = "libgssapi_krb5.so.2";

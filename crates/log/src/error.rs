@@ -42,6 +42,18 @@ pub enum LogError {
     /// The directory of a new log already has files.
     #[error("cannot create a log in {}: it is not empty; restart the node to load it, or move it away", .0.display())]
     Exists(PathBuf),
+    /// The directory of a new log would be that of another log.
+    #[error(
+        "cannot create a log in {}: the file system ignores case, and {existing} exists; delete one of the two topics \
+         or move the log directory to a case-sensitive file system, and restart the node",
+        path.display()
+    )]
+    CaseCollision {
+        /// The directory of the new log.
+        path: PathBuf,
+        /// The name of the other directory.
+        existing: String,
+    },
     /// The offset is outside the log.
     #[error(
         "offset {requested} is out of range: the log start offset is {start} and the log end offset is {end}"
@@ -65,6 +77,7 @@ impl LogError {
             | Self::Poisoned(_)
             | Self::Corrupt { .. }
             | Self::BrokenLink { .. }
+            | Self::CaseCollision { .. }
             | Self::Exists(_) => ErrorCode::KafkaStorageError,
         }
     }

@@ -16,6 +16,7 @@ mod frames;
 pub mod http;
 mod log_limiter;
 mod network;
+mod os;
 pub mod pipe;
 mod reply;
 mod sasl;

@@ -11,13 +11,14 @@ use std::task::{Context, Poll, ready};
 
 use async_trait::async_trait;
 use rustix::io::Errno;
-use rustix::net::{SendFlags, sockopt};
+use rustix::net::sockopt;
 use tokio::io::{AsyncWrite, Interest};
 use tokio::net::tcp::OwnedWriteHalf;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use crate::addresses::{connect_any, interleave, no_address};
 use crate::network::{Halves, Listener, Network, Stream, WriteHalf};
+use crate::os;
 
 /// The listen backlog; the kernel may lower it (`net.core.somaxconn`). A client whose connection overflows it
 /// retries after 1 s, so with a small backlog 1,000 simultaneous clients would take seconds to connect.
@@ -33,8 +34,8 @@ impl Network for TcpNetwork {
         let listener = match address.strip_prefix(':') {
             // Bind all interfaces, dual-stack. Fall back to IPv4 on a machine without IPv6.
             Some(port) => match listen(&format!("[::]:{port}")).await {
-                Ok(listener) => listener,
-                Err(_) => listen(&format!("0.0.0.0:{port}")).await?,
+                Err(error) if os::falls_back_to_ipv4(&error) => listen(&format!("0.0.0.0:{port}")).await?,
+                listener => listener?,
             },
             None => listen(address).await?,
         };
@@ -82,11 +83,12 @@ struct TcpAcceptor(TcpListener);
 impl Listener for TcpAcceptor {
     async fn accept(&mut self) -> io::Result<Box<dyn Stream>> {
         loop {
-            match self.0.accept().await.and_then(|(stream, _)| Tcp::configure(stream)) {
-                // Usually a probe that disconnected before it was accepted. Continue with the next
-                // connection.
-                Err(error) if !is_resource_exhausted(&error) => {}
-                outcome => return outcome,
+            match self.0.accept().await.map(|(stream, _)| Tcp::configure(stream)) {
+                Ok(Ok(stream)) => return Ok(stream),
+                Err(error) if is_resource_exhausted(&error) => return Err(error),
+                // Usually a probe that disconnected before it was accepted. On macOS, configuring such a socket fails
+                // with EINVAL. Continue with the next connection.
+                Ok(Err(_)) | Err(_) => {}
             }
         }
     }
@@ -100,11 +102,6 @@ impl Listener for TcpAcceptor {
 fn is_resource_exhausted(error: &io::Error) -> bool {
     let shortages = [Errno::MFILE, Errno::NFILE, Errno::NOBUFS, Errno::NOMEM, Errno::BADF, Errno::INVAL];
     Errno::from_io_error(error).is_some_and(|errno| shortages.contains(&errno))
-}
-
-/// Whether the file system does not support `sendfile`, at least for this file.
-fn lacks_sendfile(errno: Errno) -> bool {
-    [Errno::INVAL, Errno::NOSYS, Errno::OPNOTSUPP, Errno::OVERFLOW].contains(&errno)
 }
 
 struct Tcp {
@@ -187,12 +184,11 @@ impl WriteHalf for TcpWrite {
     }
 
     fn sends_files(&self) -> bool {
-        true
+        os::sends_files()
     }
 
     fn poll_write_more(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let flags = SendFlags::MORE | SendFlags::NOSIGNAL;
-        self.poll_send(cx, |to| Ok(rustix::net::send(to, bytes, flags)?))
+        self.poll_send(cx, |to| os::send_more(to, bytes))
     }
 
     fn poll_send_file(
@@ -206,11 +202,7 @@ impl WriteHalf for TcpWrite {
             // SAFETY: the caller holds the file open for the call.
             #[expect(unsafe_code, reason = "the caller passes a raw descriptor")]
             let from = unsafe { BorrowedFd::borrow_raw(file) };
-            let mut at = offset;
-            rustix::fs::sendfile(to, from, Some(&mut at), len).map_err(|errno| match errno {
-                errno if lacks_sendfile(errno) => io::ErrorKind::Unsupported.into(),
-                errno => errno.into(),
-            })
+            os::send_file(to, from, offset, len)
         })
     }
 }
@@ -240,14 +232,16 @@ mod tests {
     use std::os::fd::AsRawFd;
     use std::pin::Pin;
 
+    use disk::{Disk, OpenMode, RealDisk};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::TcpNetwork;
     use crate::network::Network;
+    use crate::{Blocking, Chunk};
 
     #[tokio::test]
     async fn a_file_range_crosses_a_connection_whole() {
-        let mut file = tempfile::tempfile().expect("a temporary file");
+        let mut file = tempfile::NamedTempFile::new().expect("a temporary file");
         let content: Vec<u8> = (0..1_000_000u32).map(|position| position.to_le_bytes()[0]).collect();
         file.write_all(&content).expect("the disk has space");
         let mut listener = TcpNetwork.bind("127.0.0.1:0").await.expect("a free port");
@@ -256,21 +250,20 @@ mod tests {
         let (_, mut write) = near.split().expect("a descriptor is free");
         let (mut read, _) =
             listener.accept().await.expect("the client connected").split().expect("registered");
-        assert!(write.sends_files());
+        assert_eq!(write.sends_files(), !disk::os::is_portable());
         let sending = async {
-            let (mut at, end) = (100, 900_000);
-            while at < end {
-                let fd = file.as_raw_fd();
-                let sent =
-                    poll_fn(|cx| Pin::new(&mut *write).poll_send_file(cx, fd, at, (end - at) as usize)).await;
-                at += sent.expect("the other end reads") as u64;
-            }
+            let file = RealDisk.open(file.path(), OpenMode::Read).expect("it exists");
+            let fd = file.raw_fd().expect("a real file");
+            let sent = poll_fn(|cx| Pin::new(&mut *write).poll_send_file(cx, fd, 0, 0)).await;
+            assert_eq!(sent.is_ok(), write.sends_files());
+            let chunk = Chunk::File { file, offset: 100, len: 899_900 };
+            chunk.write(b"head", &mut *write, &Blocking::Inline).await.expect("the other end reads");
             drop(write);
         };
         let mut got = Vec::new();
         let ((), received) = tokio::join!(sending, read.read_to_end(&mut got));
         received.expect("the other end closes cleanly");
-        assert!(got == content[100..900_000]);
+        assert!(got == [b"head", &content[100..900_000]].concat());
     }
 
     #[tokio::test]

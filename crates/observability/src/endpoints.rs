@@ -13,7 +13,7 @@ use locks::{Mutex, watch};
 use server::{ClientMetricsStats, LagMonitor, Node, NodeInspection};
 
 use crate::metrics::{self, LogDirSpace, Scrape, SlidingWindow};
-use crate::{health, process};
+use crate::{health, os};
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -171,7 +171,7 @@ impl Endpoints {
             shares: self.node.shares(),
             quorum: self.node.describe_quorum().await,
             dirs: self.log_dirs().await,
-            process: process::read_stats(),
+            process: os::read_stats(),
             inspection: self.inspection.clone(),
         };
         drop(self.inspect());

@@ -14,8 +14,8 @@ mod export;
 mod health;
 mod listener;
 mod metrics;
+mod os;
 mod otlp;
-mod process;
 mod server;
 
 pub use application::{HttpApplication, HttpBody, HttpPeer};

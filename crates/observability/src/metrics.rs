@@ -38,7 +38,7 @@ use server::{
 pub(crate) use crate::metrics::points::OtlpMetrics;
 pub(crate) use crate::metrics::recent::SlidingWindow;
 use crate::metrics::writer::{MetricWriter, saturating_i64};
-use crate::process::ProcessStats;
+use crate::os::ProcessStats;
 
 /// Values of Kafka's `BrokerState`.
 const STARTING: i64 = 1;

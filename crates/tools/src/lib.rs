@@ -29,6 +29,7 @@ pub mod leaders;
 pub mod log_dirs;
 pub mod log_output;
 pub mod metadata_history;
+mod os;
 pub mod output;
 mod partition_selection;
 pub mod perf;

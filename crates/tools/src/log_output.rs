@@ -11,8 +11,8 @@ use locks::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tracing_subscriber::fmt::MakeWriter;
 
-/// The number of bytes that a writable pipe accepts without blocking (`PIPE_BUF`).
-const PIPE_BUF_BYTES: usize = 4_096;
+use crate::os::pipe_buf_bytes;
+
 /// The longest wait for a slow reader. After one timeout, lines are dropped without waiting until it reads
 /// again.
 const WRITE_TIMEOUT: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
@@ -66,12 +66,13 @@ impl<F: AsFd> LogOutput<F> {
         while !bytes.is_empty() {
             let timeout = if state.is_stalled { Timespec::default() } else { WRITE_TIMEOUT };
             let mut ready = [PollFd::new(&self.to, PollFlags::OUT)];
+            // Any event counts: macOS reports POLLNVAL for devices that it cannot poll, such as /dev/null.
             state.is_stalled = !matches!(poll(&mut ready, Some(&timeout)), Ok(1..));
             if state.is_stalled {
                 state.is_line_incomplete |= bytes.len() < line.len();
                 return false;
             }
-            match rustix::io::write(&self.to, &bytes[..bytes.len().min(PIPE_BUF_BYTES)]) {
+            match rustix::io::write(&self.to, &bytes[..bytes.len().min(pipe_buf_bytes())]) {
                 Ok(written) if written > 0 => bytes = &bytes[written..],
                 Err(rustix::io::Errno::INTR) => {}
                 _ => return false,
@@ -113,11 +114,11 @@ mod tests {
         let (mut reader, writer) = pipe().expect("two descriptors");
         let log = LogOutput::new(writer);
         let line = [&[b'x'; 9_999][..], b"\n"].concat();
-        // A pipe holds sixteen writes of up to 4 KiB, and each line takes three.
-        for _ in 0..20 {
+        // More than a pipe holds, also with 64 KiB pages.
+        for _ in 0..200 {
             log.write_line(&line);
         }
-        let mut buffered = vec![0; 50_000];
+        let mut buffered = vec![0; rustix::io::ioctl_fionread(&reader).expect("a pipe") as usize];
         reader.read_exact(&mut buffered).expect("the data was written");
         log.write_line(b"again\n");
         drop(log);
@@ -127,10 +128,12 @@ mod tests {
         let dropped = notice.strip_suffix(" log lines were dropped because the output was not writable");
         let dropped: u64 =
             dropped.and_then(|dropped| dropped.parse().ok()).unwrap_or_else(|| panic!("{notice}"));
-        assert!(dropped == 15 && rest.ends_with("\nagain\n"), "{dropped} dropped");
+        let written = (buffered.len() / line.len()) as u64;
+        assert!(written > 0 && written + dropped == 200 && rest.ends_with("\nagain\n"), "{dropped} dropped");
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
     fn full_disk_and_closed_pipe_are_not_errors() {
         let full = File::options().write(true).open("/dev/full").expect("/dev/full exists on Linux");
         let log = LogOutput::new(full);

@@ -63,7 +63,7 @@ impl ProfileFile {
         change(&mut content)?;
         content.write(&path).map_err(failure)?;
         // The new file is in place. Some file systems cannot sync a directory.
-        let _ = dir.sync_all();
+        let _ = disk::os::sync_all(&dir);
         Ok(())
     }
 
@@ -131,7 +131,7 @@ impl ProfileFile {
         let owner = fs::metadata(path).ok().map(|old| old.uid());
         let written = fchown(&file, owner, None)
             .and_then(|()| file.write_all(text.as_bytes()))
-            .and_then(|()| file.sync_all())
+            .and_then(|()| disk::os::sync_all(&file))
             .and_then(|()| fs::rename(&temporary, path));
         if written.is_err() {
             let _ = fs::remove_file(&temporary);

@@ -36,18 +36,21 @@ fn upgrade(mode: u32, has_override: bool) -> (u32, String) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn an_upgrade_restricts_a_world_readable_configuration() {
     let (mode, output) = upgrade(0o644, false);
     assert!(mode == 0o640 && output.contains("chgrp kastle"), "{mode:o} {output}");
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn an_upgrade_keeps_a_mode_that_the_administrator_chose() {
     assert_eq!(upgrade(0o600, false).0, 0o600);
     assert_eq!(upgrade(0o644, true).0, 0o644);
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn an_upgrade_does_not_wait_for_the_restart() {
     assert!(upgrade(0o640, false).1.ends_with("systemctl --no-block try-restart kastle.service\n"));
 }

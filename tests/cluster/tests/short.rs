@@ -20,6 +20,7 @@ fn librdkafka_reads_back_what_it_produced_with_every_codec() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn responses_stay_in_order_while_connections_change_threads() {
     let responses = pipelining::run().expect("the responses are in order");
     assert!(responses > 0);

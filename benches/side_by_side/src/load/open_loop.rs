@@ -6,7 +6,6 @@
 
 use std::io::{ErrorKind, Write};
 use std::net::TcpStream;
-use std::num::NonZeroU64;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -116,7 +115,7 @@ fn run(
     stop: &AtomicBool,
 ) -> Result<OpenLoopRun> {
     // The default timer slack of 50 µs would be a large part of the latency.
-    rustix::thread::set_current_timer_slack(NonZeroU64::new(1))?;
+    crate::os::minimize_timer_slack()?;
     let (count, mut total) = (connections.len(), schedule.requests());
     // Filled in advance, so that no page fault delays the run.
     let (mut latencies, mut send_delays) = (vec![Duration::MAX; total], vec![Duration::MAX; total]);

@@ -5,7 +5,6 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::num::NonZeroU64;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -63,7 +62,7 @@ pub fn drive(
 
 fn send(mut stream: &TcpStream, frame: &ProduceFrame, start_time: Instant, schedule: Schedule) -> Result<()> {
     // The default timer slack of 50 µs would dominate the measurement.
-    rustix::thread::set_current_timer_slack(NonZeroU64::new(1))?;
+    crate::os::minimize_timer_slack()?;
     for number in 0..schedule.requests() {
         std::thread::sleep((start_time + schedule.due(number)).saturating_duration_since(Instant::now()));
         stream.write_all(&frame.bytes)?;

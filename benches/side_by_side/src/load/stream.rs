@@ -5,7 +5,6 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use anyhow::Context;
-use rustix::net::RecvFlags;
 use rustls::{ClientConnection, Stream, StreamOwned};
 
 /// A server that does not respond for this long has failed.
@@ -32,7 +31,7 @@ impl LoadStream {
     /// Discards up to `scratch.len()` incoming bytes, in the kernel if possible. Returns their number.
     pub fn discard(&mut self, scratch: &mut [u8]) -> Result<usize> {
         match self {
-            Self::Plain(stream) => Ok(rustix::net::recv(stream, scratch, RecvFlags::TRUNC)?.1),
+            Self::Plain(stream) => crate::os::discard(stream, scratch),
             Self::Tls(stream) => stream.read(scratch),
         }
     }

@@ -1,24 +1,13 @@
 //! CPU time of a process and of its JIT compiler threads, with a resolution of nanoseconds.
 
 use std::fs;
-use std::io;
 
 use anyhow::{Context, Result};
 
 /// Returns the user and system CPU time of a process, including that of threads that have exited.
 pub fn process_seconds(pid: u32) -> Result<f64> {
-    let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
-    // SAFETY: the function writes only to `clock`, which is valid and initialized.
-    #[expect(unsafe_code, reason = "rustix cannot read the CPU clock of another process")]
-    let error = match unsafe { libc::clock_getcpuclockid(libc::pid_t::try_from(pid)?, &raw mut clock) } {
-        // SAFETY: the function writes only to `time`, which is valid and initialized.
-        0 if unsafe { libc::clock_gettime(clock, &raw mut time) } == 0 => {
-            return Ok(time.tv_sec as f64 + time.tv_nsec as f64 / 1e9);
-        }
-        0 => io::Error::last_os_error(),
-        code => io::Error::from_raw_os_error(code),
-    };
-    Err(error).with_context(|| format!("cannot read the CPU clock of process {pid}"))
+    crate::os::cpu_seconds(pid.try_into()?)
+        .with_context(|| format!("cannot read the CPU clock of process {pid}"))
 }
 
 /// Returns the CPU time of a JVM's JIT compiler threads, or 0 for any other process.
@@ -43,6 +32,7 @@ mod tests {
     use super::{compiler_seconds, own_cpu_seconds, process_seconds};
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
     fn only_an_existing_process_has_cpu_time() {
         assert!(own_cpu_seconds().expect("this process exists") > 0.0);
         // Linux has at most 2^22 process IDs.

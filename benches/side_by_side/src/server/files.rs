@@ -4,7 +4,6 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use rustix::fs::{Advice, fadvise};
 
 /// Returns the segments of a topic in a log directory. The floor has one file per partition instead.
 pub fn segments(data: &Path, topic: &str) -> Vec<PathBuf> {
@@ -33,7 +32,7 @@ pub fn evict(files: &[PathBuf]) -> Result<()> {
     for path in files {
         let file = File::open(path)?;
         file.sync_all()?;
-        fadvise(&file, 0, None, Advice::DontNeed)?;
+        crate::os::evict(&file)?;
     }
     Ok(())
 }

@@ -32,7 +32,7 @@ pub fn run(cluster: &ClusterArguments, to: &Path, dry_run: bool) -> CommandResul
     let temporary = Path::new(&temporary);
     let written = File::create(temporary).and_then(|file| {
         tree.write_export(BufWriter::new(&file))?;
-        file.sync_all()?;
+        disk::os::sync_all(&file)?;
         rename(temporary, to)
     });
     written.map_err(|error| migration_error(format!("{}: {error}", to.display())))?;

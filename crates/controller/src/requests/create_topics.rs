@@ -8,7 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use config::Overrides;
 use config::alter::AlterError;
 use metadata::ResourceKind;
-use model::{ErrorCode, METADATA_TOPIC, NodeId, TopicId, TopicName, TopicNameError};
+use model::{
+    ErrorCode, METADATA_TOPIC, NodeId, OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC, TopicId,
+    TopicName, TopicNameError,
+};
 use record_schemas::metadata::{ConfigRecord, MetadataRecord, TopicRecord};
 use wire::messages::create_topics_request::CreatableTopic;
 use wire::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
@@ -39,6 +42,11 @@ pub enum CreateTopicError {
         /// The existing topic.
         existing: String,
     },
+    /// The name differs from another one only in case, so their logs would share a directory.
+    #[error(
+        "Topic '{0}' collides with topic '{1}', because the file system ignores case. Choose another name."
+    )]
+    CaseCollision(String, String),
     /// The topic already exists.
     #[error("Topic '{0}' already exists.")]
     Exists(String),
@@ -81,7 +89,9 @@ impl CreateTopicError {
     /// Returns the error code for the client.
     pub fn code(&self) -> ErrorCode {
         match self {
-            Self::Name(_) | Self::Collides { .. } => ErrorCode::InvalidTopicException,
+            Self::Name(_) | Self::Collides { .. } | Self::CaseCollision(..) => {
+                ErrorCode::InvalidTopicException
+            }
             Self::Exists(_) => ErrorCode::TopicAlreadyExists,
             Self::Internal
             | Self::Duplicate
@@ -114,6 +124,7 @@ pub fn decide(view: &ControllerView<'_>, request: &CreateTopicsRequest) -> Decis
     let duplicates = duplicates(request.topics.iter().map(|topic| topic.name.as_str()));
     let mut seen = BTreeSet::new();
     let mut names = if too_many { CollisionMap::new() } else { existing_names(view, request) };
+    let mut spellings = existing_spellings(view);
     let mut records = Vec::new();
     let mut results = Vec::new();
     for topic in &request.topics {
@@ -125,11 +136,19 @@ pub fn decide(view: &ControllerView<'_>, request: &CreateTopicsRequest) -> Decis
             Err(CreateTopicError::TooMany)
         } else if duplicates.contains(topic.name.as_str()) {
             Err(CreateTopicError::Duplicate)
+        } else if let Some(other) = spellings.get(&topic.name.to_ascii_lowercase())
+            && *other != topic.name.as_str()
+            && view.image.topic(&topic.name).is_none()
+        {
+            Err(CreateTopicError::CaseCollision(topic.name.to_string(), (*other).to_owned()))
         } else {
             plan_topic(view, topic, &names, rng.next_u64())
         };
         results.push(match plan {
             Ok((name, plan)) => {
+                if view.settings.ignores_case {
+                    spellings.insert(topic.name.to_ascii_lowercase(), topic.name.as_str());
+                }
                 names.insert(name.collision_key(), name);
                 push_records(view, id, topic, &plan, &mut records);
                 plan.result.with_topic_id(to_wire_uuid(id))
@@ -206,6 +225,16 @@ fn existing_names(view: &ControllerView<'_>, request: &CreateTopicsRequest) -> C
         }
     }
     names
+}
+
+/// Returns the names of existing and internal topics by their lowercase form, if the file system ignores case.
+fn existing_spellings<'a>(view: &ControllerView<'a>) -> BTreeMap<String, &'a str> {
+    if !view.settings.ignores_case {
+        return BTreeMap::new();
+    }
+    let internal = [METADATA_TOPIC, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_GROUPS_TOPIC];
+    let names = view.image.topics().map(|topic| topic.name.as_str()).chain(internal);
+    names.map(|name| (name.to_ascii_lowercase(), name)).collect()
 }
 
 fn check_configs(view: &ControllerView<'_>, topic: &CreatableTopic) -> Result<Overrides, AlterError> {

@@ -42,6 +42,7 @@ pub(super) fn open_partition(
     }
     let create = || {
         plane.dirs.check(dir)?;
+        let _names = plane.dirs.lock_names();
         Log::create(plane.dirs.disk.clone(), path.clone(), settings.log.clone(), Some(key.0))
     };
     let replace = |reason: &str| {

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, PoisonError, Weak};
 
 use disk::Disk;
-use locks::watch;
+use locks::{Mutex, MutexGuard, watch};
 use log::LogError;
-use log::dirs::{DirGuard, RunningMarker};
+use log::dirs::{DirGuard, RunningMarker, log_dir};
 use model::{DirectoryId, Mutant, NodeId, TopicPartition};
 
 use crate::storage::checkpoints::Checkpoints;
@@ -53,6 +53,9 @@ pub struct LogDirs {
     pub pending_deletes: PendingDeletes,
     /// The state of their checkpoint files.
     pub checkpoints: Checkpoints,
+    /// Whether any of them is on a case-insensitive file system.
+    pub ignores_case: bool,
+    names: Mutex<()>,
     guard: Weak<DirGuard>,
     offline: watch::Sender<BTreeSet<DirectoryId>>,
     cordoned: watch::Sender<BTreeSet<DirectoryId>>,
@@ -69,6 +72,8 @@ impl LogDirs {
             missing: MissingReplicas::default(),
             pending_deletes: PendingDeletes::new(seed),
             checkpoints: Checkpoints::default(),
+            ignores_case: all.iter().any(|(dir, _)| log_dir::ignores_case(disk.as_ref(), dir)),
+            names: Mutex::default(),
             all,
             absent,
             disk,
@@ -88,6 +93,12 @@ impl LogDirs {
         };
         self.failed.report(dir);
         Err(LogError::Io { action: "use", path: path.clone(), source: io::Error::other(reason) })
+    }
+
+    /// Serializes the naming of logs if case is ignored. Otherwise `Orders-0` and `orders-0` could both find the
+    /// name free.
+    pub fn lock_names(&self) -> Option<MutexGuard<'_, ()>> {
+        self.ignores_case.then(|| self.names.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Whether `directory` is one of the usable entries of `log.dirs` at startup.

@@ -13,9 +13,9 @@ use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 
 use locks::Mutex;
-use rustix::io::{DupFlags, dup3};
 
 use super::{retry_on_emfile, sync_error};
+use crate::os;
 
 /// The suffix of an unfinished copy. A log removes such files when it is opened.
 const COPY_SUFFIX: &str = ".copy.deleted";
@@ -57,12 +57,12 @@ fn replace_with_copy(file: &File, path: &Path, kept_bytes: u64) -> io::Result<()
     let copied = write_copy(file, Path::new(&temporary), kept_bytes);
     let copy = copied.inspect_err(|_| drop(fs::remove_file(&temporary)))?;
     fs::rename(&temporary, path)?;
-    // SAFETY: `file` keeps the descriptor open, and `ManuallyDrop` prevents a second close. `dup3` replaces
+    // SAFETY: `file` keeps the descriptor open, and `ManuallyDrop` prevents a second close. The call replaces
     // the open file atomically, so concurrent readers see the same bytes through either.
     #[expect(unsafe_code, reason = "rustix replaces only an owned descriptor")]
     let mut descriptor = ManuallyDrop::new(unsafe { OwnedFd::from_raw_fd(file.as_raw_fd()) });
-    dup3(&copy, &mut descriptor, DupFlags::CLOEXEC)?;
-    dir.sync_all().map_err(sync_error)
+    os::replace_descriptor(&mut descriptor, &copy)?;
+    os::sync_all(&dir).map_err(sync_error)
 }
 
 /// Writes and syncs a copy with the same permissions and modification time.
@@ -76,7 +76,7 @@ fn write_copy(mut file: &File, to: &Path, kept_bytes: u64) -> io::Result<File> {
     io::copy(&mut file.take(kept_bytes), &mut copy)?;
     copy.set_permissions(metadata.permissions())?;
     copy.set_modified(metadata.modified()?)?;
-    copy.sync_all().map_err(sync_error)?;
+    os::sync_all(&copy).map_err(sync_error)?;
     Ok(copy)
 }
 

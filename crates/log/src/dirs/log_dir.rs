@@ -5,7 +5,7 @@
 //! the target and then the link; the target directory and any other files in it remain.
 //!
 //! Invariants: a link that does not lead to the log is an error, never an empty log, and a log is never created
-//! over existing files.
+//! over existing files, or in the directory of a log whose name differs only in case.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,6 +14,7 @@ use disk::Disk;
 use disk::descriptors::is_exhausted;
 use model::{METADATA_TOPIC, PartitionIndex, TopicName, TopicPartition};
 
+use crate::dirs::identity::META_PROPERTIES;
 use crate::error::LogError;
 use crate::segment::{LOG_SUFFIX, parse_name};
 use crate::{epochs, partition_metadata, transactions};
@@ -72,15 +73,41 @@ fn parse_partition(name: &str) -> Option<TopicPartition> {
     Some(TopicPartition { topic: TopicName::new(topic).ok()?, partition })
 }
 
+/// Whether the formatted `log_dir` is on a case-insensitive file system, which is the default on macOS.
+pub fn ignores_case(disk: &dyn Disk, log_dir: &Path) -> bool {
+    disk.exists(&log_dir.join(META_PROPERTIES.to_ascii_uppercase())).unwrap_or(false)
+}
+
+/// Checks that `dir` does not lead to a directory whose name differs in case. That one may be empty and still in use.
+pub fn check_case(disk: &dyn Disk, dir: &Path) -> Result<(), LogError> {
+    let (Some(parent), Some(name)) = (dir.parent(), dir.file_name()) else { return Ok(()) };
+    let mut entries = disk.list(parent).map_err(LogError::io("list", parent))?;
+    entries.retain(|entry| name.eq_ignore_ascii_case(&entry.name));
+    match &entries[..] {
+        // A dangling link does not count as existing.
+        [other]
+            if *name != *other.name && (ignores_case(disk, parent) || disk.exists(dir).unwrap_or(true)) =>
+        {
+            Err(LogError::CaseCollision { path: dir.to_owned(), existing: other.name.clone() })
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Creates the directory of a new log. An existing directory must be empty.
 pub(crate) fn create(disk: &dyn Disk, dir: &Path) -> Result<(), LogError> {
     let exists = disk.exists(dir).map_err(LogError::io("create", dir))?;
+    if exists {
+        check_case(disk, dir)?;
+    }
     if exists && !disk.list(dir).map_err(LogError::io("list", dir))?.is_empty() {
         return Err(LogError::Exists(dir.to_owned()));
     }
     disk.create_dir_all(dir).map_err(|source| match source.kind() {
         // A dangling link.
-        io::ErrorKind::AlreadyExists => LogError::Exists(dir.to_owned()),
+        io::ErrorKind::AlreadyExists => {
+            check_case(disk, dir).err().unwrap_or_else(|| LogError::Exists(dir.to_owned()))
+        }
         _ => LogError::io("create", dir)(source),
     })
 }

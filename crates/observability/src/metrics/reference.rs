@@ -12,7 +12,7 @@ use server::{LogMetricsInspection, NodeInspection, QuorumDescription, RemoteInsp
 use crate::metrics::Scrape;
 use crate::metrics::value::MetricKind;
 use crate::metrics::writer::{Descriptor, MetricWriter};
-use crate::process::ProcessStats;
+use crate::os::ProcessStats;
 
 const INTRODUCTION: &str = "\
 # Metric reference

@@ -90,7 +90,7 @@ impl Printer {
 fn await_reader() -> io::Result<()> {
     let (stdout, start) = (io::stdout(), Instant::now());
     let mut is_closed = false;
-    while rustix::io::ioctl_fionread(&stdout).is_ok_and(|unread| unread > 0) {
+    while crate::os::has_unread_bytes(&stdout) {
         if is_closed {
             return Err(io::ErrorKind::BrokenPipe.into());
         }

@@ -41,6 +41,7 @@ pub(super) fn until(expected: &str, mut is_true: impl FnMut() -> Result<bool>) -
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_group_commits_only_what_was_printed() -> Result<()> {
     let tools = Tools::start(ClusterSpec::new(1))?;
     tools.stdout("topics create t -p 3")?;

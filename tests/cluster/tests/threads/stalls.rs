@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use std::{fs, io, ptr, thread};
+use std::{fs, io, thread};
 
 use anyhow::{Result, ensure};
 use kastle_cluster::{Cluster, ClusterSpec, Disk, Node, get, http_address, run};
@@ -26,18 +26,27 @@ fn stop_threads(node: &Node, name: &str) -> Result<Vec<libc::pid_t>> {
         // A thread for blocking work may have ended.
         if fs::read_to_string(task.path().join("comm")).is_ok_and(|comm| comm.trim_end() == name) {
             let id: libc::pid_t = task.file_name().to_string_lossy().parse()?;
-            let none = ptr::null_mut::<libc::c_void>();
-            // SAFETY: these requests access no memory.
-            #[expect(unsafe_code, reason = "only ptrace can stop a single thread")]
-            let is_stopped = unsafe {
-                libc::ptrace(libc::PTRACE_SEIZE, id, none, none) == 0
-                    && libc::ptrace(libc::PTRACE_INTERRUPT, id, none, none) == 0
-            };
-            stopped.extend(is_stopped.then_some(id));
+            stopped.extend(stop_thread(id).then_some(id));
         }
     }
     ensure!(!stopped.is_empty(), "cannot stop a thread called {name}: {}", io::Error::last_os_error());
     Ok(stopped)
+}
+
+#[cfg(target_os = "linux")]
+#[expect(unsafe_code, reason = "only ptrace can stop a single thread")]
+fn stop_thread(id: libc::pid_t) -> bool {
+    let none = std::ptr::null_mut::<libc::c_void>();
+    // SAFETY: these requests access no memory.
+    unsafe {
+        libc::ptrace(libc::PTRACE_SEIZE, id, none, none) == 0
+            && libc::ptrace(libc::PTRACE_INTERRUPT, id, none, none) == 0
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn stop_thread(_: libc::pid_t) -> bool {
+    false
 }
 
 fn check_stopped_thread(name: &str) -> Result<()> {
@@ -76,6 +85,7 @@ fn check_stopped_thread(name: &str) -> Result<()> {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_stalled_thread_is_named_and_the_node_still_exits_on_a_signal() {
     thread::scope(|scope| {
         for name in ["quorum", "connections-0", "worker"] {

@@ -23,6 +23,7 @@ mod keystores;
 mod large_decisions;
 mod lost_logs;
 mod lost_metadata;
+mod macos;
 mod malformed_batches;
 mod missing_dirs;
 mod oauth;

@@ -220,8 +220,17 @@ impl FutureLog {
         };
         copy.inherit_last_deleted_batch(log);
         drop(copy);
+        let names = plane.dirs.lock_names();
+        if plane.dirs.ignores_case {
+            // The rename would replace the directory of an empty log.
+            log::dirs::log_dir::check_case(
+                disk.as_ref(),
+                &self.path.with_file_name(partition.name.to_string()),
+            )?;
+        }
         mark(disk.as_ref(), &old)?;
         let path = pending_deletes::rename(disk.as_ref(), &self.path, &partition.name.to_string())?;
+        drop(names);
         // The rename cannot be undone: the next startup treats the copy as the replica.
         let from = std::mem::replace(&mut state.dir, self.to);
         if let Err(error) =

@@ -54,8 +54,12 @@ impl NodeStartup {
     /// Returns the settings for a controller's decisions.
     pub(super) fn controller_tuning(&self) -> ControllerLoopConfig {
         let config = &self.config;
+        let mut settings = setup::settings(config, &self.identity.cluster, self.token_secret.clone());
+        let mut dirs = self.identity.directories.iter().map(|(dir, _)| dir).chain([&config.metadata_log_dir]);
+        settings.ignores_case =
+            dirs.any(|dir| log::dirs::log_dir::ignores_case(self.options.disk.as_ref(), dir));
         ControllerLoopConfig {
-            settings: setup::settings(config, &self.identity.cluster, self.token_secret.clone()),
+            settings,
             balance_interval: config
                 .replication
                 .auto_rebalance

@@ -1,4 +1,4 @@
-//! Process statistics from Linux's `/proc`, for the standard `process_` metrics.
+//! Process statistics from Linux's `/proc`, for the standard `process_` metrics. Other systems report only open files.
 
 use std::fs;
 
@@ -20,6 +20,10 @@ pub(crate) struct ProcessStats {
 const TICKS_PER_SECOND: f64 = 100.0;
 
 pub(crate) fn read_stats() -> ProcessStats {
+    let count = |dir| fs::read_dir(dir).ok().and_then(|files| i64::try_from(files.count()).ok());
+    if disk::os::is_portable() {
+        return ProcessStats { open_files: count("/dev/fd"), ..ProcessStats::default() };
+    }
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let io = fs::read_to_string("/proc/self/io").unwrap_or_default();
     ProcessStats {
@@ -27,7 +31,7 @@ pub(crate) fn read_stats() -> ProcessStats {
         threads: parse_field(&status, "Threads:"),
         disk_read_bytes: parse_field(&io, "read_bytes:"),
         disk_written_bytes: parse_field(&io, "write_bytes:"),
-        open_files: fs::read_dir("/proc/self/fd").ok().and_then(|files| i64::try_from(files.count()).ok()),
+        open_files: count("/proc/self/fd"),
         cpu_seconds: fs::read_to_string("/proc/self/stat").ok().and_then(|stat| cpu_seconds(&stat)),
     }
 }
@@ -60,8 +64,12 @@ mod tests {
     #[test]
     fn all_statistics_of_this_process_are_available() {
         let process = read_stats();
+        assert!(process.open_files > Some(2), "{process:?}");
+        if disk::os::is_portable() {
+            return;
+        }
         assert!(process.resident_bytes > Some(1 << 20) && process.threads >= Some(1), "{process:?}");
-        assert!(process.open_files > Some(2) && process.cpu_seconds.is_some(), "{process:?}");
+        assert!(process.cpu_seconds.is_some(), "{process:?}");
         assert!(process.disk_read_bytes.is_some() && process.disk_written_bytes.is_some(), "{process:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! Checks whether a file range is in the page cache, and loads it.
+//! Checks whether a file range is in Linux's page cache, and loads it.
 //!
 //! The cost of reading from disk, and of sending what was read, is mostly per page. The kernel serves a readahead
 //! hint with single pages, but a fault in a mapping that is marked for huge pages with 2 MiB at once, which takes
