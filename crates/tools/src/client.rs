@@ -207,7 +207,7 @@ impl ClusterClient {
         to: Destination,
         request: RequestKind,
     ) -> CommandResult<ResponseKind> {
-        self.find_active_controller().await?;
+        self.await_startup().await?;
         self.send_to_first(self.candidates(to), &request).await
     }
 
@@ -236,16 +236,22 @@ impl ClusterClient {
 
     /// Returns the version that would be used for a request to this node.
     pub async fn version_for(&mut self, to: Destination, request: &RequestKind) -> CommandResult<i16> {
-        self.find_active_controller().await?;
+        self.await_startup().await?;
+        let address = self.connect_to_first(to).await.map_err(|error| self.failure(error))?;
+        self.connections[&address].version(request).map_err(|error| self.failure(error))
+    }
+
+    /// Connects to the first candidate that is reachable, and returns its address.
+    async fn connect_to_first(&mut self, to: Destination) -> Result<Address, NodeError> {
         let mut failures = Vec::new();
         for address in self.candidates(to) {
-            match self.connection(&address).await.and_then(|link| link.version(request)) {
-                Ok(version) => return Ok(version),
+            match self.connection(&address).await {
+                Ok(_) => return Ok(address),
                 Err(error) if error.is_specific_to_node() => failures.push(error),
-                Err(error) => return Err(self.failure(error)),
+                Err(error) => return Err(error),
             }
         }
-        Err(self.failure(NodeError::combine(&failures)))
+        Err(NodeError::combine(&failures))
     }
 
     /// Fetches the metadata of these topics, or of all, and updates the nodes' addresses.

@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::process::Command;
 
 use crate::support::{FORMAT, TestSite, run, sasl};
-use crate::{await_output, check, kastle};
+use crate::{check, kastle};
 
 /// Starts a server that behaves like ZooKeeper: it responds to `srvr`, and closes all other connections.
 fn zookeeper_port() -> u16 {
@@ -22,10 +22,34 @@ fn zookeeper_port() -> u16 {
     port
 }
 
-/// Repeats a command until it prints `part`, because the tool's probe times out on an overloaded machine.
-fn await_diagnosis(site: &TestSite, port: u16, settings: &str, part: &str) {
+fn check_diagnosis(site: &TestSite, port: u16, settings: &str, part: &str) {
     site.write("client.properties", settings);
-    await_output(site, &format!("topics list -b 127.0.0.1:{port} --command-config client.properties"), part);
+    check(
+        kastle(site, &format!("topics list -b 127.0.0.1:{port} --command-config client.properties")),
+        3,
+        part,
+    );
+}
+
+#[test]
+fn a_command_waits_for_a_node_that_starts_after_its_first_attempt() {
+    for (listener, option) in ["--bootstrap-controller", "--bootstrap-server"].into_iter().enumerate() {
+        let site = TestSite::new();
+        site.configure(&[], "");
+        site.succeed(FORMAT);
+        // The second address is tried once the node's port has refused the connection.
+        let second = TcpListener::bind(("127.0.0.1", site.ports[2])).expect("a free port");
+        let command = format!(
+            "quorum describe {option} localhost:{},127.0.0.1:{}",
+            site.ports[listener], site.ports[2]
+        );
+        std::thread::scope(|scope| {
+            let described = scope.spawn(|| kastle(&site, &command));
+            drop((second.accept(), second));
+            let _node = site.start("error");
+            check(described.join().expect("no panic"), 0, "leader 1");
+        });
+    }
 }
 
 #[test]
@@ -45,8 +69,8 @@ fn errors_name_the_kind_of_port_and_the_advertised_address() {
     let _node = site.start("error");
     let zookeeper = zookeeper_port();
     for settings in ["", &sasl("SASL_PLAINTEXT", "PLAIN", "alice", "secret")] {
-        await_diagnosis(&site, http, settings, "is an HTTP port");
-        await_diagnosis(&site, zookeeper, settings, "is a ZooKeeper port");
+        check_diagnosis(&site, http, settings, "is an HTTP port");
+        check_diagnosis(&site, zookeeper, settings, "is a ZooKeeper port");
     }
     let advertised = format!("node 1 advertises the address localhost:{unused}");
     check(kastle(&site, &format!("topics create t -b localhost:{nat}")), 3, &advertised);

@@ -8,6 +8,7 @@ mod manual;
 #[path = "../../../../tests/kafka/src/page.rs"]
 mod page;
 mod profiles;
+mod readme;
 #[allow(dead_code, reason = "the security tests use the rest")]
 #[path = "../security/support.rs"]
 mod support;

@@ -26,6 +26,7 @@ pub struct DiagnosisReply {
 impl ClusterClient {
     /// Returns the first bootstrap server that responds, and prefers it from now on.
     pub async fn find_responsive(&mut self, timeout: Duration) -> CommandResult<Address> {
+        self.skip_startup_wait();
         let attempt = |(index, address): (u32, &Address)| {
             let mut client = self.for_node(address.clone());
             async move {

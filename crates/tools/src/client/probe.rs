@@ -7,16 +7,17 @@ use std::time::Duration;
 
 use net::{Network, TcpNetwork};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::{Instant, timeout_at};
 
 use crate::client::address::Address;
 
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Enough for the beginning of each known response.
 const RESPONSE_BYTES: u64 = 9;
 
 /// Returns a description of the service, which completes "HOST:PORT is ...", if it is a known one.
-pub(super) async fn identify(address: &Address) -> Option<&'static str> {
-    let response = exchange(address, b"HEAD / HTTP/1.0\r\n\r\n").await;
+pub(super) async fn identify(address: &Address, timeout: Duration) -> Option<&'static str> {
+    let deadline = Instant::now() + timeout;
+    let response = exchange(address, b"HEAD / HTTP/1.0\r\n\r\n", deadline).await;
     if response.starts_with(b"HTTP/") {
         return Some("an HTTP port, such as a node's http.listener, not a Kafka listener");
     }
@@ -24,13 +25,13 @@ pub(super) async fn identify(address: &Address) -> Option<&'static str> {
         return Some("an SSH port, not a Kafka listener");
     }
     // ZooKeeper responds with its version, that it is not serving, or that `srvr` is disabled.
-    let response = exchange(address, b"srvr").await;
+    let response = exchange(address, b"srvr", deadline).await;
     let is_zookeeper = [&b"Zookeeper"[..], b"This ZooK", b"srvr is n"].contains(&response.as_slice());
     is_zookeeper.then_some("a ZooKeeper port, not a Kafka listener")
 }
 
 /// Returns the first bytes of the response, or those that arrived before a failure.
-async fn exchange((host, port): &Address, request: &[u8]) -> Vec<u8> {
+async fn exchange((host, port): &Address, request: &[u8], deadline: Instant) -> Vec<u8> {
     let mut response = Vec::new();
     let exchange = async {
         let (read, mut write) = TcpNetwork.connect(host, *port).await?.split()?;
@@ -38,6 +39,6 @@ async fn exchange((host, port): &Address, request: &[u8]) -> Vec<u8> {
         write.flush().await?;
         read.take(RESPONSE_BYTES).read_to_end(&mut response).await
     };
-    let _ = tokio::time::timeout(PROBE_TIMEOUT, exchange).await;
+    let _ = timeout_at(deadline, exchange).await;
     response
 }

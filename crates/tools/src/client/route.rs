@@ -5,20 +5,24 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
+use std::time::Duration;
 
 use locks::{Mutex, MutexGuard};
 use model::{ErrorCode, escape_controls};
+use tokio::time::Instant;
 use wire::messages::{DescribeClusterRequest, ResponseKind};
 
 use crate::change;
 use crate::client::address::{Address, format_address, parse_addresses};
 use crate::client::node_error::NodeError;
 use crate::client::target::{ConnectionArguments, Target};
-use crate::client::{ClusterClient, Transport, probe};
+use crate::client::{ClusterClient, Destination, RETRY_BACKOFF, Transport, probe};
 use crate::failure::{CommandResult, Failure, FailureKind};
 
 /// The endpoint type of controllers in DescribeCluster (KIP-919).
 const CONTROLLERS: i8 = 2;
+/// The time for which a command waits for a cluster that is starting. A wrong address takes as long to fail.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The origin of a client's addresses, and its connection failures.
 #[derive(Default)]
@@ -29,7 +33,8 @@ pub(super) struct Route {
     security_source: Option<String>,
     /// Whether requests go to the active controller instead of a broker.
     pub(super) uses_controllers: bool,
-    has_found_controller: bool,
+    /// The longest wait for the cluster. Only a command's client has one, until its first request.
+    startup_timeout: Option<Duration>,
     pub(super) unreachable: UnreachableAddresses,
 }
 
@@ -57,6 +62,7 @@ impl ConnectionArguments {
             unverified_source: Some(address_source.unwrap_or_else(|| "--bootstrap-server".to_owned())),
             security_source,
             uses_controllers: self.bootstrap_controller.is_some(),
+            startup_timeout: Some(STARTUP_TIMEOUT),
             ..Route::default()
         };
         Ok(client)
@@ -64,17 +70,39 @@ impl ConnectionArguments {
 }
 
 impl ClusterClient {
-    /// With `--bootstrap-controller`, makes the active controller the first choice. Without permission to
-    /// describe the cluster, or without an active controller, the given order stays.
-    pub(super) async fn find_active_controller(&mut self) -> CommandResult {
-        if !self.route.uses_controllers || std::mem::replace(&mut self.route.has_found_controller, true) {
-            return Ok(());
+    /// Makes the first request fail at once if the cluster is down, for commands that report its health.
+    pub(crate) fn skip_startup_wait(&mut self) {
+        self.route.startup_timeout = self.route.startup_timeout.and(Some(Duration::ZERO));
+    }
+
+    /// Waits for a reachable bootstrap server and, with `--bootstrap-controller`, for an active controller. A broker
+    /// responds only once it is ready. The command has sent nothing yet, so no change can be applied twice.
+    pub(super) async fn await_startup(&mut self) -> CommandResult {
+        let Some(timeout) = self.route.startup_timeout.take() else { return Ok(()) };
+        let deadline = Instant::now() + timeout;
+        loop {
+            match self.connect_to_first(Destination::Any).await {
+                Err(NodeError::Unreachable(_)) if Instant::now() < deadline => {}
+                Err(error) => return Err(self.failure(error)),
+                Ok(_) => {
+                    let is_ready = !self.route.uses_controllers || self.find_active_controller().await?;
+                    if is_ready || Instant::now() >= deadline {
+                        return Ok(());
+                    }
+                }
+            }
+            tokio::time::sleep(RETRY_BACKOFF).await;
         }
+    }
+
+    /// Makes the active controller the first choice. Returns `false` if there is none yet. Without permission to
+    /// describe the cluster, the given order stays.
+    async fn find_active_controller(&mut self) -> CommandResult<bool> {
         let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS).into();
         let ResponseKind::DescribeCluster(response) =
-            self.send_to_first(self.bootstrap.clone(), &request).await?
+            self.send_to_first(self.candidates(Destination::Any), &request).await?
         else {
-            return Ok(());
+            return Ok(true);
         };
         if response.error_code == ErrorCode::MismatchedEndpointType.code() {
             return Err(Failure::usage(
@@ -86,11 +114,12 @@ impl ClusterClient {
             let Ok(port) = u16::try_from(node.port) else { continue };
             self.nodes.insert(node.broker_id.0, (node.host.to_string(), port));
         }
-        if let Some(active) = self.nodes.get(&response.controller_id.0) {
-            self.connections.retain(|address, _| address == active);
-            self.bootstrap.insert(0, active.clone());
-        }
-        Ok(())
+        let Some(active) = self.nodes.get(&response.controller_id.0) else {
+            return Ok(response.error_code != 0);
+        };
+        self.connections.retain(|address, _| address == active);
+        self.bootstrap.insert(0, active.clone());
+        Ok(true)
     }
 
     /// Records that a node completed the handshake.
@@ -104,7 +133,8 @@ impl ClusterClient {
         let shown = format_address(address);
         if self.bootstrap.contains(address) {
             let should_probe = self.route.unverified_source.is_some() && error.may_be_another_protocol();
-            let service = if should_probe { probe::identify(address).await } else { None };
+            let service =
+                if should_probe { probe::identify(address, self.timeouts.connect).await } else { None };
             return service.map_or(error, |service| NodeError::WrongPort(format!("{shown} is {service}")));
         }
         let Some((id, _)) = self.nodes.iter().find(|(_, known)| *known == address) else { return error };

@@ -41,6 +41,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
 }
 
 async fn check(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+    cluster.skip_startup_wait();
     let timeout = arguments.timeout_ms;
     let is_on_zookeeper = runs_on_zookeeper(&mut cluster).await?;
     let brokers = match is_on_zookeeper {
