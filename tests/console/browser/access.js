@@ -32,7 +32,8 @@ test("a user is created, gets a new password, and is deleted", async (t) => {
   await t.press("Change password");
   await closed(t);
   if (cluster.mode === "secured") {
-    await t.logIn({ name, password });
+    // The node applies the new password after the controller.
+    await eventually(() => t.logIn({ name, password }));
     await t.logIn(cluster.admin);
   }
 

@@ -15,15 +15,6 @@ async function typeCredentials({ page }, { name, password }) {
   await page.keyboard.press("Enter");
 }
 
-/** Logs in, and repeats that if a stalled node times out. @param {Tester} t @param {import("./harness.js").User} user */
-async function logIn(t, user) {
-  t.allow(503, 504);
-  await eventually(async () => {
-    const [response] = await Promise.all([t.page.waitForResponse((it) => it.request().method() === "POST"), typeCredentials(t, user)]);
-    return response.ok();
-  });
-}
-
 /** @param {Tester} t @param {string} name */
 const heading = (t, name) => t.page.getByRole("heading", { level: 1, name }).waitFor();
 /** @param {Tester} t @param {string} name */
@@ -32,14 +23,14 @@ const link = (t, name) => t.page.getByRole("navigation", { name: "Main" }).getBy
 test(
   "a user logs in, returns to the same URL after the session ends, and logs out",
   async (t) => {
-    t.allow(401, 503, 504);
+    t.allow(401);
     await t.open("/topics", { search: "a&b" });
     const url = t.page.url();
     await heading(t, "Log in");
     await typeCredentials(t, { name: "<b>nobody</b>", password: "wrong" });
     await t.page.getByRole("alert").waitFor();
     await t.check("login");
-    await logIn(t, cluster.restricted);
+    await typeCredentials(t, cluster.restricted);
     await heading(t, "Topics");
     assert.equal(t.page.url(), url);
     await t.page.getByRole("complementary").getByText(cluster.restricted.name).waitFor();
@@ -47,7 +38,7 @@ test(
     await t.api("DELETE", "session");
     await t.page.evaluate(() => (location.hash = "#/groups"));
     await t.see("Your session has ended");
-    await logIn(t, cluster.admin);
+    await typeCredentials(t, cluster.admin);
     await heading(t, "Groups");
 
     await t.press("Log out");
@@ -125,7 +116,7 @@ test(
     t.useConsole(`http://127.0.0.1:${/** @type {import("node:net").AddressInfo} */ (proxy.address()).port}/kafka/`);
 
     await t.open("/nowhere");
-    await logIn(t, cluster.admin);
+    await typeCredentials(t, cluster.admin);
     await heading(t, "Page not found");
     await t.page.keyboard.press("/");
     await t.dialog.getByRole("combobox").fill(topic.toUpperCase());

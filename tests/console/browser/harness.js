@@ -156,7 +156,7 @@ export class Tester {
 
   /** Starts a session without the login page. The page notices when it is next loaded. @param {User} user */
   async logIn({ name, password }) {
-    await eventually(() => this.api("POST", "session", { method: "password", user: name, password }));
+    await this.api("POST", "session", { method: "password", user: name, password });
   }
 
   /** Allows requests to a server that the test started. @param {string} origin */

@@ -41,14 +41,10 @@ impl Api {
         value.bytes().map(encode).collect()
     }
 
-    /// Logs in. Retries while the node is unavailable, but not if it rejects the credentials.
+    /// Logs in.
     pub fn log_in(&mut self, user: &str, password: &str) -> Result<()> {
         let credentials = json!({ "method": "password", "user": user, "password": password });
-        let response = crate::eventually(|| {
-            let response = self.send("POST", "session", Some(&credentials))?;
-            ensure!(response.status < 429, "cannot log in: {response:?}");
-            Ok(response)
-        })?;
+        let response = self.send("POST", "session", Some(&credentials))?;
         response.ok()?;
         let cookie = response.header("set-cookie").context("the response sets no cookie")?;
         self.cookie = cookie.split(';').next().map(str::to_owned);

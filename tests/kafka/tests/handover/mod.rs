@@ -4,6 +4,7 @@
 //! The directory holds the only replica of every topic, including the internal ones. Each owner must report
 //! the same state as the previous one and log no warnings or errors.
 
+mod members;
 mod state;
 mod workload;
 
@@ -193,7 +194,8 @@ fn kafka_and_kastle_serve_the_same_state_from_one_directory() {
     let kafka = Kafka::find().expect("Kafka's jars, and Java");
     let mut fixture = Fixture::new(kafka);
     fixture.start(ROUNDS[0].0);
-    let workload = Workload::start(&fixture.bootstrap()).expect("topics and clients are created");
+    let workload = Workload::start(&fixture.bootstrap(), fixture.node.client_port)
+        .expect("topics and clients are created");
     for (round, (owner, shutdown)) in ROUNDS.into_iter().enumerate() {
         fixture.run_round(&workload, round);
         let expected = fixture.state();

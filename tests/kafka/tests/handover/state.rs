@@ -17,7 +17,8 @@ use wire::messages::{
     TransactionalId, text, topic,
 };
 
-use super::workload::{COMPACTED, COPIERS, COPIES, GROUPS, OPEN, RECORDS, RENEWED};
+use super::members::GROUPS;
+use super::workload::{COMPACTED, COPIERS, COPIES, OPEN, RECORDS, RENEWED};
 
 /// The ListOffsets timestamps for the earliest, latest and max-timestamp offsets.
 const TIMESTAMPS: [i64; 3] = [-2, -1, -3];
@@ -63,11 +64,11 @@ fn requests() -> Vec<(i16, RequestKind)> {
                 .flat_map(|&timestamp| [0, 1].map(|isolation| (8, list_offsets(name, timestamp, isolation)))),
         );
     }
-    for group in GROUPS.map(|(group, _)| group).into_iter().chain([COPIERS]) {
+    for group in GROUPS.into_iter().chain([COPIERS]) {
         let item = OffsetFetchRequestGroup::default().with_group_id(GroupId(text(group))).with_topics(None);
         requests.push((8, OffsetFetchRequest::default().with_groups(vec![item]).into()));
     }
-    let [old, new] = GROUPS.map(|(group, _)| vec![GroupId(text(group))]);
+    let [old, new] = GROUPS.map(|group| vec![GroupId(text(group))]);
     requests.push((5, DescribeGroupsRequest::default().with_groups(old).into()));
     requests.push((1, ConsumerGroupDescribeRequest::default().with_group_ids(new).into()));
     for id in [OPEN, RENEWED] {

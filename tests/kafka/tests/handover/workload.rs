@@ -6,11 +6,12 @@ use anyhow::{Context, Result, ensure};
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::config::ClientConfig;
-use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
+use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{Offset, TopicPartitionList};
 
 use super::OWNER_ID;
+use super::members::Members;
 
 /// A topic with records in every codec, whose first records are deleted.
 pub const RECORDS: &str = "records";
@@ -24,8 +25,6 @@ const TEMPORARY: &str = "passing";
 pub const RENEWED: &str = "renewed";
 /// The transactional id of a producer whose transaction is open at every handover.
 pub const OPEN: &str = "open";
-/// Groups with one long-lived member each, for the classic and the KIP-848 protocol.
-pub const GROUPS: [(&str, &str); 2] = [("old", "classic"), ("new", "consumer")];
 /// A group whose offsets are committed in transactions.
 pub const COPIERS: &str = "copiers";
 
@@ -44,12 +43,12 @@ pub struct Workload {
     runtime: tokio::runtime::Runtime,
     admin: AdminClient<DefaultClientContext>,
     open: BaseProducer,
-    members: Vec<cluster::Member>,
+    members: Members,
 }
 
 impl Workload {
-    /// Creates the clients and the topics, each with its only replica on the broker under test.
-    pub fn start(bootstrap: &str) -> Result<Self> {
+    /// Creates the clients and the topics, each with its only replica on the broker at `port`.
+    pub fn start(bootstrap: &str, port: u16) -> Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let admin = client(bootstrap).create()?;
         let compacted = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01")];
@@ -68,8 +67,7 @@ impl Workload {
             .create()?;
         open.init_transactions(REQUEST_TIMEOUT)?;
         open.begin_transaction()?;
-        let members = GROUPS.map(|(group, protocol)| member(bootstrap, group, protocol));
-        let members = members.into_iter().collect::<Result<_>>()?;
+        let members = Members::join(client(bootstrap), port, COPIES)?;
         Ok(Self { bootstrap: bootstrap.to_owned(), runtime, admin, open, members })
     }
 
@@ -80,7 +78,7 @@ impl Workload {
         }
         self.overwrite(round).context("a compacted topic")?;
         self.transact(round).context("transactions")?;
-        self.commit(round).context("offsets")?;
+        self.members.commit(round as i64 + 1).context("offsets")?;
         self.runtime.block_on(self.delete(round)).context("deletions")
     }
 
@@ -126,11 +124,6 @@ impl Workload {
         Ok(self.open.flush(REQUEST_TIMEOUT)?)
     }
 
-    /// Commits offsets, which succeeds only if each consumer is still a member of its group.
-    fn commit(&self, round: usize) -> Result<()> {
-        self.members.iter().try_for_each(|member| Ok(member.commit(&offsets(round)?, CommitMode::Sync)?))
-    }
-
     async fn delete(&self, round: usize) -> Result<()> {
         let mut before = TopicPartitionList::new();
         before.add_partition_offset(RECORDS, 0, Offset::Offset(log_start(round)))?;
@@ -167,23 +160,6 @@ async fn create(admin: &AdminClient<DefaultClientContext>, topics: &[(&str, &[(&
         ensure!(created.iter().all(Result::is_ok), "{created:?}");
     }
     Ok(())
-}
-
-/// Returns a group member once it has been assigned a partition.
-fn member(bootstrap: &str, group: &str, protocol: &str) -> Result<cluster::Member> {
-    let mut config = client(bootstrap);
-    config.set("group.id", group).set("group.protocol", protocol).set("enable.auto.commit", "false");
-    // The member never polls again, and on a busy machine its coordinator is unavailable for longer than a default session.
-    config.set("max.poll.interval.ms", "1800000");
-    if protocol == "classic" {
-        config.set("session.timeout.ms", "1800000");
-    }
-    let member = cluster::Member::new(&config)?;
-    member.subscribe(&[COPIES])?;
-    while member.assignment()?.count() == 0 {
-        member.poll(Duration::from_millis(100)).transpose()?;
-    }
-    Ok(member)
 }
 
 fn offsets(round: usize) -> Result<TopicPartitionList> {
