@@ -6,8 +6,9 @@ use std::path::Path;
 use anyhow::Result;
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use sha2::{Digest, Sha256};
 
-use crate::Release;
+use crate::{Release, VERSION};
 
 /// A file, or a directory if the path ends in `/`.
 #[derive(Clone)]
@@ -78,9 +79,14 @@ pub fn gzip(bytes: &[u8]) -> Result<Vec<u8>> {
     Ok(encoder.finish()?)
 }
 
+/// Returns the SHA-256 digest in hexadecimal.
+pub fn sha256(bytes: &[u8]) -> String {
+    hex::encode(Sha256::digest(bytes))
+}
+
 /// Builds `kastle-VERSION-linux-ARCH.tar.gz` with the binary, manual pages, a configuration and the systemd unit.
-pub fn package(release: &Release, root: &Path) -> Result<(String, Vec<u8>)> {
-    let name = format!("kastle-{}-linux-{}", release.version, release.arch);
+pub fn package(release: &Release, manual: &[Entry], root: &Path) -> Result<(String, Vec<u8>)> {
+    let name = format!("kastle-{VERSION}-linux-{}", release.arch);
     let mut entries = vec![
         Entry::program("kastle", release.binary.clone()),
         Entry::file("LICENSE", fs::read(root.join("LICENSE"))?),
@@ -88,7 +94,7 @@ pub fn package(release: &Release, root: &Path) -> Result<(String, Vec<u8>)> {
         Entry::config("server.properties", fs::read(root.join("deploy/server.properties"))?),
         Entry::file("kastle.service", fs::read(root.join("deploy/systemd/kastle.service"))?),
     ];
-    entries.extend(release.manual.iter().cloned());
+    entries.extend_from_slice(manual);
     for entry in &mut entries {
         entry.path = format!("{name}/{}", entry.path);
     }

@@ -1,44 +1,37 @@
-//! Builds the static binaries for the packages, and generates the manual pages and completions.
+//! Builds the static binaries for the packages, separates their symbols, and generates the manual pages and completions.
 
 use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 
+use crate::arch::Arch;
 use crate::archive::Entry;
 
-/// The operator's package and binary.
-pub const OPERATOR: &str = "kastle-operator";
 /// The profile for tests of the packages.
 const UNOPTIMIZED: &str = "unoptimized";
-/// Size limit of an x86-64 binary. Only there does Rust ship the linker that shrinks it (`crates/cli/build.rs`).
-const BYTES_MAX: u64 = 50_000_000;
-
-/// Large crates that the operator needs with other features than `kastle`, so that they are compiled again. Small code
-/// builds faster, and the operator is not on the path of any record.
-const SMALL_IN_OPERATOR: &str = "kastle-auth kastle-disk kastle-log kastle-metadata kastle-net kastle-records kastle-tls \
-    kastle-wire fancy-regex hyper hyper-util rustls serde_json tokio tracing-subscriber x509-parser";
 
 /// Builds the binary of a package with static glibc and without local paths or timestamps. Returns its path.
 ///
 /// Each package gets its own run of Cargo, so that the operator enables no features in the dependencies of `kastle`.
-pub fn build(root: &Path, profile: &str, package: &str) -> Result<PathBuf> {
-    let target = format!("{}-unknown-linux-gnu", env::consts::ARCH);
+pub fn build(root: &Path, profile: &str, package: &str, arch: Arch) -> Result<PathBuf> {
+    let target = arch.target();
     let home = env::var("CARGO_HOME").or_else(|_| env::var("HOME").map(|home| format!("{home}/.cargo")))?;
     let shown = root.display();
     let mut flags = format!(
         "-C target-feature=+crt-static --remap-path-prefix={shown}=/kastle --remap-path-prefix={home}=/cargo"
     );
+    if !arch.is_native() {
+        flags.push_str(&format!(" -C linker={}", arch.tool("gcc")?));
+    }
     if profile == UNOPTIMIZED {
         // Overrides the levels of single crates, which the profile inherits.
         flags.push_str(" -C opt-level=0");
     }
-    let small = SMALL_IN_OPERATOR.split_whitespace().filter(|_| package == OPERATOR);
     let status = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
         .args(["build", "--locked", "--package", package, "--profile", profile, "--target", &target])
-        .args(small.map(|name| format!("--config=profile.{profile}.package.{name}.opt-level='z'")))
         .env("RUSTFLAGS", flags)
         .env("CFLAGS", format!("-ffile-prefix-map={home}=/cargo -ffile-prefix-map={shown}=/kastle"))
         // The allocator's C code embeds its build time. Use a constant, because it is not rebuilt for each commit.
@@ -46,16 +39,25 @@ pub fn build(root: &Path, profile: &str, package: &str) -> Result<PathBuf> {
         .current_dir(root)
         .status()
         .context("cannot run cargo")?;
-    ensure!(status.success(), "cargo could not build {package}");
-    let targets = env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from);
-    let binary = targets.join(target).join(profile).join(package);
-    let bytes = fs::metadata(&binary)?.len();
-    ensure!(
-        !cfg!(target_arch = "x86_64") || profile == UNOPTIMIZED || bytes <= BYTES_MAX,
-        "{package} has {bytes} bytes, above the limit of {BYTES_MAX}; to find large symbols, build without the `strip` \
-         settings in Cargo.toml and run `nm --size-sort --print-size --demangle`"
-    );
-    Ok(binary)
+    ensure!(status.success(), "cargo could not build {package} for {target}");
+    let targets = root.join(env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()));
+    Ok(targets.join(target).join(profile).join(package))
+}
+
+/// Returns a stripped copy of `binary`, and a file with its symbols and debug information.
+///
+/// The copy has a debug link to `symbols_name`. Rust's backtraces and debuggers look for that file beside the binary.
+pub fn split_symbols(binary: &Path, arch: Arch, symbols_name: &str) -> Result<(Vec<u8>, Vec<u8>)> {
+    let (objcopy, dir) = (arch.tool("objcopy")?, tempfile::tempdir()?);
+    let (stripped, symbols) = (dir.path().join("stripped"), dir.path().join(symbols_name));
+    run(Command::new(&objcopy)
+        .args(["--only-keep-debug", "--compress-debug-sections=zlib"])
+        .args([binary, &symbols]))?;
+    run(Command::new(&objcopy)
+        .args(["--strip-all", "--add-gnu-debuglink"])
+        .arg(&symbols)
+        .args([binary, &stripped]))?;
+    Ok((fs::read(stripped)?, fs::read(symbols)?))
 }
 
 /// Returns `SOURCE_DATE_EPOCH`, or else the time of the current commit.
@@ -69,25 +71,55 @@ pub fn commit_time(root: &Path) -> Result<u64> {
 }
 
 /// Generates manual pages in `man/` and completions in `completions/` by running the binary.
-pub fn manual(binary: &Path) -> Result<Vec<Entry>> {
+pub fn manual(binary: &Path, arch: Arch) -> Result<Vec<Entry>> {
     let dir = tempfile::tempdir()?;
-    run(binary, &["manual", &dir.path().display().to_string()])?;
+    run(arch.command(binary).arg("manual").arg(dir.path()))?;
     let mut entries = Vec::new();
     for page in fs::read_dir(dir.path())? {
         let page = page?;
         entries.push(Entry::file(format!("man/{}", page.file_name().display()), fs::read(page.path())?));
     }
     for shell in ["bash", "zsh", "fish"] {
-        entries
-            .push(Entry::file(format!("completions/kastle.{shell}"), run(binary, &["completions", shell])?));
+        let script = run(arch.command(binary).args(["completions", shell]))?;
+        entries.push(Entry::file(format!("completions/kastle.{shell}"), script));
     }
     Ok(entries)
 }
 
-fn run(binary: &Path, arguments: &[&str]) -> Result<Vec<u8>> {
-    let output = Command::new(binary).args(arguments).output().context("cannot run the new binary")?;
-    if !output.status.success() {
-        bail!("kastle {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr));
-    }
+fn run(command: &mut Command) -> Result<Vec<u8>> {
+    let output =
+        command.output().with_context(|| format!("cannot run {}", command.get_program().display()))?;
+    ensure!(output.status.success(), "{command:?} failed: {}", String::from_utf8_lossy(&output.stderr));
     Ok(output.stdout)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::process::Command;
+
+    use super::{Arch, run, split_symbols};
+
+    #[test]
+    #[ignore = "needs Linux with objcopy and a static C library"]
+    fn a_backtrace_has_names_and_lines_only_beside_the_symbols() -> anyhow::Result<()> {
+        let dir = tempfile::tempdir()?;
+        let (source, program) = (dir.path().join("sample.rs"), dir.path().join("sample"));
+        fs::write(&source, "fn fail() { panic!() }\nfn main() { fail() }")?;
+        let flags = ["-Cdebuginfo=line-tables-only", "-Ctarget-feature=+crt-static", "-o"];
+        run(Command::new("rustc").args(flags).arg(&program).arg(source))?;
+        let (stripped, symbols) = split_symbols(&program, Arch::of_binary(&program)?, "sample-1.debug")?;
+        fs::write(&program, stripped)?;
+        for has_symbols in [false, true] {
+            if has_symbols {
+                fs::write(dir.path().join("sample-1.debug"), &symbols)?;
+            }
+            let backtrace =
+                String::from_utf8(Command::new(&program).env("RUST_BACKTRACE", "1").output()?.stderr)?;
+            for frame in ["sample::fail", "sample.rs:2"] {
+                assert_eq!(backtrace.contains(frame), has_symbols, "{backtrace}");
+            }
+        }
+        Ok(())
+    }
 }

@@ -3,25 +3,20 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 
-use crate::Release;
 use crate::archive::{Entry, gzip, tar};
+use crate::{Release, VERSION};
 
 /// Builds `kastle_VERSION_ARCH.deb`.
-pub fn package(release: &Release, root: &Path) -> Result<(String, Vec<u8>)> {
-    let arch = match release.arch {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => bail!("no Debian architecture name is known for {other}"),
-    };
-    let files = files(release, root)?;
+pub fn package(release: &Release, manual: &[Entry], root: &Path) -> Result<(String, Vec<u8>)> {
+    let arch = release.arch.debian();
+    let files = files(release, manual, root)?;
     let size: usize = files.iter().map(|entry| entry.content.len()).sum();
     let control = format!(
-        "Package: kastle\nVersion: {}\nArchitecture: {arch}\nMaintainer: The Kastle maintainers\nSection: net\n\
+        "Package: kastle\nVersion: {VERSION}\nArchitecture: {arch}\nMaintainer: The Kastle maintainers\nSection: net\n\
          Priority: optional\nInstalled-Size: {}\nDescription: Kafka-compatible broker cluster in one binary\n \
          Serves Apache Kafka's clients and tools without a JVM and without ZooKeeper.\n",
-        release.version,
         size.div_ceil(1024)
     );
     let control_files = [
@@ -35,10 +30,10 @@ pub fn package(release: &Release, root: &Path) -> Result<(String, Vec<u8>)> {
     append_member(&mut archive, "debian-binary", release.time, b"2.0\n");
     append_member(&mut archive, "control.tar.gz", release.time, &gzip(&tar(&control_files, release.time)?)?);
     append_member(&mut archive, "data.tar.gz", release.time, &gzip(&tar(&files, release.time)?)?);
-    Ok((format!("kastle_{}_{arch}.deb", release.version), archive))
+    Ok((format!("kastle_{VERSION}_{arch}.deb"), archive))
 }
 
-fn files(release: &Release, root: &Path) -> Result<Vec<Entry>> {
+fn files(release: &Release, manual: &[Entry], root: &Path) -> Result<Vec<Entry>> {
     let unit = fs::read_to_string(root.join("deploy/systemd/kastle.service"))?;
     let mut files = vec![
         Entry::program("./usr/bin/kastle", release.binary.clone()),
@@ -47,7 +42,7 @@ fn files(release: &Release, root: &Path) -> Result<Vec<Entry>> {
         Entry::file("./lib/systemd/system/kastle.service", unit.replace("/usr/local/bin/", "/usr/bin/")),
         Entry::file("./usr/share/doc/kastle/copyright", copyright(release, root)?),
     ];
-    for entry in &release.manual {
+    for entry in manual {
         let (folder, name) = entry.path.split_once('/').unwrap_or_default();
         let (path, content) = match (folder, name) {
             ("man", name) => (format!("./usr/share/man/man1/{name}.gz"), gzip(&entry.content)?),

@@ -2,26 +2,53 @@
 
 use anyhow::Result;
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 
-use crate::archive::{Entry, tar};
-use crate::{Release, certificates};
+use crate::arch::Arch;
+use crate::archive::{Entry, sha256, tar};
+use crate::{Release, VERSION, certificates};
 
 /// An unprivileged user and group ID that hosts are unlikely to use.
 const USER: u64 = 65532;
 const DATA: &str = "/var/lib/kastle";
 
-/// Builds `kastle-VERSION-ARCH.image.tar`.
-pub fn package(release: &Release) -> Result<(String, Vec<u8>)> {
-    image(release, "kastle", &files(release), node_config(release))
+/// The image of one program for one architecture.
+pub struct Image {
+    pub arch: Arch,
+    /// The image configuration, as JSON.
+    pub config: Vec<u8>,
+    /// An uncompressed tar archive of all files.
+    pub layer: Vec<u8>,
 }
 
-/// Builds `kastle-operator-VERSION-ARCH.image.tar`. It needs no public CAs, because it connects only to the API server
-/// and to nodes.
-pub fn operator(release: &Release, binary: Vec<u8>, licenses: Vec<u8>) -> Result<(String, Vec<u8>)> {
+impl Image {
+    /// Builds `NAME-VERSION-ARCH.image.tar`.
+    pub fn package(&self, name: &str, time: u64) -> Result<(String, Vec<u8>)> {
+        let config_name = format!("{}.json", sha256(&self.config));
+        let layer_name = format!("{}.tar", sha256(&self.layer));
+        let manifest = json!([{
+            "Config": config_name,
+            "RepoTags": [format!("{name}:{VERSION}"), format!("{name}:latest")],
+            "Layers": [layer_name],
+        }]);
+        let archive = [
+            Entry::file("manifest.json", serde_json::to_vec(&manifest)?),
+            Entry::file(config_name, self.config.clone()),
+            Entry::file(layer_name, self.layer.clone()),
+        ];
+        Ok((format!("{name}-{VERSION}-{}.image.tar", self.arch.debian()), tar(&archive, time)?))
+    }
+}
+
+/// Builds the node's image. `ca_license` is the license text of its CA bundle.
+pub fn node(release: &Release, ca_license: Vec<u8>) -> Result<Image> {
+    image(release, &files(release, ca_license), node_config())
+}
+
+/// Builds the operator's image. It needs no public CAs, because it connects only to the API server and to nodes.
+pub fn operator(release: &Release) -> Result<Image> {
     let files = [
-        Entry::program("usr/bin/kastle-operator", binary),
-        Entry::file("usr/share/doc/kastle-operator/THIRD-PARTY-LICENSES", licenses),
+        Entry::program("usr/bin/kastle-operator", release.binary.clone()),
+        Entry::file("usr/share/doc/kastle-operator/THIRD-PARTY-LICENSES", release.licenses.clone()),
         Entry::file("etc/nsswitch.conf", "hosts: files dns\n"),
     ];
     let config = json!({
@@ -29,41 +56,29 @@ pub fn operator(release: &Release, binary: Vec<u8>, licenses: Vec<u8>) -> Result
         "Entrypoint": ["/usr/bin/kastle-operator"],
         "Env": ["PATH=/usr/bin"],
         "StopSignal": "SIGTERM",
-        "Labels": labels(release, "Kastle operator"),
+        "Labels": labels("Kastle operator"),
     });
-    image(release, "kastle-operator", &files, config)
+    image(release, &files, config)
 }
 
-fn image(release: &Release, name: &str, files: &[Entry], config: Value) -> Result<(String, Vec<u8>)> {
-    let arch = if release.arch == "aarch64" { "arm64" } else { "amd64" };
+fn image(release: &Release, files: &[Entry], config: Value) -> Result<Image> {
     let layer = tar(files, release.time)?;
     let config = serde_json::to_vec(&json!({
-        "architecture": arch,
+        "architecture": release.arch.debian(),
         "os": "linux",
         "config": config,
-        "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{}", digest(&layer))]},
+        "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{}", sha256(&layer))]},
         "history": [{"created_by": "cargo run -p kastle-package"}],
     }))?;
-    let (config_name, layer_name) = (format!("{}.json", digest(&config)), format!("{}.tar", digest(&layer)));
-    let manifest = json!([{
-        "Config": config_name,
-        "RepoTags": [format!("{name}:{}", release.version), format!("{name}:latest")],
-        "Layers": [layer_name],
-    }]);
-    let archive = [
-        Entry::file("manifest.json", serde_json::to_vec(&manifest)?),
-        Entry::file(config_name, config),
-        Entry::file(layer_name, layer),
-    ];
-    Ok((format!("{name}-{}-{arch}.image.tar", release.version), tar(&archive, release.time)?))
+    Ok(Image { arch: release.arch, config, layer })
 }
 
 /// The binary, the CA bundle, glibc's files for host and user lookups, and the data directories.
-fn files(release: &Release) -> Vec<Entry> {
+fn files(release: &Release, ca_license: Vec<u8>) -> Vec<Entry> {
     vec![
         Entry::program("usr/bin/kastle", release.binary.clone()),
         Entry::file("usr/share/doc/kastle/THIRD-PARTY-LICENSES", release.licenses.clone()),
-        Entry::file("usr/share/doc/ca-certificates/LICENSE", release.ca_license.clone()),
+        Entry::file("usr/share/doc/ca-certificates/LICENSE", ca_license),
         Entry::file("etc/ssl/certs/ca-certificates.crt", certificates::bundle()),
         Entry::file("etc/nsswitch.conf", "hosts: files dns\n"),
         Entry::file("etc/passwd", format!("kastle:x:{USER}:{USER}::{DATA}:/usr/bin/kastle\n")),
@@ -81,7 +96,7 @@ fn files(release: &Release) -> Vec<Entry> {
     ]
 }
 
-fn node_config(release: &Release) -> Value {
+fn node_config() -> Value {
     // The format specifies durations in nanoseconds.
     let seconds = |count: u64| count * 1_000_000_000;
     json!({
@@ -100,18 +115,14 @@ fn node_config(release: &Release) -> Value {
             "StartPeriod": seconds(30),
             "Retries": 3,
         },
-        "Labels": labels(release, "Kastle"),
+        "Labels": labels("Kastle"),
     })
 }
 
-fn labels(release: &Release, title: &str) -> Value {
+fn labels(title: &str) -> Value {
     json!({
         "org.opencontainers.image.title": title,
-        "org.opencontainers.image.version": release.version,
+        "org.opencontainers.image.version": VERSION,
         "org.opencontainers.image.licenses": "Apache-2.0",
     })
-}
-
-fn digest(bytes: &[u8]) -> String {
-    Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
 }

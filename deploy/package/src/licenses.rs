@@ -8,6 +8,8 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
+use crate::arch::Arch;
+
 /// Directory depth to search, enough to reach the licenses of bundled C code.
 const DEPTH_MAX: usize = 4;
 const NAMES: [&str; 5] = ["LICENSE", "LICENCE", "COPYING", "COPYRIGHT", "NOTICE"];
@@ -15,10 +17,10 @@ const NAMES: [&str; 5] = ["LICENSE", "LICENCE", "COPYING", "COPYRIGHT", "NOTICE"
 const CONSOLE_LICENSES: &str = "crates/console/assets/vendor/licenses.txt";
 
 /// Lists each crate in a binary with its version and license, then each distinct text with the crates that use it.
-pub fn collect(root: &Path, binary: &str) -> Result<Vec<u8>> {
+pub fn collect(root: &Path, binary: &str, arch: Arch) -> Result<Vec<u8>> {
     let mut texts: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     let mut list = String::new();
-    for package in linked(root, binary)? {
+    for package in linked(root, binary, arch)? {
         let field = |name: &str| package[name].as_str().unwrap_or_default().to_owned();
         let name = format!("{} {}", field("name"), field("version"));
         list.push_str(&format!("{name}: {}\n", field("license")));
@@ -47,8 +49,8 @@ pub fn collect(root: &Path, binary: &str) -> Result<Vec<u8>> {
 }
 
 /// Returns the license texts of one crate.
-pub fn for_crate(root: &Path, name: &str) -> Result<Vec<u8>> {
-    let packages = linked(root, name)?;
+pub fn for_crate(root: &Path, name: &str, arch: Arch) -> Result<Vec<u8>> {
+    let packages = linked(root, name, arch)?;
     let package = packages.iter().find(|package| package["name"] == name);
     let manifest =
         package.and_then(|package| package["manifest_path"].as_str()).context("no manifest path")?;
@@ -71,10 +73,9 @@ fn console_libraries(root: &Path) -> Result<Vec<(String, String, String)>> {
 }
 
 /// Returns a crate and its run-time dependencies, except for workspace members.
-fn linked(root: &Path, name: &str) -> Result<Vec<Value>> {
-    let target = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
+fn linked(root: &Path, name: &str, arch: Arch) -> Result<Vec<Value>> {
     let output = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-        .args(["metadata", "--locked", "--format-version", "1", "--filter-platform", &target])
+        .args(["metadata", "--locked", "--format-version", "1", "--filter-platform", &arch.target()])
         .current_dir(root)
         .output()
         .context("cannot run cargo")?;

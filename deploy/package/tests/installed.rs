@@ -2,7 +2,8 @@
 //! a data directory of the first release.
 //!
 //! `KASTLE_PACKAGES` is the output directory of `cargo run -p kastle-package`, which may still be running. The
-//! tests need root: they install the Debian package, and run the image with Podman and with `chroot`.
+//! tests need root: they install the Debian package, and run the image with Podman and with `chroot`. Tests named
+//! `cross_*` need packages that were built on x86-64 with `--arch x86_64 --arch aarch64`.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -13,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use needs::ports::free_ports;
 
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Time for a node to start, even on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// A data directory of the first release, whose topic `prices` has the values 1 to 3.
@@ -34,14 +36,21 @@ fn package_in(subdirectory: &str, suffix: &str) -> PathBuf {
     let dir = Path::new(&dir).join(subdirectory);
     let files =
         fs::read_dir(&dir).expect("the packages' directory exists").flatten().map(|entry| entry.path());
-    let found = files.into_iter().find(|path| path.to_string_lossy().ends_with(suffix));
+    let matches = |name: &str| name.contains(VERSION) && name.ends_with(suffix);
+    let found =
+        files.into_iter().find(|path| matches(&path.file_name().unwrap_or_default().to_string_lossy()));
     found.unwrap_or_else(|| panic!("no package *{suffix} in {}", dir.display()))
 }
 
 fn succeed(command: &mut Command) -> Output {
     let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    let text = String::from_utf8_lossy;
+    assert!(output.status.success(), "{command:?}: {}{}", text(&output.stdout), text(&output.stderr));
     output
+}
+
+fn stdout(command: &mut Command) -> String {
+    String::from_utf8_lossy(&succeed(command).stdout).into_owned()
 }
 
 /// A way to run the installed binary.
@@ -138,15 +147,25 @@ fn configuration(data: &Path) -> (String, u16) {
 #[test]
 #[ignore = "needs built packages (cargo run -p kastle-package); run with --include-ignored"]
 fn the_archive_is_unpacked_and_runs() {
-    let package = package(".tar.gz");
+    let dir = unpack_archive(&package(".tar.gz"));
+    check_binary(&|| Command::new(dir.path().join("kastle")));
+}
+
+fn unpack_archive(archive: &Path) -> tempfile::TempDir {
     let dir = tempfile::tempdir().expect("a directory");
     succeed(
-        Command::new("tar").arg("xzf").arg(package).args(["--strip-components", "1", "-C"]).arg(dir.path()),
+        Command::new("tar").arg("xzf").arg(archive).args(["--strip-components", "1", "-C"]).arg(dir.path()),
     );
+    dir
+}
+
+/// Formats a node in a temporary directory, and checks its records across a restart and an upgrade.
+fn check_binary(binary: &dyn Fn() -> Command) {
+    let dir = tempfile::tempdir().expect("a directory");
     let (text, port) = configuration(&dir.path().join("data"));
     fs::write(dir.path().join("server.properties"), text).expect("writable");
     let kastle = |arguments: &[&str]| {
-        let mut command = Command::new(dir.path().join("kastle"));
+        let mut command = binary();
         command.args(arguments).current_dir(dir.path());
         command
     };
@@ -157,6 +176,18 @@ fn the_archive_is_unpacked_and_runs() {
     let installed = Installed { kastle: &kastle, start, port };
     installed.check_produce_and_consume();
     installed.check_upgrade(&dir.path().join("data"));
+}
+
+#[test]
+#[ignore = "needs binutils and built packages (cargo run -p kastle-package); run with --include-ignored"]
+fn the_binary_is_stripped_and_links_to_its_symbols() {
+    let (dir, symbols) = (unpack_archive(&package(".tar.gz")), package(".debug"));
+    let binary = dir.path().join("kastle");
+    let names = |file: &Path| stdout(Command::new("nm").args(["--no-sort", "--demangle"]).arg(file));
+    assert!(names(&binary).is_empty(), "the binary has symbols");
+    assert!(names(&symbols).contains("kastle_server::"), "the profile strips the symbols");
+    let link = stdout(Command::new("readelf").arg("--string-dump=.gnu_debuglink").arg(binary));
+    assert!(link.contains(&*symbols.file_name().expect("a file").to_string_lossy()), "{link}");
 }
 
 /// Either would make the build irreproducible.
@@ -289,6 +320,13 @@ fn unpack_image(archive: &Path) -> (tempfile::TempDir, PathBuf) {
 struct Podman(tempfile::TempDir);
 
 impl Podman {
+    fn new() -> anyhow::Result<Self> {
+        for program in ["podman", "runc"] {
+            needs::program(Path::new(program), &["--version"], "apt-get install podman runc")?;
+        }
+        Ok(Self(tempfile::tempdir()?))
+    }
+
     fn command(&self, words: &str) -> Command {
         let mut command = Command::new("podman");
         command.arg("--root").arg(self.0.path().join("root")).arg("--runroot").arg(self.0.path().join("run"));
@@ -313,15 +351,21 @@ impl Drop for Podman {
 #[test]
 #[ignore = "needs built packages, root and Podman (see tests/README.md); run with --include-ignored"]
 fn the_image_runs_without_any_setting_and_keeps_its_records_in_a_volume() -> anyhow::Result<()> {
+    check_image(&package(".image.tar"), "kastle", "healthcheck run node")
+}
+
+#[test]
+#[ignore = "needs built packages, root and Podman (see tests/README.md); run with --include-ignored"]
+fn the_multi_architecture_image_is_loaded_and_runs() -> anyhow::Result<()> {
+    check_image(&package(".oci.tar"), &format!("kastle:{VERSION}"), "exec node kastle container health")
+}
+
+fn check_image(package: &Path, image: &str, health_check: &str) -> anyhow::Result<()> {
     // Podman's default limits exceed the hard limits of many machines.
     const RUN: &str = "run --pull=never --network=none --ulimit=nofile=4096 --ulimit=nproc=1024";
-    let package = package(".image.tar");
-    for program in ["podman", "runc"] {
-        needs::program(Path::new(program), &["--version"], "apt-get install podman runc")?;
-    }
-    let podman = Podman(tempfile::tempdir()?);
+    let podman = Podman::new()?;
     let loaded = podman.command("load --input").arg(package).output()?;
-    let tried = podman.command(&format!("{RUN} --rm kastle --version")).output()?;
+    let tried = podman.command(&format!("{RUN} --rm {image} --version")).output()?;
     let errors = String::from_utf8_lossy(&[loaded.stderr, tried.stderr].concat()).into_owned();
     let instructions = "Podman must be allowed to run containers: run as root (in a container: --privileged)";
     assert!(tried.status.success(), "cannot run the image: {errors}\n{instructions}");
@@ -330,13 +374,90 @@ fn the_image_runs_without_any_setting_and_keeps_its_records_in_a_volume() -> any
     let installed = Installed { kastle: &kastle, start: Vec::new(), port: 9092 };
     for (line, all) in [("one", "one\n"), ("two", "one\ntwo\n")] {
         succeed(
-            &mut podman.command(&format!("{RUN} --detach --name=node --volume=data:/var/lib/kastle kastle")),
+            &mut podman.command(&format!("{RUN} --detach --name=node --volume=data:/var/lib/kastle {image}")),
         );
         installed.await_serving();
-        succeed(&mut podman.command("healthcheck run node"));
+        succeed(&mut podman.command(health_check));
         installed.produce(line);
         installed.check_records("orders", all);
         succeed(&mut podman.command("rm --force --time=0 node"));
     }
     Ok(())
+}
+
+#[test]
+#[ignore = "needs Python, pip's package index and built packages; run with --include-ignored"]
+fn the_wheel_passes_its_tests_and_the_manuals_examples_in_a_new_environment() -> anyhow::Result<()> {
+    needs::program(Path::new("python3"), &["-c", "import ensurepip"], "apt-get install python3-venv")?;
+    let (wheel, dir) = (package(".whl"), tempfile::tempdir()?);
+    let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let (tests, venv) = (checkout.join("deploy/python/tests"), dir.path().join("venv"));
+    let page = fs::read_to_string(checkout.join("docs/python.md"))?;
+    let examples: String = page.split("```").filter_map(|block| block.strip_prefix("python\n")).collect();
+    assert!(examples.contains("def test_"), "the page has no example");
+    fs::write(dir.path().join("test_manual.py"), examples)?;
+    fs::copy(tests.join("test_kastle.py"), dir.path().join("test_kastle.py"))?;
+    succeed(Command::new("python3").args(["-m", "venv"]).arg(&venv));
+    let tool = |name: &str| {
+        let mut command = Command::new(venv.join("bin").join(name));
+        command.current_dir(dir.path());
+        command
+    };
+    succeed(
+        tool("pip").args(["install", "--no-compile", "-r"]).arg(tests.join("requirements.txt")).arg(&wheel),
+    );
+    // Unlike pip, this verifies the hashes in RECORD.
+    succeed(tool("wheel").arg("unpack").arg(&wheel));
+    succeed(tool("pytest").args(["--strict-markers", "test_manual.py", "test_kastle.py"]));
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs qemu-user, root, Podman and the aarch64 packages; run with --include-ignored"]
+fn cross_built_packages_have_one_binary_that_keeps_records_across_a_restart() -> anyhow::Result<()> {
+    let package = |suffix| package_in("aarch64", suffix);
+    let dir = unpack_archive(&package(".tar.gz"));
+    let path = |name: &str| dir.path().join(name);
+    succeed(Command::new("dpkg-deb").arg("--extract").arg(package(".deb")).arg(path("deb")));
+    assert_eq!(
+        stdout(Command::new("dpkg-deb").arg("--field").arg(package(".deb")).arg("Architecture")),
+        "arm64\n"
+    );
+    zip::ZipArchive::new(File::open(package("_aarch64.whl"))?)?.extract(path("wheel"))?;
+    let (_image, root) = unpack_image(&package("-arm64.image.tar"));
+    copy_arm64_binary(&package_in("", ".oci.tar"), "kastle", &path("from-index"))?;
+    let binary = fs::read(path("kastle"))?;
+    let from_wheel = path(&format!("wheel/kastle-{VERSION}.data/scripts/kastle"));
+    for other in [path("deb/usr/bin/kastle"), from_wheel, root.join("usr/bin/kastle"), path("from-index")] {
+        assert!(fs::read(&other)? == binary, "{} differs from the archive's binary", other.display());
+    }
+    check_binary(&|| emulated(&path("kastle")));
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs qemu-user, root, Podman and the aarch64 packages; run with --include-ignored"]
+fn cross_built_operator_runs() -> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    let binary = dir.path().join("kastle-operator");
+    copy_arm64_binary(&package_in("operator", ".oci.tar"), "kastle-operator", &binary)?;
+    assert!(stdout(emulated(&binary).arg("--help")).contains("--namespaces"));
+    Ok(())
+}
+
+/// Lets Podman select the arm64 image of a multi-architecture archive, and copies its binary.
+fn copy_arm64_binary(archive: &Path, program: &str, to: &Path) -> anyhow::Result<()> {
+    let podman = Podman::new()?;
+    let id =
+        stdout(podman.command("pull --quiet --arch=arm64").arg(format!("oci-archive:{}", archive.display())));
+    let root = stdout(podman.command("image mount").arg(id.trim()));
+    fs::copy(Path::new(root.trim()).join("usr/bin").join(program), to)?;
+    Ok(())
+}
+
+fn emulated(binary: &Path) -> Command {
+    needs::program(Path::new("qemu-aarch64"), &["--version"], "apt-get install qemu-user").expect("qemu");
+    let mut command = Command::new("qemu-aarch64");
+    command.arg(binary);
+    command
 }
