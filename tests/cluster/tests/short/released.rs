@@ -1,14 +1,14 @@
 //! Tests that the data written by each earlier release can be read in full. Each archive was taken after
 //! `kill -9`.
 //!
-//! `released.tar.gz` is format 1, from c6c5c6b: 50 records in the two partitions of `orders`, three in
+//! `released.tar.gz` is format 1, from 0.1: 50 records in the two partitions of `orders`, three in
 //! `prices`, which is compacted and uses zstd, and the offsets of the group `billing`.
 //!
-//! `released-2.tar.gz` is format 2, from bb91da3: a dynamic voter; a user with ACLs and a quota; `clicks`, with 400 records
+//! `released-2.tar.gz` is format 2, from 0.2: a dynamic voter; a user with ACLs and a quota; `clicks`, with 400 records
 //! from two leader epochs in remote storage and ten local ones; and `jobs`, of whose eight records the share group
 //! `workers` has acknowledged five.
 //!
-//! `released-3.tar.gz` is format 3, from 25205794: a recovered quorum; recorded causes; a CLI profile; and `clicks` as
+//! `released-3.tar.gz` is format 3, from 0.3: a recovered quorum; recorded causes; a CLI profile; and `clicks` as
 //! above, in a location with a marker, with half of its remote records from before the recovery.
 
 use std::fs;
