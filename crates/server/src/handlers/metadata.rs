@@ -38,18 +38,18 @@ pub async fn handle(
     request: MetadataRequest,
 ) -> MetadataResponse {
     let mut versioned = context.published.get();
-    let mut denied = BTreeSet::new();
+    let (mut denied, mut colliding) = (BTreeSet::new(), BTreeSet::new());
     if request.allow_auto_topic_creation && context.config.topics.auto_create {
         let mut missing = missing_names(&versioned.image, &request);
         missing.retain(|name| ctx.authorize_silently(Operation::Describe, Resource::topic(name)));
         (missing, denied) = missing.into_iter().partition(|name| ctx.authorize_create_topic(name));
         if !missing.is_empty() {
-            versioned = create(&context, &ctx, missing).await;
+            versioned = create(&context, &ctx, missing, &mut colliding).await;
         }
     }
     build_response(
         &context,
-        &MetadataView { versioned: &versioned, image: &versioned.image, ctx: &ctx, denied },
+        &MetadataView { versioned: &versioned, image: &versioned.image, ctx: &ctx, denied, colliding },
         &request,
     )
 }
@@ -93,6 +93,8 @@ struct MetadataView<'a> {
     /// Missing topics that the principal may not create. They get an authorization error, because clients
     /// would retry UNKNOWN_TOPIC_OR_PARTITION until they time out.
     denied: BTreeSet<StrBytes>,
+    /// Missing topics whose names collide with those of others, so that a retry cannot create them either.
+    colliding: BTreeSet<StrBytes>,
 }
 
 impl MetadataView<'_> {
@@ -121,6 +123,7 @@ impl MetadataView<'_> {
         let found = match &requested.name {
             Some(name) => match TopicName::new(name) {
                 Ok(_) if self.denied.contains(&name.0) => Err(ErrorCode::TopicAuthorizationFailed),
+                Ok(_) if self.colliding.contains(&name.0) => Err(ErrorCode::InvalidTopicException),
                 Ok(name) => self
                     .authorize_describe(name.as_str())
                     .and_then(|()| self.image.topic(name.as_str()).ok_or(ErrorCode::UnknownTopicOrPartition)),
@@ -213,11 +216,13 @@ fn missing_names(image: &Image, request: &MetadataRequest) -> BTreeSet<StrBytes>
         .collect()
 }
 
-/// Creates topics, and waits until they appear in the metadata, their creation fails, or the wait times out.
+/// Creates topics, and waits until they appear in the metadata, their creation fails, or the wait times out. Adds
+/// the names that the controller rejects to `colliding`.
 async fn create(
     context: &NodeContext,
     ctx: &RequestContext,
     names: BTreeSet<StrBytes>,
+    colliding: &mut BTreeSet<StrBytes>,
 ) -> Arc<VersionedImage> {
     let topic = |name: &StrBytes| match InternalTopic::from_name(name) {
         Some(internal) => internal.creatable(&context.config),
@@ -237,6 +242,12 @@ async fn create(
     let created = context.controllers.forward(&ctx, request.into(), deadline).await;
     let expected: Vec<StrBytes> = match created {
         Ok(ResponseKind::CreateTopics(response)) => {
+            let invalid = ErrorCode::InvalidTopicException.code();
+            for topic in response.topics.iter().filter(|topic| topic.error_code == invalid) {
+                let error = topic.error_message.as_deref().unwrap_or_default();
+                tracing::info!(node = %context.node, error, "cannot create a topic automatically");
+                colliding.insert(topic.name.0.clone());
+            }
             let exists = [ErrorCode::None.code(), ErrorCode::TopicAlreadyExists.code()];
             let existing = response.topics.into_iter().filter(|topic| exists.contains(&topic.error_code));
             existing.map(|topic| topic.name.0).collect()

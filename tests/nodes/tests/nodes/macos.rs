@@ -4,12 +4,13 @@ use std::path::Path;
 
 use model::ErrorCode;
 use wire::messages::create_topics_request::CreatableTopic;
-use wire::messages::{CreateTopicsRequest, ResponseKind, topic};
+use wire::messages::metadata_request::MetadataRequestTopic;
+use wire::messages::{CreateTopicsRequest, MetadataRequest, ResponseKind, topic};
 
 use crate::support::records::{batch, create, fetch, leader, produce};
 use crate::support::{Cluster, run};
 
-/// Creates `Orders`, restarts the node, and returns the results of creating similar topics in one request.
+/// Creates `Orders`, restarts the node, and returns the results of creating similar topics, the last one automatically.
 fn create_similar_topics(ignores_case: bool) -> Vec<ErrorCode> {
     let mut codes = Vec::new();
     run(async {
@@ -39,6 +40,13 @@ fn create_similar_topics(ignores_case: bool) -> Vec<ErrorCode> {
             panic!("unexpected response type")
         };
         codes.extend(response.topics.iter().map(|result| ErrorCode::from_code(result.error_code)));
+        let topics = vec![MetadataRequestTopic::default().with_name(Some(topic("ORDERS")))];
+        let request =
+            MetadataRequest::default().with_topics(Some(topics)).with_allow_auto_topic_creation(true);
+        let ResponseKind::Metadata(response) = client.send(12, request).await else {
+            panic!("unexpected response type")
+        };
+        codes.push(ErrorCode::from_code(response.topics[0].error_code));
         assert_eq!(fetch(&client, id, 0, 0).await, "@0 a hw=1");
         cluster.stop_all().await;
     });
@@ -50,6 +58,6 @@ fn names_that_differ_in_case_are_rejected_only_if_the_file_system_ignores_it() {
     for (ignores_case, expected) in [(true, ErrorCode::InvalidTopicException), (false, ErrorCode::None)] {
         let codes = create_similar_topics(ignores_case);
         assert_eq!(codes[..2], [ErrorCode::TopicAlreadyExists, ErrorCode::None]);
-        assert_eq!(codes[2..], [expected; 4]);
+        assert_eq!(codes[2..], [expected; 5]);
     }
 }
