@@ -4,7 +4,7 @@
 //! as delivered are recorded, and afterwards the topic is read back. An acknowledged record that is not read
 //! is lost, a value that is read twice is a duplicate, and an offset with two different values is a conflict.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -53,7 +53,7 @@ pub struct ChaosOutcome {
     pub failed: u64,
     /// Records read back.
     pub read: u64,
-    /// Acknowledged records whose offset was not read back.
+    /// Acknowledged records that were not read back.
     pub lost: u64,
     /// Values read at more than one offset.
     pub duplicates: u64,
@@ -69,8 +69,19 @@ struct Deliveries {
 #[derive(Default)]
 struct Delivered {
     by_position: BTreeMap<(i32, i64), u64>,
+    /// Values whose request failed, and which librdkafka reported as delivered because the next request succeeded.
+    without_offset: Vec<u64>,
     failed: u64,
     conflicts: u64,
+}
+
+impl Delivered {
+    /// Counts the acknowledged records that are not in `read`.
+    fn count_missing(&self, read: &BTreeMap<(i32, i64), u64>) -> u64 {
+        let values: BTreeSet<_> = read.values().collect();
+        let by_position = self.by_position.keys().filter(|position| !read.contains_key(position)).count();
+        (by_position + self.without_offset.iter().filter(|value| !values.contains(value)).count()) as u64
+    }
 }
 
 impl ClientContext for Deliveries {}
@@ -81,6 +92,7 @@ impl ProducerContext for Deliveries {
     fn delivery(&self, result: &DeliveryResult<'_>, number: usize) {
         let mut delivered = self.inner.lock().expect("the lock is not poisoned");
         match result {
+            Ok(message) if message.offset() < 0 => delivered.without_offset.push(number as u64),
             Ok(message) => {
                 let position = (message.partition(), message.offset());
                 if delivered.by_position.insert(position, number as u64).is_some() {
@@ -202,10 +214,10 @@ fn compare(sent: u64, delivered: &Delivered, read: &BTreeMap<(i32, i64), u64>) -
         |(position, number): &(&(i32, i64), &u64)| read.get(*position).is_some_and(|other| other != *number);
     ChaosOutcome {
         sent,
-        acknowledged: delivered.by_position.len() as u64,
+        acknowledged: (delivered.by_position.len() + delivered.without_offset.len()) as u64,
         failed: delivered.failed,
         read: read.len() as u64,
-        lost: delivered.by_position.keys().filter(|position| !read.contains_key(*position)).count() as u64,
+        lost: delivered.count_missing(read),
         duplicates: occurrences.values().filter(|&&count| count > 1).count() as u64,
         conflicts: delivered.conflicts + delivered.by_position.iter().filter(conflict).count() as u64,
     }
