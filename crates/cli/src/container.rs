@@ -6,6 +6,7 @@
 //! Invariants: a security variable takes effect or stops the start, and no message contains the value of a
 //! variable that may be a secret.
 
+mod advertised_file;
 mod apache;
 mod bitnami;
 mod defaults;
@@ -17,6 +18,7 @@ mod storage;
 mod variables;
 
 use std::path::Path;
+use std::time::Duration;
 
 use clap::Subcommand;
 use config::{ClientAuth, NodeConfig, Properties};
@@ -44,7 +46,8 @@ pub enum Command {
 }
 
 pub fn run(command: &Command) -> CommandResult {
-    let variables = Variables::new(std::env::vars_os())?;
+    let timeout = if matches!(command, Command::Start) { advertised_file::TIMEOUT } else { Duration::ZERO };
+    let variables = Variables::new(std::env::vars_os().chain(advertised_file::read(timeout)?))?;
     let (mut config, bootstrap) = configure(Path::new("/"), variables)?;
     match command {
         Command::Health => health::run(&config),

@@ -1,111 +1,147 @@
-//! `kastle dev`: runs a single node without any configuration.
+//! `kastle dev`: runs a cluster for development and tests in one process, without any configuration.
 //!
-//! The data directory is formatted automatically. By default it is temporary and is removed when the node
-//! stops.
+//! The data directory is formatted automatically. By default it is temporary and is removed when the cluster stops.
 
-use std::net::TcpListener;
-use std::path::PathBuf;
+mod data_dir;
+mod ports;
+mod settings;
+mod topics;
+
+use std::fmt::Display;
+use std::os::unix::process::parent_id;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
 
 use clap::Args;
-use config::{NodeConfig, Properties};
-use disk::RealDisk;
-use log::dirs::identity::MetaProperties;
-
-use tools::config_file;
+use futures_util::future::{join_all, select_all, try_join_all};
+use serde_json::{Value, json};
+use server::Node;
+use tokio_util::sync::CancellationToken;
 use tools::failure::{CommandResult, Failure};
-use tools::storage::{self, FormatPlan};
 
-use crate::run;
+use self::data_dir::DataDir;
+use self::ports::{BoundPorts, NodeAddresses};
+use self::topics::TopicSpec;
+use crate::run::{self, Process, RunningNode, node_error};
+
+/// The action that error messages name.
+const ACTION: &str = "run a development node";
+/// Every node is a voter, and no quorum needs more.
+const NODES_MAX: i64 = 9;
+/// The limit for followers to catch up before a stop. They usually need milliseconds.
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(10);
+const PARENT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Args)]
 pub struct Arguments {
-    /// Client port, or 0 for any free port.
+    /// Client port, or 0 for any free port. Further nodes use the following ports.
     #[arg(long, default_value_t = 9092)]
     port: u16,
     /// Data directory to use and keep. Defaults to a temporary one that is deleted on exit.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
+    /// Number of nodes, from 1 to 9.
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=NODES_MAX))]
+    nodes: u16,
+    /// Set a broker config on every node. Can be repeated.
+    #[arg(long = "set", value_name = "KEY=VALUE")]
+    settings: Vec<String>,
+    /// Create a topic unless it exists, and wait for its leaders. Can be repeated.
+    #[arg(long = "topic", value_name = "NAME[:PARTITIONS]")]
+    topics: Vec<TopicSpec>,
+    /// Print the addresses as one line of JSON once the cluster is ready.
+    #[arg(long)]
+    json: bool,
+    /// Stop when the parent process exits or is killed.
+    #[arg(long)]
+    exit_with_parent: bool,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
-    let (dir, temporary) = match &arguments.data {
-        Some(dir) => (dir.clone(), None),
-        None => {
-            let created = tempfile::Builder::new().prefix("kastle-dev-").tempdir();
-            let created = created.map_err(|error| {
-                dev_error(format!("cannot create a temporary directory: {error}; use --data DIR"))
-            })?;
-            (created.path().to_owned(), Some(created))
-        }
-    };
-    let config = configure(arguments.port, &dir)?;
-    let existing = MetaProperties::read(&RealDisk, &dir).map_err(dev_error)?;
-    let cluster = match existing {
-        Some(found) => found.cluster,
-        None => storage::random_id()?.into(),
-    };
-    storage::format_dirs(&RealDisk, &FormatPlan::latest(&config, cluster))?;
-    let outcome = run::run(config, |node| {
-        let port = node
-            .addresses()
-            .iter()
-            .find(|(name, _)| name == "PLAINTEXT")
-            .map_or(0, |(_, address)| address.port());
-        format!("kastle serves at localhost:{port}")
-    });
-    drop(temporary);
-    outcome
-}
-
-fn configure(port: u16, dir: &std::path::Path) -> CommandResult<NodeConfig> {
-    let port = if port == 0 { free_port()? } else { port };
-    let controller = free_port()?;
-    let mut properties = Properties::default();
-    let settings = [
-        ("process.roles", "broker,controller".to_owned()),
-        ("node.id", "1".to_owned()),
-        ("controller.quorum.voters", format!("1@127.0.0.1:{controller}")),
-        ("controller.listener.names", "CONTROLLER".to_owned()),
-        ("listeners", format!("PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}")),
-        ("advertised.listeners", format!("PLAINTEXT://127.0.0.1:{port}")),
-        ("log.dirs", dir.display().to_string()),
-        // A single node can only have one replica, and groups should rebalance without the initial delay.
-        ("offsets.topic.replication.factor", "1".to_owned()),
-        ("transaction.state.log.replication.factor", "1".to_owned()),
-        ("transaction.state.log.min.isr", "1".to_owned()),
-        ("share.coordinator.state.topic.replication.factor", "1".to_owned()),
-        ("share.coordinator.state.topic.min.isr", "1".to_owned()),
-        ("group.initial.rebalance.delay.ms", "0".to_owned()),
-    ];
-    for (key, value) in settings {
-        properties.set(key, &value);
+pub fn run(arguments: Arguments) -> CommandResult {
+    let parent = parent_id();
+    // Signals are handled from here on, so none leaves a temporary directory behind.
+    let process = Process::new()?;
+    let launcher = process.launcher();
+    if arguments.exit_with_parent {
+        process.workers().spawn(stop_with_parent(parent, launcher.stop.clone()));
     }
-    config_file::from_properties(&properties, "run a development node")
+    let dir = DataDir::new(arguments.data.as_deref(), arguments.nodes)?;
+    let (ports, addresses) = process.workers().block_on(BoundPorts::bind(arguments.port, arguments.nodes))?;
+    let configs = settings::configure(&arguments.settings, &addresses, &dir, arguments.port == 0)?;
+    let _lock = dir.lock_and_format(&configs)?;
+    run::log_warnings(&configs[0]);
+    let (ports, path) = (Arc::new(ports), dir.path().to_owned());
+    process.run(Box::pin(async move {
+        let starts = configs.into_iter().map(|config| launcher.start(config, ports.clone()));
+        let running = try_join_all(starts).await?;
+        let ready_line = if arguments.json {
+            describe(&running, &addresses, &path).to_string()
+        } else {
+            let servers: Vec<_> =
+                addresses.iter().map(|it| format!("localhost:{}", it.client.port())).collect();
+            format!("kastle serves at {}", servers.join(","))
+        };
+        let nodes: Vec<&Node> = running.iter().map(|it| it.node.as_ref()).collect();
+        let outcome = launcher.serve_until_stopped(serve(&nodes, &arguments.topics, &ready_line)).await;
+        stop(&nodes).await;
+        running.iter().try_for_each(RunningNode::check_faults).and(outcome)
+    }))
 }
 
-/// Returns a port that was free a moment ago.
-fn free_port() -> CommandResult<u16> {
-    let port = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
-    port.map(|address| address.port()).map_err(|error| dev_error(format!("cannot find a free port: {error}")))
-}
-
-fn dev_error(cause: impl std::fmt::Display) -> Failure {
-    Failure::rejected(format!("cannot run a development node: {cause}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use std::path::Path;
-
-    use super::configure;
-
-    #[test]
-    fn default_configuration_is_valid() {
-        let config = configure(0, Path::new("/data")).expect("a valid configuration");
-        assert!(config.warnings.is_empty(), "{:?}", config.warnings);
-        assert_eq!(config.log_dirs, [Path::new("/data")]);
-        assert!(config.listeners.iter().all(|listener| listener.port != 0));
-        // Advertise the bound address, because `localhost` may resolve to IPv6 first.
-        assert_eq!(config.advertised[0].host, "127.0.0.1");
+/// An orphan gets a new parent. Linux's `PR_SET_PDEATHSIG` would also fire when only the spawning thread ends.
+async fn stop_with_parent(parent: u32, stop: CancellationToken) {
+    while parent_id() == parent {
+        tokio::time::sleep(PARENT_POLL_INTERVAL).await;
     }
+    tracing::info!("stopping because the parent process has exited");
+    stop.cancel();
+}
+
+/// Announces readiness, and returns only after a failure.
+async fn serve(nodes: &[&Node], topics: &[TopicSpec], ready_line: &str) -> CommandResult {
+    let prepare = async {
+        try_join_all(nodes.iter().map(|node| node.ready())).await.map_err(node_error)?;
+        topics::create(nodes, topics).await?;
+        run::announce(ready_line);
+        std::future::pending().await
+    };
+    let failures: Vec<_> = nodes.iter().map(|node| Box::pin(node.failed())).collect();
+    tokio::select! {
+        outcome = prepare => outcome,
+        (failure, ..) = select_all(failures) => Err(node_error(failure)),
+    }
+}
+
+async fn stop(nodes: &[&Node]) {
+    if let [node] = nodes {
+        return node.stop().await;
+    }
+    // The next start may elect a follower, which must also have the records that were produced with `acks=1`.
+    let replicated = join_all(nodes.iter().map(|node| node.await_replication()));
+    if tokio::time::timeout(REPLICATION_TIMEOUT, replicated).await.is_err() {
+        tracing::warn!(
+            "stopping before all records are replicated; those produced without acks=all may be lost"
+        );
+    }
+    join_all(nodes.iter().map(|node| node.stop_with_cluster())).await;
+}
+
+fn describe(running: &[RunningNode], addresses: &[NodeAddresses], dir: &Path) -> Value {
+    let servers: Vec<String> = addresses.iter().map(|it| it.client.to_string()).collect();
+    let nodes = addresses.iter().map(|it| json!({"id": it.id, "address": it.client.to_string()}));
+    json!({
+        "bootstrap_servers": servers.join(","),
+        "nodes": nodes.collect::<Vec<_>>(),
+        "console_url": running[0].console_url,
+        "data_dir": dir.to_string_lossy(),
+    })
+}
+
+fn dev_error(cause: impl Display) -> Failure {
+    Failure::rejected(format!("cannot {ACTION}: {cause}"))
+}
+
+fn usage_error(cause: impl Display) -> Failure {
+    Failure::usage(format!("cannot {ACTION}: {cause}"))
 }

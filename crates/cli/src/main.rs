@@ -49,7 +49,7 @@ enum Command {
     Storage(storage::Command),
     /// Start a node from a server.properties file.
     Start(start::Arguments),
-    /// Start a single node for development, without any configuration.
+    /// Start a node or a cluster for development and tests, without any configuration.
     Dev(dev::Arguments),
     /// Migrate a stopped Kafka cluster to Kastle in place.
     Migrate(migrate::Arguments),
@@ -163,7 +163,7 @@ fn main() -> ExitCode {
     let outcome = match arguments.command {
         Command::Storage(command) => storage::run(command),
         Command::Start(arguments) => start::run(&arguments),
-        Command::Dev(arguments) => dev::run(&arguments),
+        Command::Dev(arguments) => dev::run(arguments),
         Command::Migrate(arguments) => migrate::run(&arguments),
         Command::Topics(command) => topics::run(command),
         Command::Transactions(command) => transactions::run(command),

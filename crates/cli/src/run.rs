@@ -9,19 +9,21 @@ use std::sync::Arc;
 
 use config::NodeConfig;
 use disk::RealDisk;
+use futures_util::future::BoxFuture;
 use locks::watch;
 use net::stalls::{heartbeat, monitored};
-use net::{NetworkThreads, SystemClock, TcpNetwork};
+use net::{Network, NetworkThreads, SystemClock, TcpNetwork};
 use observability::{Endpoints, Exporter};
 use quorum::Blocking;
 use sd_notify::NotifyState;
 use server::{Node, NodeOptions};
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::live_start::KafkaLeaderWatch;
 use crate::log_format;
+use crate::log_repeats::DedupWriter;
 use crate::os::{boot_id, disable_huge_pages};
 use crate::supervisor::Supervisor;
 use tools::failure::{CommandResult, Failure};
@@ -29,30 +31,173 @@ use tools::log_output::LogOutput;
 
 /// Runs the node that `config` describes. `ready_line` builds the line that is printed once it is ready.
 pub fn run(config: NodeConfig, ready_line: fn(&Node) -> String) -> CommandResult {
-    disable_huge_pages();
-    disk::descriptors::raise_limit();
-    server::set_release(env!("KASTLE_VERSION"));
-    let log = log_format::init()?;
+    let process = Process::new()?;
+    let launcher = process.launcher();
+    log_warnings(&config);
+    process.run(Box::pin(async move {
+        let kafka_leader = KafkaLeaderWatch::start(&config).await?;
+        let running = launcher.start(config, Arc::new(TcpNetwork)).await?;
+        let serving = async {
+            tokio::select! {
+                outcome = serve(&running.node, ready_line) => outcome,
+                failure = kafka_leader.failure() => Err(failure),
+            }
+        };
+        let outcome = launcher.serve_until_stopped(serving).await;
+        running.node.stop().await;
+        running.check_faults().and(outcome)
+    }))
+}
+
+/// The runtimes, the log and the signal handlers, which all nodes of this process share.
+pub struct Process {
+    supervisor: Supervisor,
+    main: Runtime,
+    workers: Runtime,
+    http: Runtime,
+    log: DedupWriter,
+}
+
+impl Process {
+    /// Sets up the process. Call it once.
+    pub fn new() -> CommandResult<Self> {
+        disable_huge_pages();
+        disk::descriptors::raise_limit();
+        server::set_release(env!("KASTLE_VERSION"));
+        let log = log_format::init()?;
+        let build = |builder: &mut Builder| builder.enable_all().build().map_err(runtime_error);
+        let main = build(&mut Builder::new_current_thread())?;
+        let workers = build(Builder::new_multi_thread().thread_name("worker"))?;
+        let http = build(Builder::new_multi_thread().worker_threads(1).thread_name("http"))?;
+        workers.spawn(heartbeat());
+        workers.spawn(log.clone().report_repeats());
+        let supervisor = main
+            .block_on(async { Supervisor::new() })
+            .map_err(|error| node_error(format!("cannot install the signal handler: {error}")))?;
+        Ok(Self { supervisor, main, workers, http, log })
+    }
+
+    pub fn workers(&self) -> &Handle {
+        self.workers.handle()
+    }
+
+    pub fn launcher(&self) -> Launcher {
+        let (stop, stalled) = (self.supervisor.stop.clone(), self.supervisor.stalled.subscribe());
+        Launcher { stop, stalled, http: self.http.handle().clone() }
+    }
+
+    /// Runs the task that starts and stops the nodes, under the supervisor.
+    pub fn run(self, task: BoxFuture<'static, CommandResult>) -> CommandResult {
+        let Self { supervisor, main, workers, http, log } = self;
+        let outcome = main.block_on(supervisor.run(workers.spawn(monitored("the start or shutdown", task))));
+        http.shutdown_background();
+        workers.shutdown_background();
+        log.flush_repeats();
+        outcome.map_err(|failure| failure.log_to(&LogOutput::new(io::stderr())))
+    }
+}
+
+/// Starts nodes on the worker threads.
+pub struct Launcher {
+    /// Starts the graceful shutdown.
+    pub stop: CancellationToken,
+    stalled: watch::Receiver<Option<String>>,
+    http: Handle,
+}
+
+impl Launcher {
+    /// Starts a node with its HTTP listener and its exporter.
+    pub async fn start(&self, config: NodeConfig, network: Arc<dyn Network>) -> CommandResult<RunningNode> {
+        let monitoring = match config.http.clone() {
+            Some(address) => {
+                // A socket belongs to the runtime that creates it.
+                let bound =
+                    self.http.spawn(async move { observability::listen(&address, &TcpNetwork).await });
+                Some(bound.await.map_err(node_error)?.map_err(node_error)?)
+            }
+            None => None,
+        };
+        let exporter = match &config.telemetry {
+            Some(endpoint) => Some(Exporter::open(endpoint, Arc::new(TcpNetwork)).map_err(node_error)?),
+            None => None,
+        };
+        let mut seed = [0; 8];
+        getrandom::fill(&mut seed)
+            .map_err(|error| node_error(format!("cannot read the random source: {error}")))?;
+        let options = NodeOptions {
+            config,
+            disk: Arc::new(RealDisk),
+            network,
+            clock: Arc::new(SystemClock::new()),
+            seed: u64::from_le_bytes(seed),
+            boot: boot_id(),
+            blocking: Blocking::Threads,
+            authorizer: None,
+            store: None,
+            threads: NetworkThreads::start(cores()).map_err(runtime_error)?,
+        };
+        let node = Arc::new(Node::start(options).await.map_err(node_error)?);
+        let tls = monitoring.as_ref().and_then(|listener| listener.tls());
+        let pages = Arc::new(Endpoints::new(node.clone(), Arc::new(RealDisk), tls, self.stalled.clone()));
+        let (mut monitors, mut console_url) = (JoinSet::new(), None);
+        if let Some(listener) = monitoring {
+            let console = console::open(&node, &listener, env!("KASTLE_VERSION"));
+            if console.is_some() {
+                let scheme = if listener.tls().is_some() { "https" } else { "http" };
+                console_url = Some(format!("{scheme}://{}/", listener.address()));
+                monitors.spawn(node.faults().clone().watch("the sampler", node.clone().sample_statistics()));
+            }
+            let server = observability::serve(listener, pages.clone(), console, Handle::current());
+            monitors.spawn_on(node.faults().clone().watch("monitoring", server), &self.http);
+        }
+        if let Some(exporter) = exporter {
+            monitors.spawn(node.faults().clone().watch("the OTLP exporter", exporter.run(pages)));
+        }
+        Ok(RunningNode { node, console_url, _monitors: monitors })
+    }
+
+    /// Runs `serving` until it fails or a shutdown is requested. The caller then stops the nodes.
+    pub async fn serve_until_stopped(&self, serving: impl Future<Output = CommandResult>) -> CommandResult {
+        let outcome = self.stop.run_until_cancelled(Box::pin(serving)).await;
+        // Also after a failure, the supervisor abandons a shutdown that is stalled.
+        self.stop.cancel();
+        notify_systemd(NotifyState::Stopping);
+        outcome.unwrap_or(Ok(()))
+    }
+}
+
+/// A node with the tasks that monitor it.
+pub struct RunningNode {
+    pub node: Arc<Node>,
+    /// `None` if the console is disabled.
+    pub console_url: Option<String>,
+    _monitors: JoinSet<()>,
+}
+
+impl RunningNode {
+    /// Fails if a component has failed, which may also happen during the shutdown.
+    pub fn check_faults(&self) -> CommandResult {
+        self.node.faults().first().map_or(Ok(()), |fault| Err(node_error(fault)))
+    }
+}
+
+pub fn log_warnings(config: &NodeConfig) {
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
-    let build = |builder: &mut Builder| builder.enable_all().build().map_err(runtime_error);
-    let main = build(&mut Builder::new_current_thread())?;
-    let workers = build(Builder::new_multi_thread().thread_name("worker"))?;
-    let http = build(Builder::new_multi_thread().worker_threads(1).thread_name("http"))?;
-    workers.spawn(heartbeat());
-    workers.spawn(log.clone().report_repeats());
-    let outcome = main.block_on(async {
-        let supervisor = Supervisor::new()
-            .map_err(|error| node_error(format!("cannot install the signal handler: {error}")))?;
-        let (stop, stalled) = (supervisor.stop.clone(), supervisor.stalled.subscribe());
-        let node = Box::pin(run_node(config, ready_line, http.handle().clone(), stop, stalled));
-        supervisor.run(workers.spawn(monitored("the start or shutdown", node))).await
-    });
-    http.shutdown_background();
-    workers.shutdown_background();
-    log.flush_repeats();
-    outcome.map_err(|failure| failure.log_to(&LogOutput::new(io::stderr())))
+}
+
+/// Reports readiness on stdout and to systemd.
+pub fn announce(ready_line: &str) {
+    LogOutput::new(io::stdout()).write_line(format!("{ready_line}\n").as_bytes());
+    notify_systemd(NotifyState::Ready);
+}
+
+/// Announces readiness, and returns only if the node fails.
+async fn serve(node: &Node, ready_line: fn(&Node) -> String) -> CommandResult {
+    node.ready().await.map_err(node_error)?;
+    announce(&ready_line(node));
+    Err(node_error(node.failed().await))
 }
 
 fn runtime_error(error: io::Error) -> Failure {
@@ -64,77 +209,6 @@ fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, NonZeroUsize::get)
 }
 
-async fn run_node(
-    config: NodeConfig,
-    ready_line: fn(&Node) -> String,
-    http: Handle,
-    stop: CancellationToken,
-    stalled: watch::Receiver<Option<String>>,
-) -> CommandResult {
-    let kafka_leader = KafkaLeaderWatch::start(&config).await?;
-    let monitoring = match config.http.clone() {
-        Some(address) => {
-            // A socket belongs to the runtime that creates it.
-            let bound = http.spawn(async move { observability::listen(&address, &TcpNetwork).await });
-            Some(bound.await.map_err(node_error)?.map_err(node_error)?)
-        }
-        None => None,
-    };
-    let exporter = match &config.telemetry {
-        Some(endpoint) => Some(Exporter::open(endpoint, Arc::new(TcpNetwork)).map_err(node_error)?),
-        None => None,
-    };
-    let mut seed = [0; 8];
-    getrandom::fill(&mut seed)
-        .map_err(|error| node_error(format!("cannot read the random source: {error}")))?;
-    let options = NodeOptions {
-        config,
-        disk: Arc::new(RealDisk),
-        network: Arc::new(TcpNetwork),
-        clock: Arc::new(SystemClock::new()),
-        seed: u64::from_le_bytes(seed),
-        boot: boot_id(),
-        blocking: Blocking::Threads,
-        authorizer: None,
-        store: None,
-        threads: NetworkThreads::start(cores()).map_err(runtime_error)?,
-    };
-    let node = Arc::new(Node::start(options).await.map_err(node_error)?);
-    let tls = monitoring.as_ref().and_then(|listener| listener.tls());
-    let pages = Arc::new(Endpoints::new(node.clone(), Arc::new(RealDisk), tls, stalled));
-    let mut monitors = JoinSet::new();
-    if let Some(listener) = monitoring {
-        let console = console::open(&node, &listener, env!("KASTLE_VERSION"));
-        if console.is_some() {
-            monitors.spawn(node.faults().clone().watch("the sampler", node.clone().sample_statistics()));
-        }
-        let server = observability::serve(listener, pages.clone(), console, Handle::current());
-        monitors.spawn_on(node.faults().clone().watch("monitoring", server), &http);
-    }
-    if let Some(exporter) = exporter {
-        monitors.spawn(node.faults().clone().watch("the OTLP exporter", exporter.run(pages)));
-    }
-    let outcome = tokio::select! {
-        outcome = serve(&node, ready_line) => outcome,
-        failure = kafka_leader.failure() => Err(failure),
-        () = stop.cancelled() => Ok(()),
-    };
-    // Also after a failure, the supervisor abandons a shutdown that is stalled.
-    stop.cancel();
-    notify_systemd(NotifyState::Stopping);
-    node.stop().await;
-    // A component may have failed during the shutdown.
-    node.faults().first().map_or(outcome, |fault| Err(node_error(fault)))
-}
-
-/// Announces readiness, and returns only if the node fails.
-async fn serve(node: &Node, ready_line: fn(&Node) -> String) -> CommandResult {
-    node.ready().await.map_err(node_error)?;
-    LogOutput::new(io::stdout()).write_line(format!("{}\n", ready_line(node)).as_bytes());
-    notify_systemd(NotifyState::Ready);
-    Err(node_error(node.failed().await))
-}
-
 /// Notifies systemd, for a unit with `Type=notify`. Does nothing otherwise.
 fn notify_systemd(state: NotifyState<'_>) {
     if let Err(error) = sd_notify::notify(&[state]) {
@@ -142,6 +216,6 @@ fn notify_systemd(state: NotifyState<'_>) {
     }
 }
 
-fn node_error(cause: impl std::fmt::Display) -> Failure {
+pub fn node_error(cause: impl std::fmt::Display) -> Failure {
     Failure::rejected(format!("cannot run the node: {cause}"))
 }

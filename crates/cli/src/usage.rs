@@ -12,7 +12,7 @@ use tools::failure::{Failure, print_note};
 use crate::spellings;
 
 /// The commands whose arguments may contain passwords.
-const WITH_SECRETS: [&str; 5] = ["configs", "profile", "start", "storage", "users"];
+const WITH_SECRETS: [&str; 6] = ["configs", "dev", "profile", "start", "storage", "users"];
 
 /// Returns the parsed arguments, or prints help or an error and returns the exit status.
 pub fn parse<T: Parser>(arguments: Vec<OsString>) -> Result<T, ExitCode> {

@@ -246,3 +246,21 @@ fn the_pages_quorum_keeps_its_metadata_when_a_founder_loses_its_volume() {
     let listed = nodes[0].client("topics list", "");
     assert!(String::from_utf8_lossy(&listed.stdout).contains("orders"), "{listed:?}");
 }
+
+#[test]
+fn the_start_waits_for_a_complete_file_of_advertised_listeners() {
+    let mut container = Container::new();
+    container.set(
+        "KAFKA_LISTENERS=PLAINTEXT://127.0.0.1:{client},CONTROLLER://127.0.0.1:{controller}
+         KAFKA_CONTROLLER_QUORUM_VOTERS=1@127.0.0.1:{controller}
+         KASTLE_ADVERTISED_LISTENERS_FILE={dir}/advertised",
+    );
+    container.spawn();
+    container.shell("printf PLAINTEXT://localhost: > advertised");
+    let health = container.command("container health").output().expect("it runs");
+    assert!(String::from_utf8_lossy(&health.stderr).contains("line break"), "{health:?}");
+    container.shell(&format!("echo {} >> advertised", container.ports[0]));
+    container.await_serving();
+    let brokers = container.client("cluster describe", "");
+    assert!(String::from_utf8_lossy(&brokers.stdout).contains("localhost"), "{brokers:?}");
+}

@@ -23,6 +23,7 @@ mod handlers;
 mod inspect;
 pub mod loggers;
 mod node;
+mod provision;
 mod quotas;
 mod sampler;
 mod server;

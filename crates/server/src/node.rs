@@ -303,16 +303,26 @@ impl Node {
     /// also wait forever for the failed component. Exiting as if killed loses nothing, because the page cache
     /// survives, and the next start recovers the logs.
     pub async fn stop(&self) {
+        self.shut_down(true).await;
+    }
+
+    /// Like [`Node::stop`], while all other nodes stop too. Waits neither for a new quorum leader nor for pending
+    /// responses, which may depend on those nodes.
+    pub async fn stop_with_cluster(&self) {
+        self.shut_down(false).await;
+    }
+
+    async fn shut_down(&self, peers_remain: bool) {
         tokio::select! {
             biased;
             fault = self.faults.wait() => {
                 tracing::error!(node = %self.context.node, fault, "skipping the graceful shutdown because a component failed");
             }
-            () = self.stop_gracefully() => {}
+            () = self.stop_gracefully(peers_remain) => {}
         }
     }
 
-    async fn stop_gracefully(&self) {
+    async fn stop_gracefully(&self, peers_remain: bool) {
         self.controlled_shutdown.cancel();
         let lifecycle = self.lifecycle.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(lifecycle) = lifecycle
@@ -320,7 +330,7 @@ impl Node {
         {
             tracing::error!(node = %self.context.node, %error, "the broker's lifecycle task failed");
         }
-        if let Some(controller) = self.context.controller.get() {
+        if let Some(controller) = self.context.controller.get().filter(|_| peers_remain) {
             resign_leadership(&controller.quorum).await;
         }
         if let Some(broker) = &self.context.broker {
@@ -330,7 +340,10 @@ impl Node {
             broker.transactions.stop().await;
             broker.shares.stop().await;
         }
-        self.server.stop().await;
+        match peers_remain {
+            true => self.server.stop().await,
+            false => self.server.abort().await,
+        }
         self.close_logs().await;
         self.stop.cancel();
         self.tasks.join_all().await;

@@ -72,7 +72,7 @@ pub struct ListenerSecurity {
 }
 
 impl BoundListener {
-    /// Binds `spec`. Nothing is accepted before [`Server::serve`].
+    /// Binds `spec`. Nothing is accepted before [`SocketServer::serve`].
     pub async fn bind(
         network: &dyn Network,
         spec: ListenerSpec,
@@ -259,9 +259,15 @@ impl SocketServer {
     pub async fn stop(&self) {
         self.draining.cancel();
         if tokio::time::timeout(self.limits.drain_max, self.tasks.join_all()).await.is_err() {
-            self.aborted.cancel();
-            self.tasks.join_all().await;
+            self.abort().await;
         }
+    }
+
+    /// Stops accepting, and closes all connections without their pending responses.
+    pub async fn abort(&self) {
+        self.draining.cancel();
+        self.aborted.cancel();
+        self.tasks.join_all().await;
     }
 
     async fn accept(self, mut listener: Box<dyn Listener>, shared: ListenerShared) {

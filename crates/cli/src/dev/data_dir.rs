@@ -1,0 +1,159 @@
+//! The data directory of a development cluster: its layout, its lock, and the check that it is one.
+//!
+//! A single node uses the directory itself, and several use `node1`, `node2` and so on. A marker with the cluster ID
+//! and the number of nodes is written before any of them is formatted, so an interrupted first start can be repeated.
+//!
+//! Other data is never opened: a different quorum would fork its metadata log, and the default retention could delete
+//! its records.
+
+use std::fs::{self, File, TryLockError};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use config::NodeConfig;
+use disk::RealDisk;
+use log::dirs::identity::MetaProperties;
+use metadata::{Image, MetadataDelta};
+use model::ClusterId;
+use quorum::recovery::MetadataLogCopy;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tools::failure::{CommandResult, Failure};
+use tools::storage::{self, FormatPlan};
+
+use super::{dev_error, usage_error};
+
+const MARKER: &str = "kastle-dev.json";
+/// The controller port of most configuration files. `kastle dev` uses an ephemeral one.
+const USUAL_CONTROLLER_PORT: u16 = 9093;
+
+/// The directory of `--data`, or a temporary one that is removed on drop.
+pub struct DataDir {
+    path: PathBuf,
+    nodes: u16,
+    _temporary: Option<TempDir>,
+}
+
+impl DataDir {
+    /// Chooses the directory. Does not create or change `requested`.
+    pub fn new(requested: Option<&Path>, nodes: u16) -> CommandResult<Self> {
+        let (path, temporary) = match requested {
+            Some(path) => (std::path::absolute(path).map_err(dev_error)?, None),
+            None => {
+                let created = tempfile::Builder::new().prefix("kastle-dev-").tempdir().map_err(|error| {
+                    dev_error(format!("cannot create a temporary directory: {error}; use --data DIR"))
+                })?;
+                (created.path().to_owned(), Some(created))
+            }
+        };
+        // As a value of `log.dirs`, such a path would name other directories.
+        if path.to_str().is_none_or(|text| text.contains(',') || text.trim() != text) {
+            return Err(usage_error(format!(
+                "the path {path:?} has a comma, a trailing space or invalid UTF-8; choose another with --data"
+            )));
+        }
+        Ok(Self { path, nodes, _temporary: temporary })
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns a node's log directory. Its name has no hyphen, so that it cannot be mistaken for a partition.
+    pub fn of_node(&self, id: u16) -> PathBuf {
+        if self.nodes == 1 { self.path.clone() } else { self.path.join(format!("node{id}")) }
+    }
+
+    /// Formats the unformatted nodes. Other instances are excluded until the returned file is closed.
+    pub fn lock_and_format(&self, configs: &[NodeConfig]) -> CommandResult<File> {
+        let opened = fs::create_dir_all(&self.path).and_then(|()| File::open(&self.path));
+        let lock = opened.map_err(|error| self.unusable(error))?;
+        lock.try_lock().map_err(|error| match error {
+            TryLockError::WouldBlock => self.refuse("is in use by another `kastle dev`; stop that process"),
+            TryLockError::Error(error) => self.unusable(error),
+        })?;
+        let marked = self.read_marker()?;
+        let (cluster, nodes) = marked.clone().map_or_else(|| self.identify_unmarked(), Ok)?;
+        if nodes != self.nodes {
+            return Err(self.refuse(&format!("was created with --nodes {nodes}; use that number")));
+        }
+        if marked.is_none() {
+            let text = format!("{}\n", json!({"cluster_id": cluster.as_str(), "nodes": nodes}));
+            disk::write_atomically(&RealDisk, &self.path.join(MARKER), text.as_bytes())
+                .map_err(|error| self.unusable(error))?;
+        }
+        for config in configs {
+            storage::format_dirs(&RealDisk, &FormatPlan::latest(config, cluster.clone()))?;
+        }
+        Ok(lock)
+    }
+
+    fn read_marker(&self) -> CommandResult<Option<(ClusterId, u16)>> {
+        let bytes = match fs::read(self.path.join(MARKER)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            read => read.map_err(|error| self.unusable(error))?,
+        };
+        let marker: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+        let cluster = marker["cluster_id"].as_str().and_then(|id| id.parse().ok());
+        let nodes = marker["nodes"].as_u64().and_then(|nodes| nodes.try_into().ok());
+        let invalid =
+            || self.refuse(&format!("has a {MARKER} without a valid cluster_id and nodes; repair it"));
+        cluster.zip(nodes).map(Some).ok_or_else(invalid)
+    }
+
+    /// Returns the cluster ID and size for a new directory, or for one of version 0.3 or earlier.
+    fn identify_unmarked(&self) -> CommandResult<(ClusterId, u16)> {
+        if let Some(found) = MetaProperties::read(&RealDisk, &self.path).map_err(dev_error)? {
+            if !self.has_development_metadata(&found)? {
+                return Err(self.refuse(
+                    "belongs to a node that is not a single development node; start it as before, such as with `kastle start`",
+                ));
+            }
+            return Ok((found.cluster, 1));
+        }
+        for entry in fs::read_dir(&self.path).map_err(|error| self.unusable(error))? {
+            let path = entry.map_err(|error| self.unusable(error))?.path();
+            if path.is_dir() && !path.ends_with("lost+found") {
+                return Err(
+                    self.refuse(&format!("has other data, such as {}; move that data", path.display()))
+                );
+            }
+        }
+        Ok((storage::random_id()?.into(), self.nodes))
+    }
+
+    /// Whether the metadata has only this node, with the quorum, addresses and directory that `kastle dev` gives it.
+    fn has_development_metadata(&self, own: &MetaProperties) -> CommandResult<bool> {
+        let log = MetadataLogCopy::read(&RealDisk, &self.path).map_err(dev_error)?.log;
+        let mut image = Image::default();
+        for (offset, record) in &log.records {
+            image.replay(*offset, record, &mut MetadataDelta::default()).map_err(dev_error)?;
+        }
+        let brokers_match = image.brokers().all(|broker| {
+            broker.log_dirs == [own.directory]
+                && broker.listeners.iter().all(|it| it.name == "PLAINTEXT" && it.host == "127.0.0.1")
+        });
+        let controllers_match = image.controllers().all(|controller| {
+            controller.id == own.node
+                && controller
+                    .listeners
+                    .iter()
+                    .all(|it| it.host == "127.0.0.1" && it.port != USUAL_CONTROLLER_PORT)
+        });
+        let is_static =
+            log.voters.iter().flat_map(|voters| voters.0.values()).all(|voter| voter.directory.is_zero());
+        Ok(own.node.get() == 1
+            && image.brokers().count() == 1
+            && brokers_match
+            && controllers_match
+            && is_static)
+    }
+
+    fn unusable(&self, error: io::Error) -> Failure {
+        self.refuse(&format!("is unusable: {error}; make it a writable directory"))
+    }
+
+    fn refuse(&self, cause: &str) -> Failure {
+        dev_error(format!("{} {cause}, or choose another directory with --data", self.path.display()))
+    }
+}
