@@ -42,7 +42,7 @@ impl Entry {
 }
 
 /// The location of an entry.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum EntryLocation {
     /// In the file, on the line where it begins.
     Line {
@@ -84,9 +84,9 @@ impl Properties {
         if let Some(text) = decoded.java_text {
             let others = parse_text(source, &text).unwrap_or_default();
             for entry in &mut entries {
-                let other = others.iter().find(|other| other.location == entry.location);
+                let other = others.binary_search_by(|other| other.location.cmp(&entry.location)).ok();
                 entry.java_value =
-                    other.map(|other| other.value.clone()).filter(|value| *value != entry.value);
+                    other.map(|at| others[at].value.clone()).filter(|value| *value != entry.value);
             }
         }
         Ok(Self { source: source.to_owned(), entries, jaas_file: None })

@@ -104,6 +104,7 @@ impl<'a> Reader<'a> {
     fn report_mistyped(&mut self, key: &str) -> bool {
         let is_misspelling = |entry: &&Entry| {
             table::find(Scope::Broker, &entry.key).is_none()
+                && table::misspelling_distance(&entry.key, key).is_some()
                 && table::nearest(Scope::Broker, &entry.key).is_some_and(|near| near.name == key)
         };
         let Some(entry) = self.properties.iter().find(is_misspelling).filter(|_| !self.is_set(key)) else {

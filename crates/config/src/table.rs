@@ -58,10 +58,18 @@ pub fn keys(scope: Scope) -> impl Iterator<Item = &'static Key> {
 
 /// Returns the key that is closest to `name`, if `name` is likely a misspelling of it.
 pub fn nearest(scope: Scope, name: &str) -> Option<&'static Key> {
-    let name = &name.to_lowercase();
-    let distance = |key: &&'static Key| strsim::damerau_levenshtein(key.name, name);
-    let nearest = keys(scope).min_by_key(distance)?;
-    (distance(&nearest) * DISTANCE_DIVISOR <= name.chars().count()).then_some(nearest)
+    let candidates = keys(scope).filter_map(|key| Some((misspelling_distance(name, key.name)?, key)));
+    candidates.min_by_key(|(distance, _)| *distance).map(|(_, key)| key)
+}
+
+/// Returns the edit distance, if `name` is close enough to be a misspelling of `key`.
+pub(crate) fn misspelling_distance(name: &str, key: &str) -> Option<usize> {
+    let name = name.to_lowercase();
+    let length = name.chars().count();
+    let distance_max = length / DISTANCE_DIVISOR;
+    // The distance is expensive, and is at least the difference of the lengths.
+    let may_be_close = key.len().abs_diff(length) <= distance_max;
+    may_be_close.then(|| strsim::damerau_levenshtein(key, &name)).filter(|it| *it <= distance_max)
 }
 
 fn read_line(line: &'static str) -> Option<Key> {

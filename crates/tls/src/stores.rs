@@ -12,6 +12,7 @@ mod pkcs12;
 
 use std::io::Read;
 use std::path::Path;
+use std::rc::Rc;
 
 use config::{Secret, StoreConfig, TlsConfig};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -34,8 +35,10 @@ struct Contents {
 
 struct KeyEntry {
     key: StoredKey,
-    /// The certificates from which the key's chain is built, the most likely own certificate first.
-    certificates: Vec<CertificateDer<'static>>,
+    /// The certificates from which the key's chain is built. The keys of a PEM or PKCS#12 file share them.
+    certificates: Rc<[CertificateDer<'static>]>,
+    /// The index of the certificate that the store links to the key.
+    linked: Option<usize>,
 }
 
 enum StoredKey {
@@ -65,8 +68,8 @@ pub(crate) fn identities(config: &TlsConfig) -> Result<Vec<Identity>, StoreError
         setting_name(store, "ssl.keystore.location", "ssl.keystore.key and ssl.keystore.certificate.chain");
     let contents = read(store).map_err(|cause| StoreError::new(setting.clone(), cause))?;
     let (mut identities, mut errors) = (Vec::new(), Vec::new());
-    for KeyEntry { key, certificates } in contents.keys {
-        match key.decrypt(store).and_then(|key| Identity::new(key, &certificates)) {
+    for entry in contents.keys {
+        match entry.identity(store) {
             Ok(identity) => identities.push(identity),
             Err(cause) => errors.push(cause),
         }
@@ -139,6 +142,16 @@ fn parse(bytes: &[u8], password: Option<&str>) -> Result<Contents, String> {
         return Ok(Contents { trusted: vec![bytes.to_vec().into()], keys: Vec::new() });
     }
     pkcs12::read(bytes, password)
+}
+
+impl KeyEntry {
+    fn identity(&self, store: &StoreConfig) -> Result<Identity, String> {
+        let mut certificates = self.certificates.to_vec();
+        if let Some(linked) = self.linked {
+            certificates[..=linked].rotate_right(1);
+        }
+        Identity::new(self.key.decrypt(store)?, &certificates)
+    }
 }
 
 impl StoredKey {

@@ -6,7 +6,7 @@
 //! export   ─┘    (every znode)
 //! ```
 //!
-//! The crate has two halves. The pure half is [`ZnodeTree`], the znode formats (`znode`) and [`translate`]. It is
+//! The crate has two halves. The pure half is [`ZnodeTree`], the znode formats (`znode`) and [`translate()`]. It is
 //! deterministic: the same tree yields the same records and IDs, so an interrupted migration can be repeated.
 //! The IO half reads a running ensemble ([`read_ensemble`], over the ZooKeeper client in `wire`) or its files
 //! ([`read_data_dir`]), and does not interpret the data.
@@ -20,6 +20,8 @@ mod files;
 mod finding;
 mod ids;
 mod jute;
+#[cfg(test)]
+mod mutations;
 mod names;
 mod options;
 mod passwords;

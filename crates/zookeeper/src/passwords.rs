@@ -21,6 +21,8 @@ use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 
 /// Bounds the cost of key derivation. Kafka's default is 4096.
 const ITERATIONS_MAX: u32 = 10_000_000;
+/// Bounds the memory and the cost of key derivation. AES keys have at most 256 bits.
+const KEY_BITS_MAX: usize = 1024;
 
 /// An error in decrypting a password.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -95,7 +97,9 @@ impl<'a> EncryptedPassword<'a> {
         let bytes = |name: &str| STANDARD.decode(fields.get(name)?).ok();
         let key_bits: usize = fields.get("keyLength")?.parse().ok()?;
         let iterations = fields.get("iterations")?.parse().ok()?;
-        (1..=ITERATIONS_MAX).contains(&iterations).then_some(())?;
+        if !(1..=ITERATIONS_MAX).contains(&iterations) || key_bits > KEY_BITS_MAX {
+            return None;
+        }
         Some(Self {
             key_factory: fields.get("keyFactoryAlgorithm").copied().unwrap_or("PBKDF2WithHmacSHA512"),
             cipher: fields.get("cipherAlgorithm")?,

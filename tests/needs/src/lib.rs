@@ -6,6 +6,7 @@
 pub mod binary;
 pub mod classes;
 pub mod jars;
+pub mod mutation;
 pub mod ports;
 
 use std::path::Path;

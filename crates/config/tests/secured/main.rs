@@ -2,6 +2,7 @@
 
 mod dynamic;
 mod jaas;
+mod mutations;
 mod providers;
 mod secrets;
 mod settings;

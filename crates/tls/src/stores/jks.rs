@@ -58,7 +58,7 @@ impl<'a> Reader<'a> {
                     let certificates: Vec<_> =
                         (0..self.number()?).map(|_| self.certificate()).collect::<Option<_>>()?;
                     contents.trusted.extend(certificates.first().cloned());
-                    contents.keys.push(KeyEntry { key, certificates });
+                    contents.keys.push(KeyEntry { key, certificates: certificates.into(), linked: None });
                 }
                 CERTIFICATE => contents.trusted.push(self.certificate()?),
                 SECRET_KEY => self.skip_secret_key()?,

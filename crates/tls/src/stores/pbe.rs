@@ -148,10 +148,14 @@ fn decrypt_pbes2(
             fields.algorithm().zip(fields.algorithm()).ok_or(DecryptError::Malformed)?;
         return Err(DecryptError::Unsupported(format!("PBES2 with the algorithms {kdf} and {cipher}")));
     };
-    let scrypt_cost = parsed.kdf.scrypt().map_or(0, |it| {
+    let scrypt_cost = parsed.kdf.scrypt().map(|it| {
         it.cost_parameter.saturating_mul(it.block_size.into()).saturating_mul(it.parallelization.into())
     });
-    if scrypt_cost > SCRYPT_COST_MAX
+    // The pkcs5 crate panics if N is zero.
+    if scrypt_cost == Some(0) {
+        return Err(DecryptError::Malformed);
+    }
+    if scrypt_cost.is_some_and(|cost| cost > SCRYPT_COST_MAX)
         || parsed.kdf.pbkdf2().is_some_and(|it| it.iteration_count > ITERATIONS_MAX)
     {
         return Err(DecryptError::TooExpensive);

@@ -3,6 +3,8 @@
 //! Line breaks are optional: a value in a properties file loses them when its lines are joined with backslashes, and
 //! environment variables often contain a literal `\n`. Text outside the blocks is ignored.
 
+use std::rc::Rc;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
 use rustls::pki_types::CertificateDer;
@@ -33,7 +35,9 @@ pub(super) fn read(text: &str) -> Result<Contents, String> {
     if certificates.is_empty() {
         return Err("there is no certificate in it; expected PEM, PKCS#12, JKS or JCEKS".to_owned());
     }
-    let keys = keys.into_iter().map(|key| KeyEntry { key, certificates: certificates.clone() }).collect();
+    let shared: Rc<[_]> = certificates.as_slice().into();
+    let keys =
+        keys.into_iter().map(|key| KeyEntry { key, certificates: shared.clone(), linked: None }).collect();
     Ok(Contents { trusted: certificates, keys })
 }
 

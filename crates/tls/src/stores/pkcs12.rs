@@ -6,6 +6,8 @@
 //!
 //! Keys stay encrypted here, because they may have another password than the file.
 
+use std::rc::Rc;
+
 use hmac::digest::block_api::BlockSizeUser;
 use hmac::digest::{Digest, FixedOutputReset};
 use hmac::{KeyInit, Mac, SimpleHmac};
@@ -70,7 +72,7 @@ pub(super) fn read(bytes: &[u8], password: Option<&str>) -> Result<Contents, Str
     Ok(bags.into_contents())
 }
 
-fn split_file(bytes: &[u8]) -> Option<(Vec<u8>, Option<Reader<'_>>)> {
+pub(super) fn split_file(bytes: &[u8]) -> Option<(Vec<u8>, Option<Reader<'_>>)> {
     let mut file = Reader(bytes).sequence()?;
     file.number().filter(|version| *version == 3)?;
     let (_, mut content) = file.algorithm().filter(|(kind, _)| kind == DATA)?;
@@ -112,7 +114,7 @@ where
 }
 
 /// Reads the next safe and returns its bags. Returns `None` if it is malformed.
-fn open_safe(safes: &mut Reader<'_>, password: &str) -> Option<Result<Vec<u8>, DecryptError>> {
+pub(super) fn open_safe(safes: &mut Reader<'_>, password: &str) -> Option<Result<Vec<u8>, DecryptError>> {
     let (kind, mut content) = safes.algorithm()?;
     let mut content = content.enter(EXPLICIT)?;
     if kind != ENCRYPTED_DATA {
@@ -160,10 +162,10 @@ impl Bags {
         let trusted =
             certificates.iter().filter(|(it, _)| is_trusted(it)).map(|(_, it)| it.clone()).collect();
         keys.sort_by(|(one, _), (other, _)| one.alias.cmp(&other.alias));
+        let shared: Rc<[_]> = certificates.iter().map(|(_, it)| it.clone()).collect();
         let entry = |(attributes, key): (Attributes, StoredKey)| {
-            let (own, others): (Vec<_>, Vec<_>) =
-                certificates.iter().partition(|(it, _)| attributes.is_linked_to(it));
-            KeyEntry { key, certificates: own.into_iter().chain(others).map(|(_, it)| it.clone()).collect() }
+            let linked = certificates.iter().position(|(it, _)| attributes.is_linked_to(it));
+            KeyEntry { key, certificates: shared.clone(), linked }
         };
         Contents { trusted, keys: keys.into_iter().map(entry).collect() }
     }

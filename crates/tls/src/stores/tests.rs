@@ -8,13 +8,16 @@ use super::{identities, identity, parse, trusted};
 use crate::identity::Identity;
 use crate::names;
 
+mod mutations;
+
 const SUBJECT: &str = "CN=broker1.example.com,OU=Brokers,O=Example\\, Inc.,C=DE";
 
 /// Samples of one identity, with the store password and the key password.
-const KEY_STORES: [(&str, &str, &str); 7] = [
+const KEY_STORES: [(&str, &str, &str); 8] = [
     ("plain.pem", "", ""),
     ("encrypted.pem", "", "changeit"),
     ("java.jks", "changeit", "keypass"),
+    ("java.jceks", "changeit", "keypass"),
     ("java.p12", "changeit", ""),
     ("openssl.p12", "changeit", "unused"),
     ("legacy.p12", "changeit", ""),
@@ -105,22 +108,6 @@ fn a_truncated_store_is_rejected() {
         for end in 0..bytes.len() {
             let error = parse(&bytes[..end], None).err().unwrap_or_else(|| panic!("{file} {end}"));
             assert!(error.contains("truncated") || error.contains("no certificate"), "{file} {end}: {error}");
-        }
-    }
-}
-
-/// These samples need no key derivation, so every byte can be tried.
-#[test]
-fn a_corrupt_byte_causes_no_panic() {
-    let store = key_store("java.jks", "", "keypass").keystore.expect("a store");
-    for file in ["java.jks", "sec1.pem", "unencrypted.p12"] {
-        let original = std::fs::read(sample(file)).expect("a sample");
-        for (index, byte) in (0..original.len()).flat_map(|index| [0, 0x80, 0xff].map(|byte| (index, byte))) {
-            let mut bytes = original.clone();
-            bytes[index] = byte;
-            for entry in parse(&bytes, None).map(|it| it.keys).unwrap_or_default() {
-                drop(entry.key.decrypt(&store).and_then(|key| Identity::new(key, &entry.certificates)));
-            }
         }
     }
 }

@@ -9,6 +9,8 @@ use super::{DataDirError, read_data_dir};
 use crate::jute::JuteWriter;
 use crate::tree::{Znode, ZnodeTree};
 
+mod mutations;
+
 impl JuteWriter {
     fn acls(self) -> Self {
         self.int(1).int(31).text("world").text("anyone")

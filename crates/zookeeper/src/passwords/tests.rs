@@ -42,3 +42,15 @@ fn malformed_values_and_unsupported_ciphers_have_their_own_errors() {
     let other = decrypt(UNSUPPORTED.trim(), &secrets(&[SECRET]));
     assert!(matches!(other, Err(PasswordError::Algorithm(name)) if name.contains("AES/CFB")));
 }
+
+#[test]
+fn mutated_passwords_are_read_or_rejected() {
+    // One iteration yields the wrong key, but quickly.
+    let cheap = |field| if str::starts_with(field, "iterations:") { "iterations:1" } else { field };
+    for (number, sample) in SAMPLES.lines().enumerate() {
+        let sample = sample.split(',').map(cheap).collect::<Vec<_>>().join(",");
+        needs::mutation::check(&format!("password {number}"), sample.as_bytes(), 2_000, |bytes| {
+            decrypt(&String::from_utf8_lossy(bytes), &secrets(&[SECRET])) == Err(PasswordError::WrongSecret)
+        });
+    }
+}

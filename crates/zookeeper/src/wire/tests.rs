@@ -10,6 +10,7 @@ use crate::jute::JuteWriter;
 use crate::options::{ClientOptions, ZkCredentials};
 
 mod mock_server;
+mod mutations;
 
 const PING: i32 = 11;
 const AUTH: i32 = 100;
