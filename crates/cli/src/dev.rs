@@ -69,7 +69,7 @@ pub fn run(arguments: Arguments) -> CommandResult {
     let dir = DataDir::new(arguments.data.as_deref(), arguments.nodes)?;
     let (ports, addresses) = process.workers().block_on(BoundPorts::bind(arguments.port, arguments.nodes))?;
     let configs = settings::configure(&arguments.settings, &addresses, &dir, arguments.port == 0)?;
-    let _lock = dir.lock_and_format(&configs)?;
+    let _lock = dir.lock_and_format(&configs, settings::retention_keys(&arguments.settings))?;
     run::log_warnings(&configs[0]);
     let (ports, path) = (Arc::new(ports), dir.path().to_owned());
     process.run(Box::pin(async move {

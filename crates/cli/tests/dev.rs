@@ -192,6 +192,11 @@ fn invalid_options_are_explained_and_leave_no_directory() {
         ("--set log.dirs=data", 2, "use --data"),
         ("--set metadata.log.dir=data", 2, "use --data"),
         ("--set offsets.topic.replication.factor=3", 2, "raise --nodes"),
+        (
+            "--nodes 3 --set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            2,
+            "super.users",
+        ),
         ("--data a,b", 2, "comma"),
         ("--nodes 0", 2, "--nodes"),
         ("--topic orders:0", 2, "positive number"),
@@ -214,11 +219,36 @@ fn records_survive_a_stop_a_kill_and_mistaken_starts() {
     cluster.stop();
     sandbox.assert_refused("--data data", 1, "created with --nodes 3");
     sandbox.assert_refused("--data data/node1", 1, "not a single development node");
-    sandbox.assert_refused("--data .", 1, "has other data");
+    sandbox.assert_refused("--data .", 1, "has the data of a node");
     sandbox.start(options).produce("two\n");
     let cluster = sandbox.start(options);
     cluster.produce("three\n");
     assert_eq!(cluster.consume(), "one\ntwo\nthree\n");
+}
+
+#[test]
+fn a_forgotten_retention_setting_refuses_the_start() {
+    let (sandbox, options) = (Sandbox::new(), "--data data --topic orders --set log.retention.ms=-1");
+    sandbox.start("--data data").stop();
+    sandbox.start(options).produce("one\n");
+    sandbox.assert_refused("--data data", 1, "--set log.retention.ms");
+    assert_eq!(sandbox.start(options).consume(), "one\n");
+}
+
+#[test]
+fn unmarked_directories_that_earlier_releases_accepted_are_opened() {
+    let sandbox = Sandbox::new();
+    sandbox.run("mkdir", "-p data/.git unused");
+    let cluster = sandbox.start("--data data --topic orders");
+    cluster.produce("one\n");
+    // This makes the quorum dynamic.
+    client(cluster.field("bootstrap_servers"), "features upgrade --release-version 4.4", "");
+    cluster.stop();
+    sandbox.run("rm", "data/kastle-dev.json");
+    assert_eq!(sandbox.start("--data data").consume(), "one\n");
+    // A first start that failed after formatting.
+    sandbox.run("cp", "data/meta.properties data/bootstrap.checkpoint unused");
+    sandbox.start("--data unused").stop();
 }
 
 #[test]

@@ -47,7 +47,7 @@ def find_binary() -> Path:
 def run(
     *,
     nodes: int = 1,
-    topics: Sequence[str] = (),
+    topics: Sequence[str] | None = None,
     settings: Mapping[str, str | int | float | bool] | None = None,
     timeout: float = 60,
 ) -> Iterator[Cluster]:
@@ -56,10 +56,10 @@ def run(
     Each topic is `NAME` or `NAME:PARTITIONS`, and `settings` are broker configs.
     Raises `StartError` if the cluster exits or is not ready after `timeout` seconds.
     """
-    if isinstance(topics, str):
-        raise TypeError(f"topics must be a list, such as [{topics!r}]")
+    if isinstance(topics, (str, Mapping)):
+        raise TypeError("topics must be a list, such as ['orders:3']")
     command = [str(find_binary()), "dev", "--port=0", "--json", "--exit-with-parent"]
-    command += [f"--nodes={nodes}", *(f"--topic={topic}" for topic in topics)]
+    command += [f"--nodes={nodes}", *(f"--topic={topic}" for topic in topics or ())]
     for key, value in (settings or {}).items():
         text = str(value).lower() if isinstance(value, bool) else value
         command.append(f"--set={key}={text}")

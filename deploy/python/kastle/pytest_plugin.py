@@ -1,5 +1,6 @@
 """The fixture `kastle_cluster`, and the marker `kastle` that configures it."""
 
+from collections import ChainMap
 from collections.abc import Iterator
 
 import pytest
@@ -17,7 +18,9 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.fixture
 def kastle_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    """A new Kastle cluster for one test, configured by the closest `kastle` marker."""
-    marker = request.node.get_closest_marker("kastle", pytest.mark.kastle.mark)
-    with run(*marker.args, **marker.kwargs) as cluster:
+    """A new Kastle cluster for one test, configured by its `kastle` markers."""
+    markers = list(request.node.iter_markers("kastle"))
+    if any(marker.args for marker in markers):
+        raise TypeError("the kastle marker accepts only keyword arguments")
+    with run(**ChainMap(*(dict(marker.kwargs) for marker in markers))) as cluster:
         yield cluster

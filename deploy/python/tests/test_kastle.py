@@ -24,8 +24,9 @@ def test_the_default_is_one_node(kastle_cluster: kastle.Cluster) -> None:
     assert "created" in cli(kastle_cluster, "topics create orders")
 
 
-@pytest.mark.kastle(nodes=3, topics=["orders:2"])
-def test_the_marker_configures_the_cluster(kastle_cluster: kastle.Cluster) -> None:
+@pytest.mark.kastle(nodes=3, topics=None)
+@pytest.mark.kastle(topics=["orders:2"])
+def test_the_markers_configure_the_cluster(kastle_cluster: kastle.Cluster) -> None:
     assert len(kastle_cluster.bootstrap_servers.split(",")) == 3
     assert "orders" in cli(kastle_cluster, "topics list")
 
@@ -41,8 +42,9 @@ def test_a_start_times_out() -> None:
         pass
 
 
-def test_a_string_is_not_a_list_of_topics() -> None:
-    with pytest.raises(TypeError, match="list"), kastle.run(topics="orders"):
+@pytest.mark.parametrize("topics", ["orders", {"orders": 3}])
+def test_topics_must_be_a_list(topics: str) -> None:
+    with pytest.raises(TypeError, match="list"), kastle.run(topics=topics):
         pass
 
 

@@ -4,19 +4,21 @@
 //! and the number of nodes is written before any of them is formatted, so an interrupted first start can be repeated.
 //!
 //! Other data is never opened: a different quorum would fork its metadata log, and the default retention could delete
-//! its records.
+//! its records. For the same reason, the marker lists the retention keys of `--set`, which each later start must set too.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
 use config::NodeConfig;
 use disk::RealDisk;
-use log::dirs::identity::MetaProperties;
+use log::dirs::identity::{META_PROPERTIES, MetaProperties};
 use metadata::{Image, MetadataDelta};
 use model::ClusterId;
 use quorum::recovery::MetadataLogCopy;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 use tempfile::TempDir;
 use tools::failure::{CommandResult, Failure};
 use tools::storage::{self, FormatPlan};
@@ -26,6 +28,14 @@ use super::{dev_error, usage_error};
 const MARKER: &str = "kastle-dev.json";
 /// The controller port of most configuration files. `kastle dev` uses an ephemeral one.
 const USUAL_CONTROLLER_PORT: u16 = 9093;
+
+/// The contents of the marker file.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Marker {
+    cluster_id: String,
+    nodes: u16,
+    retention_keys: BTreeSet<String>,
+}
 
 /// The directory of `--data`, or a temporary one that is removed on drop.
 pub struct DataDir {
@@ -65,7 +75,11 @@ impl DataDir {
     }
 
     /// Formats the unformatted nodes. Other instances are excluded until the returned file is closed.
-    pub fn lock_and_format(&self, configs: &[NodeConfig]) -> CommandResult<File> {
+    pub fn lock_and_format(
+        &self,
+        configs: &[NodeConfig],
+        retention_keys: BTreeSet<String>,
+    ) -> CommandResult<File> {
         let opened = fs::create_dir_all(&self.path).and_then(|()| File::open(&self.path));
         let lock = opened.map_err(|error| self.unusable(error))?;
         lock.try_lock().map_err(|error| match error {
@@ -73,14 +87,26 @@ impl DataDir {
             TryLockError::Error(error) => self.unusable(error),
         })?;
         let marked = self.read_marker()?;
-        let (cluster, nodes) = marked.clone().map_or_else(|| self.identify_unmarked(), Ok)?;
+        let (cluster, nodes) = match &marked {
+            Some(marker) => (marker.cluster_id.parse().map_err(|_| self.invalid_marker())?, marker.nodes),
+            None => self.identify_unmarked()?,
+        };
         if nodes != self.nodes {
             return Err(self.refuse(&format!("was created with --nodes {nodes}; use that number")));
         }
-        if marked.is_none() {
-            let text = format!("{}\n", json!({"cluster_id": cluster.as_str(), "nodes": nodes}));
-            disk::write_atomically(&RealDisk, &self.path.join(MARKER), text.as_bytes())
-                .map_err(|error| self.unusable(error))?;
+        if let Some(key) = marked.iter().flat_map(|it| it.retention_keys.difference(&retention_keys)).next() {
+            return Err(self.refuse(&format!(
+                "was used with --set {key}, whose default could delete data; set that key again"
+            )));
+        }
+        let marker = Marker { cluster_id: cluster.as_str().to_owned(), nodes, retention_keys };
+        if marked.as_ref() != Some(&marker) {
+            disk::write_atomically(
+                &RealDisk,
+                &self.path.join(MARKER),
+                format!("{}\n", json!(marker)).as_bytes(),
+            )
+            .map_err(|error| self.unusable(error))?;
         }
         for config in configs {
             storage::format_dirs(&RealDisk, &FormatPlan::latest(config, cluster.clone()))?;
@@ -88,17 +114,18 @@ impl DataDir {
         Ok(lock)
     }
 
-    fn read_marker(&self) -> CommandResult<Option<(ClusterId, u16)>> {
+    fn read_marker(&self) -> CommandResult<Option<Marker>> {
         let bytes = match fs::read(self.path.join(MARKER)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             read => read.map_err(|error| self.unusable(error))?,
         };
-        let marker: Value = serde_json::from_slice(&bytes).unwrap_or_default();
-        let cluster = marker["cluster_id"].as_str().and_then(|id| id.parse().ok());
-        let nodes = marker["nodes"].as_u64().and_then(|nodes| nodes.try_into().ok());
-        let invalid =
-            || self.refuse(&format!("has a {MARKER} without a valid cluster_id and nodes; repair it"));
-        cluster.zip(nodes).map(Some).ok_or_else(invalid)
+        serde_json::from_slice(&bytes).map(Some).map_err(|_| self.invalid_marker())
+    }
+
+    fn invalid_marker(&self) -> Failure {
+        self.refuse(&format!(
+            "has a {MARKER} without a valid cluster_id, nodes and retention_keys; repair it"
+        ))
     }
 
     /// Returns the cluster ID and size for a new directory, or for one of version 0.3 or earlier.
@@ -113,16 +140,16 @@ impl DataDir {
         }
         for entry in fs::read_dir(&self.path).map_err(|error| self.unusable(error))? {
             let path = entry.map_err(|error| self.unusable(error))?.path();
-            if path.is_dir() && !path.ends_with("lost+found") {
+            if [MARKER, META_PROPERTIES].iter().any(|name| path.join(name).exists()) {
                 return Err(
-                    self.refuse(&format!("has other data, such as {}; move that data", path.display()))
+                    self.refuse(&format!("has the data of a node in {}; move that data", path.display()))
                 );
             }
         }
         Ok((storage::random_id()?.into(), self.nodes))
     }
 
-    /// Whether the metadata has only this node, with the quorum, addresses and directory that `kastle dev` gives it.
+    /// Whether the metadata has at most this node, with the addresses and directory that `kastle dev` gives it.
     fn has_development_metadata(&self, own: &MetaProperties) -> CommandResult<bool> {
         let log = MetadataLogCopy::read(&RealDisk, &self.path).map_err(dev_error)?.log;
         let mut image = Image::default();
@@ -140,13 +167,8 @@ impl DataDir {
                     .iter()
                     .all(|it| it.host == "127.0.0.1" && it.port != USUAL_CONTROLLER_PORT)
         });
-        let is_static =
-            log.voters.iter().flat_map(|voters| voters.0.values()).all(|voter| voter.directory.is_zero());
-        Ok(own.node.get() == 1
-            && image.brokers().count() == 1
-            && brokers_match
-            && controllers_match
-            && is_static)
+        let is_alone = log.voters.iter().all(|voters| voters.0.len() <= 1);
+        Ok(own.node.get() == 1 && is_alone && brokers_match && controllers_match)
     }
 
     fn unusable(&self, error: io::Error) -> Failure {

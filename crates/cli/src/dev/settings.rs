@@ -1,5 +1,7 @@
 //! Builds the nodes' configurations from the defaults for development and from `--set`.
 
+use std::collections::BTreeSet;
+
 use config::{EntryLocation, NodeConfig, Overrides, Properties};
 use tools::config_file;
 use tools::failure::CommandResult;
@@ -42,12 +44,29 @@ pub fn configure(
         if let Some(warning) = config.warnings.iter().find(|warning| warning.contains(": unknown key")) {
             return Err(usage_error(warning));
         }
+        let authorizer = config.security.authorizer.as_ref().filter(|_| nodes.len() > 1);
+        if authorizer.is_some_and(|it| it.super_users.is_empty()) {
+            return Err(usage_error(
+                "the authorizer would deny the requests between nodes; add --set super.users=User:ANONYMOUS",
+            ));
+        }
         if let Some(http) = config.http.as_mut().filter(|it| id > 1 || (uses_free_ports && !it.is_explicit)) {
             "127.0.0.1:0".clone_into(&mut http.address);
         }
         Ok(config)
     };
     nodes.iter().map(configure_node).collect()
+}
+
+/// Returns the keys of `settings` that decide how long records and offsets are kept.
+pub fn retention_keys(settings: &[String]) -> BTreeSet<String> {
+    let keys = settings.iter().filter_map(|text| text.split_once('=')).map(|(key, _)| key.trim());
+    let retains = |key: &&str| {
+        ["retention", "cleanup.policy", "compaction.lag", "cleaner.enable"]
+            .iter()
+            .any(|part| key.contains(part))
+    };
+    keys.filter(retains).map(str::to_owned).collect()
 }
 
 fn defaults(nodes: &[NodeAddresses]) -> Properties {
