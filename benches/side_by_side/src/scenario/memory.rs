@@ -19,7 +19,7 @@ pub const SETTLE: Duration = Duration::from_secs(5);
 /// Returns both scenarios.
 pub fn scenarios() -> Vec<Scenario> {
     vec![
-        Scenario::exclusive("memory-idle", "resident memory of a node that was just started", 1, idle),
+        Scenario::exclusive("memory-idle", "total and anonymous resident memory of a new node", 1, idle),
         Scenario::exclusive(
             "memory-connections",
             "8,000 connections that each sent one request: resident memory and CPU time",
@@ -36,7 +36,8 @@ pub fn resident(cluster: &BenchCluster<'_>) -> Result<Measurement> {
 }
 
 fn idle(cluster: &mut BenchCluster<'_>, _scale: &Scale) -> Result<Vec<Measurement>> {
-    Ok(vec![resident(cluster)?])
+    let total = resident(cluster)?;
+    Ok(vec![total, Measurement::new("MiB anonymous", cluster.anonymous_bytes()? as f64 / f64::from(1 << 20))])
 }
 
 fn connections(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>> {

@@ -363,7 +363,12 @@ impl<'a> BenchCluster<'a> {
 
     /// Returns the total resident memory of all running nodes.
     pub fn resident_bytes(&self) -> Result<u64> {
-        self.processes().map(ServerProcess::resident_bytes).sum()
+        self.processes().map(|process| process.memory_bytes("VmRSS:")).sum()
+    }
+
+    /// Returns the part of the resident memory that is not mapped from files, which the kernel cannot reclaim.
+    pub fn anonymous_bytes(&self) -> Result<u64> {
+        self.processes().map(|process| process.memory_bytes("RssAnon:")).sum()
     }
 
     /// Returns the total bytes that all running nodes have read from disk.

@@ -63,10 +63,10 @@ impl ServerProcess {
         cpu::compiler_seconds(self.child.id())
     }
 
-    /// Returns its resident memory.
-    pub fn resident_bytes(&self) -> Result<u64> {
+    /// Returns a size from its status, such as `VmRSS:`.
+    pub fn memory_bytes(&self, field: &'static str) -> Result<u64> {
         let status = self.proc("status")?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS")?;
+        let line = status.lines().find_map(|line| line.strip_prefix(field)).context(field)?;
         Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? << 10)
     }
 
