@@ -2,7 +2,7 @@
 //!
 //! There is one [`GroupShard`] for each partition of that topic. A shard has two kinds of state:
 //!
-//! - **Hard state** ([`hard`]) is the content of the log. It changes only by replaying records, both while
+//! - **Hard state** ([`hard_state`]) is the content of the log. It changes only by replaying records, both while
 //!   loading and while handling requests, so a reloaded shard has the same state as the original.
 //! - **Soft state** (see [`classic`]) is everything else: pending responses, session timers, rebalance
 //!   phases. It is lost with the leadership, and the next coordinator rebuilds it from the hard state.
@@ -27,9 +27,9 @@
 //!   `on_state_op_result`.
 //! - Unloading: `unload` fails all pending requests with NOT_COORDINATOR.
 //!
-//! The runtime routes requests to shards ([`route`], [`join`]) and checks authorization and quotas before
+//! The runtime routes requests to shards ([`route()`], [`join`]) and checks authorization and quotas before
 //! `handle`. It returns COORDINATOR_LOAD_IN_PROGRESS while a shard loads, and NOT_COORDINATOR for partitions
-//! that it does not lead ([`error_response`]). It resolves topic IDs, and removes unknown and unauthorized
+//! that it does not lead ([`error_response()`]). It resolves topic IDs, and removes unknown and unauthorized
 //! topics from OffsetCommit, OffsetFetch and OffsetDelete. It reports deleted topics with
 //! [`GroupShard::on_topic_deleted`].
 //!

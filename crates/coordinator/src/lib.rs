@@ -3,7 +3,7 @@
 //! Each has one shard per partition of its internal topic: [`groups`] for groups and their offsets,
 //! [`transactions`] for transactions, and [`shares`] for the delivery state of share groups. All work alike:
 //! a shard handles a [`ShardRequest`], returns records to append as one batch, and holds back the response until they
-//! are committed ([`commits`]). A new coordinator is another module beside them.
+//! are committed ([`pending_commits`]). A new coordinator is another module beside them.
 
 pub mod call;
 mod failure;

@@ -29,7 +29,7 @@
 //! After reporting either, call `tick` until it returns no records.
 //!
 //! The runtime checks authorization and whether partitions exist ([`validate_partitions`]); see also
-//! [`route`], [`validate_request`] and [`error_response`]. It passes the metadata
+//! [`route()`], [`validate_request`] and [`error_response()`]. It passes the metadata
 //! ([`TransactionShard::on_metadata_update`]) before any request that follows a change.
 //!
 //! # Differences from Kafka

@@ -29,7 +29,7 @@ pub struct DataPlaneOptions {
     pub threads: NetworkThreads,
     /// Receives panics of the node's tasks.
     pub faults: Faults,
-    /// The latest published metadata. Steps arrive through [`crate::Data::apply`].
+    /// The latest published metadata. Steps arrive through [`crate::DataPlane::apply`].
     pub published: PublishedMetadata,
     /// Sends AlterPartition, AllocateProducerIds and AssignReplicasToDirs to the controller.
     pub controllers: ControllerLink,

@@ -3,7 +3,7 @@
 //! In the product they are the types of std and tokio. Tests enable the `checked` feature, which records the order in
 //! which each thread acquires them. An acquisition panics if the thread already holds the lock, or if any thread has
 //! acquired the same locks in the opposite order. So a test finds a possible deadlock even if it runs on one thread.
-//! `RUST_BACKTRACE=1` shows both places.
+//! `RUST_LIB_BACKTRACE=1` shows both places.
 //!
 //! Two read locks count too: a writer that waits between them blocks the second.
 

@@ -1,6 +1,6 @@
 //! Segmented partition logs in Kafka's on-disk format.
 //!
-//! All I/O is synchronous and goes through the [`Disk`] trait. The crate has no tasks, no network access and
+//! All I/O is synchronous and goes through the [`disk::Disk`] trait. The crate has no tasks, no network access and
 //! no clock; time is an argument. Because the formats are Kafka's, a data directory can be migrated from
 //! Kafka and back.
 

@@ -336,7 +336,7 @@ impl OfflineMigration {
 }
 
 /// Imports the logs of the controllers among `files`, which belong to a stopped KRaft cluster. Controllers on
-/// other machines may have more recent ones; see [`Import::latest`].
+/// other machines may have more recent ones; see [`ClusterImport::latest`].
 pub fn import_kraft(
     disk: &dyn Disk,
     files: &[PathBuf],

@@ -1,6 +1,6 @@
 //! The custom resources of the Kubernetes operator, and the objects that they turn into.
 //!
-//! [`validate`] checks a [`Kastle`] beyond the rules that the API server enforces ([`crd`]). [`render`] turns it into
+//! [`validate()`] checks a [`Kastle`] beyond the rules that the API server enforces ([`crd`]). [`render`] turns it into
 //! Kubernetes objects, which have the [`names`] that users see.
 
 mod cluster;

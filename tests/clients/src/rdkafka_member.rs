@@ -2,7 +2,7 @@
 //!
 //! It prints the line protocol of `python/member.py` and exits when its stdin is closed.
 //!
-//! Usage: rdkafka-member member BOOTSTRAP GROUP TOPIC eager|cooperative|consumer [INSTANCE]
+//! Usage: `rdkafka-member member BOOTSTRAP GROUP TOPIC eager|cooperative|consumer [INSTANCE]`
 //!        rdkafka-member produce BOOTSTRAP TOPIC PARTITIONS
 
 use std::collections::BTreeMap;

@@ -3,8 +3,8 @@
 //!
 //! Clients can use three listeners: [`SecureCluster::SASL_SSL`], [`SecureCluster::SASL_PLAINTEXT`], and [`SecureCluster::SSL`]
 //! with a client certificate. `admin` is a super user, `paul` can authenticate with PLAIN, and any user can
-//! with [an OAuth token](Guarded::token). Other users must be created first. The metrics require HTTPS and
-//! the user `prometheus` with [its password](Guarded::SCRAPE_PASSWORD).
+//! with [an OAuth token](SecureCluster::token). Other users must be created first. The metrics require HTTPS and
+//! the user `prometheus` with [its password](SecureCluster::SCRAPE_PASSWORD).
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -2,7 +2,7 @@
 //!
 //! A partition leader can only read or write a state that has been initialized. Each call finds the
 //! coordinators of its partitions, retries while they load or move, and returns one result per partition in
-//! request order. [`data_plane::ShareStates`], the interface for partition leaders, documents the error codes.
+//! request order. [`data_plane::StatePersister`], the interface for partition leaders, documents the error codes.
 
 use futures_util::future::BoxFuture;
 use model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};

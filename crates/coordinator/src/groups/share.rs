@@ -3,7 +3,7 @@
 //! Several members can consume the same partition, whose leader gives each of them different records. Nothing
 //! has to be revoked, so a member reaches a new target assignment in one step.
 //!
-//! A partition is only assigned once the share coordinator has initialized its state ([`states`]).
+//! A partition is only assigned once the share coordinator has initialized its state ([`state_partitions`]).
 //!
 //! Epochs, target assignments and the metadata hash work as in consumer groups ([`crate::groups::consumer`]).
 

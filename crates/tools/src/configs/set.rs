@@ -34,6 +34,7 @@ pub struct SetArguments {
     #[arg(long, hide = true)]
     set: Vec<String>,
     /// Set configs in Kafka's notation: a=1,b=[x,y].
+    #[allow(rustdoc::broken_intra_doc_links, reason = "this is a help text")]
     #[arg(long, value_name = "LIST")]
     add_config: Vec<String>,
     /// Set the configs in a properties file, which keeps passwords off the command line.

@@ -4,9 +4,9 @@
 //! operation that never completed may take effect at any time after its invocation. The workload guarantees
 //! that values are unique within a partition, and that a deleted topic's name is not reused.
 //!
-//! A group member records each assignment as an [`Assign`] with [`AssignMode::Subscribe`]. The checkers access sent
+//! A group member records each assignment as a [`ConsumerAssignment`] with [`AssignMode::Subscribe`]. The checkers access sent
 //! and polled records only through [`Op::batches`] and [`Op::polls`], so a [`OpKind`] that holds several
-//! [`SentBatch`]es and [`Poll`]s, such as a transaction, needs no change to them.
+//! [`SentBatch`]es and [`PollResult`]s, such as a transaction, needs no change to them.
 
 use std::fmt;
 

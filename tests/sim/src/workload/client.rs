@@ -90,7 +90,7 @@ impl ClientLink {
 /// A pending response.
 pub type PendingResponse = JoinHandle<Result<ResponseKind, SendError>>;
 
-/// Sends a request immediately, in call order. The response is awaited later with [`finish`].
+/// Sends a request immediately, in call order. The response is awaited later with [`await_response`].
 pub fn start_request(
     link: &Arc<ClientLink>,
     version: i16,
@@ -101,7 +101,7 @@ pub fn start_request(
     net::task::spawn(async move { link.connection.send(version, request, timeout).await })
 }
 
-/// Awaits the response to a request from [`begin`].
+/// Awaits the response to a request from [`start_request`].
 pub async fn await_response(pending: PendingResponse) -> Result<ResponseKind, RequestFailure> {
     match pending.await {
         Ok(response) => response.map_err(|error| match error {

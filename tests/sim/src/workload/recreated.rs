@@ -1,5 +1,5 @@
 //! A topic that is repeatedly deleted and recreated while a transactional producer commits offsets for it.
-//! Each new topic must start without those offsets. The commits are recorded for [`checker::renewed`].
+//! Each new topic must start without those offsets. The commits are recorded for [`checker::recreated`].
 //!
 //! Requests identify the topic by name, so a late one applies to whichever topic exists then. If that can
 //! happen, the transaction is abandoned and a new session is started before the topic is changed.
