@@ -203,7 +203,6 @@ fn invalid_options_are_explained_and_leave_no_directory() {
         ("--topic a/b", 2, "--topic"),
         ("--topic __consumer_offsets", 1, "internal topic"),
         ("--topic a.b --topic a_b", 1, "collides"),
-        ("--topic orders:2 --topic orders:3", 1, "partition count of 2"),
     ] {
         sandbox.assert_refused(options, status, cause);
         sandbox.assert_empty();
@@ -224,6 +223,17 @@ fn records_survive_a_stop_a_kill_and_mistaken_starts() {
     let cluster = sandbox.start(options);
     cluster.produce("three\n");
     assert_eq!(cluster.consume(), "one\ntwo\nthree\n");
+}
+
+#[test]
+fn a_topic_with_another_partition_count_is_served_with_a_warning() {
+    let sandbox = Sandbox::new();
+    sandbox.start("--data data --topic orders").produce("one\n");
+    let log = sandbox.0.path().join("log");
+    let mut command = sandbox.command(KASTLE, &format!("{DEV} --data data --topic orders:6"));
+    let cluster = Cluster::spawn(command.stderr(fs::File::create(&log).expect("writable")));
+    assert_eq!(cluster.consume(), "one\n");
+    assert!(fs::read_to_string(log).expect("readable").contains("partition count of 1 instead of 6"));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::str::FromStr;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use model::TopicName;
 use server::Node;
 use tokio::time::Instant;
@@ -45,19 +46,25 @@ pub async fn create(nodes: &[&Node], topics: &[TopicSpec]) -> CommandResult {
     if !wait_for_all(nodes, |node| nodes.iter().all(|other| node.knows_broker(other))).await {
         return Err(dev_error("not all brokers joined the cluster in time; see the log for the cause"));
     }
-    for TopicSpec { name, partitions } in topics {
-        let failed = |cause: &str| Failure::rejected(format!("cannot create the topic {name}: {cause}"));
-        nodes[0]
-            .create_topic(name, *partitions, Instant::now() + TIMEOUT)
-            .await
-            .map_err(|cause| failed(&cause))?;
-        if !wait_for_all(nodes, |node| node.is_topic_ready(name)).await {
-            return Err(failed("a partition has no leader; start without --topic, and run `kastle doctor`"));
-        }
-        let found = nodes[0].metadata().image.topic(name.as_str()).map_or(0, |topic| topic.partition_count());
-        if partitions.is_some_and(|requested| usize::try_from(requested) != Ok(found)) {
-            return Err(failed(&format!("it exists with a partition count of {found}; use --topic {name}")));
-        }
+    // All at once, because a client that does not wait for the cluster can already create them automatically.
+    try_join_all(topics.iter().map(|topic| create_one(nodes, topic))).await.map(drop)
+}
+
+async fn create_one(nodes: &[&Node], TopicSpec { name, partitions }: &TopicSpec) -> CommandResult {
+    let failed = |cause: &str| Failure::rejected(format!("cannot create the topic {name}: {cause}"));
+    nodes[0]
+        .create_topic(name, *partitions, Instant::now() + TIMEOUT)
+        .await
+        .map_err(|cause| failed(&cause))?;
+    if !wait_for_all(nodes, |node| node.is_topic_ready(name)).await {
+        return Err(failed("a partition has no leader; start without --topic, and run `kastle doctor`"));
+    }
+    let found = nodes[0].metadata().image.topic(name.as_str()).map_or(0, |topic| topic.partition_count());
+    if let Some(requested) = partitions.filter(|requested| usize::try_from(*requested) != Ok(found)) {
+        // Not an error: exiting would delete a temporary directory with the records of such a client.
+        tracing::warn!(
+            "the topic {name} already existed, and has a partition count of {found} instead of {requested}"
+        );
     }
     Ok(())
 }
