@@ -72,12 +72,24 @@ impl OutcomeChecker {
                 harness.transcript.join("\n")
             );
         }
-        for (client, response) in &harness.responses[self.checked..] {
+        for (index, (client, response)) in harness.responses.iter().enumerate().skip(self.checked) {
             match response {
                 ResponseKind::EndTxn(response) if response.error_code == 0 => {
                     let txn = harness.shard.transactions().find(|(id, _)| ***id == **client);
                     let state = txn.expect("the transaction is committed").1.state;
-                    assert!(state.prepared().is_some() || state.complete().is_some(), "{client}: {state:?}");
+                    // The state is that after the whole step, in which a later request may have changed it.
+                    let has_continued = harness.responses[index..].iter().any(|(later, response)| {
+                        later == client
+                            && matches!(
+                                response,
+                                ResponseKind::AddPartitionsToTxn(_) | ResponseKind::InitProducerId(_)
+                            )
+                    });
+                    assert!(
+                        has_continued || state.prepared().is_some() || state.complete().is_some(),
+                        "{client}: {state:?}\n{}",
+                        harness.transcript.join("\n")
+                    );
                     self.commits += 1;
                 }
                 ResponseKind::InitProducerId(response) if response.error_code == 0 => {
@@ -134,4 +146,9 @@ proptest! {
 fn random_runs_make_progress() {
     let (ends, markers) = (0..20).map(|seed| run_seed(seed, 300)).fold((0, 0), |a, b| (a.0 + b.0, a.1 + b.1));
     assert!(ends > 150 && markers > 150, "{ends} ends, {markers} markers");
+}
+
+#[test]
+fn a_request_can_begin_a_transaction_in_the_step_that_ends_one() {
+    run_seed(15_921_360_732_905_099_311, 150);
 }
