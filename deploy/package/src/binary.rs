@@ -10,37 +10,33 @@ use anyhow::{Context, Result, ensure};
 use crate::arch::Arch;
 use crate::archive::Entry;
 
-/// The profile for tests of the packages.
-const UNOPTIMIZED: &str = "unoptimized";
-
 /// Builds the binary of a package with static glibc and without local paths or timestamps. Returns its path.
 ///
 /// Each package gets its own run of Cargo, so that the operator enables no features in the dependencies of `kastle`.
 pub fn build(root: &Path, profile: &str, package: &str, arch: Arch) -> Result<PathBuf> {
     let target = arch.target();
     let home = env::var("CARGO_HOME").or_else(|_| env::var("HOME").map(|home| format!("{home}/.cargo")))?;
-    let shown = root.display();
-    let mut flags = format!(
-        "-C target-feature=+crt-static --remap-path-prefix={shown}=/kastle --remap-path-prefix={home}=/cargo"
-    );
+    let targets = root.join(env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()));
+    let mut prefixes = vec![format!("{}=/kastle/target", targets.display()), format!("{home}=/cargo")];
+    // Only debug information names the checkout. Without this flag, checkouts can share compiled dependencies.
+    if profile == "dist" {
+        prefixes.insert(0, format!("{}=/kastle", root.display()));
+    }
+    let remap = |flag: &str| prefixes.iter().map(|prefix| format!(" {flag}={prefix}")).collect::<String>();
+    let mut flags = format!("-C target-feature=+crt-static{}", remap("--remap-path-prefix"));
     if !arch.is_native() {
         flags.push_str(&format!(" -C linker={}", arch.tool("gcc")?));
-    }
-    if profile == UNOPTIMIZED {
-        // Overrides the levels of single crates, which the profile inherits.
-        flags.push_str(" -C opt-level=0");
     }
     let status = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
         .args(["build", "--locked", "--package", package, "--profile", profile, "--target", &target])
         .env("RUSTFLAGS", flags)
-        .env("CFLAGS", format!("-ffile-prefix-map={home}=/cargo -ffile-prefix-map={shown}=/kastle"))
+        .env("CFLAGS", remap("-ffile-prefix-map"))
         // The allocator's C code embeds its build time. Use a constant, because it is not rebuilt for each commit.
         .env("SOURCE_DATE_EPOCH", "0")
         .current_dir(root)
         .status()
         .context("cannot run cargo")?;
     ensure!(status.success(), "cargo could not build {package} for {target}");
-    let targets = root.join(env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()));
     Ok(targets.join(target).join(profile).join(package))
 }
 
@@ -58,6 +54,13 @@ pub fn split_symbols(binary: &Path, arch: Arch, symbols_name: &str) -> Result<(V
         .arg(&symbols)
         .args([binary, &stripped]))?;
     Ok((fs::read(stripped)?, fs::read(symbols)?))
+}
+
+/// Returns the loader and the shared libraries that a binary of this machine needs. A static one needs none.
+pub fn shared_libraries(binary: &Path) -> Result<Vec<Entry>> {
+    let listed = Command::new("ldd").arg(binary).output().context("cannot run ldd")?.stdout;
+    let paths = str::from_utf8(&listed)?.split_whitespace().filter(|word| word.starts_with('/'));
+    paths.map(|path| Ok(Entry::program(&path[1..], fs::read(path)?))).collect()
 }
 
 /// Returns `SOURCE_DATE_EPOCH`, or else the time of the current commit.

@@ -45,7 +45,7 @@ pub fn node(release: &Release, ca_license: Vec<u8>) -> Result<Image> {
 }
 
 /// Builds the operator's image. It needs no public CAs, because it connects only to the API server and to nodes.
-pub fn operator(release: &Release) -> Result<Image> {
+pub fn operator(release: &Release, libraries: Vec<Entry>) -> Result<Image> {
     let files = [
         Entry::program("usr/bin/kastle-operator", release.binary.clone()),
         Entry::file("usr/share/doc/kastle-operator/THIRD-PARTY-LICENSES", release.licenses.clone()),
@@ -58,7 +58,7 @@ pub fn operator(release: &Release) -> Result<Image> {
         "StopSignal": "SIGTERM",
         "Labels": labels("Kastle operator"),
     });
-    image(release, &files, config)
+    image(release, &[files.into(), libraries].concat(), config)
 }
 
 fn image(release: &Release, files: &[Entry], config: Value) -> Result<Image> {

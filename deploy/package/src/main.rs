@@ -32,7 +32,7 @@ const OPERATOR: &str = "kastle-operator";
 
 #[derive(Parser)]
 struct Arguments {
-    /// Build with this Cargo profile. `release` and `unoptimized` build faster, and are for tests.
+    /// Build with this Cargo profile. `release` and `smoke` build faster, and are for tests.
     #[arg(long, default_value = "dist")]
     profile: String,
     /// Build for this architecture instead of this machine's. Can be repeated.
@@ -42,7 +42,7 @@ struct Arguments {
     /// then needs --operator-binary.
     #[arg(long, value_name = "FILE")]
     binary: Vec<PathBuf>,
-    /// Package this static operator instead of building one. Can be given once per architecture.
+    /// Package this operator, with any shared libraries, instead of building one. Can be given once per architecture.
     #[arg(long, value_name = "FILE")]
     operator_binary: Vec<PathBuf>,
     /// Write the packages to this directory.
@@ -145,7 +145,8 @@ impl Packager {
         let mut images = Vec::new();
         for (&arch, path) in binaries {
             let dir = directory(out, arch);
-            let image = image::operator(&self.prepare(OPERATOR, arch, path, &dir)?)?;
+            let image =
+                image::operator(&self.prepare(OPERATOR, arch, path, &dir)?, binary::shared_libraries(path)?)?;
             self.write(&dir, image.package(OPERATOR, self.time)?)?;
             images.push(image);
         }

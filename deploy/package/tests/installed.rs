@@ -197,9 +197,8 @@ fn the_binary_contains_no_build_path_or_build_time() {
     let archive = package(".tar.gz");
     let unpacked = succeed(Command::new("tar").arg("xzOf").arg(archive).args(["--wildcards", "*/kastle"]));
     let binary = String::from_utf8_lossy(&unpacked.stdout);
-    let checkout =
-        Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the crate is in deploy/package");
-    for path_prefix in [checkout.join("target/").display().to_string(), "/.cargo/registry/".to_owned()] {
+    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("it is in the target directory");
+    for path_prefix in [format!("{}/", target.display()), "/.cargo/registry/".to_owned()] {
         assert!(!binary.contains(&path_prefix), "the binary contains the path {path_prefix}");
     }
     assert!(binary.contains("Jan  1 1970"), "the allocator's C code has another date");
