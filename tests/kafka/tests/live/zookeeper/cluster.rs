@@ -200,6 +200,14 @@ impl ZooKeeperCluster {
         Ok(status[0]["cluster"]["phase"].as_str().context("a phase")?.to_owned())
     }
 
+    /// Waits until broker `id` knows `topic`. A newly elected Kafka controller first sends only the brokers, so a
+    /// broker that has just started can report that no topic exists.
+    pub fn await_topic(&self, id: i32, topic: &str) -> Result<()> {
+        eventually(&format!("broker {id} knows {topic}"), || {
+            self.kastle(id, &format!("topics describe {topic}")).map(|_| true)
+        })
+    }
+
     /// Waits until `kastle cluster check` finds no problem.
     pub fn await_in_sync(&self) -> Result<()> {
         IDS.into_iter().try_for_each(|id| {

@@ -51,6 +51,7 @@ pub fn change_switch_and_roll_back(kafka: Kafka, dir: &Path) -> Result<()> {
     }
     ensure!(!cluster.has_znode("/kastle")?, "the lost broker keeps /kastle from being removed");
     cluster.start_kafka(2)?;
+    cluster.await_topic(2, "t")?;
     let read = cluster.kastle(2, "consume t --from-beginning -e")?;
     ensure!(read == "on Kafka\nfailed over\nfailed over\n", "{read}");
     Ok(())

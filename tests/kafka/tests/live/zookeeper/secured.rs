@@ -58,6 +58,7 @@ pub fn switch_and_roll_back(kafka: Kafka, dir: &Path) -> Result<()> {
     ensure!(!cluster.has_znode("/kastle")?, "the rollback removes /kastle");
     cluster.start_all_kafka()?;
     ensure!(cluster.await_phase(1)? == "kafka");
+    cluster.await_topic(1, "live-c")?;
     ensure!(read(&cluster)? == before, "the records differ after the rollback");
     ["java", "interim", "switched"].into_iter().try_for_each(|user| check_access(&cluster, 2, user))
 }
