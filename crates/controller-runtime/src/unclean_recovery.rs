@@ -29,7 +29,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use wire::messages::RequestKind;
 
-/// The delay before an election that waits for returning brokers is decided again.
+/// The delay before an election that waits for brokers is decided again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// The maximum number of deferred requests, all of which every plan checks. Further ones are decided at once.
 const DEFERRED_MAX: usize = 1_000;

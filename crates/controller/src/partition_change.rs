@@ -49,7 +49,7 @@ pub struct PartitionChangeBuilder<'a> {
     pub removing: Vec<NodeId>,
     /// The replicas to add.
     pub adding: Vec<NodeId>,
-    /// Whether the leader is still recovering from an unclean election.
+    /// Whether the leader is still recovering from an unclean election, or the last complete log is lost.
     pub recovering: bool,
     /// A broker whose replica has lost data and must leave the ELR.
     pub loss: Option<(NodeId, DataLoss)>,
@@ -115,6 +115,10 @@ impl<'a> PartitionChangeBuilder<'a> {
             // The new leader may be the last replica that a reassignment waited for.
             self.complete_reassignment();
         }
+        // The last known ELR may now start with a replica that was never complete, so all logs must be compared.
+        let has_lost_log =
+            self.rules.elr_enabled && self.loss.is_some_and(|(node, _)| self.is_recreated(node));
+        self.recovering |= has_lost_log && self.isr.is_empty() && elr.is_empty() && self.replicas.len() > 1;
         self.assert_safe(elected, &elr);
         // A leader from the ELR may meet the min ISR alone, and then commits records that the other members lack.
         if unclean || self.isr.len() >= self.rules.min_insync_replicas {

@@ -9,6 +9,7 @@
 //! | on an ElectLeaders request | any replica is available |
 //! | with `unclean.leader.election.enable` | any replica is available |
 //! | without an ISR and an ELR | the first replica of the last known ELR is available |
+//! | if the last complete log is lost | the same, and all available replicas have reported |
 //! | without a last known ELR either | all replicas have reported |
 //!
 //! After an outage, brokers return within moments of each other, and the first may have the shortest log. An election
@@ -36,7 +37,7 @@ const RETURN_WAIT: Duration = Duration::from_secs(5);
 pub struct RecoveryProgress {
     /// The reports that elections still need.
     pub queries: Vec<LogQuery>,
-    /// Whether an election waits for returning brokers, so that the decision must be repeated soon.
+    /// Whether an election waits for returning brokers or for their reports, so that the decision must be repeated soon.
     pub is_waiting: bool,
 }
 
@@ -66,7 +67,8 @@ pub fn decide(view: &ControllerView<'_>) -> Decision<RecoveryProgress> {
             continue;
         }
         progress.queries.extend(election.missing_reports());
-        if trigger == Trigger::AllAvailable && !election.knows_all_logs() {
+        if election.needs_all_logs(trigger) && !election.knows_all_logs() {
+            progress.is_waiting = true;
             continue;
         }
         let mut record = election.elect();
@@ -204,6 +206,11 @@ impl<'a> UncleanElection<'a> {
         };
         (!self.are_all_available() && self.candidates.iter().any(has_just_returned))
             || (trigger == Trigger::LastKnown && self.partition.last_known_elr.iter().any(is_starting))
+    }
+
+    /// Whether a replica that fails to report prevents the election, because the metadata does not say which is best.
+    fn needs_all_logs(&self, trigger: Trigger) -> bool {
+        trigger == Trigger::AllAvailable || (trigger == Trigger::LastKnown && self.is_recovering())
     }
 
     fn is_recovering(&self) -> bool {

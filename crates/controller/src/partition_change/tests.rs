@@ -139,7 +139,7 @@ fn unclean_shutdown_removes_a_replica_from_the_elr() {
 fn replica_on_a_new_disk_is_not_elected_while_another_has_data() {
     check("replicas=2,1 isr=2,1 elr= leader=2 live= min=2 | isr=2 unclean=1 | leader=-1 isr=2 last=2,1");
     check("replicas=2,1 isr=2 elr= last=2,1 live= min=2 | isr= unclean=2 | isr=");
-    check("replicas=2,1 isr= elr= last=2,1 live=2 min=2 | isr= remade=2 | last=1");
+    check("replicas=2,1 isr= elr= last=2,1 live=2 min=2 | isr= remade=2 | last=1 recovering=1");
     // The reverse order: the replica with the new disk returns first.
     check("replicas=2,1 isr=2,1 elr= leader=2 live= min=2 | isr=1 unclean=2 | leader=-1 isr=1 last=2");
     check("replicas=2,1 isr=1 elr= last=2 live=2 min=2 | isr=1 remade=2 | last=");
@@ -149,7 +149,7 @@ fn replica_on_a_new_disk_is_not_elected_while_another_has_data() {
     // The next leader turns out to have a new disk. The replica that failed before it is still a candidate.
     check("replicas=2,1 isr=1,2 elr= leader=2 live=1 min=2 | isr=1 unclean=2 | leader=1 isr=1 last=2");
     check("replicas=2,1 isr=1 elr= leader=1 last=2 live=2 min=2 | isr= unclean=1 | leader=-1 isr= last=1,2");
-    check("replicas=2,1 isr= elr= last=1,2 live=2 min=2 | isr= remade=1 | last=2");
+    check("replicas=2,1 isr= elr= last=1,2 live=2 min=2 | isr= remade=1 | last=2 recovering=1");
     // No other replica has any data.
     check("replicas=2 isr= elr= last=2 live=2 min=1 | isr= remade=2 | leader=2 isr=2 last= recovering=1");
     // A broker shut down cleanly and returned with one disk replaced.
@@ -160,21 +160,25 @@ fn replica_on_a_new_disk_is_not_elected_while_another_has_data() {
 fn sole_isr_member_with_an_old_copy_is_not_elected_without_a_comparison() {
     check("replicas=1,2,3 isr=1 live=1,3 min=1 | isr=1 outdated=1 | recovering=1");
     check("replicas=1,2,3 isr=1 leader=1 live=3 min=1 | isr= outdated=1 | leader=-1 recovering=1");
-    check("replicas=1,2,3 isr= elr=1 last=1 live=1,3 min=1 | isr= outdated=1 | elr= last=");
+    check("replicas=1,2,3 isr= elr=1 last=1 live=1,3 min=1 | isr= outdated=1 | elr= last= recovering=1");
     check("replicas=1 isr=1 live=1 min=1 | isr=1 outdated=1 | leader=1");
 }
 
 #[test]
 fn sole_isr_member_that_lost_its_log_yields_to_lagging_replicas() {
-    check("replicas=1,2,3 isr= elr= last=1 live=1,3 min=1 | isr= emptied=1 | last=3,2");
+    check("replicas=1,2,3 isr= elr= last=1 live=1,3 min=1 | isr= emptied=1 | last=3,2 recovering=1");
     check("replicas=1,2,3 isr=1 live=1,3 min=1 | isr=1 emptied=1 | isr=3 recovering=1");
     // Wait for the lagging replicas, even if a replica that is still being added is available.
-    check("replicas=1,2,3 isr= elr=1 last=1 live=1 min=1 | isr= emptied=1 | elr= last=2,3");
-    check("replicas=1,2,3 isr= elr= last=1 adding=2 live=1,2 min=1 | isr= emptied=1 | last=3,2");
+    check("replicas=1,2,3 isr= elr=1 last=1 live=1 min=1 | isr= emptied=1 | elr= last=2,3 recovering=1");
+    check("replicas=1,2,3 isr= elr= last=1 adding=2 live=1,2 min=1 | isr= emptied=1 | last=3,2 recovering=1");
     check("replicas=1,2,3 isr=1 live=1 min=1 | isr=1 emptied=1 | isr=2 recovering=1");
     // The controller has not yet noticed that the broker was down.
-    check("replicas=1,2,3 isr=1 elr= leader=1 live=3 min=1 | isr= emptied=1 | leader=-1 isr= last=3,2");
-    check("replicas=1,2,3 isr=1 elr= leader=1 live= min=1 | isr= emptied=1 | leader=-1 isr= last=2,3");
+    check(
+        "replicas=1,2,3 isr=1 elr= leader=1 live=3 min=1 | isr= emptied=1 | leader=-1 isr= last=3,2 recovering=1",
+    );
+    check(
+        "replicas=1,2,3 isr=1 elr= leader=1 live= min=1 | isr= emptied=1 | leader=-1 isr= last=2,3 recovering=1",
+    );
     check("replicas=1,2,3 isr=1 leader=1 live= min=1 | isr= emptied=1 | leader=-1 isr=2 recovering=1");
     // An ELR member takes precedence, and a sole replica is elected even if it is empty.
     check("replicas=1,2,3 isr= elr=2 last=1 live=1,3 min=2 | isr= emptied=1 | last=2,3");
@@ -187,12 +191,12 @@ fn sole_isr_member_that_lost_its_log_yields_to_lagging_replicas() {
 fn replicas_that_lost_their_logs_rank_after_one_that_did_not() {
     // First an out-of-sync replica loses its log, then the last leader.
     check("replicas=1,2,3 isr= elr=1 last=1 live= min=1 | isr= emptied=2 | last=1,3");
-    check("replicas=1,2,3 isr= elr=1 last=1,3 live=2 min=1 | isr= emptied=1 | elr= last=3,2");
+    check("replicas=1,2,3 isr= elr=1 last=1,3 live=2 min=1 | isr= emptied=1 | elr= last=3,2 recovering=1");
     // Both ELR members lose their logs.
     check("replicas=1,2,3 isr= elr=1,2 last=1 live= min=2 | isr= emptied=1 | elr=2 last=2,3");
-    check("replicas=1,2,3 isr= elr=2 last=2,3 live=1 min=2 | isr= emptied=2 | elr= last=3,1");
+    check("replicas=1,2,3 isr= elr=2 last=2,3 live=1 min=2 | isr= emptied=2 | elr= last=3,1 recovering=1");
     // If the last candidate is empty too, there is no replica to wait for.
-    check("replicas=1,2,3 isr= elr= last=3,1 live=1,2 min=2 | isr= emptied=3 | last=1,2");
+    check("replicas=1,2,3 isr= elr= last=3,1 live=1,2 min=2 | isr= emptied=3 | last=1,2 recovering=1");
 }
 
 #[test]
@@ -204,7 +208,7 @@ fn former_elr_member_ranks_before_lagging_replicas() {
 /// Otherwise the partition would stay offline forever.
 #[test]
 fn last_elr_member_stays_a_candidate_even_with_a_new_directory() {
-    check("replicas=1,2 isr= elr=1 live=1 min=2 | isr= remade=1 | elr= last=1");
+    check("replicas=1,2 isr= elr=1 live=1 min=2 | isr= remade=1 | elr= last=1 recovering=1");
 }
 
 #[test]

@@ -193,7 +193,7 @@ mod tests {
             t-0 replicas=1,2 isr= last=1,2
             t-1 replicas=1 isr= last=1
             ";
-        check_in(spec, "t-0", 8, "t-0 last=2 directories\n -> NONE");
+        check_in(spec, "t-0", 8, "t-0 last=2 recovering=1 directories\n -> NONE");
         check_in(spec, "t-1", 8, "t-1 leader=1 isr=1 last= recovering=1 directories\n -> NONE");
     }
 

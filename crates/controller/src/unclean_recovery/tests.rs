@@ -146,15 +146,21 @@ fn election_waits_for_a_last_known_replica_while_its_broker_is_starting() {
 }
 
 #[test]
-fn logs_are_compared_without_elr_when_the_last_isr_member_lost_its_log() {
-    let mut cluster = cluster(&format!("{BROKERS}\n t-0 replicas=4,1,2 isr=4"));
-    let missing = cluster.view().partitions().map(|(topic, index, _)| (topic.id, index)).collect();
-    let records = apply(&mut cluster, |view, records| {
-        remove_incarnation(view, NodeId::new(4), &LostTails::All(BTreeSet::new()), &missing, records)
-    });
-    assert_lines(&records, "t-0 isr=1 recovering=1");
-    assert_lines(&unfence_broker(&mut cluster, 4), "broker 4 unfenced");
-    assert_lines(&cluster.recover("1=4/100 2=4/1000 4=/0"), "t-0 leader=2 isr=2");
+fn all_available_logs_are_compared_when_the_last_complete_replica_lost_its_log() {
+    for (settings, state) in [("", "isr=4"), (ELR, "isr= elr=4 last=4")] {
+        let mut cluster = cluster(&format!("{settings}\n {BROKERS}\n t-0 replicas=4,1,2 {state}"));
+        let missing = cluster.view().partitions().map(|(topic, index, _)| (topic.id, index)).collect();
+        apply(&mut cluster, |view, records| {
+            remove_incarnation(view, NodeId::new(4), &LostTails::All(BTreeSet::new()), &missing, records)
+        });
+        assert_lines(&unfence_broker(&mut cluster, 4), "broker 4 unfenced");
+        for incomplete in ["", "1=4/100 4=/0"] {
+            assert_lines(&cluster.recover(incomplete), "");
+            assert!(is_waiting(&cluster));
+            cluster.replica_logs.reports.clear();
+        }
+        assert!(cluster.recover("1=4/100 2=4/1000 4=/0").starts_with("t-0 leader=2 isr=2"));
+    }
 }
 
 #[test]
