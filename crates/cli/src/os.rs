@@ -12,6 +12,17 @@ pub fn disable_huge_pages() {
     }
 }
 
+/// Whether this process ignores SIGHUP, as it does under `nohup`.
+#[expect(unsafe_code, reason = "rustix has no portable sigaction")]
+pub fn is_hangup_ignored() -> bool {
+    // SAFETY: all zeros is a valid `sigaction`, and without a new action the call only writes the current one to it.
+    unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(libc::SIGHUP, std::ptr::null(), &raw mut action) == 0
+            && action.sa_sigaction == libc::SIG_IGN
+    }
+}
+
 /// Returns the boot ID of Linux or macOS. Without one, every unclean shutdown is treated as a power loss.
 pub fn boot_id() -> Option<String> {
     let id = match is_portable() {

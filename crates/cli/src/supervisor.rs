@@ -3,6 +3,7 @@
 //! So stalled threads are reported and signals take effect even if all of the node's threads are blocked. The first
 //! SIGTERM or SIGINT starts a graceful shutdown, and a second one exits immediately. A graceful shutdown is abandoned
 //! if a thread is stalled, because it would never end. Exiting as if killed loses nothing: the next start recovers the logs.
+//! SIGHUP starts a graceful shutdown too, as in Kafka, but is never the second signal: a closing terminal can send two.
 
 use std::io;
 
@@ -17,6 +18,7 @@ use tools::failure::{CommandResult, Failure};
 pub struct Supervisor {
     terminate: Signal,
     interrupt: Signal,
+    hangup: Option<Signal>,
     /// Canceled by the first signal, or by the node when it fails.
     pub stop: CancellationToken,
     /// Describes the stalls that no slow disk explains, for `/livez`.
@@ -30,6 +32,7 @@ impl Supervisor {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
+            hangup: (!crate::os::is_hangup_ignored()).then(|| signal(SignalKind::hangup())).transpose()?,
             stop: CancellationToken::new(),
             stalled: watch::Sender::new(None),
             reported: Vec::new(),
@@ -44,6 +47,10 @@ impl Supervisor {
                 outcome = &mut node => return outcome.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic())),
                 _ = self.terminate.recv() => true,
                 _ = self.interrupt.recv() => true,
+                Some(()) = async { self.hangup.as_mut()?.recv().await } => {
+                    self.stop.cancel();
+                    false
+                }
                 stalls = monitor.next() => {
                     self.report(stalls);
                     false

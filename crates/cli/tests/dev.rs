@@ -9,6 +9,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tokio::signal::unix::{SignalKind, signal};
 
 const KASTLE: &str = env!("CARGO_BIN_EXE_kastle");
 const PAGE: &str = include_str!("../../../docs/testing.md");
@@ -87,8 +88,16 @@ impl Cluster {
         client(self.field("bootstrap_servers"), "consume orders --from-beginning --exit-at-end", "")
     }
 
-    fn stop(mut self) {
-        kill_process(Pid::from_child(&self.child), Signal::TERM).expect("it runs");
+    fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.child), signal).expect("it runs");
+    }
+
+    fn stop(self) {
+        self.signal(Signal::TERM);
+        self.wait();
+    }
+
+    fn wait(mut self) {
         assert_eq!(read_all(&mut self.stdout), "", "stdout has only one line");
         assert!(self.child.wait().expect("it exits").success());
     }
@@ -218,6 +227,7 @@ fn records_survive_a_stop_a_kill_and_mistaken_starts() {
     cluster.stop();
     sandbox.assert_refused("--data data", 1, "created with --nodes 3");
     sandbox.assert_refused("--data data/node1", 1, "not a single development node");
+    sandbox.assert_refused("--data data/node1/run-2", 1, "inside the log directory of another node");
     sandbox.assert_refused("--data .", 1, "has the data of a node");
     sandbox.start(options).produce("two\n");
     let cluster = sandbox.start(options);
@@ -310,15 +320,30 @@ fn the_directory_of_a_configured_node_is_left_unchanged() {
 }
 
 #[test]
-fn a_stop_replicates_the_records_that_only_the_leader_acknowledged() {
-    let sandbox = Sandbox::new();
-    // The follower fetches one batch every 500 ms.
-    let slow = "--set replica.fetch.max.bytes=1 --set replica.fetch.min.bytes=1000000";
-    let cluster = sandbox.start(&format!("--data data --nodes 2 --topic orders {slow}"));
-    for _ in 0..5 {
-        client(cluster.field("bootstrap_servers"), "produce orders --acks 1", "one\n");
+fn a_stop_or_a_closed_terminal_replicates_the_records_that_only_the_leader_acknowledged() {
+    // The tests themselves may run under `nohup`, and a child inherits an ignored signal but not a handler.
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let _handler = runtime.block_on(async { signal(SignalKind::hangup()) }).expect("a handler");
+    for signals in [&[Signal::TERM][..], &[Signal::HUP, Signal::HUP]] {
+        let sandbox = Sandbox::new();
+        // The follower fetches one batch every 500 ms.
+        let slow = "--set replica.fetch.max.bytes=1 --set replica.fetch.min.bytes=1000000";
+        let cluster = sandbox.start(&format!("--data data --nodes 2 --topic orders {slow}"));
+        for _ in 0..5 {
+            client(cluster.field("bootstrap_servers"), "produce orders --acks 1", "one\n");
+        }
+        signals.iter().for_each(|signal| cluster.signal(*signal));
+        cluster.wait();
+        let segment = "orders-0/00000000000000000000.log";
+        sandbox.run("cmp", &format!("data/node1/{segment} data/node2/{segment}"));
     }
-    cluster.stop();
-    let segment = "orders-0/00000000000000000000.log";
-    sandbox.run("cmp", &format!("data/node1/{segment} data/node2/{segment}"));
+}
+
+#[test]
+fn a_cluster_under_nohup_outlives_its_terminal() {
+    let sandbox = Sandbox::new();
+    let cluster = Cluster::spawn(&mut sandbox.command("nohup", &format!("kastle {DEV} --topic orders")));
+    cluster.signal(Signal::HUP);
+    cluster.produce("one\n");
+    assert_eq!(cluster.consume(), "one\n");
 }

@@ -109,6 +109,14 @@ impl DataDir {
         configs: &[NodeConfig],
         retention_keys: BTreeSet<String>,
     ) -> CommandResult<File> {
+        // A node sets aside a directory in its own that is named like a partition.
+        let existing = self.path.ancestors().find_map(|dir| dir.canonicalize().ok()).unwrap_or_default();
+        let is_nested = existing.ancestors().any(|dir| dir.join(META_PROPERTIES).exists());
+        if is_nested && ![MARKER, META_PROPERTIES].iter().any(|name| self.path.join(name).exists()) {
+            return Err(
+                self.refuse("is inside the log directory of another node; use a directory beside that one")
+            );
+        }
         let opened = fs::create_dir_all(&self.path).and_then(|()| File::open(&self.path));
         let lock = opened.map_err(|error| self.unusable(error))?;
         lock.try_lock().map_err(|error| match error {
