@@ -110,13 +110,14 @@ impl RollbackPlan {
         exports: &[RollbackExport],
         options: &RollbackOptions,
     ) -> Result<Self, RollbackError> {
-        let all = combine(cluster, local, exports)?;
+        let mut all = combine(cluster, local, exports)?;
         let release =
             options.release.unwrap_or_else(|| oldest_release(&all).max(KafkaRelease::of_tree(tree)));
         let stored = RollbackProgress::of_tree(tree);
         if is_written(tree, stored.as_ref(), local) {
             return Ok(Self::of_nodes(local, release).sorted());
         }
+        remove_outdated(&mut all, local);
         let mut plan = Self::of_nodes(&all, release);
         plan.findings.extend(check_exports(&all, local, exports, stored.as_ref()));
         let voters = match &all.metadata {
@@ -265,6 +266,22 @@ fn is_written(tree: &ZnodeTree, stored: Option<&RollbackProgress>, local: &Rollb
     }
 }
 
+/// Removes the report of each broker that has registered since its export, because its logs may have grown since. A
+/// broker's epoch is the offset of its registration.
+fn remove_outdated(all: &mut RollbackExport, local: &RollbackExport) {
+    let Some(metadata) = &all.metadata else { return };
+    all.nodes.retain(|id, node| {
+        let has_registered_since = metadata
+            .image
+            .broker(NodeId::new(*id))
+            .is_some_and(|broker| node.position.is_none_or(|position| position.end <= broker.epoch.get()));
+        local.nodes.contains_key(id)
+            || !node.is_pending()
+            || node.log_error.is_some()
+            || !has_registered_since
+    });
+}
+
 /// Finds signs that Kastle has run since the exports were written.
 fn check_exports(
     all: &RollbackExport,
@@ -299,7 +316,7 @@ fn check_missing(
     let finding = |id: &i32| match all.nodes.get(id) {
         None => Some(Finding::blocker(
             format!("node {id}"),
-            "it was not inspected, and may have later metadata or records",
+            "it was not inspected since its last start, and may have later metadata or records",
             format!("pass its file with --config, or {EXPORT_REMEDY}; if it is lost, pass --skip-node {id}"),
         )),
         Some(node) => node.log_error.as_ref().filter(|_| voters.contains(id)).map(|cause| {

@@ -9,7 +9,7 @@ use model::{ClusterId, LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
 use quorum::migration::{InitialQuorumState, write_initial_state};
 use quorum::{Voter, Voters};
 use record_schemas::metadata::{
-    ConfigRecord, FeatureLevelRecord, MetadataRecord, PartitionRecord, TopicRecord,
+    ConfigRecord, FeatureLevelRecord, MetadataRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
 };
 use record_schemas::offsets::Key;
 use records::batch::{BatchBuilder, NewRecord};
@@ -169,6 +169,21 @@ fn a_machine_needs_the_exports_of_the_others_even_if_kastle_never_ran_on_it() {
     check(&plan.findings, &[]);
     assert!(written(&plan).contains(r#""retention.ms":"77""#), "the latest log is written");
     assert!(!written(&plan).contains("min.insync"), "the default that the migration added is not");
+}
+
+#[test]
+fn an_export_from_before_the_last_start_of_its_broker_is_not_used() {
+    let (disk, tree) = (migrated(), tree(None));
+    (1..=3).for_each(|id| run_kastle(&disk, id, 20, &[]));
+    let outdated = export(&disk, 3);
+    let registered = [RegisterBrokerRecord { broker_id: 3, broker_epoch: 20, ..Default::default() }.into()];
+    (1..=3).for_each(|id| run_kastle(&disk, id, 21, &registered));
+    let exports = [export(&disk, 2), outdated, export(&disk, 3)];
+    check(
+        &plan(&disk, 1, &tree, &exports[..2], &[]).findings,
+        &["refuses node 3: it was not inspected since"],
+    );
+    check(&plan(&disk, 1, &tree, &exports, &[]).findings, &[]);
 }
 
 #[test]
