@@ -115,7 +115,9 @@ impl KafkaConfigs {
     /// Keeps the keys that another broker is expected to have too.
     pub fn retain_shared(&mut self) {
         self.values.retain(|key, value| {
-            !matches!(value, KafkaValue::Effective(_)) && SHARED_KEYS.iter().any(|part| key.ends_with(part))
+            !matches!(value, KafkaValue::Effective(_))
+                && !is_for_controllers(key)
+                && SHARED_KEYS.iter().any(|part| key.ends_with(part))
         });
     }
 
@@ -188,8 +190,7 @@ fn edited_keys<'a>(kafka: &'a KafkaNode, kastle: &'a KafkaNode) -> BTreeSet<&'a 
         ACL_ZOOKEEPER => false,
         // The class has another name without ZooKeeper.
         "authorizer.class.name" => kafka.value(key).is_none() && kastle.value(key).is_some(),
-        // The controller listener has copies of another listener's keys.
-        _ if key.contains("controller.ssl.") => false,
+        _ if is_for_controllers(key) => false,
         _ => {
             let default = config::find(Scope::Broker, key).and_then(config::Key::default_value);
             let default = default.map(|it| it.to_string()).unwrap_or_default();
@@ -207,6 +208,11 @@ fn edited_keys<'a>(kafka: &'a KafkaNode, kastle: &'a KafkaNode) -> BTreeSet<&'a 
         .map(|it| it.key.as_str())
         .filter(is_edited)
         .collect()
+}
+
+/// Whether `key` is for the controller listener, which gets copies of another listener's keys in the migration.
+fn is_for_controllers(key: &str) -> bool {
+    key.contains("controller.ssl.")
 }
 
 /// Whether the file of `node` yields Kafka's `value` of `name`, or the key cannot matter.

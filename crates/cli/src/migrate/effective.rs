@@ -33,7 +33,8 @@ pub fn record(
     arguments: &PreflightArguments,
 ) -> CommandResult<Vec<Finding>> {
     let (mut nodes, image) = (planned(nodes, import), import.map(|import| &import.image));
-    nodes.retain(|(_, node, _)| !is_converted(node));
+    // Kafka may run again on a node that has lost its journal.
+    nodes.retain(|(_, node, _)| !is_converted(node) || machine::overrides(node, true).is_some());
     let connect = || ConfigClient::new(&nodes, image, &[], &arguments.connection);
     let (mut client, mut findings) = (may_run.then(connect).transpose()?, Vec::new());
     for planned @ &(id, node, _) in &nodes {
@@ -104,13 +105,14 @@ fn unavailable(
 pub fn check(nodes: &[PlannedNode<'_>], image: Option<&Image>) -> Vec<Finding> {
     let (mut findings, mut unknown) = (Vec::new(), Vec::new());
     // A node that has lost its journal is converted again.
-    for &(id, node, _) in
-        nodes.iter().filter(|it| matches!(migrate::migration_state(&RealDisk, &it.1.file), Ok(Finalized)))
-    {
+    let has_no_journal =
+        |node: &KafkaNode| matches!(migrate::migration_state(&RealDisk, &node.file), Ok(Finalized));
+    for &(id, node, _) in nodes.iter().filter(|(_, node, _)| has_no_journal(node)) {
         let kastle = KafkaNode::read(&RealDisk, &node.new_file());
         findings.extend(kastle.iter().flat_map(|kastle| migrate::effective::check_edits(id, node, kastle)));
     }
-    for &(id, node, _) in nodes.iter().filter(|(_, node, _)| !is_converted(node)) {
+    let is_compared = |node| !is_converted(node) || (has_no_journal(node) && record_file(node).exists());
+    for &(id, node, _) in nodes.iter().filter(|(_, node, _)| is_compared(node)) {
         let original = original_of_trial(&node.file);
         let node = original.as_ref().unwrap_or(node);
         let recorded = read(node).unwrap_or_else(|error| {
@@ -241,4 +243,30 @@ fn write(node: &KafkaNode, configs: &KafkaConfigs) -> std::io::Result<()> {
     let owner = std::fs::metadata(&node.metadata_dir).map(|it| std::os::unix::fs::MetadataExt::uid(&it));
     drop(std::os::unix::fs::chown(&file, owner.ok(), None));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use migrate::effective::{KafkaConfigs, KafkaValue};
+    use migrate::{KafkaNode, Severity};
+    use model::NodeId;
+
+    #[test]
+    fn the_record_is_checked_for_a_node_that_has_lost_its_journal() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let settings = format!("node.id=1\nprocess.roles=broker\nlog.dirs={}", dir.path().display());
+        for (name, text) in
+            [("s.properties", &*settings), ("meta.properties", "node.id=1"), (".kastle_running", "")]
+        {
+            fs::write(dir.path().join(name), text).expect("writable");
+        }
+        let node = KafkaNode::read(&disk::RealDisk, &dir.path().join("s.properties")).expect("a valid file");
+        assert!(super::is_converted(&node));
+        let values = [("log.cleanup.policy".to_owned(), KafkaValue::Set("compact".to_owned()))];
+        super::write(&node, &KafkaConfigs::listed("Kafka runs", values.into())).expect("writable");
+        let findings = super::check(&[(NodeId::new(1), &node, &[])], None);
+        assert!(matches!(&findings[..], [only] if only.severity == Severity::Blocker), "{findings:?}");
+    }
 }

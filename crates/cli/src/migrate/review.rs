@@ -41,6 +41,17 @@ pub fn joining(migration: &mut OfflineMigration) {
     add(&mut migration.findings, &nodes, Some(&migration.import), None, state);
 }
 
+/// Reviews Kafka's running controllers as the switch will once they are stopped.
+pub fn before_switch(controllers: &[&KafkaNode], import: &ClusterImport) -> Vec<Finding> {
+    let changes: Vec<_> =
+        controllers.iter().map(|node| migrate::live::switch_changes(node, import)).collect();
+    let nodes = controllers.iter().zip(&changes);
+    let nodes: Vec<_> = nodes.filter_map(|(node, changes)| Some((node.id?, *node, &changes[..]))).collect();
+    let mut findings = Vec::new();
+    add(&mut findings, &nodes, Some(import), None, KafkaState::MayRun);
+    findings
+}
+
 /// Reviews a ZooKeeper-mode cluster whose brokers may be running or on other machines.
 pub fn zookeeper_survey(survey: &mut ZooKeeperSurvey, dead: &DeadBrokers) -> CommandResult {
     let nodes = planned(&survey.nodes, Some(&survey.import));

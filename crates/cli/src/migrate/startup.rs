@@ -78,6 +78,7 @@ pub fn check_nodes(nodes: &[PlannedNode<'_>], image: Option<&Image>, state: Kafk
                 let is_usable = check.resources(&config, None);
                 if let Some(image) = image {
                     check.dynamic_configs(&config, image, is_usable);
+                    check.broker_connections(&config, image);
                 }
                 if is_local {
                     findings.extend(ports.check(old, &config).await);
@@ -232,6 +233,21 @@ impl StartupCheck<'_> {
             let description = "it has dynamic security configs, but Kastle opens its listeners and connects to the \
                                controllers with the settings of the file";
             self.findings.push(Finding::warning(self.subject(), description, MOVE));
+        }
+    }
+
+    /// Warns about a dedicated controller that lacks the settings to connect to brokers, which Kafka's never does.
+    fn broker_connections(&mut self, config: &NodeConfig, image: &Image) {
+        let protocol = config.security.to_brokers.protocol() as i16;
+        let mut listeners = image
+            .brokers()
+            .filter_map(|it| it.listener(&config.inter_broker_listener).or(it.listeners.first()));
+        if !config.roles.is_broker() && listeners.any(|it| it.security_protocol != protocol) {
+            self.findings.push(Finding::warning(
+                self.subject(),
+                "this controller cannot connect to the brokers, so its unclean elections cannot choose the longest log",
+                "copy inter.broker.listener.name, and that listener's protocol, TLS and SASL settings, from a broker's file",
+            ));
         }
     }
 

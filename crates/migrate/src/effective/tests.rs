@@ -56,6 +56,14 @@ fn spellings_and_ignored_keys_do_not_differ() {
 }
 
 #[test]
+fn a_peer_need_not_have_the_keys_of_the_controller_listener() {
+    let keys = ["controller", "internal"].map(|name| format!("listener.name.{name}.ssl.client.auth"));
+    let mut configs = KafkaConfigs::listed("", keys.clone().map(|key| (key, Set("required".into()))).into());
+    configs.retain_shared();
+    assert_eq!(configs.values.into_keys().collect::<Vec<_>>(), keys[1..]);
+}
+
+#[test]
 fn secrets_are_not_shown() {
     for key in ["listener.name.a.ssl.key.password", "password.encoder.secret", "plugin.credentials"] {
         let text = found(&format!("{key}=hunter1"), key, Set("hunter2".into()));

@@ -21,6 +21,7 @@ use crate::node::KafkaNode;
 use crate::rewrite::PropertyChange;
 use crate::split::{controller_file, is_split, is_split_controller};
 use crate::status::read_journal;
+use crate::upgrade::{SourceRelease, upgrade_changes};
 
 /// Returns Kafka's configuration of each process that the nodes of `files` run. A split node has two: its broker, and
 /// then its controller.
@@ -58,15 +59,20 @@ pub fn prepare_switch(disk: &dyn Disk, file: &Path) -> Result<OfflineMigration, 
     let nodes = read_nodes(disk, &[file.to_owned()], &mut random_id)?;
     let (id, node) = (nodes[0].directories.node, &nodes[0].old);
     let log = read_for_switch(disk, &node.metadata_dir)?.ok_or(KraftError::NoController)?;
-    let import = kraft::import_log(&nodes[0].directories.cluster, &[(id, node)], &node.metadata_dir, log)?;
+    let mut import =
+        kraft::import_log(&nodes[0].directories.cluster, &[(id, node)], &node.metadata_dir, log)?;
     let findings = super::kraft_cluster::check_all_joined(&import.image);
-    let is_split = is_split_controller(node);
-    let mut migration = OfflineMigration::prepare_for(import, nodes, findings, Some(LiveStage::Switched))?;
-    if is_split {
-        let change = PropertyChange::set("http.listener", "", "the node's broker process uses this address");
-        migration.nodes[0].changes.push(change);
+    import.changes.insert(id, switch_changes(node, &import));
+    OfflineMigration::prepare_for(import, nodes, findings, Some(LiveStage::Switched))
+}
+
+/// Returns the changes that the switch makes to the file of `controller`.
+pub fn switch_changes(controller: &KafkaNode, import: &ClusterImport) -> Vec<PropertyChange> {
+    let mut changes = upgrade_changes(controller, SourceRelease::of_kraft(&import.image));
+    if is_split_controller(controller) {
+        changes.push(PropertyChange::set("http.listener", "", "the node's broker process uses this address"));
     }
-    Ok(migration)
+    changes
 }
 
 /// Whether `file` configures a broker whose directories Kafka has used, and Kastle has never used.

@@ -42,6 +42,7 @@ fn kafka_3_with_separate_static_controllers_goes_to_kastle_and_back() -> Result<
     migration.check_unresponsive_broker(1)?;
     migration.join(2)?;
     migration.machines.all[0].check_refused("finalize", "Kafka's controllers still store the metadata")?;
+    migration.machines.all[5].check_dry_run_reviews_the_file()?;
     migration.switch()?;
     migration.fail_over()?;
     migration.return_to_kafka()?;

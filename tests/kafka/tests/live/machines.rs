@@ -227,6 +227,15 @@ impl Machine {
         Ok(output)
     }
 
+    /// Checks that the dry run of the switch refuses a key that the switch would refuse in a dedicated controller's file.
+    pub fn check_dry_run_reviews_the_file(&self) -> Result<()> {
+        let file = self.dir.join("server.properties");
+        let saved = fs::read_to_string(&file)?;
+        fs::write(&file, format!("{saved}\nldap.url=ldap://x\n"))?;
+        self.check_refused("switch --dry-run", "ldap.url")?;
+        Ok(fs::write(file, saved)?)
+    }
+
     /// Checks that a step is refused with exit code 1 and this `reason`.
     pub fn check_refused(&self, step: &str, reason: &str) -> Result<()> {
         let (code, output) =

@@ -109,24 +109,23 @@ pub fn switch(arguments: &LiveStepArguments) -> CommandResult {
             node.file.display()
         )));
     }
-    let controllers: Vec<&KafkaNode> = nodes.iter().filter(|node| !node.is_broker).collect();
+    let mut controllers: Vec<&KafkaNode> = nodes.iter().filter(|node| !node.is_broker).collect();
     if controllers.is_empty() {
         return Err(failure(
             &"none of the nodes is a controller; run this on each controller's machine, with its file",
         ));
     }
+    controllers.retain(|node| !is_switched_and_running(node));
     let mut observer = ClusterObserver::open(&nodes, &arguments.live.connection)?;
     let running = KraftCluster { controllers: observer.probe_controllers(), ..KraftCluster::default() };
     let running = running.controllers_with(Software::Kafka);
     if !running.is_empty() {
         let cluster = observer.observe()?;
-        let planned: Vec<_> =
-            controllers.iter().filter_map(|node| Some((node.id?, *node, &[][..]))).collect();
-        print_distinct(effective::check(&planned, Some(&cluster.image)))?;
+        print_distinct(review::before_switch(&controllers, &observer.import()))?;
         return check_before_switch(&cluster, &running, arguments);
     }
     let mut migrations = Vec::new();
-    for node in controllers.into_iter().filter(|node| !is_switched_and_running(node)) {
+    for node in controllers {
         let mut migration = live::prepare_switch(&RealDisk, &node.file).map_err(|error| failure(&error))?;
         review::joining(&mut migration);
         migrations.push(migration);

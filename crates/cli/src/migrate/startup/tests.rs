@@ -7,7 +7,7 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use metadata::{Image, MetadataDelta};
 use migrate::{KafkaNode, Severity};
 use model::{NodeId, Offset};
-use record_schemas::metadata::ConfigRecord;
+use record_schemas::metadata::{BrokerEndpoint, ConfigRecord, RegisterBrokerRecord};
 
 use super::KafkaState::{self, MayRun, Stopped};
 use super::check_node;
@@ -101,6 +101,25 @@ fn a_dynamic_security_config_that_cannot_be_applied_is_refused() {
         .replay(Offset::ZERO, &record.into(), &mut MetadataDelta::default())
         .expect("a valid record");
     machine.check(LOCAL, MayRun, "", &["dynamic config listener.name.a.ssl.client.auth"]);
+}
+
+#[test]
+fn a_controller_without_the_security_settings_of_the_brokers_gets_a_warning() {
+    let mut machine = Machine::new();
+    let endpoint = BrokerEndpoint { name: "B".into(), host: "b".into(), port: 1, security_protocol: 1 };
+    let record = RegisterBrokerRecord { broker_epoch: 0, end_points: vec![endpoint], ..Default::default() };
+    machine
+        .image
+        .replay(Offset::ZERO, &record.into(), &mut MetadataDelta::default())
+        .expect("a valid record");
+    for (protocol, is_warned) in [("PLAINTEXT", true), ("SSL", false)] {
+        let controller = format!(
+            "process.roles=controller controller.quorum.voters=1@a:1 listeners=C://127.0.0.1:0 \
+             listener.security.protocol.map=B:{protocol},C:PLAINTEXT"
+        );
+        let findings = machine.check(LOCAL, MayRun, &controller, &[]);
+        assert_eq!(findings.contains("cannot connect to the brokers"), is_warned, "{findings}");
+    }
 }
 
 #[test]
