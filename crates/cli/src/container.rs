@@ -89,6 +89,11 @@ fn configure(root: &Path, variables: Variables) -> CommandResult<(NodeConfig, Bo
 
     let mut config = config_file::from_properties(&setup.properties, ACTION)
         .map_err(|failure| bitnami::explain_missing_users(failure, &setup))?;
+    if defaults::publish_http_listener(&mut setup, &config) {
+        config = config_file::from_properties(&setup.properties, ACTION)?;
+        // Containers on the host's network share the port, so all but the first must fall back to a free one.
+        config.http.iter_mut().for_each(|http| http.is_explicit = false);
+    }
     check_truststores(&config)?;
     defaults::advertise_voter_host(&mut config, &bootstrap);
     config.warnings.extend(setup.warnings);

@@ -15,6 +15,7 @@ const READ_ONLY: &[&str] = &[
     "explain",
     "features version-mapping",
     "groups members",
+    "logs",
     "metadata",
     "migrate plan",
     "migrate preflight",

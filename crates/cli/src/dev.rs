@@ -63,7 +63,8 @@ pub fn run(arguments: Arguments) -> CommandResult {
     let parent = parent_id();
     // Signals are handled from here on, so none leaves a temporary directory behind.
     let process = Process::new()?;
-    let launcher = process.launcher();
+    let mut launcher = process.launcher();
+    launcher.is_development = true;
     if arguments.exit_with_parent {
         process.workers().spawn(stop_with_parent(parent, launcher.stop.clone()));
     }

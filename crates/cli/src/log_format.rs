@@ -1,4 +1,4 @@
-//! Sets up the node's log: the filter, and the text or JSON format.
+//! Sets up the node's log: the filter, the text or JSON format, and the recent lines in memory.
 //!
 //! Messages and fields may hold text that a client chose. Their control characters are escaped here, so each event is
 //! exactly one line, whatever the code that logs it does.
@@ -18,6 +18,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, reload};
 
 use crate::log_levels::{LogLevels, expand_aliases};
+use crate::log_recent::RecentLogWriter;
 use crate::log_repeats::DedupWriter;
 
 /// The default for `KASTLE_LOG`: info for Kastle's crates, warn for libraries. `quorum` adds the Raft
@@ -36,7 +37,7 @@ pub fn init() -> CommandResult<DedupWriter> {
     let output = DedupWriter::new();
     let (filter, handle) = reload::Layer::new(filter);
     let formatter = format_layer(&format, output.clone(), io::stderr().is_terminal())?;
-    tracing_subscriber::registry().with(filter).with(formatter).init();
+    tracing_subscriber::registry().with(filter).with(formatter).with(recent_layer()).init();
     // Reloading fails only once the subscriber is dropped, and it lives as long as the process.
     let levels = LogLevels::new(text, move |filter| drop(handle.reload(filter)));
     server::loggers::install(Box::new(levels));
@@ -63,6 +64,12 @@ where
             Err(Failure::usage(format!("invalid KASTLE_LOG_FORMAT={format}: use text (the default) or json")))
         }
     }
+}
+
+/// Builds the layer that adds the message and fields of each event to the recent log.
+fn recent_layer<S: Subscriber + for<'a> LookupSpan<'a>>() -> impl Layer<S> {
+    let layer = tracing_subscriber::fmt::layer().without_time().with_level(false).with_target(false);
+    layer.with_ansi(false).fmt_fields(EscapedFields).with_writer(RecentLogWriter(None))
 }
 
 /// Escapes the fields of events and spans, and leaves the colors of the time and the level alone.

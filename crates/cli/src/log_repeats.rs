@@ -21,7 +21,7 @@ const MAX_TRACKED_LINES: usize = 256;
 const LINE_BYTES_MAX: usize = 2 << 10;
 /// The audit target. Its lines are never suppressed, because each timestamp is evidence and it has its own
 /// rate limit.
-const AUDIT_TARGET: &str = "kastle::audit";
+pub const AUDIT_TARGET: &str = "kastle::audit";
 
 /// A stderr writer that suppresses repeated lines.
 #[derive(Clone)]

@@ -9,6 +9,7 @@ mod dev;
 mod live_start;
 mod log_format;
 mod log_levels;
+mod log_recent;
 mod log_repeats;
 mod manual;
 mod migrate;
@@ -114,6 +115,8 @@ enum Command {
     /// Show what changed in the cluster's metadata, and when.
     #[command(subcommand)]
     Metadata(tools::metadata_history::Command),
+    /// Show the recent log lines of a running node.
+    Logs(tools::logs::Arguments),
     /// Inspect the metadata quorum and change its voters.
     #[command(subcommand)]
     Quorum(QuorumCommand),
@@ -186,6 +189,7 @@ fn main() -> ExitCode {
         Command::Doctor(arguments) => tools::doctor::run(&arguments),
         Command::Explain(command) => tools::explain::run(&command),
         Command::Metadata(command) => tools::metadata_history::run(&command),
+        Command::Logs(arguments) => tools::logs::run(&arguments),
         Command::Quorum(QuorumCommand::Describe(arguments)) => quorum_describe::run(&arguments),
         Command::Quorum(QuorumCommand::Add(arguments)) => voters::add::run(&arguments),
         Command::Quorum(QuorumCommand::Remove(arguments)) => voters::remove::run(&arguments),

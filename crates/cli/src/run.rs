@@ -83,7 +83,7 @@ impl Process {
 
     pub fn launcher(&self) -> Launcher {
         let (stop, stalled) = (self.supervisor.stop.clone(), self.supervisor.stalled.subscribe());
-        Launcher { stop, stalled, http: self.http.handle().clone() }
+        Launcher { stop, stalled, http: self.http.handle().clone(), is_development: false }
     }
 
     /// Runs the task that starts and stops the nodes, under the supervisor.
@@ -101,6 +101,8 @@ impl Process {
 pub struct Launcher {
     /// Starts the graceful shutdown.
     pub stop: CancellationToken,
+    /// Whether the nodes are those of `kastle dev`.
+    pub is_development: bool,
     stalled: watch::Receiver<Option<String>>,
     http: Handle,
 }
@@ -141,7 +143,7 @@ impl Launcher {
         let pages = Arc::new(Endpoints::new(node.clone(), Arc::new(RealDisk), tls, self.stalled.clone()));
         let (mut monitors, mut console_url) = (JoinSet::new(), None);
         if let Some(listener) = monitoring {
-            let console = console::open(&node, &listener, env!("KASTLE_VERSION"));
+            let console = console::open(&node, &listener, env!("KASTLE_VERSION"), self.is_development);
             if console.is_some() {
                 let scheme = if listener.tls().is_some() { "https" } else { "http" };
                 console_url = Some(format!("{scheme}://{}/", listener.address()));

@@ -164,6 +164,27 @@ fn every_node_has_the_topics_with_their_leaders_once_the_line_is_printed() {
 }
 
 #[test]
+fn the_history_names_who_deleted_a_topic_and_the_open_console_is_no_warning() {
+    let sandbox = Sandbox::new();
+    let cluster = sandbox.start("--topic orders");
+    let servers = cluster.field("bootstrap_servers");
+    client(servers, "topics delete orders", "");
+    assert_eq!(client(servers, "logs --search console.changes.enable", ""), "");
+    let address = cluster.field("console_url").trim_start_matches("http://").trim_end_matches('/');
+    // The audit log is written after the response.
+    let has_principal = (0..600).any(|_| {
+        let mut stream = TcpStream::connect(address).expect("the console listens");
+        stream
+            .write_all(b"GET /api/v1/history?topic=orders HTTP/1.0\r\nHost: localhost\r\n\r\n")
+            .expect("writable");
+        let is_found = read_all(stream).contains("User:ANONYMOUS");
+        std::thread::sleep(std::time::Duration::from_millis(if is_found { 0 } else { 100 }));
+        is_found
+    });
+    assert!(has_principal);
+}
+
+#[test]
 fn instances_start_at_once_and_outlive_the_threads_that_spawned_them() {
     let sandbox = Sandbox::new();
     let clusters = std::thread::scope(|scope| {

@@ -22,7 +22,7 @@ use crate::quota::{self, QuotaConfig};
 use crate::reader::Reader;
 use crate::remote::{self, RemoteConfig};
 use crate::roles::Roles;
-use crate::security::{self, SecurityConfig};
+use crate::security::{self, ClientAuth, SecurityConfig};
 use crate::selector::{self, ReplicaSelector};
 use crate::share_coordinator::{self, ShareCoordinatorConfig};
 use crate::telemetry::{self, TelemetryConfig};
@@ -295,6 +295,14 @@ impl NodeConfig {
     /// Returns the listeners for clients and brokers.
     pub fn broker_listeners(&self) -> impl Iterator<Item = &Listener> {
         self.listeners.iter().filter(|listener| !self.is_controller_listener(listener))
+    }
+
+    /// Whether a broker listener requires SASL or a client certificate, by the static configuration.
+    pub fn requires_authentication(&self) -> bool {
+        let mut secured = self.broker_listeners().filter_map(|it| self.security.listeners.get(&it.name));
+        secured.any(|it| {
+            it.sasl.is_some() || it.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required)
+        })
     }
 
     /// Returns the inter-broker listener if clients have a separate listener.

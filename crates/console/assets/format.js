@@ -2,6 +2,8 @@
 //
 // The output does not depend on the browser's language, so it matches the CLI and can be pasted into it.
 
+import { offsetMs } from "./time-zone.js";
+
 /** @typedef {number | string | bigint | null | undefined} Numeric 64-bit values arrive as decimal strings. */
 
 export const UNKNOWN = "–";
@@ -81,31 +83,31 @@ export function duration(ms) {
 
 const pad = (/** @type {number} */ value, width = 2) => String(value).padStart(width, "0");
 
-/** The local time of day. @param {Numeric} ms */
+/** The time of day in the chosen zone. @param {Numeric} ms */
 export function clock(ms) {
   return known(ms, (value) => {
-    const date = new Date(value);
-    return `${pad(date.getHours())}:${pad(date.getMinutes())}:${pad(date.getSeconds())}`;
+    const date = new Date(value + offsetMs(value));
+    return `${pad(date.getUTCHours())}:${pad(date.getUTCMinutes())}:${pad(date.getUTCSeconds())}`;
   });
 }
 
-/** The local date and time with the zone, such as "2025-03-01 14:05:09 UTC+1". @param {Numeric} ms @param {{ millis?: boolean }} [options] */
+/** The date and time with the chosen zone, such as "2025-03-01 14:05:09 UTC+1". @param {Numeric} ms @param {{ millis?: boolean }} [options] */
 export function time(ms, { millis = false } = {}) {
   return known(ms, (value) => {
-    const date = new Date(value);
+    const offset = offsetMs(value);
+    const date = new Date(value + offset);
     // A producer can set any timestamp, also one that is no date.
     if (Number.isNaN(date.getTime())) return `${ms} ms`;
-    const day = `${date.getFullYear()}-${pad(date.getMonth() + 1)}-${pad(date.getDate())}`;
-    return `${day} ${clock(value)}${millis ? `.${pad(date.getMilliseconds(), 3)}` : ""} ${zone(date)}`;
+    const day = `${date.getUTCFullYear()}-${pad(date.getUTCMonth() + 1)}-${pad(date.getUTCDate())}`;
+    return `${day} ${clock(value)}${millis ? `.${pad(date.getUTCMilliseconds(), 3)}` : ""} ${zone(offset)}`;
   });
 }
 
-/** @param {Date} date */
-function zone(date) {
-  const east = -date.getTimezoneOffset();
-  const minutes = Math.abs(east);
-  if (east === 0) return "UTC";
-  return `UTC${east > 0 ? "+" : "-"}${Math.floor(minutes / 60)}${minutes % 60 ? `:${pad(minutes % 60)}` : ""}`;
+/** @param {number} offset */
+function zone(offset) {
+  const minutes = Math.round(Math.abs(offset) / 60_000);
+  if (minutes === 0) return "UTC";
+  return `UTC${offset > 0 ? "+" : "-"}${Math.floor(minutes / 60)}${minutes % 60 ? `:${pad(minutes % 60)}` : ""}`;
 }
 
 /** @param {Numeric} ms */

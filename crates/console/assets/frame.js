@@ -6,7 +6,8 @@ import { route } from "./router.js";
 import { ROUTES, SECTIONS } from "./routes.js";
 import { logOut } from "./session.js";
 import { setTheme, theme } from "./theme.js";
-import { Badge, Button, Card, classes, Empty, href, html, Icon, Loading, Notice, PageHeader, Segmented, sentence, Text, toast, unavailableReason, useSession } from "./ui.js";
+import { setTimeZone, timeZone, timeZoneName } from "./time-zone.js";
+import { Badge, Button, Card, classes, Dialog, Empty, href, html, Icon, Loading, Notice, PageHeader, Segmented, Select, sentence, Text, toast, unavailableReason, useSession } from "./ui.js";
 import { useErrorBoundary, useLayoutEffect, useRef, useState } from "./vendor/preact.js";
 
 const THEMES = [
@@ -21,6 +22,8 @@ const loadedPages = new Map();
 export function Frame() {
   const { path, query } = route.use();
   const pageKey = JSON.stringify([path, query.name, query.id]);
+  // Another zone mounts the page again, because its forms hold times of the old one.
+  const zone = timeZone.use();
   const main = useRef(/** @type {HTMLElement | null} */ (null));
   const shownKey = useRef(pageKey);
   // As after loading a document, the keyboard and the screen reader start at the top of the new page.
@@ -39,7 +42,7 @@ export function Frame() {
   return html`<a class="skip-link" href="#main" onClick=${skip}>Skip to content</a>
     <div class="frame">
       <${Sidebar} path=${path} />
-      <main id="main" class="page" tabindex="-1" ref=${main}><${Outlet} key=${pageKey} path=${path} query=${query} /></main>
+      <main id="main" class="page" tabindex="-1" ref=${main}><${Outlet} key=${pageKey + zone} path=${path} query=${query} /></main>
     </div>
     <${Toasts} />`;
 }
@@ -52,6 +55,7 @@ export function ThemeSwitch() {
 function Sidebar({ path }) {
   const session = useSession();
   const [open, setOpen] = useState(false);
+  const [isChoosingZone, setChoosingZone] = useState(false);
   useLayoutEffect(() => setOpen(false), [route.value]);
   const current = ROUTES.find((entry) => entry.path === path)?.section;
   const readOnly = unavailableReason(session, "change");
@@ -74,6 +78,8 @@ function Sidebar({ path }) {
         <dd>Node ${session.node_id}</dd>
         <dt>Version</dt>
         <dd title=${session.version}>${session.version.split(" ")[0]}</dd>
+        <dt>Time zone</dt>
+        <dd><button type="button" title="Choose a time zone" aria-label="Choose a time zone, now ${timeZoneName()}" onClick=${() => setChoosingZone(true)}>${timeZoneName()}</button></dd>
       </dl>
       <${ThemeSwitch} />
       <div class="sidebar-user">
@@ -84,7 +90,17 @@ function Sidebar({ path }) {
           : html`<span title=${session.principal}>No authentication</span>`}
       </div>
     </div>
-  </aside>`;
+  </aside>
+  ${isChoosingZone && html`<${TimeZoneDialog} onClose=${() => setChoosingZone(false)} />`}`;
+}
+
+/** @param {{ onClose: () => void }} props */
+function TimeZoneDialog({ onClose }) {
+  const [name, setName] = useState(timeZone.value);
+  const options = [{ value: "", label: "This browser's" }, ...new Set(["UTC", ...Intl.supportedValuesOf("timeZone")])];
+  return html`<${Dialog} title="Choose a time zone" onSubmit=${() => setTimeZone(name)} onClose=${onClose}>
+    <${Select} label="Time zone" hint="It applies to all times that you see or type in this browser." options=${options} value=${name} onChange=${setName} />
+  <//>`;
 }
 
 /** Loads and shows one page. A page that throws leaves the sidebar usable. @param {{ path: string, query: import("./ui.js").Query }} props */

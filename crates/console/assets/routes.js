@@ -10,6 +10,7 @@ export const SECTIONS = [
   { path: "/transactions", label: "Transactions", icon: "transactions" },
   { path: "/access", label: "Access", icon: "access" },
   { path: "/history", label: "History", icon: "history" },
+  { path: "/logs", label: "Logs", icon: "activity" },
 ];
 
 /** @type {{ path: string, section: string, load: () => Promise<Page> }[]} */
@@ -25,4 +26,5 @@ export const ROUTES = [
   { path: "/transactions", section: "/transactions", load: async () => (await import("./pages/transactions.js")).TransactionsPage },
   { path: "/access", section: "/access", load: async () => (await import("./pages/access.js")).AccessPage },
   { path: "/history", section: "/history", load: async () => (await import("./pages/history.js")).HistoryPage },
+  { path: "/logs", section: "/logs", load: async () => (await import("./pages/logs.js")).LogsPage },
 ];

@@ -14,6 +14,7 @@ export { classes, html } from "./html.js";
 export { useAction, useApi, useDebounced, useLoad } from "./resource.js";
 export { href, navigate, useQuery } from "./router.js";
 export { unavailableReason, useSession } from "./session.js";
+export { fromTimeInput, timeZoneName, toTimeInput } from "./time-zone.js";
 export { Button } from "./components/button.js";
 export { Sparkline, TimeChart } from "./components/chart.js";
 export { Confirm, Dialog } from "./components/dialog.js";

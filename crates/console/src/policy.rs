@@ -2,13 +2,15 @@
 //!
 //! Capabilities only restrict: the brokers still authorize every request by the user's ACLs.
 //!
-//! Invariant: without a key, an anonymous request that may come from another machine gets only the kind of data
-//! that `/metrics` has, and the monitoring password adds nothing to that.
+//! Invariant: without a key, an anonymous request on a listener beyond loopback gets only the kind of data that
+//! `/metrics` has, and the monitoring password adds nothing to that. On loopback, a request through a proxy can look
+//! local, so a node that relies on the default there warns.
 
 /// A part of the console that a config key turns on or off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Capability {
-    /// Data that the metrics do not have: configs, ACLs, users, quotas, group members, transactions and history.
+    /// Data that the metrics do not have: configs, ACLs, users, quotas, group members, transactions, history
+    /// and logs.
     Details,
     /// The keys, values and headers of records.
     Records,
@@ -70,11 +72,22 @@ impl Policy {
             Capability::Change => "this console is read-only",
         };
         let cause = match self.configured(capability) {
-            Some(_) => return Some(format!("{effect}, because {key} is false")),
+            Some(_) => &format!("{key} is false"),
             None if self.is_local => "the monitoring password is not a login of the cluster",
             None => "http.listener is not on loopback, or is behind a proxy",
         };
-        Some(format!("{effect}, because {cause}; set {key}=true in the node's configuration and restart it"))
+        let users =
+            if self.requires_login { "" } else { "to allow it for everyone who can reach the console, " };
+        Some(format!(
+            "{effect}, because {cause}; {users}set {key}=true in the node's configuration and restart it"
+        ))
+    }
+
+    /// Returns the unset keys whose default allows records or changes.
+    pub(crate) fn open_keys(&self) -> Vec<String> {
+        let capabilities = [Capability::Records, Capability::Change].into_iter();
+        let open = capabilities.filter(|it| self.configured(*it).is_none() && self.allows(*it));
+        open.map(|it| it.key().to_owned()).collect()
     }
 
     fn configured(&self, capability: Capability) -> Option<bool> {

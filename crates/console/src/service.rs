@@ -45,11 +45,13 @@ const SECURITY_HEADERS: [(&str, &str); 6] = [
     ("x-accel-buffering", "no"),
 ];
 
-/// Returns the console of `node`, or `None` if `console.enable` is false.
+/// Returns the console of `node`, or `None` if `console.enable` is false. A development node relies on the default
+/// access without a warning.
 pub fn open(
     node: &Arc<Node>,
     listener: &HttpAcceptor,
     version: &'static str,
+    is_development: bool,
 ) -> Option<Box<dyn HttpApplication>> {
     if !node.config().console.is_enabled {
         return None;
@@ -58,6 +60,9 @@ pub fn open(
     let scheme = if console.has_tls() { "https" } else { "http" };
     tracing::info!("web console: {scheme}://{}/", listener.address());
     warn_if_open_to_anyone(node.config(), listener.address());
+    if !is_development {
+        node.report_open_console(console.policy(false, true).open_keys());
+    }
     let router = api::router(console.clone());
     Some(Box::new(ConsoleService { console, router, runtime: OnceLock::new() }))
 }

@@ -24,7 +24,7 @@ pub use observation::{
 };
 pub use report::{Check, HealthReport, Problem, Severity, SkippedCheck};
 pub use resources::{FreeSpace, Thresholds};
-pub use settings::BROKER_KEYS;
+pub use settings::{BROKER_KEYS, open_console};
 
 /// Runs all checks.
 pub fn diagnose(cluster: &ClusterObservation, thresholds: &Thresholds) -> HealthReport {

@@ -29,7 +29,7 @@ use crate::node::{KafkaNode, KafkaNodeError, NodeWithId};
 use crate::replicas;
 use crate::rewrite::{self, rewrite};
 use crate::split;
-use crate::upgrade::{SourceRelease, upgrade_changes};
+use crate::upgrade::{SourceRelease, console_changes, upgrade_changes};
 
 /// Files that only Kastle creates: a broker when it first registers, and a controller when it first opens its
 /// log.
@@ -284,7 +284,8 @@ impl OfflineMigration {
             "Written by `kastle migrate` from {}.\nKastle and Kafka 4 both start with it.",
             node.old.file.display()
         );
-        let text = rewrite(&node.old.bytes, &heading, &node.changes);
+        let changes: Vec<_> = node.changes.iter().cloned().chain(console_changes(&node.old)).collect();
+        let text = rewrite(&node.old.bytes, &heading, &changes);
         rewrite::write(disk, &node.old.file, &new_file, &text).map_err(io(&new_file))?;
         journal.stage = MigrationStage::Migrated;
         journal.write(disk, journal_home).map_err(io(journal_home))?;

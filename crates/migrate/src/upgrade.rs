@@ -129,6 +129,16 @@ pub fn upgrade_changes(node: &KafkaNode, release: SourceRelease) -> Vec<Property
     changes
 }
 
+/// Turns off the records and changes of the web console, unless the file decides. Kafka had no such way in.
+pub(crate) fn console_changes(node: &KafkaNode) -> impl Iterator<Item = PropertyChange> {
+    let unset = ["console.records.enable", "console.changes.enable"]
+        .into_iter()
+        .filter(|key| node.value(key).is_none());
+    unset.map(|key| {
+        PropertyChange::set(key, "false", "a request to the web console through a proxy can look local")
+    })
+}
+
 /// Returns the keys whose value is below the minimum of Kafka 4, with that minimum.
 pub(crate) fn raised_minimums(node: &KafkaNode) -> impl Iterator<Item = (&'static str, i64)> {
     let internal = INTERNAL_SEGMENT_BYTES.map(|name| (name, "log.segment.bytes"));

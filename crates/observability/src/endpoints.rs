@@ -107,7 +107,7 @@ impl Endpoints {
                 EndpointResponse::error(StatusCode::BAD_REQUEST, "the only valid value of `for` is `restart`")
             }
             "/readyz" if purpose.is_some() => {
-                EndpointResponse::health("safe to stop", self.restart_risk().await)
+                EndpointResponse::health("safe to stop", self.node.restart_risk().await)
             }
             "/readyz" => {
                 let problem = health::not_ready_reason(&self.inspect(), self.node.is_serving());
@@ -117,15 +117,6 @@ impl Endpoints {
             }
             "/metrics" => self.metrics().await,
             _ => EndpointResponse::error(StatusCode::NOT_FOUND, "not found"),
-        }
-    }
-
-    /// The risk of stopping the node now: to its partitions, or else to the metadata quorum.
-    async fn restart_risk(&self) -> Option<String> {
-        let partition_risk = health::partitions_at_risk(&self.inspect());
-        match partition_risk {
-            Some(risk) => Some(risk),
-            None => self.node.quorum_restart_risk().await,
         }
     }
 

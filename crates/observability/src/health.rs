@@ -1,9 +1,8 @@
-//! Readiness and restart-safety checks for `/readyz`.
+//! Readiness checks for `/readyz`.
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use model::TopicPartition;
 use server::{NodeInspection, PartitionRole};
 
 /// Returns the first reason why the node is not ready, as one line.
@@ -56,33 +55,6 @@ pub(crate) fn expired_certificate(expiries: &BTreeMap<String, i64>, now: SystemT
     Some(format!(
         "the certificate of listener {listener} has expired; replace the file at its ssl.keystore.location"
     ))
-}
-
-/// Returns the effect on partition availability if the node were stopped now, as one line.
-pub(crate) fn partitions_at_risk(inspection: &NodeInspection) -> Option<String> {
-    let (mut leaderless, mut under_min_isr) = (Vec::new(), Vec::new());
-    for partition in &inspection.partitions {
-        let (topic, index) = partition.key;
-        let Some(state) = inspection.metadata.image.partition(topic, index) else { continue };
-        if !state.isr.contains(&inspection.node) {
-            continue;
-        }
-        let remaining = state.isr.len() - 1;
-        if remaining == 0 {
-            leaderless.push(&partition.name);
-        } else if remaining < partition.min_isr.min(state.replicas.len()) {
-            under_min_isr.push(&partition.name);
-        }
-    }
-    let describe = |names: &[&TopicPartition], effect: &str| {
-        let first = names.first()?;
-        Some(format!(
-            "stopping this node would leave {} partitions with {effect}, including {first}",
-            names.len()
-        ))
-    };
-    describe(&leaderless, "no leader")
-        .or_else(|| describe(&under_min_isr, "fewer in-sync replicas than min.insync.replicas"))
 }
 
 #[cfg(test)]

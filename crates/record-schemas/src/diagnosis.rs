@@ -19,6 +19,9 @@ include!("generated/diagnosis.rs");
 /// The tag in both the request and the response: `KD` in ASCII. Kafka's own tags start at 0.
 pub const TAG: i32 = 0x4b44;
 
+/// The names of [`LogLine::level`], most severe first.
+pub const LOG_LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
+
 /// The only version.
 const VERSION: i16 = 0;
 
@@ -58,6 +61,10 @@ pub mod operation {
     pub const AUTHORIZER: i8 = 21;
     /// Validates local and remote records for a limited time. The node's facts then have the faults.
     pub const VALIDATE_RECORDS: i8 = 22;
+    /// Returns the last lines that the node has logged.
+    pub const RECENT_LOG: i8 = 23;
+    /// Checks whether the node is safe to stop.
+    pub const CHECK_RESTART: i8 = 24;
 }
 
 /// The values of [`ReplicaFault::kind`].

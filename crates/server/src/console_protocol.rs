@@ -2,13 +2,20 @@
 //!
 //! They need ClusterAction, like Envelope. Kafka and earlier releases ignore the tag, so their response has none.
 //! Releases differ within a cluster, so add only variants, and fields with a default.
+//!
+//! A principal does not identify a node: tools may have ClusterAction, and each node may have its own principal. A
+//! request for a user therefore names its [`Sender`], which the receiver confirms at that node's registered address.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::{OnceLock, PoisonError};
 
 use auth::Principal;
 use bytes::Bytes;
-use model::Mechanism;
+use locks::Mutex;
+use model::{Mechanism, NodeId};
 use serde::{Deserialize, Serialize};
+use subtle::ConstantTimeEq;
 use wire::messages::RequestKind;
 use wire::server::Body;
 
@@ -16,6 +23,8 @@ use wire::server::Body;
 pub const TAG: i32 = 0x4b55;
 /// The maximum size of a request, which leaves room for a large OAuth token.
 pub const REQUEST_BYTES_MAX: usize = 128 << 10;
+/// The rejection of an unknown request. Version 0.3 has the same text, by which it is recognized.
+pub const UNKNOWN_REQUEST: &str = "the request is invalid, or belongs to a later release";
 
 /// A request. It has no `Debug`, because it may hold a secret.
 #[derive(Serialize, Deserialize)]
@@ -24,9 +33,26 @@ pub enum ConsoleRequest {
     /// Lists how the broker's listeners authenticate clients.
     DescribeListeners,
     /// Verifies a PLAIN password or an OAUTHBEARER token, whose settings only brokers have.
-    Authenticate { mechanism: String, user: String, secret: String },
+    Authenticate { mechanism: String, user: String, secret: String, sender: Option<Sender> },
     /// Makes the rest of the connection act as a user at an address. Without a user, it acts as an anonymous client.
-    Impersonate { user: Option<ImpersonatedUser>, address: IpAddr },
+    Impersonate { user: Option<ImpersonatedUser>, address: IpAddr, sender: Option<Sender> },
+    /// Checks whether the receiver is the node with this secret.
+    ConfirmSender { secret: String },
+}
+
+/// The node that sends a request. Version 0.3 names none.
+#[derive(Serialize, Deserialize)]
+pub struct Sender {
+    pub node_id: i32,
+    /// Random, and valid until the node stops. Only registered nodes receive it.
+    pub secret: String,
+}
+
+/// This node's secret, and the last confirmed one of each other node.
+#[derive(Default)]
+pub struct SenderSecrets {
+    own: OnceLock<String>,
+    confirmed: Mutex<BTreeMap<i32, String>>,
 }
 
 /// A response.
@@ -40,6 +66,8 @@ pub enum ConsoleResponse {
         expires_at: Option<i64>,
     },
     Impersonated,
+    /// Whether the secret is the node's own.
+    SenderConfirmed(bool),
     /// The reason for a failure.
     Rejected(String),
 }
@@ -61,6 +89,35 @@ pub struct ListenerAuthentication {
     pub requires_certificate: bool,
     /// The enabled SASL mechanisms; empty without SASL.
     pub mechanisms: Vec<String>,
+}
+
+impl SenderSecrets {
+    /// Returns the sender for the requests of `node`, which is this node.
+    pub fn sender(&self, node: NodeId) -> Sender {
+        let secret = self.own.get_or_init(|| {
+            let mut bytes = [0; 32];
+            getrandom::fill(&mut bytes).expect("the random source worked at startup");
+            model::hex(bytes)
+        });
+        Sender { node_id: node.get(), secret: secret.clone() }
+    }
+
+    pub fn is_own(&self, secret: &str) -> bool {
+        is_same(self.own.get(), secret)
+    }
+
+    pub fn is_confirmed(&self, sender: &Sender) -> bool {
+        let confirmed = self.confirmed.lock().unwrap_or_else(PoisonError::into_inner);
+        is_same(confirmed.get(&sender.node_id), &sender.secret)
+    }
+
+    pub fn set_confirmed(&self, Sender { node_id, secret }: Sender) {
+        self.confirmed.lock().unwrap_or_else(PoisonError::into_inner).insert(node_id, secret);
+    }
+}
+
+fn is_same(known: Option<&String>, secret: &str) -> bool {
+    known.is_some_and(|known| known.as_bytes().ct_eq(secret.as_bytes()).into())
 }
 
 impl ListenerAuthentication {

@@ -27,6 +27,7 @@ use quorum::{Quorum, QuorumStatus};
 use crate::audit::AuditLog;
 use crate::bootstrap_credentials::BootstrapCredentials;
 use crate::client_metrics::ClientMetricsManager;
+use crate::console_protocol::SenderSecrets;
 use crate::quotas::ClientQuotas;
 
 /// The shared state of a running node.
@@ -67,6 +68,8 @@ pub struct NodeContext {
     pub controller: OnceLock<ControllerComponents>,
     /// The broker components, if the node has that role.
     pub broker: Option<BrokerComponents>,
+    /// The secrets by which nodes recognize the requests of each other's consoles.
+    pub sender_secrets: SenderSecrets,
     /// The inputs of diagnostic requests.
     pub diagnosis: DiagnosisSources,
 }
@@ -85,6 +88,8 @@ pub struct DiagnosisSources {
     pub listeners: OnceLock<ListenerInspector>,
     /// The node's recent samples. Unset unless it samples itself.
     pub samples: OnceLock<Arc<Samples>>,
+    /// The unset keys whose default gives records or changes to each request that looks local to the web console.
+    pub open_console_keys: OnceLock<Vec<String>>,
 }
 
 /// The last hour of a node's samples.

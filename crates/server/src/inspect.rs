@@ -22,6 +22,7 @@ use quorum::{QuorumDescription, QuorumInspection, QuorumStatus, Voters};
 
 use crate::client_metrics::{ClientMetricsStats, PushedMetrics};
 use crate::node::Node;
+use crate::restart_risk;
 use crate::server::RequestInspection;
 
 /// A snapshot of a node's state.
@@ -206,6 +207,11 @@ impl Node {
     /// Describes the metadata quorum, if this node is its leader.
     pub async fn describe_quorum(&self) -> Option<QuorumDescription> {
         self.context().controller.get()?.quorum.describe().await.ok()
+    }
+
+    /// Returns the reason why stopping this node would endanger its partitions or the metadata quorum, if any.
+    pub async fn restart_risk(&self) -> Option<String> {
+        restart_risk::check(self.context(), |_| true).await
     }
 
     /// Returns the reason why stopping this node would endanger the metadata quorum, if any. Queries the

@@ -37,6 +37,16 @@ pub struct UserAccess {
 }
 
 impl Node {
+    /// Warns, also through `kastle doctor`, that these unset keys give records or changes to anonymous requests that
+    /// look local to the web console.
+    pub fn report_open_console(&self, keys: Vec<String>) {
+        if !keys.is_empty() && !self.config().requires_authentication() {
+            let (risk, fix) = diagnosis::health::open_console(&keys);
+            tracing::warn!("{risk}; {fix}");
+            self.context().diagnosis.open_console_keys.get_or_init(|| keys);
+        }
+    }
+
     /// Creates the access to the cluster for the users of this node's web console.
     pub fn user_access(&self) -> UserAccess {
         UserAccess {

@@ -4,7 +4,7 @@
 //! (KIP-1071). Resetting offsets is a dry run unless `--execute` is given.
 
 pub(crate) mod coordinator;
-mod delete;
+pub mod delete;
 mod delete_offsets;
 mod describe;
 pub mod description;

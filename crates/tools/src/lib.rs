@@ -28,6 +28,7 @@ mod interrupt;
 pub mod leaders;
 pub mod log_dirs;
 pub mod log_output;
+pub mod logs;
 pub mod metadata_history;
 mod os;
 pub mod output;

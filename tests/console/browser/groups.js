@@ -114,6 +114,21 @@ test("a reset is previewed, confirmed, and rejected if the offsets have changed"
   await submit(t, "Reset offsets", "The group is 60 records behind.");
 });
 
+test("a group is deleted after its id is typed", async (t) => {
+  const topic = await topicWithRecords("refunds");
+  const id = `${unique("retired")} ${HOSTILE[3]}`;
+  await commit(id, topic, 100);
+  await openGroup(t, id, "The group is 100 records behind");
+  await t.press("Delete group");
+  assert(await t.dialog.getByRole("button", { name: "Delete group" }).isDisabled());
+  await t.dialog.getByLabel("to confirm").fill(id);
+  await t.screenshot("group-delete");
+  await t.press("Delete group");
+  await t.see(`Deleted the group ${id}`);
+  await t.page.waitForURL(/#\/groups$/);
+  assert.deepEqual((await t.api("GET", `groups/of-topic?topic=${topic}`)).groups, []);
+});
+
 test(
   "a user sees only the groups that the ACLs allow",
   async (t) => {

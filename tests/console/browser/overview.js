@@ -48,6 +48,7 @@ test("a broker shows its log directories, charts, listeners and configs", async 
   await t.check("brokers");
   await t.row("Broker 2").getByRole("link").click();
   await t.page.getByRole("heading", { name: `${cluster.dir}/data2` }).waitFor();
+  await t.see(/^(Safe|Not safe) to restart$/);
   await t.check("broker");
   await t.page.getByRole("link", { name: "Charts" }).click();
   await t.page.getByRole("img", { name: /^Connections, from .* Open: latest/ }).waitFor();
@@ -62,6 +63,26 @@ test("a broker shows its log directories, charts, listeners and configs", async 
   await t.open("/broker", { id: HOSTILE[1] });
   await t.see("The cluster has no broker with this id.");
 });
+
+test(
+  "a broker's page gives the reason against a restart, and a young cluster's chart starts at its first sample",
+  async (t) => {
+    await override(t, /api\/v1\/broker\/restart/, "broker/restart?id=1", { is_safe: false, reason: "the quorum would lose its majority" });
+    const end = Date.parse("2025-07-01T12:00:00Z");
+    const times = Array.from({ length: 721 }, (_, index) => end - (720 - index) * 5000);
+    const values = times.map((ms) => (ms < end - 120_000 ? null : 1000));
+    const traffic = await eventually(() => t.api("GET", "overview/traffic?broker=1"));
+    const series = Object.keys(traffic).filter((key) => Array.isArray(traffic[key]) && !["notices", "brokers"].includes(key));
+    await override(t, /api\/v1\/overview\/traffic/, "overview/traffic?broker=1", { ...Object.fromEntries(series.map((key) => [key, values])), times });
+    await t.open("/broker", { id: "1", tab: "charts" });
+    await t.see("The quorum would lose its majority.");
+    const chart = t.page.locator(".chart").first();
+    await chart.locator(".u-over").hover({ position: { x: 2, y: 20 } });
+    await chart.getByText("11:58:00").waitFor();
+    await t.screenshot("broker-young");
+  },
+  { mode: "open" },
+);
 
 test(
   "problems, a migration and reassignments are shown as text",

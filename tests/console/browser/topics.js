@@ -32,6 +32,8 @@ test("the list searches, sorts and links to the partitions and groups of a topic
   await t.row(`${prefix}-customers`).getByText("compact").waitFor();
   await t.press("Records");
   await t.page.locator("tbody tr").first().getByText(shown(group)).waitFor();
+  const [lag, cell] = await Promise.all([".topic-groups .badge", "td:has(.topic-groups)"].map((part) => t.row(name).locator(part).boundingBox()));
+  assert(lag && cell && lag.x + lag.width <= cell.x + cell.width, "the lag is cut off");
   await t.check("topics");
 
   await t.page.getByRole("link", { name, exact: true }).click();

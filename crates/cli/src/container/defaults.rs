@@ -35,6 +35,8 @@ pub fn apply(setup: &mut Setup, bootstrap: &Bootstrap) {
     add(setup, &["node.id", "broker.id"], "1");
     add(setup, &["controller.listener.names"], "CONTROLLER");
     add(setup, &["advertised.listeners", "listeners"], "PLAINTEXT://localhost:9092");
+    add(setup, &["console.records.enable"], "false");
+    add(setup, &["console.changes.enable"], "false");
     let listeners = default_listeners(setup);
     add(setup, &["listeners"], &listeners);
     let dir = data_dir(setup);
@@ -49,6 +51,18 @@ pub fn apply(setup: &mut Setup, bootstrap: &Bootstrap) {
             add(setup, &[key], value);
         }
     }
+}
+
+/// Moves `http.listener` to all interfaces, where a published port arrives, unless it is set. That reveals nothing new
+/// only if other hosts can already use the node without authentication.
+pub fn publish_http_listener(setup: &mut Setup, config: &NodeConfig) -> bool {
+    let is_open = config.security.listeners.is_empty() && config.security.authorizer.is_none();
+    let is_remote = config.broker_listeners().any(|it| ["", "0.0.0.0", "::"].contains(&it.host.as_str()));
+    let is_published = is_open && is_remote && config.http.as_ref().is_some_and(|http| !http.is_explicit);
+    if is_published {
+        setup.set("http.listener", ":9644", SOURCE);
+    }
+    is_published
 }
 
 /// Advertises the controller listener under this node's host in the list of voters, unless it has a host of its own.

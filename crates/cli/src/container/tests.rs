@@ -286,3 +286,28 @@ fn a_restart_ignores_the_variables_for_a_new_cluster() {
     assert!(!has_warning(&again, "founding") && has_warning(&again, "SCRAM"));
     assert!(has_warning(&again, "CLUSTER_ID=other is ignored"));
 }
+
+#[test]
+fn records_and_changes_are_off_unless_a_variable_turns_them_on() {
+    let console = |text| Root::with(&[]).config(text).console;
+    assert_eq!((console("").records, console("").changes), (Some(false), Some(false)));
+    let opened = console("KAFKA_CFG_CONSOLE_RECORDS_ENABLE=true");
+    assert_eq!((opened.records, opened.changes), (Some(true), Some(false)));
+}
+
+#[test]
+fn the_http_port_can_be_published_if_the_node_is_open_to_other_hosts_anyway() {
+    let address = |text: &str| Root::with(&[]).config(text).http.map(|http| http.address);
+    let (published, local) =
+        (address("KAFKA_HTTP_LISTENER=:9644"), address("KAFKA_HTTP_LISTENER=127.0.0.1:9644"));
+    assert_ne!(published, local);
+    assert_eq!(address(""), published);
+    assert_eq!(address("KAFKA_HTTP_LISTENER="), None);
+    for text in [
+        "KAFKA_LISTENERS=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093",
+        "KAFKA_AUTHORIZER_CLASS_NAME=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        &format!("{SASL} {NODE_PASSWORDS}"),
+    ] {
+        assert_eq!(address(text), local, "{text}");
+    }
+}

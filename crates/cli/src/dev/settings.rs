@@ -10,6 +10,7 @@ use super::data_dir::DataDir;
 use super::ports::NodeAddresses;
 use super::{ACTION, usage_error};
 
+const AUDIT_FILE: &str = "audit.log.file";
 const REPLICATION_FACTORS: [&str; 4] = [
     "default.replication.factor",
     "offsets.topic.replication.factor",
@@ -43,6 +44,10 @@ pub fn configure(
         properties.set("listeners", &format!("PLAINTEXT://{client},CONTROLLER://{controller}"));
         properties.set("advertised.listeners", &format!("PLAINTEXT://{client}"));
         properties.set("log.dirs", &dir.of_node(id).to_string_lossy());
+        // The console's history takes the principal of each change from this file.
+        if properties.get(AUDIT_FILE).is_none() {
+            properties.set(AUDIT_FILE, &dir.of_node(id).join("audit.log").to_string_lossy());
+        }
         let mut config = config_file::from_properties(&properties, ACTION)?;
         // A file may have keys for plugins, so it only gets a warning. Here, an unknown key is a typo.
         if let Some(warning) = config.warnings.iter().find(|warning| warning.contains(": unknown key")) {

@@ -23,6 +23,8 @@ const UNITS = {
 
 /** The number of `series-N` classes in the style sheet. Further series repeat the colors with dashes. */
 const COLORS = 8;
+/** The shortest time axis. */
+const SPAN_MS_MIN = 60_000;
 const BINARY_STEPS = Array.from({ length: 60 }, (_, power) => 2 ** power);
 const WHOLE_STEPS = Array.from({ length: 18 }, (_, power) => [1, 2, 5].map((step) => step * 10 ** power)).flat();
 const SECOND_STEPS = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 21_600, 43_200, ...WHOLE_STEPS.map((days) => days * 86_400)];
@@ -112,7 +114,10 @@ function chartOptions(element, { unit, spanMs, height, seriesCount }, onCursor) 
   /** @type {uPlot.Range.Function} */
   const timeRange = (chart) => {
     const end = chart.data[0][chart.data[0].length - 1] ?? Date.now();
-    return [spanMs ? end - spanMs : Math.min(chart.data[0][0] ?? end, end - 60_000), end];
+    // The axis starts at the first value, so that a young cluster's line is not a sliver at the edge.
+    const [times, ...values] = chart.data;
+    const first = Array.from(times).find((_, index) => values.some((series) => typeof series[index] === "number")) ?? end;
+    return [Math.max(end - (spanMs ?? Infinity), Math.min(first, end - SPAN_MS_MIN)), end];
   };
   /** @type {uPlot.Axis.DynamicValues} */
   const timeLabels = (_chart, ticks, _axis, _space, stepMs) => ticks.map((ms) => (stepMs >= 86_400_000 ? format.time(ms).slice(5, 10) : format.clock(ms).slice(0, stepMs < 60_000 ? 8 : 5)));

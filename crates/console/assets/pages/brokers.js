@@ -1,6 +1,6 @@
 // The list of the brokers, and one broker's charts, log directories, listeners and configs.
 
-import { Badge, Card, Checkbox, Empty, format, href, html, Load, LocalTable, Notice, Notices, PageHeader, Stat, Stats, Table, Tabs, Text, Time, useApi, useState } from "../ui.js";
+import { Badge, Button, Card, Checkbox, Empty, format, href, html, Load, LocalTable, Notice, Notices, PageHeader, sentence, Stat, Stats, Table, Tabs, Text, Time, useApi, useState } from "../ui.js";
 import { BrokerBadges, BrokerTable, DiskMeter, fullestDisk, RETRY_MS, samplesRefreshMs, useOverview } from "./brokers-table.js";
 import { Charts, useWindow, WindowChoice } from "./overview-charts.js";
 import { Problems } from "./overview-health.js";
@@ -16,6 +16,7 @@ import { Problems } from "./overview-health.js";
 const DETAILS_REFRESH_MS = 60_000;
 /** @param {{ notices?: unknown[] } | undefined} data */
 const detailsRefreshMs = (data) => (!data || data.notices?.length ? RETRY_MS : DETAILS_REFRESH_MS);
+const RESTART_REFRESH_MS = 5000;
 const TABS = { storage: "Log directories", charts: "Charts", listeners: "Listeners", configs: "Configs" };
 /** @type {Record<string, string>} */
 const SOURCES = { broker: "Set for this broker", cluster: "Set for all brokers", file: "Configuration file", default: "Default", unknown: "Unknown" };
@@ -48,6 +49,7 @@ export function BrokerPage({ query }) {
     if (!broker) return html`<${Card}><${Empty} icon="search" title="Not found">The cluster has no broker with this id.<//><//>`;
     const charts = html`<${Notices} notices=${traffic.data?.notices} /><${Charts} traffic=${traffic} windowMs=${windowMs} isBroker />`;
     return html`<${NodeProblems} overview=${data} id=${broker.id} />
+      ${data.can_describe_cluster && broker.state !== "down" && html`<${RestartSafety} id=${broker.id} />`}
       <${BrokerTiles} broker=${broker} traffic=${traffic.data} />
       <${Tabs} current=${tab} tabs=${tabs} />
       ${!data.can_describe_cluster && tab !== "configs"
@@ -62,7 +64,7 @@ export function BrokerPage({ query }) {
       crumbs=${[{ label: "Brokers", href: href("/brokers") }]}
       badges=${broker && html`<${BrokerBadges} broker=${broker} overview=${overview.data} />`}
       description=${facts && html`<${Text} value=${facts} />`}
-    >${broker && tab === "charts" && html`<${WindowChoice} />`}<//>
+    >${broker && tab === "charts" && html`<${WindowChoice} />`}${broker && html`<${Button} icon="activity" href=${href("/logs", { id: broker.id })}>Recent log<//>`}<//>
     <${Load} resource=${overview}>${content}<//>`;
 }
 
@@ -70,6 +72,17 @@ export function BrokerPage({ query }) {
 function NodeProblems({ overview, id }) {
   const problems = overview.health?.problems.filter(({ nodes }) => (id === undefined ? nodes.length > 0 : nodes.includes(id))) ?? [];
   return problems.length > 0 && html`<section class="card health" aria-label="Problems"><${Problems} problems=${problems} /></section>`;
+}
+
+/** An earlier result is not shown after a failed check, because it may no longer be true. @param {{ id: number }} props */
+function RestartSafety({ id }) {
+  /** @type {import("../ui.js").Resource<{ is_safe: boolean, reason: string | null }>} */
+  const { data, error } = useApi("broker/restart", { id }, { refreshMs: RESTART_REFRESH_MS });
+  if (error) return html`<${Notice} tone="warn" title="Unknown whether a restart is safe">${sentence(error.message)}<//>`;
+  if (!data) return html`<${Notice} title="Checking whether the broker can be stopped">This covers its partitions and the metadata quorum.<//>`;
+  return data.is_safe
+    ? html`<${Notice} tone="ok" title="Safe to restart">Its partitions and the metadata quorum stay available without it. Restart one node at a time.<//>`
+    : html`<${Notice} tone="warn" title="Not safe to restart">${sentence(data.reason ?? "")}<//>`;
 }
 
 /** @param {{ broker: Broker, traffic?: import("./overview-types.js").Traffic }} props */

@@ -1,8 +1,8 @@
 // One group: the causes of its lag, its lag over time, its partitions, members and rebalances.
 
 import {
-  Badge, Button, Card, Denied, Empty, format, href, html, Icon, Load, LocalTable, Notices, PageHeader, Pager, SearchBox, sentence, Stat, Stats, Table, Tabs,
-  Text, TimeChart, Time, Toolbar, unavailableReason, useApi, useQuery, useSession, useState, useTableQuery, visible,
+  api, Badge, Button, Card, Confirm, Denied, Empty, format, href, html, Icon, Load, LocalTable, navigate, Notice, Notices, PageHeader, Pager, SearchBox, sentence, Stat, Stats, Table, Tabs,
+  Text, TimeChart, Time, toast, Toolbar, unavailableReason, useApi, useQuery, useSession, useState, useTableQuery, visible,
 } from "../ui.js";
 import { ResetDialog } from "./groups-reset.js";
 import { lagRecords, lagTime, PAGE_SIZE, pageParams, PartitionList, StateBadge, TopicLink, typeName } from "./groups-shared.js";
@@ -40,6 +40,7 @@ export function GroupPage() {
   const [query] = useQuery();
   const table = useTableQuery("partition");
   const [isResetting, setResetting] = useState(false);
+  const [isDeleting, setDeleting] = useState(false);
   const id = query.id ?? "";
   /** @type {import("../ui.js").Resource<Group>} */
   const resource = useApi("group", { id, ...pageParams(table) }, { refreshMs: 10_000 });
@@ -48,6 +49,7 @@ export function GroupPage() {
   return html`<${PageHeader} title=${id} copy crumbs=${[{ label: "Groups", href: href("/groups") }]} badges=${badges}>
       <${Button} icon="history" href=${href("/history", { group: id })}>History<//>
       ${group && hasConsumers(group) && html`<${Button} icon="refresh" needs="change" onClick=${() => setResetting(true)}>Reset offsets<//>`}
+      ${group && html`<${Button} kind="danger" needs="change" onClick=${() => setDeleting(true)}>Delete group<//>`}
     <//>
     <${Load} resource=${resource}>${(/** @type {Group} */ data) => html`
       <${Notices} notices=${data.notices} />
@@ -56,7 +58,21 @@ export function GroupPage() {
       ${hasConsumers(data) && html`<${Charts} history=${data.history} />`}
       <${Sections} group=${data} table=${table} />`}
     <//>
-    ${isResetting && html`<${ResetDialog} id=${id} topics=${group?.topics ?? []} members=${group?.member_count} onReset=${resource.reload} onClose=${() => setResetting(false)} />`}`;
+    ${isResetting && html`<${ResetDialog} id=${id} topics=${group?.topics ?? []} members=${group?.member_count} onReset=${resource.reload} onClose=${() => setResetting(false)} />`}
+    ${isDeleting && html`<${DeleteGroup} id=${id} members=${group?.member_count} onClose=${() => setDeleting(false)} />`}`;
+}
+
+/** @param {{ id: string, members?: number | null, onClose: () => void }} props */
+function DeleteGroup({ id, members, onClose }) {
+  async function remove() {
+    await api.delete("group", { id });
+    toast(`Deleted the group ${visible(id)}`);
+    navigate("/groups");
+  }
+  return html`<${Confirm} title=${`Delete ${id}`} name=${id} submitLabel="Delete group" onSubmit=${remove} onClose=${onClose}>
+    <p>This deletes the group with its committed offsets, and cannot be undone. Consumers that join it later start where their offset reset policy says, so they skip records or read them again.</p>
+    ${!!members && html`<${Notice} tone="warn" title="The group has ${format.plural(members, "member")}">Stop them first. Only an empty group can be deleted.<//>`}
+  <//>`;
 }
 
 /** @param {Group} group */

@@ -1,6 +1,6 @@
 // The offset reset: a form, and then a preview whose offsets are committed unchanged.
 
-import { api, Badge, Button, Confirm, Dialog, format, html, LocalTable, Notice, Segmented, Stat, Stats, Text, TextField, toast, useState, visible } from "../ui.js";
+import { api, Badge, Button, Confirm, Dialog, format, fromTimeInput, html, LocalTable, Notice, Segmented, Stat, Stats, Text, TextField, timeZoneName, toast, useState, visible } from "../ui.js";
 
 /**
  * @typedef {{ topic: string, partition: number, old: string | null, new: string, start: string, end: string, skipped: number | null, repeated: number | null,
@@ -53,8 +53,8 @@ function MembersNotice({ members }) {
 function ValueField({ form, change }) {
   const set = (/** @type {string} */ value) => change({ [form.strategy]: value });
   if (form.strategy === "time") {
-    const time = new Date(form.time);
-    const hint = Number.isNaN(time.getTime()) ? "In the time zone of this browser." : `In the time zone of this browser. That is ${time.toISOString()}.`;
+    const time = fromTimeInput(form.time);
+    const hint = `In the time zone ${timeZoneName()}.${Number.isNaN(time.getTime()) ? "" : ` That is ${time.toISOString()}.`}`;
     return html`<${TextField} label="Date and time" type="datetime-local" step="1" required value=${form.time} hint=${hint} onChange=${set} />`;
   }
   if (form.strategy === "offset") return html`<${TextField} label="New offset" required inputmode="numeric" value=${form.offset} onChange=${set} />`;
@@ -82,7 +82,7 @@ function Selections({ selections, topics, change }) {
 /** Builds the request for a preview, or throws the reason why the form is invalid. @param {string} group @param {Form} form */
 function request(group, form) {
   const { strategy } = form;
-  const value = strategy === "time" ? new Date(form.time).getTime() : strategy === "offset" || strategy === "shift" ? integer(form[strategy]) : undefined;
+  const value = strategy === "time" ? fromTimeInput(form.time).getTime() : strategy === "offset" || strategy === "shift" ? integer(form[strategy]) : undefined;
   const topics = form.scope === "all" ? undefined : form.selections.map(({ topic, partitions }) => ({ topic: topic.trim(), partitions: partitionNumbers(partitions) }));
   return { group, strategy, value, topics };
 }

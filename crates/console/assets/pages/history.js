@@ -1,6 +1,6 @@
 // The history page: the changes of the cluster, newest first, with their causes and the principals that made them.
 
-import { Badge, Button, Card, Checkbox, Empty, format, href, html, Icon, KeyValues, Load, Notice, Notices, PageHeader, Pager, SearchBox, Select, Table, Text, TextField, Time, Toolbar, useApi, useMemo, useQuery, useTableQuery, visible } from "../ui.js";
+import { Badge, Button, Card, Checkbox, Empty, format, fromTimeInput, href, html, Icon, KeyValues, Load, Notice, Notices, PageHeader, Pager, SearchBox, Select, Table, Text, TextField, Time, Toolbar, toTimeInput, useApi, useMemo, useQuery, useTableQuery, visible } from "../ui.js";
 
 /** @typedef {{ name: string, before: string | null, after: string | null }} Field */
 /**
@@ -88,7 +88,7 @@ function Filters({ routineCount }) {
     query[key] !== undefined &&
     html`<span class="history-chip"><span>${key === "name" ? "Name" : KINDS[key]}</span><${Text} value=${query[key]} truncate mono /><${Button} small kind="ghost" icon="close" label=${`Remove the ${key} filter`} onClick=${() => set({ [key]: null })} /></span>`;
   const time = (/** @type {"since" | "until"} */ key, /** @type {string} */ label) =>
-    html`<${TextField} label=${label} type="datetime-local" value=${toLocalInput(query[key])} onChange=${(/** @type {string} */ text) => set({ [key]: new Date(text).getTime() || null })} />`;
+    html`<${TextField} label=${label} type="datetime-local" value=${toTimeInput(Number(query[key])).slice(0, -3)} onChange=${(/** @type {string} */ text) => set({ [key]: fromTimeInput(text).getTime() || null })} />`;
   return html`<${Toolbar}>
       <${SearchBox} label="Search changes" placeholder="Search names, values and users" value=${search} onSearch=${onSearch} />
       ${["topic", "group", "name"].map(chip)}
@@ -98,13 +98,6 @@ function Filters({ routineCount }) {
         checked=${query.routine === "true"} onChange=${(/** @type {boolean} */ checked) => set({ routine: checked ? "true" : null })} />
     <//>
     ${period === "custom" && html`<${Toolbar}>${time("since", "From")}${time("until", "To")}<//>`}`;
-}
-
-/** Formats a time for a `datetime-local` input, which is in the browser's time zone. @param {string | undefined} ms */
-function toLocalInput(ms) {
-  const date = new Date(Number(ms));
-  const local = new Date(date.getTime() - date.getTimezoneOffset() * 60_000);
-  return Number.isNaN(local.getTime()) ? "" : local.toISOString().slice(0, 16);
 }
 
 /** @type {import("../ui.js").Column<Change>[]} */

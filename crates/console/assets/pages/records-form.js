@@ -1,6 +1,6 @@
 // The form that selects records. Its whole state is in the URL, under the names of the API's parameters.
 
-import { Button, Checkbox, html, Select, TextField, useLayoutEffect, useQuery, useState } from "../ui.js";
+import { Button, Checkbox, fromTimeInput, html, Select, TextField, toTimeInput, useLayoutEffect, useQuery, useState } from "../ui.js";
 
 /** @typedef {import("../ui.js").Query} Query */
 
@@ -29,8 +29,7 @@ export function scanParams(query) {
 
 /** The URL has an instant, so that a link means the same in every time zone. @param {string} time */
 function toLocalInput(time) {
-  const date = new Date(/^\d+$/.test(time) ? Number(time) : time);
-  return Number.isNaN(date.getTime()) ? "" : new Date(date.getTime() - date.getTimezoneOffset() * 60_000).toISOString().slice(0, 19);
+  return toTimeInput(/^\d+$/.test(time) ? Number(time) : Date.parse(time));
 }
 
 /** @param {{ onRefresh: () => void }} props */
@@ -47,7 +46,7 @@ export function RecordsForm({ onRefresh }) {
     setDraft(next);
     if (next.from !== "offset") next.offset = "";
     const isSameTime = next.time === toLocalInput(query.time ?? "");
-    const instant = new Date(next.time);
+    const instant = fromTimeInput(next.time);
     const time = next.from !== "time" || Number.isNaN(instant.getTime()) ? "" : isSameTime ? query.time : instant.toISOString();
     const values = valuesOf({ ...next, time, offset: next.offset.replace(/[\s,]/g, ""), partitions: next.partitions.trim() });
     if ((values.from === "offset" && !values.offset) || (values.from === "time" && !values.time)) {

@@ -1,6 +1,7 @@
-//! The routes for groups of all types: the list, one group with the causes of its lag, and offset resets.
+//! The routes for groups of all types: the list, one group with the causes of its lag, offset resets and deletion.
 
 pub(crate) mod brokers;
+mod delete;
 mod detail;
 mod findings;
 mod lag;
@@ -20,7 +21,7 @@ pub(crate) fn routes() -> Router<Console> {
     Router::new()
         .route("/api/v1/groups", get(list::get))
         .route("/api/v1/groups/of-topic", get(of_topic::get))
-        .route("/api/v1/group", get(detail::get))
+        .route("/api/v1/group", get(detail::get).delete(delete::delete))
         .route("/api/v1/group/reset-preview", post(reset::preview))
         .route("/api/v1/group/reset", post(reset::apply))
 }

@@ -5,6 +5,7 @@
 mod activity;
 mod broker;
 mod health;
+mod logs;
 mod migration;
 mod survey;
 mod view;
@@ -29,6 +30,8 @@ pub(crate) fn routes() -> Router<Console> {
         .route("/api/v1/overview/activity", get(activity::activity))
         .route("/api/v1/broker", get(broker::describe))
         .route("/api/v1/broker/configs", get(broker::configs))
+        .route("/api/v1/broker/restart", get(broker::restart))
+        .route("/api/v1/logs", get(logs::get))
 }
 
 #[derive(Deserialize)]

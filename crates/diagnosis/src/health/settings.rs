@@ -1,6 +1,7 @@
 //! Checks for settings that lose data or stop clients after one fault.
 //!
-//! A cluster of one or two brokers is taken to be small on purpose, so replication is expected only from three on.
+//! A cluster of one or two brokers is taken to be small on purpose, so the users' topics are expected to be
+//! replicated only from three on.
 
 use std::collections::BTreeMap;
 
@@ -32,6 +33,8 @@ const SHARED_KEYS: usize = 13;
 
 /// The number of brokers from which every partition should be replicated.
 const REPLICATED_FROM: usize = 3;
+/// The coordinators' topics. Their replication factor is fixed when they are created, often on the first broker.
+const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 /// The log directories of Kafka's defaults and sample files, which many systems clean at boot.
 const TEMPORARY_DIRS: [&str; 2] = ["/tmp/kafka-logs", "/tmp/kraft-"];
 
@@ -51,6 +54,8 @@ pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
     // Nodes with the same risk share one problem.
     let mut risks: BTreeMap<Risk, Vec<i32>> = BTreeMap::new();
     let mut described = Vec::new();
+    let mut consoles = cluster.nodes.iter().flat_map(|node| &node.facts).flat_map(|facts| &facts.console);
+    let requires_login = consoles.any(|it| it.requires_authentication);
     for node in &cluster.nodes {
         let mut found = Vec::new();
         if node.is_broker
@@ -64,6 +69,10 @@ pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
             let fix = "correct the node's configuration file, and restart the node";
             found.extend(
                 facts.config_warnings.iter().map(|it| ("config-warning", it.clone(), fix.to_owned())),
+            );
+            let open = facts.console.iter().filter(|it| !requires_login && !it.open_keys.is_empty());
+            found.extend(
+                open.map(|it| open_console(&it.open_keys)).map(|(risk, fix)| ("console-open", risk, fix)),
             );
             found.extend(facts.is_open_by_default.then(|| {
                 let message =
@@ -82,11 +91,23 @@ pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
     }
     check_differences(&described, report);
     check_racks(cluster, report);
+    check_internal_topics(topics, brokers, report);
     check_topics(topics, brokers, report);
     let changes_min_isr = |it: &&mut Problem| it.check == Check::Settings && it.code.contains("-min-isr");
     for problem in report.problems.iter_mut().filter(changes_min_isr).filter(|_| is_degraded) {
         POSTPONED_FIX.clone_into(&mut problem.fix);
     }
+}
+
+/// Returns the risk and the fix of a web console on loopback for which these keys are unset.
+pub fn open_console(keys: &[String]) -> (String, String) {
+    let risk = format!(
+        "the web console relies on the default of {}: unless the cluster requires authentication, a proxy or tunnel to \
+         http.listener gives its clients the access of a local user",
+        keys.join(" and ")
+    );
+    let lines: Vec<String> = keys.iter().map(|key| format!("{key}=false")).collect();
+    (risk, format!("set {} in the node's configuration file, and restart the node", lines.join(" and ")))
 }
 
 fn broker_risks(configs: &Configs, brokers: usize) -> Vec<Risk> {
@@ -176,6 +197,28 @@ fn internal_topic_risks(configs: &Configs, brokers: usize, topics: &[TopicObserv
     risks.collect()
 }
 
+fn check_internal_topics(topics: &[TopicObservation], brokers: usize, report: &mut HealthReport) {
+    let wanted = brokers.min(REPLICATED_FROM);
+    let internal = topics.iter().filter(|topic| INTERNAL_TOPICS.contains(&topic.name.as_str()));
+    let short = internal.filter_map(|topic| Some((topic.name.as_str(), replication_factor(topic)?)));
+    let (names, factors): (Vec<_>, Vec<_>) = short.filter(|(_, factor)| *factor < wanted).unzip();
+    let Some(&fewest) = factors.iter().min() else { return };
+    let message = format!(
+        "{} with as few as {} on {brokers} brokers, which puts committed offsets or transactions at risk: {}",
+        text::count(names.len(), "internal topic"),
+        text::count(fewest, "replica"),
+        names.join(", ")
+    );
+    let fix =
+        format!("run `kastle topics replicate {} --replication-factor {wanted} --execute`", names.join(" "));
+    report.warn((Check::Settings, "internal-topic-replicas"), &[], message, &fix);
+}
+
+/// A reassignment adds replicas for a while, so the smallest partition counts.
+fn replication_factor(topic: &TopicObservation) -> Option<usize> {
+    topic.partitions.iter().map(PartitionObservation::expected_isr).min()
+}
+
 fn check_differences(brokers: &[(i32, &Configs)], report: &mut HealthReport) {
     for key in &BROKER_KEYS[..SHARED_KEYS] {
         let mut values: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
@@ -244,9 +287,10 @@ fn check_topics(topics: &[TopicObservation], brokers: usize, report: &mut Health
     topics.iter().for_each(|topic| _ = report.input(Check::Settings, None, &topic.settings));
     for (code, is_risky, risk, fix) in rules {
         let risky = topics.iter().filter_map(|topic| {
-            // A reassignment adds replicas for a while, so the smallest partition counts.
-            let factor = topic.partitions.iter().map(PartitionObservation::expected_isr).min()?;
-            is_risky(brokers, factor, topic.settings.as_ref().ok().copied())
+            let factor = replication_factor(topic)?;
+            // `check_internal_topics` has reported it.
+            let is_reported = factor == 1 && INTERNAL_TOPICS.contains(&topic.name.as_str());
+            (!is_reported && is_risky(brokers, factor, topic.settings.as_ref().ok().copied()))
                 .then(|| (topic.name.clone(), factor))
         });
         let (names, factors): (Vec<String>, Vec<usize>) = risky.unzip();

@@ -1,7 +1,10 @@
 //! Tests of the checks: each changes the observations of a healthy cluster, and names the resulting problems.
 
+use std::collections::BTreeMap;
+
 use record_schemas::diagnosis::{
-    DirectorySpace, ListenerCertificate, NodeFacts, QuorumFacts, RecordFacts, ReplicaFault, fault_kind,
+    ConsoleFacts, DirectorySpace, ListenerCertificate, NodeFacts, QuorumFacts, RecordFacts, ReplicaFault,
+    fault_kind,
 };
 
 use super::*;
@@ -322,4 +325,51 @@ fn min_isr_is_not_changed_while_a_partition_is_offline() {
     };
     assert!(advice(true).contains("`kastle topics alter orders --set min.insync.replicas=2`"));
     assert!(advice(false).starts_with("change no min.insync.replicas"));
+}
+
+#[test]
+fn internal_topics_need_a_replica_on_up_to_three_brokers() {
+    let grown = |brokers: usize, replicas: usize| {
+        move |cluster: &mut ClusterObservation| {
+            cluster.nodes.iter_mut().skip(brokers).for_each(|node| node.is_broker = false);
+            cluster.nodes.iter_mut().for_each(|node| node.configs = Ok(BTreeMap::new()));
+            let partition = PartitionObservation {
+                index: 0,
+                has_leader: true,
+                replicas,
+                isr: replicas,
+                copying_to: Vec::new(),
+            };
+            let topic = |name: &str| TopicObservation {
+                name: name.to_owned(),
+                partitions: vec![partition.clone()],
+                settings: Ok(TopicSettings { min_isr: 1, allows_unclean_election: false }),
+            };
+            cluster.topics = Ok(["__consumer_offsets", "__share_group_state"].map(topic).into());
+        }
+    };
+    check(grown(1, 1), "");
+    check(grown(2, 2), "");
+    for (brokers, replicas) in [(2, 1), (3, 1), (3, 2)] {
+        check(grown(brokers, replicas), "internal-topic-replicas");
+        let command = format!(
+            "replicate __consumer_offsets __share_group_state --replication-factor {brokers} --execute`"
+        );
+        assert!(fix(grown(brokers, replicas), "internal-topic-replicas").ends_with(&command));
+    }
+}
+
+#[test]
+fn an_open_console_is_reported_unless_a_broker_requires_authentication() {
+    let open = |requires_authentication| {
+        move |cluster: &mut ClusterObservation| {
+            let open_keys = vec!["console.changes.enable".to_owned()];
+            facts(cluster).console = Some(ConsoleFacts { open_keys, requires_authentication: false });
+            let other = cluster.nodes[0].facts.as_mut().expect("the node has facts");
+            other.console = Some(ConsoleFacts { open_keys: Vec::new(), requires_authentication });
+        }
+    };
+    check(open(false), "console-open[2]");
+    check(open(true), "");
+    assert!(fix(open(false), "console-open").starts_with("set console.changes.enable=false in"));
 }

@@ -183,6 +183,17 @@ fn interrupted_migration_resumes_with_the_same_result() {
 }
 
 #[test]
+fn the_new_file_turns_off_records_and_changes_in_the_console() {
+    let disk = kraft_nodes();
+    migrate_kraft(&disk).expect("no fault is injected");
+    let node = KafkaNode::read(&disk, Path::new("/e/1.kastle.properties")).expect("the file is valid");
+    assert_eq!(
+        ["console.records.enable", "console.changes.enable"].map(|key| node.value(key)),
+        [Some("false"); 2]
+    );
+}
+
+#[test]
 fn interrupted_rollback_resumes_with_the_same_result() {
     let kraft_nodes = kraft_nodes();
     let before = contents(&kraft_nodes);

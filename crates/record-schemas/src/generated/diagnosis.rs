@@ -21,6 +21,8 @@ pub struct DiagnosisRequest {
     pub statistics: Option<StatisticsQuery>,
     /// In every version, tag 10, default null.
     pub audit: Option<AuditQuery>,
+    /// In every version, tag 11, default null.
+    pub log: Option<LogQuery>,
 }
 
 impl Message for DiagnosisRequest {
@@ -47,6 +49,9 @@ impl Wire for DiagnosisRequest {
         if self.audit.is_some() {
             tags.put(10, &self.audit, form)?;
         }
+        if self.log.is_some() {
+            tags.put(11, &self.log, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -61,11 +66,13 @@ impl Wire for DiagnosisRequest {
             position: Wire::get(form, reader)?,
             statistics: None,
             audit: None,
+            log: None,
         };
         reader.tags(form, |tag, reader| {
             match tag {
                 0 => record.statistics = Wire::get(form, reader)?,
                 10 => record.audit = Wire::get(form, reader)?,
+                11 => record.log = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -88,6 +95,7 @@ impl Arbitrary for DiagnosisRequest {
             position: Arbitrary::arbitrary(form, random),
             statistics: Arbitrary::arbitrary(form, random),
             audit: Arbitrary::arbitrary(form, random),
+            log: Arbitrary::arbitrary(form, random),
         }
     }
 }
@@ -121,6 +129,10 @@ pub struct DiagnosisResponse {
     pub audit: Option<AuditPage>,
     /// In every version, tag 11, default null.
     pub authorizer: Option<AuthorizerFacts>,
+    /// In every version, tag 12, default null.
+    pub log: Option<LogPage>,
+    /// In every version, tag 13, default null.
+    pub restart: Option<RestartCheck>,
 }
 
 impl Message for DiagnosisResponse {
@@ -163,6 +175,12 @@ impl Wire for DiagnosisResponse {
         if self.authorizer.is_some() {
             tags.put(11, &self.authorizer, form)?;
         }
+        if self.log.is_some() {
+            tags.put(12, &self.log, form)?;
+        }
+        if self.restart.is_some() {
+            tags.put(13, &self.restart, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -181,6 +199,8 @@ impl Wire for DiagnosisResponse {
             summary: None,
             audit: None,
             authorizer: None,
+            log: None,
+            restart: None,
         };
         reader.tags(form, |tag, reader| {
             match tag {
@@ -192,6 +212,8 @@ impl Wire for DiagnosisResponse {
                 5 => record.summary = Wire::get(form, reader)?,
                 10 => record.audit = Wire::get(form, reader)?,
                 11 => record.authorizer = Wire::get(form, reader)?,
+                12 => record.log = Wire::get(form, reader)?,
+                13 => record.restart = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -218,6 +240,8 @@ impl Arbitrary for DiagnosisResponse {
             summary: Arbitrary::arbitrary(form, random),
             audit: Arbitrary::arbitrary(form, random),
             authorizer: Arbitrary::arbitrary(form, random),
+            log: Arbitrary::arbitrary(form, random),
+            restart: Arbitrary::arbitrary(form, random),
         }
     }
 }
@@ -249,6 +273,8 @@ pub struct NodeFacts {
     pub records: Option<RecordFacts>,
     /// In every version, tag 1, default null.
     pub quorum: Option<QuorumFacts>,
+    /// In every version, tag 2, default null.
+    pub console: Option<ConsoleFacts>,
 }
 
 impl Wire for NodeFacts {
@@ -272,6 +298,9 @@ impl Wire for NodeFacts {
         if self.quorum.is_some() {
             tags.put(1, &self.quorum, form)?;
         }
+        if self.console.is_some() {
+            tags.put(2, &self.console, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -289,11 +318,13 @@ impl Wire for NodeFacts {
             endpoints: Wire::get(form, reader)?,
             records: None,
             quorum: None,
+            console: None,
         };
         reader.tags(form, |tag, reader| {
             match tag {
                 0 => record.records = Wire::get(form, reader)?,
                 1 => record.quorum = Wire::get(form, reader)?,
+                2 => record.console = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -332,6 +363,59 @@ impl Arbitrary for NodeFacts {
             endpoints: Arbitrary::arbitrary(form, random),
             records: Arbitrary::arbitrary(form, random),
             quorum: Arbitrary::arbitrary(form, random),
+            console: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ConsoleFacts {
+    /// In every version.
+    pub open_keys: Vec<String>,
+    /// In every version.
+    pub requires_authentication: bool,
+}
+
+impl Wire for ConsoleFacts {
+    const SIZE_MIN: usize = <Vec<String> as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.open_keys.put(form, out)?;
+        self.requires_authentication.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            open_keys: Wire::get(form, reader)?,
+            requires_authentication: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl Wire for Option<ConsoleFacts> {
+    const SIZE_MIN: usize = 1;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        put_varint(u32::from(self.is_some()), out);
+        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        if reader.varint()? == 0 { Ok(None) } else { ConsoleFacts::get(form, reader).map(Some) }
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for ConsoleFacts {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            open_keys: Arbitrary::arbitrary(form, random),
+            requires_authentication: Arbitrary::arbitrary(form, random),
         }
     }
 }
@@ -2158,6 +2242,216 @@ impl Arbitrary for AuthorizerFacts {
             is_enabled: Arbitrary::arbitrary(form, random),
             is_open_by_default: Arbitrary::arbitrary(form, random),
             super_users: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LogQuery {
+    /// In every version.
+    pub level: i8,
+    /// In every version.
+    pub text: String,
+    /// In every version.
+    pub limit: i32,
+}
+
+impl Wire for LogQuery {
+    const SIZE_MIN: usize = <i8 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.level.put(form, out)?;
+        self.text.put(form, out)?;
+        self.limit.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            level: Wire::get(form, reader)?,
+            text: Wire::get(form, reader)?,
+            limit: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl Wire for Option<LogQuery> {
+    const SIZE_MIN: usize = 1;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        put_varint(u32::from(self.is_some()), out);
+        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        if reader.varint()? == 0 { Ok(None) } else { LogQuery::get(form, reader).map(Some) }
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for LogQuery {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            level: Arbitrary::arbitrary(form, random),
+            text: Arbitrary::arbitrary(form, random),
+            limit: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LogPage {
+    /// In every version.
+    pub lines: Vec<LogLine>,
+    /// In every version.
+    pub total: i32,
+    /// In every version.
+    pub start_time: i64,
+}
+
+impl Wire for LogPage {
+    const SIZE_MIN: usize = <Vec<LogLine> as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.lines.put(form, out)?;
+        self.total.put(form, out)?;
+        self.start_time.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            lines: Wire::get(form, reader)?,
+            total: Wire::get(form, reader)?,
+            start_time: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl Wire for Option<LogPage> {
+    const SIZE_MIN: usize = 1;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        put_varint(u32::from(self.is_some()), out);
+        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        if reader.varint()? == 0 { Ok(None) } else { LogPage::get(form, reader).map(Some) }
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for LogPage {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            lines: Arbitrary::arbitrary(form, random),
+            total: Arbitrary::arbitrary(form, random),
+            start_time: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LogLine {
+    /// In every version.
+    pub time: i64,
+    /// In every version.
+    pub level: i8,
+    /// In every version.
+    pub message: String,
+    /// In every version.
+    pub count: i32,
+}
+
+impl Wire for LogLine {
+    const SIZE_MIN: usize = <i64 as Wire>::SIZE_MIN + <i8 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.time.put(form, out)?;
+        self.level.put(form, out)?;
+        self.message.put(form, out)?;
+        self.count.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            time: Wire::get(form, reader)?,
+            level: Wire::get(form, reader)?,
+            message: Wire::get(form, reader)?,
+            count: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for LogLine {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            time: Arbitrary::arbitrary(form, random),
+            level: Arbitrary::arbitrary(form, random),
+            message: Arbitrary::arbitrary(form, random),
+            count: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RestartCheck {
+    /// In every version.
+    pub risk: String,
+}
+
+impl Wire for RestartCheck {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.risk.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            risk: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl Wire for Option<RestartCheck> {
+    const SIZE_MIN: usize = 1;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        put_varint(u32::from(self.is_some()), out);
+        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        if reader.varint()? == 0 { Ok(None) } else { RestartCheck::get(form, reader).map(Some) }
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for RestartCheck {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            risk: Arbitrary::arbitrary(form, random),
         }
     }
 }

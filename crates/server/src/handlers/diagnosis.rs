@@ -6,6 +6,8 @@
 //! | facts, probe | Describe and DescribeConfigs on the cluster, or ClusterAction, with which a broker relays a probe |
 //! | read the metadata log | Describe and DescribeConfigs on the cluster, or Describe on the one requested topic |
 //! | read the audit log, authorizer, validate records | Describe and DescribeConfigs on the cluster |
+//! | recent log | DescribeConfigs on the cluster |
+//! | check a restart | Describe on the cluster |
 //! | summary | none; it covers the topics with Describe, and lists reassignments with Describe on the cluster |
 //! | statistics | Describe on the cluster for the node's history, and otherwise on each topic and group |
 //!
@@ -15,6 +17,7 @@ mod access;
 mod facts;
 mod log;
 mod probe;
+mod recent_log;
 mod records;
 mod statistics;
 mod summary;
@@ -24,10 +27,11 @@ use std::sync::Arc;
 use auth::{Operation, RequestContext, Resource};
 pub use facts::set_release;
 use model::ErrorCode;
-use record_schemas::diagnosis::{DiagnosisRequest, DiagnosisResponse, TAG, operation};
+use record_schemas::diagnosis::{DiagnosisRequest, DiagnosisResponse, RestartCheck, TAG, operation};
 use wire::messages::{DescribeClusterRequest, DescribeClusterResponse, text};
 
 use crate::context::NodeContext;
+use crate::restart_risk;
 
 /// An error code with its message.
 type Rejection = (ErrorCode, String);
@@ -82,6 +86,18 @@ async fn perform(
             response.statistics = Some(reading.await?);
             return Ok(());
         }
+        operation::RECENT_LOG => {
+            require(&ctx, Operation::DescribeConfigs)?;
+            response.log = Some(Box::pin(recent_log::read(context, request)).await?);
+            return Ok(());
+        }
+        operation::CHECK_RESTART => {
+            require(&ctx, Operation::Describe)?;
+            let is_visible = |name: &str| ctx.authorize_silently(Operation::Describe, Resource::topic(name));
+            let risk = Box::pin(restart_risk::check(context, is_visible)).await;
+            response.restart = Some(RestartCheck { risk: risk.unwrap_or_default() });
+            return Ok(());
+        }
         operation::FACTS | operation::PROBE if is_node() => {}
         operation::LIST_LOG | operation::READ_LOG if !request.topic.is_empty() => {
             let denied = |code| (code, "this needs Describe on the topic".to_owned());
@@ -115,4 +131,9 @@ async fn perform(
         }
     }
     Ok(())
+}
+
+fn require(ctx: &RequestContext, operation: Operation) -> Result<(), Rejection> {
+    let denied = |code| (code, format!("this needs {operation:?} on the cluster"));
+    ctx.check(operation, Resource::CLUSTER).map_err(denied)
 }

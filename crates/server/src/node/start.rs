@@ -32,6 +32,7 @@ use wire::api::ListenerKind;
 use crate::audit::AuditLog;
 use crate::authorizer;
 use crate::client_metrics::ClientMetricsManager;
+use crate::console_protocol::SenderSecrets;
 use crate::context::{BrokerComponents, ControllerComponents, DiagnosisSources, NodeContext};
 use crate::node::listeners::DynamicListeners;
 use crate::node::security::{DynamicSecurity, TlsClients};
@@ -256,6 +257,7 @@ impl NodeStartup {
             controllers,
             controller: OnceLock::new(),
             broker,
+            sender_secrets: SenderSecrets::default(),
             diagnosis: DiagnosisSources {
                 disk: self.options.disk.clone(),
                 network: self.options.network.clone(),
@@ -263,6 +265,7 @@ impl NodeStartup {
                 to_controllers: self.to_controllers.clone(),
                 listeners: OnceLock::new(),
                 samples: OnceLock::new(),
+                open_console_keys: OnceLock::new(),
             },
         })
     }

@@ -10,8 +10,8 @@ use wire::messages::{DescribeAclsRequest, ResponseKind, text};
 
 use super::UserAccess;
 use super::login::Identity;
-use super::peers::TIMEOUT;
 use super::policy::LoginPolicy;
+use crate::console_peers::{self, TIMEOUT};
 use crate::console_protocol::{ConsoleRequest, ConsoleResponse};
 
 /// A version of DescribeAcls that every supported release of Kafka has.
@@ -70,12 +70,15 @@ impl UserAccess {
         (node, kind): (NodeId, ListenerKind),
         (host, port): (&str, u16),
     ) -> Result<Connection, UserConnectError> {
-        let connection = self.open(kind, host, port).await.map_err(UserConnectError::Unreachable)?;
+        let connection = console_peers::open(&self.context, kind, host, port).await;
+        let connection = connection.map_err(UserConnectError::Unreachable)?;
         let request = ConsoleRequest::Impersonate {
             user: user.map(|identity| identity.principal().into()),
             address: from.to_canonical(),
+            sender: Some(self.context.sender_secrets.sender(self.context.node)),
         };
-        let response = self.send((&connection, kind), &request, TIMEOUT).await;
+        // The other node may first connect to this one, to confirm the sender.
+        let response = console_peers::send(&self.context, (&connection, kind), &request, 2 * TIMEOUT).await;
         let reason = match response.map_err(UserConnectError::Unreachable)? {
             Some(ConsoleResponse::Impersonated) => return Ok(connection),
             Some(ConsoleResponse::Rejected(reason)) => reason,

@@ -196,7 +196,8 @@ impl UserAccess {
             return Ok(Identity::local(self.own.verify(mechanism, user, secret).await?, mechanism));
         };
         let (name, user, secret) = (mechanism.name(), user.to_owned(), secret.to_owned());
-        let request = ConsoleRequest::Authenticate { mechanism: name.to_owned(), user, secret };
+        let sender = Some(self.context.sender_secrets.sender(self.context.node));
+        let request = ConsoleRequest::Authenticate { mechanism: name.to_owned(), user, secret, sender };
         match Box::pin(self.query(broker, &request, REMOTE_TIMEOUT)).await {
             Ok(ConsoleResponse::Authenticated { user, expires_at }) => {
                 let proof = match expires_at {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use auth::sasl::Scram;
-use config::{ClientAuth, ListenerSecurity, Protocol};
+use config::{ClientAuth, Protocol};
 use futures_util::future::join_all;
 use metadata::{BrokerRegistration, Image};
 use model::{Mechanism, NodeId};
@@ -16,7 +16,8 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::UserAccess;
-use super::peers::{MISSING_SETTINGS, SettingsVersion, TIMEOUT};
+use super::peers::SettingsVersion;
+use crate::console_peers::{MISSING_SETTINGS, TIMEOUT};
 use crate::console_protocol::{ConsoleRequest, ConsoleResponse, ListenerAuthentication};
 
 /// The time for which a broker's response is used. The broker may apply a dynamic config after this node has seen it.
@@ -107,7 +108,7 @@ impl UserAccess {
             _ => true,
         });
         // The registration may be from before a restart with another config.
-        let is_starting = self.own.describe().is_empty() && self.configured().any(requires_authentication);
+        let is_starting = self.own.describe().is_empty() && self.context.config.requires_authentication();
         match may_require || is_starting {
             true => LoginPolicy::Unavailable(format!(
                 "cannot find out how the cluster authenticates clients: {}",
@@ -185,17 +186,6 @@ impl UserAccess {
                 && http_tls.is_some_and(|tls| tls.client_auth != ClientAuth::None),
         }
     }
-
-    /// Returns the static security settings of this node's broker listeners.
-    fn configured(&self) -> impl Iterator<Item = &ListenerSecurity> {
-        let config = &self.context.config;
-        config.broker_listeners().filter_map(|listener| config.security.listeners.get(&listener.name))
-    }
-}
-
-fn requires_authentication(listener: &ListenerSecurity) -> bool {
-    listener.sasl.is_some()
-        || listener.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required)
 }
 
 /// Explains why the console cannot authenticate users as `listener` does.

@@ -83,7 +83,8 @@ async fn predict(cluster: &mut ClusterClient, name: &str) -> CommandResult<Error
     })
 }
 
-async fn delete_one(cluster: &mut ClusterClient, name: &str) -> CommandResult<ErrorCode> {
+/// Deletes a group, and returns the error code of its coordinator.
+pub async fn delete_one(cluster: &mut ClusterClient, name: &str) -> CommandResult<ErrorCode> {
     let request = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(name))]);
     let code = |response: &ResponseKind| match response {
         ResponseKind::DeleteGroups(response) => {

@@ -86,7 +86,7 @@ fn call_routes(node: &Node, is_done: &AtomicBool) -> Result<()> {
 
 fn query_of(route: &str) -> &'static str {
     match route {
-        "broker" | "broker/configs" => "id=1",
+        "broker" | "broker/configs" | "broker/restart" => "id=1",
         "group" => "id=g",
         "groups/of-topic" | "records" | "records/live" => "topic=t",
         "records/one" => "topic=t&partition=0&offset=0",

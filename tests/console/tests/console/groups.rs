@@ -80,6 +80,20 @@ fn lag_covers_all_brokers_and_offsets_outside_the_log_are_marked() -> Result<()>
 }
 
 #[test]
+fn a_group_is_deleted_with_its_offsets_only_by_a_user_who_may() -> Result<()> {
+    let (mut kafka, id) = (Fixture::new(secured())?, "public-gone/../a b");
+    kafka.topic("public-gone", &[5])?;
+    kafka.commit(id, "public-gone", &[2])?;
+    let (admin, reader) = (secured().api()?, secured().api_as(2, RESTRICTED)?);
+    let path = format!("group?id={}", Api::encode(id));
+    assert_eq!(reader.send("DELETE", &path, None)?.error(), (403, "GROUP_AUTHORIZATION_FAILED".to_owned()));
+    expect(&reader, &path, &json!({"/lag_records": 3}))?;
+    assert_eq!(admin.send("DELETE", &path, None)?.ok()?, json!({"id": id}));
+    assert_eq!(admin.send("DELETE", &path, None)?.error(), (404, "GROUP_ID_NOT_FOUND".to_owned()));
+    Ok(())
+}
+
+#[test]
 fn members_of_both_protocols_are_shown_and_prevent_a_reset() -> Result<()> {
     let mut kafka = Fixture::new(open())?;
     let api = open().api()?;
@@ -119,6 +133,8 @@ fn members_of_both_protocols_are_shown_and_prevent_a_reset() -> Result<()> {
         })?;
         expect(&api, &format!("groups?search={group}&sort=members"), &json!({"/items/*/members": [2]}))?;
         expect_rejection(&api, RESET, &planned, 409, "NON_EMPTY_GROUP")?;
+        let deletion = api.send("DELETE", &format!("group?id={group}"), None)?;
+        assert_eq!(deletion.error(), (409, "NON_EMPTY_GROUP".to_owned()));
         kafka.expect_committed(&group, &[2])?;
         // Closing a consumer can take a minute.
         std::thread::spawn(move || drop(members));

@@ -13,8 +13,9 @@ const PROXIED: &str = "X-Forwarded-For: 192.0.2.7";
 const MONITOR: &str = "Authorization: Basic bW9uaXRvcjpzZWNyZXQ=";
 
 /// The routes that need no capability, because they show only the kind of data that the metrics have.
-const ALWAYS_AVAILABLE: [&str; 13] = [
+const ALWAYS_AVAILABLE: [&str; 14] = [
     "GET /api/v1/broker",
+    "GET /api/v1/broker/restart",
     "GET /api/v1/group",
     "GET /api/v1/groups",
     "GET /api/v1/groups/of-topic",

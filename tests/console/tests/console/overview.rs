@@ -46,6 +46,7 @@ fn any_node_shows_the_whole_cluster_within_the_users_acls_and_explains_its_failu
     check_lag_queries_are_not_traffic(&cluster)?;
     check_restricted_user(&cluster)?;
     check_denied_operations(&cluster)?;
+    check_restart_safety(&cluster)?;
     check_failures(&mut cluster)
 }
 
@@ -59,6 +60,7 @@ fn invalid_parameters_are_rejected() -> Result<()> {
         ("broker?id=x", 400),
         ("broker?id=9", 404),
         ("broker/configs?id=-1", 404),
+        ("broker/restart?id=9", 404),
     ] {
         eventually(|| {
             let response = api.send("GET", path, None)?;
@@ -155,7 +157,7 @@ fn check_restricted_user(cluster: &TestCluster) -> Result<()> {
         |it: &Value| json!([it["counts"]["topics"], each(&it["brokers"], "/replicas"), it["quorum"]]);
     let overview = expect(&api, "overview", select, json!([1, [2, 2, 2], null]))?;
     ensure!(!format!("{activity}{overview}").contains("secret"), "{activity} {overview}");
-    for path in ["overview/traffic", "broker?id=1", "broker/configs?id=1"] {
+    for path in ["overview/traffic", "broker?id=1", "broker/configs?id=1", "broker/restart?id=1"] {
         eventually(|| {
             let error = api.send("GET", path, None)?.error();
             ensure!(error == (403, "CLUSTER_AUTHORIZATION_FAILED".to_owned()), "{path}: {error:?}");
@@ -163,6 +165,23 @@ fn check_restricted_user(cluster: &TestCluster) -> Result<()> {
         })?;
     }
     Ok(())
+}
+
+/// Every broker has a partition whose two replicas are both needed for `min.insync.replicas`, and broker 1 has the only
+/// replica of `secret`.
+fn check_restart_safety(cluster: &TestCluster) -> Result<()> {
+    let api = cluster.api_as(2, ADMIN)?;
+    let reason = |it: &Value| it["reason"].clone();
+    let expected = "stopping this node would leave 1 partition with no leader, including secret-0";
+    expect(&api, "broker/restart?id=1", reason, json!(expected))?;
+    let probe = Api::new(cluster.http_address(1)).send("GET", "/readyz?for=restart", None)?;
+    ensure!(probe.text.contains(expected), "{probe:?}");
+    let is_safe = |it: &Value| it["is_safe"].clone();
+    expect(&api, "broker/restart?id=3", is_safe, json!(false))?;
+    cluster.kastle(&["topics", "alter", "public-orders", "--set", "min.insync.replicas=1"])?;
+    expect(&api, "broker/restart?id=3", Value::clone, json!({"is_safe": true, "reason": null}))?;
+    cluster.kastle(&["topics", "alter", "public-orders", "--set", "min.insync.replicas=2"])?;
+    expect(&api, "broker/restart?id=3", is_safe, json!(false)).map(drop)
 }
 
 /// Returns a Kafka client of `user`, and the runtime for its requests.

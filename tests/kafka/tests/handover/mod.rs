@@ -39,10 +39,11 @@ const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(20);
 /// Expected warnings: a config that only Kafka supports, discovery of the active controller, and Kafka's
 /// retention and cleaner conflicting when both run constantly. Kafka also tries to auto-create a topic once
 /// per concurrent request, and before its metadata shows that the topic exists. The directory changes its owner
-/// without `kastle migrate`.
-const HARMLESS: [&str; 5] = [
+/// without `kastle migrate`, so Kafka's file has no `console.*` keys.
+const HARMLESS: [&str; 6] = [
     "Kafka last used these directories",
     "without effect in Kastle",
+    "the web console relies on the default",
     "cannot fetch the metadata log; retrying",
     "scheduled task 'kafka-log-retention'",
     "with error 'TOPIC_ALREADY_EXISTS'",

@@ -1,13 +1,16 @@
-//! The details of one broker: its log directories with their largest partitions, its listeners and its configs.
+//! The details of one broker: its log directories with their largest partitions, its listeners, its configs, and
+//! whether it is safe to restart.
 
 use std::cmp::Reverse;
+use std::time::Duration;
 
 use auth::Operation;
 use axum::Json;
 use axum::extract::Query;
+use model::ErrorCode;
 use record_schemas::diagnosis::{DiagnosisRequest, NodeFacts, operation};
 use serde::{Deserialize, Serialize};
-use tools::client::{ClusterClient, Destination, format_address, unexpected_response};
+use tools::client::{ClusterClient, Destination, format_address, unexpected_response, within};
 use tools::doctor::visit;
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
 use wire::messages::describe_configs_request::DescribeConfigsResource;
@@ -20,6 +23,8 @@ use crate::error::{ApiError, ApiResult, Notice};
 use crate::policy::Capability;
 use crate::statistics::{Registered, address_of};
 
+/// The wait for a node that may have to query other nodes first.
+pub(super) const NODE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of partitions that a log directory lists.
 const LARGEST_MAX: usize = 10;
 const BROKER_RESOURCE: i8 = 4;
@@ -78,6 +83,12 @@ struct BrokerConfig {
     source: &'static str,
     is_sensitive: bool,
     is_read_only: bool,
+}
+
+#[derive(Serialize)]
+pub(super) struct RestartSafety {
+    is_safe: bool,
+    reason: Option<String>,
 }
 
 pub(super) fn find(registered: &Registered, id: i32) -> ApiResult<&DescribeClusterBroker> {
@@ -190,4 +201,27 @@ pub(super) async fn configs(
     let mut configs: Vec<_> = configs.collect();
     configs.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(Json(BrokerConfigs { configs }))
+}
+
+pub(super) async fn restart(
+    caller: Caller,
+    Query(query): Query<BrokerQuery>,
+) -> ApiResult<Json<RestartSafety>> {
+    let mut client = caller.client();
+    let registered = Registered::fetch(&mut client).await?;
+    let mut broker = client.for_node(address_of(find(&registered, query.id)?));
+    let action = format!("check a restart of broker {}", query.id);
+    let failed = |cause: &str| ApiError::unavailable(format!("cannot {action}: {cause}"));
+    let response =
+        match within(NODE_TIMEOUT, broker.diagnose(&DiagnosisRequest::new(operation::CHECK_RESTART))).await {
+            Ok(reply) => reply.response.unwrap_or_default(),
+            Err(failure) if caller.can(Capability::Details) => return Err(failure.into()),
+            // The cause names the broker's address.
+            Err(_) => return Err(failed("it did not respond")),
+        };
+    if response.error_code != ErrorCode::UnsupportedVersion.code() {
+        ApiError::check(&action, response.error_code, Some(&response.error_message))?;
+    }
+    let risk = response.restart.ok_or_else(|| failed("it runs Kafka or an earlier release"))?.risk;
+    Ok(Json(RestartSafety { is_safe: risk.is_empty(), reason: Some(risk).filter(|it| !it.is_empty()) }))
 }

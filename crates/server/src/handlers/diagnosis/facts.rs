@@ -7,7 +7,7 @@ use config::Layers;
 use metadata::{ConfigResource, Endpoint, Image};
 use model::NodeId;
 use record_schemas::diagnosis::{
-    AdvertisedEndpoint, DirectorySpace, ListenerCertificate, NodeFacts, QuorumFacts,
+    AdvertisedEndpoint, ConsoleFacts, DirectorySpace, ListenerCertificate, NodeFacts, QuorumFacts,
 };
 
 use crate::context::NodeContext;
@@ -48,6 +48,10 @@ pub(super) fn collect(context: &NodeContext, ctx: &RequestContext) -> NodeFacts 
         endpoints: endpoints(context, &versioned.image),
         records: Some(super::records::collect(context, &versioned.image)),
         quorum: quorum(context),
+        console: Some(ConsoleFacts {
+            open_keys: context.diagnosis.open_console_keys.get().cloned().unwrap_or_default(),
+            requires_authentication: config.requires_authentication(),
+        }),
     }
 }
 

@@ -15,8 +15,10 @@ use wire::api::ListenerKind;
 use wire::messages::{DescribeClusterResponse, text};
 
 use super::{ClientConnection, CloseReason, ResponseMeta};
+use crate::console_peers::verify_sender;
 use crate::console_protocol::{
-    ConsoleRequest, ConsoleResponse, ImpersonatedUser, ListenerAuthentication, REQUEST_BYTES_MAX, TAG, encode,
+    ConsoleRequest, ConsoleResponse, ImpersonatedUser, ListenerAuthentication, REQUEST_BYTES_MAX, Sender,
+    TAG, UNKNOWN_REQUEST, encode,
 };
 
 impl ClientConnection {
@@ -35,23 +37,29 @@ impl ClientConnection {
     }
 
     async fn perform(&mut self, ctx: &RequestContext, field: &[u8]) -> Result<ConsoleResponse, String> {
-        self.check_sender(ctx)?;
+        self.check_connection(ctx)?;
         let request =
             (field.len() <= REQUEST_BYTES_MAX).then(|| serde_json::from_slice(field).ok()).flatten();
-        match request.ok_or("the request is invalid, or belongs to a later release")? {
+        match request.ok_or(UNKNOWN_REQUEST)? {
             ConsoleRequest::DescribeListeners => {
                 Ok(ConsoleResponse::Listeners(self.shared.authenticators.describe()))
             }
-            ConsoleRequest::Authenticate { mechanism, user, secret } => {
+            ConsoleRequest::Authenticate { mechanism, user, secret, sender } => {
+                verify_sender(&self.shared.context, &self.peer.principal, sender).await?;
                 self.verify(&mechanism, &user, &secret).await
             }
-            ConsoleRequest::Impersonate { user, address } => self.impersonate(user, address),
+            ConsoleRequest::Impersonate { user, address, sender } => {
+                self.impersonate(user, address, sender).await
+            }
+            ConsoleRequest::ConfirmSender { secret } => {
+                Ok(ConsoleResponse::SenderConfirmed(self.shared.context.sender_secrets.is_own(&secret)))
+            }
         }
     }
 
-    /// Only nodes may send these requests. Without an authorizer an anonymous client may do anything, so a dedicated
-    /// controller that does not know the inter-broker listener may use another one.
-    fn check_sender(&self, ctx: &RequestContext) -> Result<(), String> {
+    /// These requests need ClusterAction and a listener for nodes. Without an authorizer an anonymous client may do
+    /// anything, so a dedicated controller that does not know the inter-broker listener may use another one.
+    fn check_connection(&self, ctx: &RequestContext) -> Result<(), String> {
         let (peer, inter_broker) = (&self.peer, &self.shared.context.config.inter_broker_listener);
         if peer.connection.impersonator().is_some() {
             return Err("the connection already acts as a user".to_owned());
@@ -87,10 +95,11 @@ impl ClientConnection {
         }
     }
 
-    fn impersonate(
+    async fn impersonate(
         &mut self,
         user: Option<ImpersonatedUser>,
         address: IpAddr,
+        sender: Option<Sender>,
     ) -> Result<ConsoleResponse, String> {
         // The other node may not know of every listener, or of a recent change.
         let listeners = self.shared.authenticators.describe();
@@ -99,6 +108,7 @@ impl ClientConnection {
                 "one of its listeners requires authentication, but the user has not logged in".to_owned()
             );
         }
+        verify_sender(&self.shared.context, &self.peer.principal, sender).await?;
         self.admission.transfer(address).map_err(|error| error.to_string())?;
         self.peer.connection.set_impersonator(&self.peer);
         let principal = user.map(Principal::from).unwrap_or_default();

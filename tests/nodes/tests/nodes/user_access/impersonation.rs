@@ -1,5 +1,6 @@
 //! Connections that act as a user: authorization, quotas, limits and the audit log.
 
+use auth::{Operation, ResourceType};
 use model::ErrorCode;
 use serde_json::{Value, json};
 use wire::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
@@ -17,8 +18,11 @@ use crate::support::{Client, Cluster, run};
 const TAG: i32 = 0x4b55;
 
 async fn impersonate(client: &Client, user: Option<&str>) -> Value {
-    let field =
-        json!({ "impersonate": { "user": user.map(|name| json!({ "name": name })), "address": BROWSER } });
+    let user = user.map(|name| json!({ "name": name }));
+    send(client, json!({ "impersonate": { "user": user, "address": BROWSER } })).await
+}
+
+async fn send(client: &Client, field: Value) -> Value {
     let request = DescribeClusterRequest::default().with_unknown_tagged_field(TAG, field.to_string().into());
     let ResponseKind::DescribeCluster(response) = client.send(0, request).await else {
         panic!("unexpected response type")
@@ -30,15 +34,15 @@ fn assert_rejected(response: &Value, reason: &str) {
     assert!(response["rejected"].as_str().is_some_and(|it| it.contains(reason)), "{response}");
 }
 
-/// Allows `User:alice` at `host` to create the topic `name`.
-async fn allow_create(admin: &Client, name: &str, host: &str) {
+/// Allows an operation to `User:alice` at `host`.
+async fn allow(admin: &Client, (kind, name): (ResourceType, &str), operation: Operation, host: &str) {
     let acl = AclCreation::default()
-        .with_resource_type(2)
+        .with_resource_type(kind as i8)
         .with_resource_name(text(name))
         .with_resource_pattern_type(3)
         .with_principal(text("User:alice"))
         .with_host(text(host))
-        .with_operation(5)
+        .with_operation(operation as i8)
         .with_permission_type(3);
     let response = admin.send(3, CreateAclsRequest::default().with_creations(vec![acl])).await;
     assert!(
@@ -55,8 +59,8 @@ fn host_acls_and_the_audit_log_see_the_user_and_the_browser() {
         // Node 3 is not a controller, so it forwards changes.
         let cluster = Cluster::start_configured(1, 3, extra.leak()).await;
         let admin = client(&cluster, "admin", "adm1n").await;
-        allow_create(&admin, "near", &BROWSER.to_string()).await;
-        allow_create(&admin, "far", "192.0.2.8").await;
+        allow(&admin, (ResourceType::Topic, "near"), Operation::Create, &BROWSER.to_string()).await;
+        allow(&admin, (ResourceType::Topic, "far"), Operation::Create, "192.0.2.8").await;
         settle().await;
         let access = cluster.node(2).user_access();
         let alice = log_in(&access, "alice", "al1ce").await.expect("a valid password");
@@ -85,7 +89,9 @@ fn only_a_node_may_impersonate_and_only_once() {
 
         let node = client(&cluster, "node", "n0de").await;
         assert_rejected(&impersonate(&node, None).await, "has not logged in");
-        assert_eq!(impersonate(&node, Some("alice")).await, "impersonated");
+        let access = cluster.node(1).user_access();
+        let alice = log_in(&access, "alice", "al1ce").await.expect("a valid password");
+        let node = connect(&access, Some(&alice), ("n1", 9092)).await.expect("a connection");
         assert_rejected(&impersonate(&node, Some("admin")).await, "already acts as a user");
         let handshake = node.send(1, SaslHandshakeRequest::default().with_mechanism(text("PLAIN"))).await;
         let illegal = ErrorCode::IllegalSaslState.code();
@@ -94,6 +100,63 @@ fn only_a_node_may_impersonate_and_only_once() {
         let token = node.send(2, CreateDelegationTokenRequest::default().with_max_lifetime_ms(-1)).await;
         let not_allowed = ErrorCode::DelegationTokenRequestNotAllowed.code();
         assert!(matches!(token, ResponseKind::CreateDelegationToken(it) if it.error_code == not_allowed));
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn cluster_action_does_not_make_a_client_a_node() {
+    run(async {
+        let cluster = Cluster::start_configured(1, 2, SECURED).await;
+        let admin = client(&cluster, "admin", "adm1n").await;
+        allow(&admin, (ResourceType::Cluster, "kafka-cluster"), Operation::ClusterAction, "*").await;
+        settle().await;
+        // Node 1 has now confirmed a secret of node 2.
+        let access = cluster.node(2).user_access();
+        let identity = log_in(&access, "admin", "adm1n").await.expect("a valid password");
+        connect(&access, Some(&identity), ("n1", 9092)).await.expect("a connection");
+
+        let tool = client(&cluster, "alice", "al1ce").await;
+        let named =
+            [1, 2, 9, -1].map(|id| ["", "00"].map(|secret| json!({ "node_id": id, "secret": secret })));
+        for sender in named.as_flattened().iter().chain([&Value::Null]) {
+            let handover = json!({ "user": { "name": "admin" }, "address": BROWSER, "sender": sender });
+            let login = json!({ "mechanism": "PLAIN", "user": "admin", "secret": "adm1n", "sender": sender });
+            for request in [json!({ "impersonate": handover }), json!({ "authenticate": login })] {
+                for client in [&tool, &admin] {
+                    assert_rejected(&send(client, request.clone()).await, "does not come from a node");
+                }
+            }
+        }
+        assert_eq!(create(&tool, "t").await, ErrorCode::TopicAuthorizationFailed);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_restarted_node_is_confirmed_again_and_a_node_without_a_console_accepts_no_user() {
+    run(async {
+        let mut cluster = Cluster::start_configured(1, 2, SECURED).await;
+        for (restarted, settings, rejection) in [
+            (None, "", None),
+            (Some(2), "", None),
+            (Some(1), "console.enable=false\n", Some("its console.enable is false")),
+        ] {
+            if let Some(id) = restarted {
+                cluster.stop(id).await;
+                cluster.extra = format!("{SECURED}{settings}").leak();
+                cluster.boot(id).await;
+                cluster.ready(id).await;
+            }
+            settle().await;
+            let access = cluster.node(2).user_access();
+            let alice = log_in(&access, "alice", "al1ce").await.expect("a valid password");
+            for port in [9092, 9093] {
+                let error = connect(&access, Some(&alice), ("n1", port)).await.err();
+                let expected = rejection.map(|it| format!("cannot use node 1 in the console: {it}"));
+                assert_eq!(error, expected, "port {port} after a restart of {restarted:?}");
+            }
+        }
         cluster.stop_all().await;
     });
 }

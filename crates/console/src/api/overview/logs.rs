@@ -1,0 +1,38 @@
+//! The recent log of a broker or controller.
+
+use axum::Json;
+use axum::extract::{Query, State};
+use serde::Deserialize;
+use serde_json::Value;
+use tools::client::within;
+use tools::logs;
+
+use super::broker::NODE_TIMEOUT;
+use crate::caller::Caller;
+use crate::error::{ApiError, ApiResult};
+use crate::policy::Capability;
+use crate::state::Console;
+
+#[derive(Deserialize)]
+pub(super) struct LogsQuery {
+    node: Option<i32>,
+    level: Option<String>,
+    search: Option<String>,
+    limit: Option<u32>,
+}
+
+pub(super) async fn get(
+    State(console): State<Console>,
+    caller: Caller,
+    Query(query): Query<LogsQuery>,
+) -> ApiResult<Json<Value>> {
+    caller.require(Capability::Details)?;
+    let node = query.node.unwrap_or(console.node_id());
+    if node < 0 {
+        return Err(ApiError::invalid("cannot read the log: a node ID is not negative"));
+    }
+    let filter = logs::query(query.level.as_deref(), query.search.as_deref(), query.limit)?;
+    let (_, page) =
+        within(NODE_TIMEOUT, Box::pin(logs::read(&mut caller.client(), Some(node), filter))).await?;
+    Ok(Json(logs::to_json(node, &page)))
+}

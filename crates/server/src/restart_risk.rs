@@ -1,0 +1,46 @@
+//! Checks whether a node is safe to stop, for `/readyz?for=restart` and the web console.
+
+use data_plane::PartitionInspection;
+use model::TopicPartition;
+
+use crate::context::NodeContext;
+
+/// Returns the risk of stopping the node now as one line: to its partitions, or else to the metadata quorum. The line
+/// names only a topic that `is_visible`.
+pub async fn check(context: &NodeContext, is_visible: impl Fn(&str) -> bool) -> Option<String> {
+    match partitions_at_risk(context, is_visible) {
+        Some(risk) => Some(risk),
+        None => context.controller.get()?.quorum.restart_risk().await,
+    }
+}
+
+fn partitions_at_risk(context: &NodeContext, is_visible: impl Fn(&str) -> bool) -> Option<String> {
+    let (versioned, mut partitions) = (context.published.get(), Vec::<PartitionInspection>::new());
+    context.broker.as_ref()?.data.inspect_into(&mut partitions, &mut Vec::new());
+    let (mut leaderless, mut under_min_isr) = (Vec::new(), Vec::new());
+    for partition in &partitions {
+        let (topic, index) = partition.key;
+        let Some(state) = versioned.image.partition(topic, index) else { continue };
+        if !state.isr.contains(&context.node) {
+            continue;
+        }
+        let remaining = state.isr.len() - 1;
+        if remaining == 0 {
+            leaderless.push(&partition.name);
+        } else if remaining < partition.min_isr.min(state.replicas.len()) {
+            under_min_isr.push(&partition.name);
+        }
+    }
+    let describe = |names: &[&TopicPartition], effect: &str| {
+        let example = names.iter().find(|name| is_visible(name.topic.as_str()));
+        let example = example.map(|name| format!(", including {name}")).unwrap_or_default();
+        let count = match names.len() {
+            0 => return None,
+            1 => "1 partition".to_owned(),
+            count => format!("{count} partitions"),
+        };
+        Some(format!("stopping this node would leave {count} with {effect}{example}"))
+    };
+    describe(&leaderless, "no leader")
+        .or_else(|| describe(&under_min_isr, "fewer in-sync replicas than min.insync.replicas"))
+}
