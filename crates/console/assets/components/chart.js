@@ -130,7 +130,7 @@ function chartOptions(element, { unit, spanMs, height, seriesCount }, onCursor) 
     width: element.clientWidth,
     height,
     ms: 1,
-    padding: [10, 14, 0, 0],
+    padding: [10, 26, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false, y: false }, points: { size: 7 } },
     scales: { x: { range: timeRange }, y: { range: (_chart, _min, max) => [0, Math.max(smallestTop, (max ?? 0) * 1.1)] } },

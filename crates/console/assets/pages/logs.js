@@ -45,18 +45,16 @@ export function LogsPage() {
   /** @param {Log} data */
   function content({ lines, total, start_time_ms: start }) {
     const shown = total > lines.length ? `The last ${format.count(lines.length)} of ${format.plural(total, "line")}` : format.plural(total, "line");
-    return html`<${Card} flush title=${shown} description=${start !== null && `The node has its log since ${format.time(start)} in memory.`}>
+    return html`<${Card} flush title=${shown} description=${start !== null && `The oldest line in memory is from ${format.time(start)}.`}>
       <${Table} label="Log" rows=${lines.toReversed()} columns=${COLUMNS} empty="No recent line matches" />
     <//>`;
   }
   return html`<${PageHeader} title="Logs"><${Button} icon="download" needs="details" busy=${download.busy} onClick=${download.run}>Download<//><//>
-    <div class="card">
-      <${Toolbar}>
-        <${Select} label="Node" hideLabel options=${nodes} value=${node} onChange=${(/** @type {string} */ id) => setQuery({ id }, { push: true })} />
-        <${Select} label="Level" hideLabel options=${LEVELS} value=${query.level ?? ""} onChange=${(/** @type {string} */ level) => setQuery({ level: level || null })} />
-        <${SearchBox} label="Search the log" value=${query.search} onSearch=${(/** @type {string} */ search) => setQuery({ search: search || null })} />
-      <//>
-    </div>
+    <${Toolbar}>
+      <${Select} label="Node" hideLabel options=${nodes} value=${node} onChange=${(/** @type {string} */ id) => setQuery({ id }, { push: true })} />
+      <${Select} label="Level" hideLabel options=${LEVELS} value=${query.level ?? ""} onChange=${(/** @type {string} */ level) => setQuery({ level: level || null })} />
+      <${SearchBox} label="Search the log" value=${query.search} onSearch=${(/** @type {string} */ search) => setQuery({ search: search || null })} />
+    <//>
     <${ErrorNotice} error=${download.error} />
     <${Load} resource=${log}>${content}<//>`;
 }

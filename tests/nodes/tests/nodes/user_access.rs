@@ -3,6 +3,7 @@
 mod impersonation;
 mod login;
 mod policy;
+mod recent_log;
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
