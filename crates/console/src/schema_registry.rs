@@ -1,7 +1,7 @@
-//! Fetches and caches schemas from a registry with Confluent's REST API, and decodes values with them.
+//! Fetches and caches schemas from a registry with Confluent's REST API.
 //!
-//! Any binary value can appear to name a schema, and a search decodes millions. So failures are cached too, and the
-//! registry gets one request at a time and few that fail.
+//! The registry gets one request at a time. Failures are cached too, and one that concerns a single id does not affect
+//! the others, because any binary data can appear to name a schema.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -14,7 +14,7 @@ use locks::{Mutex, MutexGuard};
 use net::addresses::first_success;
 use net::http::RESEND_DELAY;
 use net::{Network, TcpNetwork};
-use record_formats::{Decoded, Reference, Schema};
+use record_formats::{Reference, STACK_BYTES, Schema};
 use reqwest::{StatusCode, Url};
 use serde::Deserialize;
 use tokio::time::{Instant, timeout};
@@ -23,8 +23,8 @@ use tokio::time::{Instant, timeout};
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time for which a failure is repeated without a new request.
 const FAILURE_TTL: Duration = Duration::from_secs(15);
-/// The most ids that may fail within [`FAILURE_TTL`].
-const FAILURES_MAX: usize = 50;
+/// The most failed ids that are cached.
+const FAILURES_MAX: usize = 4_096;
 /// The largest schema, with its references.
 const SCHEMA_BYTES_MAX: usize = 2 << 20;
 const REFERENCES_MAX: usize = 200;
@@ -32,12 +32,13 @@ const REFERENCES_MAX: usize = 200;
 const CACHE_BYTES_MAX: usize = 4 << 20;
 /// The least size with which a schema counts, because each Protobuf schema has its own copy of the standard imports.
 const ENTRY_BYTES_MIN: usize = 8 << 10;
-/// The compilers recurse through references, and a stack overflow would end the node.
-const COMPILER_STACK_BYTES: usize = 256 << 20;
 
-/// Decodes keys and values, with schemas if a registry is configured.
-pub(crate) struct Decoder {
-    registry: Option<SchemaRegistryConfig>,
+/// A schema, or the reason why it cannot be loaded.
+type Loaded = Result<Arc<Schema>, String>;
+
+/// The node's client of the registry.
+pub(crate) struct SchemaRegistry {
+    config: SchemaRegistryConfig,
     cache: Mutex<Cache>,
     /// Created on first use, and locked during a fetch.
     client: tokio::sync::Mutex<Option<reqwest::Client>>,
@@ -47,10 +48,10 @@ pub(crate) struct Decoder {
 struct Cache {
     schemas: BTreeMap<u32, Arc<Schema>>,
     bytes: usize,
-    failures: BTreeMap<u32, String>,
+    /// The cause and the expiry of each failure.
+    failures: BTreeMap<u32, (String, Instant)>,
     /// A failure that applies to every id that is not cached.
-    outage: Option<String>,
-    failures_expire: Option<Instant>,
+    outage: Option<(String, Instant)>,
 }
 
 enum FetchError {
@@ -76,43 +77,24 @@ struct RegisteredReference {
     version: i32,
 }
 
-impl Decoder {
-    pub(crate) fn new(registry: Option<SchemaRegistryConfig>) -> Self {
-        Self { registry, cache: Mutex::default(), client: tokio::sync::Mutex::default() }
+impl SchemaRegistry {
+    pub(crate) fn new(config: SchemaRegistryConfig) -> Self {
+        Self { config, cache: Mutex::default(), client: tokio::sync::Mutex::default() }
     }
 
-    pub(crate) fn is_configured(&self) -> bool {
-        self.registry.is_some()
+    /// Returns the result of an earlier [`Self::load`], if it is still valid.
+    pub(crate) fn cached(&self, id: u32) -> Option<Loaded> {
+        self.cache().get(id)
     }
 
-    /// Decodes a key or value. If its schema cannot be applied, the result is text or hex with the reason.
-    pub(crate) async fn decode(&self, bytes: &[u8]) -> Decoded {
-        let Some((registry, id)) = self.registry.as_ref().zip(record_formats::schema_id(bytes)) else {
-            return record_formats::decode(bytes, None);
-        };
-        let cached = self.cache().get(id);
-        let schema = match cached {
-            Some(schema) => schema,
-            None => Box::pin(self.load(registry, id)).await,
-        };
-        match schema {
-            Ok(schema) => record_formats::decode(bytes, Some(&schema)),
-            Err(cause) => record_formats::undecoded(bytes, format!("cannot load schema {id}: {cause}")),
-        }
-    }
-
-    fn cache(&self) -> MutexGuard<'_, Cache> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    async fn load(&self, registry: &SchemaRegistryConfig, id: u32) -> Result<Arc<Schema>, String> {
+    pub(crate) async fn load(&self, id: u32) -> Loaded {
         let mut client = self.client.lock().await;
-        if let Some(schema) = self.cache().get(id) {
+        if let Some(schema) = self.cached(id) {
             return schema;
         }
         let unresponsive =
             || FetchError::Registry(format!("the registry did not respond in {FETCH_TIMEOUT:?}"));
-        let fetched = timeout(FETCH_TIMEOUT, fetch_from_any(registry, client.take(), id)).await;
+        let fetched = timeout(FETCH_TIMEOUT, fetch_from_any(&self.config, client.take(), id)).await;
         // After a failure of the registry, the next attempt reads the truststore again.
         let fetched = fetched.unwrap_or_else(|_| Err(unresponsive())).and_then(|(responsive, fetched)| {
             *client = Some(responsive);
@@ -120,41 +102,41 @@ impl Decoder {
         });
         self.cache().insert(id, fetched)
     }
+
+    fn cache(&self) -> MutexGuard<'_, Cache> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl Cache {
-    fn get(&mut self, id: u32) -> Option<Result<Arc<Schema>, String>> {
+    fn get(&self, id: u32) -> Option<Loaded> {
         if let Some(schema) = self.schemas.get(&id) {
             return Some(Ok(schema.clone()));
         }
-        if self.failures_expire.take_if(|time| *time <= Instant::now()).is_some() {
-            (self.failures, self.outage) = (BTreeMap::new(), None);
-        }
-        self.failures.get(&id).or(self.outage.as_ref()).cloned().map(Err)
+        let mut failures = self.failures.get(&id).into_iter().chain(&self.outage);
+        failures.find(|(_, expiry)| *expiry > Instant::now()).map(|(cause, _)| Err(cause.clone()))
     }
 
-    fn insert(
-        &mut self,
-        id: u32,
-        fetched: Result<(Schema, usize), FetchError>,
-    ) -> Result<Arc<Schema>, String> {
-        let cause = match fetched {
+    fn insert(&mut self, id: u32, fetched: Result<(Schema, usize), FetchError>) -> Loaded {
+        let expiry = Instant::now() + FAILURE_TTL;
+        match fetched {
             Ok((schema, bytes)) => {
                 let bytes = bytes.max(ENTRY_BYTES_MIN);
                 if self.bytes + bytes > CACHE_BYTES_MAX {
                     (self.schemas, self.bytes) = (BTreeMap::new(), 0);
                 }
                 self.bytes += bytes;
-                return Ok(self.schemas.entry(id).or_insert(Arc::new(schema)).clone());
+                Ok(self.schemas.entry(id).or_insert(Arc::new(schema)).clone())
             }
-            Err(FetchError::Schema(cause)) => self.failures.entry(id).or_insert(cause).clone(),
-            Err(FetchError::Registry(cause)) => self.outage.insert(cause).clone(),
-        };
-        if self.failures.len() >= FAILURES_MAX {
-            self.outage = Some(format!("too many values name unknown schemas; try again in {FAILURE_TTL:?}"));
+            Err(FetchError::Schema(cause)) => {
+                if self.failures.len() >= FAILURES_MAX {
+                    self.failures.clear();
+                }
+                self.failures.insert(id, (cause.clone(), expiry));
+                Err(cause)
+            }
+            Err(FetchError::Registry(cause)) => Err(self.outage.insert((cause, expiry)).0.clone()),
         }
-        self.failures_expire = Some(Instant::now() + FAILURE_TTL);
-        Err(cause)
     }
 }
 
@@ -241,13 +223,13 @@ impl Fetch<'_> {
         self.add_references(direct, &mut seen, &mut references).await?;
         let (sender, compiled) = tokio::sync::oneshot::channel();
         let compile = move || drop(sender.send(Schema::compile(&kind, &root.schema, &references)));
-        let thread = std::thread::Builder::new().name("schemas".into()).stack_size(COMPILER_STACK_BYTES);
+        let thread = std::thread::Builder::new().name("schemas".into()).stack_size(STACK_BYTES);
         thread.spawn(compile).map_err(|error| unusable(&error))?;
         let schema = compiled.await.map_err(|_| FetchError::Schema("its compiler failed".to_owned()))?;
         Ok((schema.map_err(|error| FetchError::Schema(error.to_string()))?, self.bytes))
     }
 
-    /// Appends each reference once, after those that it depends on.
+    /// Appends each reference once, with those that it depends on.
     async fn add_references(
         &mut self,
         direct: Vec<RegisteredReference>,
@@ -263,11 +245,7 @@ impl Fetch<'_> {
             }
             let referenced = self.get(&["subjects", &subject, "versions", &version.to_string()]).await?;
             Box::pin(self.add_references(referenced.references.unwrap_or_default(), seen, all)).await?;
-            // Two names can refer to one Avro schema that defines both types.
-            let is_avro = referenced.schema_type.is_none_or(|kind| kind == "AVRO");
-            if !is_avro || all.iter().all(|it| it.source != referenced.schema) {
-                all.push(Reference { name, source: referenced.schema });
-            }
+            all.push(Reference { name, source: referenced.schema });
         }
         Ok(())
     }
@@ -290,7 +268,12 @@ impl Fetch<'_> {
             |advice| format!("the registry responded with {status} for /{}{advice}", path.join("/"));
         match status {
             StatusCode::OK => {}
-            StatusCode::NOT_FOUND | StatusCode::FORBIDDEN => return Err(FetchError::Schema(rejected(""))),
+            // Registries differ in their status for an id that they lack or cannot read.
+            StatusCode::NOT_FOUND
+            | StatusCode::FORBIDDEN
+            | StatusCode::BAD_REQUEST
+            | StatusCode::UNPROCESSABLE_ENTITY
+            | StatusCode::INTERNAL_SERVER_ERROR => return Err(FetchError::Schema(rejected(""))),
             StatusCode::UNAUTHORIZED => {
                 return Err(FetchError::Registry(rejected(
                     "; check console.schema.registry.basic.auth.user.info",

@@ -1,166 +1,177 @@
-//! Decodes Avro into JSON for people: unions are unwrapped, and decimals, dates and times are readable strings.
+//! Decodes Avro into JSON for people: decimals, dates and times are readable strings, and bytes are hex.
+//!
+//! A union of null and one type is shown as its value. Any other is `{"BRANCH": value}`, as in Avro's JSON encoding.
+//! Nothing is allocated for a length that the value only announces, and each item of an array adds to the limited text.
 
-use apache_avro::reader::datum::GenericDatumReader;
-use apache_avro::schema::{NamesRef, ResolvedSchema};
-use apache_avro::types::Value;
-use apache_avro::{BigDecimal, Decimal, Schema, util};
-use chrono::{DateTime, NaiveDate, NaiveTime, SecondsFormat, TimeDelta, Utc};
-use serde::ser::{Error, Serialize, Serializer};
+mod schema;
 
-use crate::{FormatError, Reference, json};
+use bigdecimal::BigDecimal;
+use chrono::{DateTime, NaiveDate, SecondsFormat};
+use num_bigint::BigInt;
+use serde::Serialize;
+use uuid::Uuid;
 
-/// The memory that one decoded value may take. A few bytes can announce an array of any length.
-const ALLOCATION_BYTES_MAX: usize = 64 << 20;
-/// The deepest nesting of a value, in which each union and each named type also counts.
-const DEPTH_MAX: usize = 64;
+pub use self::schema::AvroSchema;
+use self::schema::{Logical, Type};
+use crate::json::{self, JsonWriter};
+use crate::{FormatError, FormatResult};
+
 /// The most digits of a decimal. Printing one takes quadratic time.
-const DIGITS_MAX: usize = 2_000;
+const DIGITS_MAX: u64 = 2_000;
 
-pub struct AvroSchema {
-    root: Schema,
-    references: Vec<Schema>,
+pub fn decode(schema: &AvroSchema, payload: &[u8]) -> FormatResult<String> {
+    // Serializers write a value of this schema without its length.
+    if let Type::Bytes(logical) = schema.root {
+        return json::write(|out| write_bytes(payload, logical, out));
+    }
+    let mut input = Input(payload);
+    let text = json::write(|out| write_value(schema, &schema.root, &mut input, out))?;
+    match input.0.len() {
+        0 => Ok(text),
+        left => Err(FormatError::new(format!("{left} bytes follow the end of the value"))),
+    }
 }
 
-impl AvroSchema {
-    pub fn compile(source: &str, references: &[Reference]) -> Result<Self, FormatError> {
-        util::max_allocation_bytes(ALLOCATION_BYTES_MAX);
-        util::max_decode_recursion_depth(DEPTH_MAX);
-        let references: Vec<_> =
-            references.iter().map(|it| simplify(&it.source)).collect::<Result<_, _>>()?;
-        let (root, references) =
-            Schema::parse_str_with_list(&simplify(source)?, references).map_err(FormatError::new)?;
-        Ok(Self { root, references })
-    }
-
-    pub fn decode(&self, mut payload: &[u8]) -> Result<String, FormatError> {
-        // Serializers write a value of this schema without its length.
-        if matches!(self.root, Schema::Bytes) {
-            return json::write(|out| hex::encode(payload).serialize(out));
+fn write_value(schema: &AvroSchema, of: &Type, input: &mut Input<'_>, out: &mut JsonWriter) -> FormatResult {
+    match of {
+        Type::Null => out.value(()),
+        Type::Boolean => match input.array()? {
+            [byte @ (0 | 1)] => out.value(byte == 1),
+            [byte] => Err(FormatError::new(format!("{byte} is not a boolean"))),
+        },
+        Type::Integer(logical) => {
+            let number = input.long()?;
+            // A time that is out of range, such as a marker for "never", stays a number.
+            match time_text(number, *logical) {
+                Some(text) => out.value(text),
+                None => out.value(number),
+            }
         }
-        let schemas = self.references.iter().chain([&self.root]).collect();
-        let resolved = ResolvedSchema::new_with_schemata(schemas).map_err(FormatError::new)?;
-        let names = resolved.get_names().clone();
-        let reader = GenericDatumReader::builder(&self.root).resolved_writer_schemata(resolved).build();
-        let value = reader.and_then(|it| it.read_value(&mut payload)).map_err(FormatError::new)?;
-        if !payload.is_empty() {
-            return Err(FormatError::new(format!("{} bytes follow the end of the value", payload.len())));
+        Type::Float => write_float(f32::from_le_bytes(input.array()?), out),
+        Type::Double => write_float(f64::from_le_bytes(input.array()?), out),
+        Type::String => out.value(input.string()?),
+        Type::Bytes(logical) => write_bytes(input.bytes()?, *logical, out),
+        Type::Fixed(size, logical) => write_bytes(input.take(*size)?, *logical, out),
+        Type::Enum(symbols) => out.value(input.choice(symbols)?),
+        Type::Array(items) => out.array(|out| input.blocks(|input| write_value(schema, items, input, out))),
+        Type::Map(values) => out.object(|out| write_entries(schema, values, input, out)),
+        Type::Record(fields) => out.object(|out| {
+            fields.iter().try_for_each(|(name, field)| write_value(schema, field, input, out.key(name)?))
+        }),
+        Type::Union(branches) => match input.choice(branches)? {
+            (Some(name), branch) => out.object(|out| write_value(schema, branch, input, out.key(name)?)),
+            (None, branch) => write_value(schema, branch, input, out),
+        },
+        Type::Named(index) => write_value(schema, &schema.named[*index], input, out),
+    }
+}
+
+/// Sorts a map by key, so that equal maps have the same text.
+fn write_entries(
+    schema: &AvroSchema,
+    of: &Type,
+    input: &mut Input<'_>,
+    out: &mut JsonWriter,
+) -> FormatResult {
+    let mut entries = Vec::new();
+    input.blocks(|input| {
+        entries.push((input.string()?, out.capture(|out| write_value(schema, of, input, out))?));
+        Ok(())
+    })?;
+    entries.sort_by_key(|(key, _)| *key);
+    entries.into_iter().try_for_each(|(key, value)| out.key(key).map(|out| out.append(&value)))
+}
+
+fn write_float(number: impl Copy + Into<f64> + Serialize, out: &mut JsonWriter) -> FormatResult {
+    if number.into().is_finite() { out.value(number) } else { out.value(number.into().to_string()) }
+}
+
+fn write_bytes(bytes: &[u8], logical: Logical, out: &mut JsonWriter) -> FormatResult {
+    match (logical, bytes.len()) {
+        (Logical::Decimal { scale }, _) => write_decimal(bytes, scale, out),
+        (Logical::BigDecimal, _) => {
+            let mut input = Input(bytes);
+            write_decimal(input.bytes()?, input.long()?, out)
         }
-        json::write(|out| Typed { value: &value, schema: &self.root, names: &names }.serialize(out))
+        (Logical::Uuid, 16) => out.value(Uuid::from_bytes(Input(bytes).array()?)),
+        (Logical::Duration, 12) => out.object(|out| {
+            let mut parts = ["months", "days", "milliseconds"].into_iter().zip(bytes.as_chunks().0);
+            parts.try_for_each(|(name, part)| out.key(name)?.value(u32::from_le_bytes(*part)))
+        }),
+        _ => out.value(hex::encode(bytes)),
     }
 }
 
-/// Removes what decoding does not need and registries do not validate, such as a default of the wrong type.
-fn simplify(source: &str) -> Result<String, FormatError> {
-    fn remove_unneeded(schema: &mut serde_json::Value) {
-        match schema {
-            serde_json::Value::Object(object) => {
-                object.retain(|key, _| !["default", "aliases", "order", "doc"].contains(&key.as_str()));
-                // Java's serializer writes any string in such a field.
-                if object.get("type").is_some_and(|it| it == "string") {
-                    object.remove("logicalType");
-                }
-                object.values_mut().for_each(remove_unneeded);
-            }
-            serde_json::Value::Array(items) => items.iter_mut().for_each(remove_unneeded),
-            _ => {}
-        }
+fn write_decimal(unscaled: &[u8], scale: i64, out: &mut JsonWriter) -> FormatResult {
+    let unscaled = BigInt::from_signed_bytes_be(unscaled);
+    if (unscaled.bits() / 3).max(scale.unsigned_abs()) > DIGITS_MAX {
+        return Err(FormatError::new(format!("a decimal has more than {DIGITS_MAX} digits")));
     }
-    let mut schema = serde_json::from_str(source).map_err(FormatError::new)?;
-    remove_unneeded(&mut schema);
-    Ok(schema.to_string())
+    out.value(BigDecimal::new(unscaled, scale).to_plain_string())
 }
 
-/// A value with its schema, which has the scale of each decimal.
-struct Typed<'a> {
-    value: &'a Value,
-    schema: &'a Schema,
-    names: &'a NamesRef<'a>,
-}
-
-impl Serialize for Typed<'_> {
-    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        let child = |value, schema| Typed { value, schema, names: self.names };
-        match (self.value, self.schema) {
-            (value, Schema::Ref { name }) => {
-                let schema =
-                    self.names.get(name).ok_or_else(|| Error::custom(format!("{name} is unknown")))?;
-                child(value, schema).serialize(out)
-            }
-            (Value::Union(index, value), Schema::Union(union)) => {
-                child(value, &union.variants()[*index as usize]).serialize(out)
-            }
-            (Value::Array(items), Schema::Array(array)) => {
-                out.collect_seq(items.iter().map(|item| child(item, &array.items)))
-            }
-            (Value::Map(entries), Schema::Map(map)) => {
-                let mut entries: Vec<_> = entries.iter().collect();
-                entries.sort_by_key(|(key, _)| *key);
-                out.collect_map(entries.into_iter().map(|(key, value)| (key, child(value, &map.types))))
-            }
-            (Value::Record(values), Schema::Record(record)) => {
-                let fields = values.iter().zip(&record.fields);
-                out.collect_map(fields.map(|((name, value), field)| (name, child(value, &field.schema))))
-            }
-            (Value::Decimal(unscaled), Schema::Decimal(schema)) => {
-                serialize_decimal(&scaled(unscaled, schema.scale), out)
-            }
-            (scalar, _) => serialize_scalar(scalar, out),
-        }
-    }
-}
-
-fn scaled(unscaled: &Decimal, scale: usize) -> BigDecimal {
-    BigDecimal::new(unscaled.clone().into(), i64::try_from(scale).unwrap_or(i64::MAX))
-}
-
-fn serialize_decimal<S: Serializer>(decimal: &BigDecimal, out: S) -> Result<S::Ok, S::Error> {
-    let (unscaled, scale) = decimal.as_bigint_and_scale();
-    if (unscaled.bits() / 3).max(scale.unsigned_abs()) > DIGITS_MAX as u64 {
-        return Err(Error::custom(format!("a decimal has more than {DIGITS_MAX} digits")));
-    }
-    decimal.to_plain_string().serialize(out)
-}
-
-fn serialize_scalar<S: Serializer>(value: &Value, out: S) -> Result<S::Ok, S::Error> {
-    let utc = |time: Option<DateTime<Utc>>| time.map(|it| it.to_rfc3339_opts(SecondsFormat::AutoSi, true));
-    let local = |time| utc(time).map(|text| text.trim_end_matches('Z').to_owned());
-    let time_of_day = |micros: i64| {
-        let time = || (NaiveTime::MIN + TimeDelta::microseconds(micros)).to_string();
-        (0..86_400_000_000).contains(&micros).then(time)
+fn time_text(number: i64, logical: Logical) -> Option<String> {
+    let instant = |per_second: i64| {
+        let nanos = number.rem_euclid(per_second) * (1_000_000_000 / per_second);
+        DateTime::from_timestamp(number.div_euclid(per_second), nanos as u32)
     };
-    // A time that is out of range, such as a marker for "never", stays a number.
-    let (text, number) = match *value {
-        Value::Null => return out.serialize_unit(),
-        Value::Boolean(it) => return it.serialize(out),
-        Value::Int(it) => return it.serialize(out),
-        Value::Long(it) => return it.serialize(out),
-        Value::Float(it) if it.is_finite() => return it.serialize(out),
-        Value::Double(it) if it.is_finite() => return it.serialize(out),
-        Value::Float(it) => return out.collect_str(&it),
-        Value::Double(it) => return out.collect_str(&it),
-        Value::String(ref it) | Value::Enum(_, ref it) => return it.serialize(out),
-        Value::Bytes(ref it) | Value::Fixed(_, ref it) => return hex::encode(it).serialize(out),
-        Value::Uuid(it) => return out.collect_str(&it),
-        Value::BigDecimal(ref it) => return serialize_decimal(it, out),
-        Value::Duration(it) => {
-            let parts: [u32; 3] = [it.months().into(), it.days().into(), it.millis().into()];
-            return out.collect_map(["months", "days", "milliseconds"].into_iter().zip(parts));
+    match logical {
+        Logical::Date => Some(NaiveDate::from_epoch_days(number.try_into().ok()?)?.to_string()),
+        Logical::Time { per_second } if (0..86_400 * per_second).contains(&number) => {
+            Some(instant(per_second)?.time().to_string())
         }
-        Value::Date(days) => (NaiveDate::from_epoch_days(days).map(|it| it.to_string()), days.into()),
-        Value::TimeMillis(it) => (time_of_day(i64::from(it) * 1_000), it.into()),
-        Value::TimeMicros(it) => (time_of_day(it), it),
-        Value::TimestampMillis(it) => (utc(DateTime::from_timestamp_millis(it)), it),
-        Value::TimestampMicros(it) => (utc(DateTime::from_timestamp_micros(it)), it),
-        Value::TimestampNanos(it) => (utc(Some(DateTime::from_timestamp_nanos(it))), it),
-        Value::LocalTimestampMillis(it) => (local(DateTime::from_timestamp_millis(it)), it),
-        Value::LocalTimestampMicros(it) => (local(DateTime::from_timestamp_micros(it)), it),
-        Value::LocalTimestampNanos(it) => (local(Some(DateTime::from_timestamp_nanos(it))), it),
-        Value::Union(..) | Value::Array(_) | Value::Map(_) | Value::Record(_) | Value::Decimal(_) => {
-            return Err(Error::custom("a value does not have the type of its schema"));
+        Logical::Timestamp { per_second, is_local } => {
+            let text = instant(per_second)?.to_rfc3339_opts(SecondsFormat::AutoSi, true);
+            Some(if is_local { text.trim_end_matches('Z').to_owned() } else { text })
         }
-    };
-    match text {
-        Some(text) => text.serialize(out),
-        None => number.serialize(out),
+        _ => None,
+    }
+}
+
+/// The bytes that have not been read yet.
+struct Input<'a>(&'a [u8]);
+
+impl<'a> Input<'a> {
+    fn take(&mut self, count: usize) -> FormatResult<&'a [u8]> {
+        self.0.split_off(..count).ok_or_else(|| FormatError::new("the value ends too early"))
+    }
+
+    fn array<const N: usize>(&mut self) -> FormatResult<[u8; N]> {
+        Ok(self.take(N)?.try_into().expect("N bytes were taken"))
+    }
+
+    fn long(&mut self) -> FormatResult<i64> {
+        let zigzag = prost::encoding::decode_varint(&mut self.0);
+        let zigzag = zigzag.map_err(|_| FormatError::new("a number is invalid or ends too early"))?;
+        Ok((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64))
+    }
+
+    fn bytes(&mut self) -> FormatResult<&'a [u8]> {
+        let length = self.long()?.try_into().map_err(|_| FormatError::new("a length is negative"))?;
+        self.take(length)
+    }
+
+    fn string(&mut self) -> FormatResult<&'a str> {
+        std::str::from_utf8(self.bytes()?).map_err(FormatError::new)
+    }
+
+    fn choice<'t, T>(&mut self, choices: &'t [T]) -> FormatResult<&'t T> {
+        let index = self.long()?;
+        let chosen = usize::try_from(index).ok().and_then(|index| choices.get(index));
+        chosen.ok_or_else(|| FormatError::new(format!("a union or enum has no index {index}")))
+    }
+
+    /// Calls `read` for each item of an array or a map.
+    fn blocks(&mut self, mut read: impl FnMut(&mut Self) -> FormatResult) -> FormatResult {
+        loop {
+            let count = self.long()?;
+            match count {
+                0 => return Ok(()),
+                // The size of the block follows a negative count.
+                ..0 => _ = self.long()?,
+                1.. => {}
+            }
+            (0..count.unsigned_abs()).try_for_each(|_| read(self))?;
+        }
     }
 }

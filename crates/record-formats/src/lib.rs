@@ -1,15 +1,18 @@
-//! Decodes keys and values for display: text, JSON, and Avro, Protobuf or JSON with a registered schema.
+//! Decodes keys and values for display: text, JSON, numbers, the records of `__consumer_offsets`, and Avro,
+//! Protobuf or JSON with a registered schema.
 //!
 //! A value with a schema starts with a zero byte and the schema's id, as Confluent's serializers write it. Records
 //! and schemas are untrusted, so the size and the nesting of both are limited. A value that cannot be decoded is
 //! shown as text or hex, with the reason.
 
 mod avro;
+mod consumer_offsets;
 mod json;
+pub mod json_text;
 mod protobuf;
 
-use serde::Serialize;
 use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
 
 /// The stack that [`decode`] may need for the most deeply nested value, in an unoptimized build.
 pub const STACK_BYTES: usize = 16 << 20;
@@ -17,6 +20,8 @@ pub const STACK_BYTES: usize = 16 << 20;
 const HEADER_BYTES: usize = 5;
 /// The largest value that is decoded with a schema. Its decoded form can be fifty times as large.
 const VALUE_BYTES_MAX: usize = 2 << 20;
+/// The longest name of a type with its namespace. Each name in a namespace has a copy of that.
+const NAME_BYTES_MAX: usize = 1 << 10;
 
 /// The format in which a key or value was recognized.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -28,17 +33,34 @@ pub enum Format {
     Avro,
     Protobuf,
     JsonSchema,
+    Number,
+    ConsumerOffsets,
+}
+
+/// The format that a user has chosen for keys or values. Numbers are big-endian, as Kafka's serializers write them.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq)]
+#[serde(rename_all = "snake_case")]
+pub enum ChosenFormat {
+    #[default]
+    Auto,
+    Text,
+    Hex,
+    Int16,
+    Int32,
+    Int64,
+    Float,
+    Double,
 }
 
 /// A key or value in readable form.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Decoded {
     pub format: Format,
-    /// The text itself, hex for [`Format::Binary`], and JSON for the other formats.
+    /// The text itself, hex for [`Format::Binary`], digits for [`Format::Number`], and JSON for the other formats.
     pub text: String,
     /// The id of the schema that was applied, or that could not be applied.
     pub schema_id: Option<u32>,
-    /// The reason why the schema could not be applied.
+    /// The reason why the schema or the chosen format could not be applied.
     pub error: Option<String>,
 }
 
@@ -46,6 +68,8 @@ pub struct Decoded {
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct FormatError(String);
+
+type FormatResult<T = ()> = Result<T, FormatError>;
 
 impl FormatError {
     fn new(cause: impl ToString) -> Self {
@@ -66,23 +90,23 @@ pub struct Reference {
 pub struct Schema(Compiled);
 
 enum Compiled {
-    Avro(Box<avro::AvroSchema>),
+    Avro(avro::AvroSchema),
     Protobuf(protobuf::ProtobufSchema),
     Json,
 }
 
 impl Schema {
-    /// Compiles a schema of the registry's type `kind`. Each reference must follow those that it depends on.
+    /// Compiles a schema of the registry's type `kind`.
     pub fn compile(kind: &str, source: &str, references: &[Reference]) -> Result<Self, FormatError> {
         Ok(Self(match kind {
-            "AVRO" => Compiled::Avro(Box::new(avro::AvroSchema::compile(source, references)?)),
+            "AVRO" => Compiled::Avro(avro::AvroSchema::compile(source, references)?),
             "PROTOBUF" => Compiled::Protobuf(protobuf::ProtobufSchema::compile(source, references)?),
             "JSON" => Compiled::Json,
             other => return Err(FormatError::new(format!("schema type {other} is not supported"))),
         }))
     }
 
-    fn decode(&self, payload: &[u8]) -> Result<(Format, String), FormatError> {
+    fn decode(&self, payload: &[u8]) -> FormatResult<(Format, String)> {
         match &self.0 {
             Compiled::Json => {
                 let text = std::str::from_utf8(payload).map_err(FormatError::new)?;
@@ -92,7 +116,7 @@ impl Schema {
             _ if payload.len() > VALUE_BYTES_MAX => {
                 Err(FormatError::new(format!("the value is larger than {} MiB", VALUE_BYTES_MAX >> 20)))
             }
-            Compiled::Avro(schema) => Ok((Format::Avro, schema.decode(payload)?)),
+            Compiled::Avro(schema) => Ok((Format::Avro, avro::decode(schema, payload)?)),
             Compiled::Protobuf(schema) => Ok((Format::Protobuf, schema.decode(payload)?)),
         }
     }
@@ -119,18 +143,67 @@ pub fn undecoded(bytes: &[u8], error: String) -> Decoded {
     Decoded { schema_id: schema_id(bytes), error: Some(error), ..decode_without_schema(bytes) }
 }
 
-fn decode_without_schema(bytes: &[u8]) -> Decoded {
+/// Decodes a key or value in the chosen format. [`ChosenFormat::Auto`] applies no schema here.
+pub fn decode_as(bytes: &[u8], chosen: ChosenFormat) -> Decoded {
+    fn number<const N: usize, T: ToString>(bytes: &[u8], read: fn([u8; N]) -> T) -> Decoded {
+        let number = bytes.try_into().map(|bytes| read(bytes).to_string());
+        let mismatch = |_| format!("cannot decode {} bytes as a number of {N} bytes", bytes.len());
+        decoded_or_plain(bytes, Format::Number, number.map_err(mismatch))
+    }
+    match chosen {
+        ChosenFormat::Auto => decode_without_schema(bytes),
+        ChosenFormat::Text => Decoded::new(Format::Text, String::from_utf8_lossy(bytes).into_owned()),
+        ChosenFormat::Hex => Decoded::new(Format::Binary, hex::encode(bytes)),
+        ChosenFormat::Int16 => number(bytes, i16::from_be_bytes),
+        ChosenFormat::Int32 => number(bytes, i32::from_be_bytes),
+        ChosenFormat::Int64 => number(bytes, i64::from_be_bytes),
+        ChosenFormat::Float => number(bytes, f32::from_be_bytes),
+        ChosenFormat::Double => number(bytes, f64::from_be_bytes),
+    }
+}
+
+/// Decodes the `value` of a record of `__consumer_offsets`, or without one its `key`.
+pub fn decode_consumer_offsets(key: &[u8], value: Option<&[u8]>) -> Decoded {
+    let text = match value {
+        Some(value) => consumer_offsets::decode_value(key, value),
+        None => consumer_offsets::decode_key(key),
+    };
+    let text = text.map_err(|error| format!("cannot decode the coordinator's record: {error}"));
+    decoded_or_plain(value.unwrap_or(key), Format::ConsumerOffsets, text)
+}
+
+/// Returns `bytes` as text, unless they are binary and therefore shown as hex.
+pub fn as_text(bytes: &[u8]) -> Option<&str> {
     // Escape is allowed because log lines have color codes.
     let is_binary = |byte: &u8| byte.is_ascii_control() && !b"\t\n\r\x1b".contains(byte);
-    let (format, text) = match std::str::from_utf8(bytes) {
-        Ok(text) if !bytes.iter().any(is_binary) => {
-            let is_json =
-                text.trim_start().starts_with(['{', '[']) && serde_json::from_str::<IgnoredAny>(text).is_ok();
-            (if is_json { Format::Json } else { Format::Text }, text.to_owned())
-        }
-        _ => (Format::Binary, hex::encode(bytes)),
-    };
-    Decoded { format, text, schema_id: None, error: None }
+    std::str::from_utf8(bytes).ok().filter(|_| !bytes.iter().any(is_binary))
+}
+
+impl Decoded {
+    fn new(format: Format, text: String) -> Self {
+        Self { format, text, schema_id: None, error: None }
+    }
+}
+
+fn decoded_or_plain(bytes: &[u8], format: Format, text: Result<String, String>) -> Decoded {
+    match text {
+        Ok(text) => Decoded::new(format, text),
+        Err(error) => Decoded { error: Some(error), ..decode_without_schema(bytes) },
+    }
+}
+
+fn decode_without_schema(bytes: &[u8]) -> Decoded {
+    let Some(text) = as_text(bytes) else { return Decoded::new(Format::Binary, hex::encode(bytes)) };
+    let is_json =
+        text.trim_start().starts_with(['{', '[']) && serde_json::from_str::<IgnoredAny>(text).is_ok();
+    Decoded::new(if is_json { Format::Json } else { Format::Text }, text.to_owned())
+}
+
+fn check_name(name: &str) -> FormatResult {
+    if name.len() > NAME_BYTES_MAX {
+        return Err(FormatError::new(format!("a name is longer than {NAME_BYTES_MAX} bytes")));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -1,163 +1,135 @@
-//! Decodes Protobuf into its JSON mapping, with the schema's field names and with default values.
+//! Compiles Protobuf schemas, and finds the message type of a value.
 //!
 //! A schema file can have several messages, so the payload starts with the path of one: a count and as many
 //! indexes, as zigzag varints. A count of zero stands for the first message.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use prost::Message;
-use prost::encoding::decode_varint;
-use prost_reflect::prost_types::FileDescriptorProto;
-use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor, SerializeOptions};
-use protox::Compiler;
-use protox::file::{File, FileResolver, GoogleFileResolver};
+mod file;
+mod mapping;
+mod parser;
+mod standard;
 
-use crate::{FormatError, Reference, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+use prost::bytes::Bytes;
+use prost::encoding::decode_varint;
+use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, MessageDescriptor};
+
+use self::file::SchemaFile;
+use crate::{FormatError, FormatResult, Reference, json};
 
 /// The name under which the schema itself is compiled.
 const ROOT: &str = "<schema>";
-/// The deepest nesting in a schema. The parser is recursive, and has no limit of its own.
-const DEPTH_MAX: usize = 32;
 
-/// Files that registries provide themselves, so that schemas import them without a reference: path, package and
-/// definitions. `google/protobuf` comes with the compiler.
-const BUILT_IN: &[(&str, &str, &str)] = &[
-    (
-        "confluent/meta.proto",
-        "confluent",
-        "import 'google/protobuf/descriptor.proto';
-         message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; }
-         extend google.protobuf.FileOptions { Meta file_meta = 1088; }
-         extend google.protobuf.MessageOptions { Meta message_meta = 1088; }
-         extend google.protobuf.FieldOptions { Meta field_meta = 1088; }
-         extend google.protobuf.EnumOptions { Meta enum_meta = 1088; }
-         extend google.protobuf.EnumValueOptions { Meta enum_value_meta = 1088; }",
-    ),
-    (
-        "confluent/type/decimal.proto",
-        "confluent.type",
-        "message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }",
-    ),
-    (
-        "google/type/date.proto",
-        "google.type",
-        "message Date { int32 year = 1; int32 month = 2; int32 day = 3; }",
-    ),
-    ("google/type/decimal.proto", "google.type", "message Decimal { string value = 1; }"),
-    (
-        "google/type/latlng.proto",
-        "google.type",
-        "message LatLng { double latitude = 1; double longitude = 2; }",
-    ),
-    (
-        "google/type/money.proto",
-        "google.type",
-        "message Money { string currency_code = 1; int64 units = 2; int32 nanos = 3; }",
-    ),
-    (
-        "google/type/timeofday.proto",
-        "google.type",
-        "message TimeOfDay { int32 hours = 1; int32 minutes = 2; int32 seconds = 3; int32 nanos = 4; }",
-    ),
-];
+pub struct ProtobufSchema {
+    file: FileDescriptor,
+    /// See [`SchemaFile::generated`].
+    generated: BTreeSet<String>,
+}
 
-pub struct ProtobufSchema(FileDescriptor);
+/// The nested messages that an index counts. Serializers disagree on the entry types of maps.
+#[derive(Clone, Copy)]
+enum Counted {
+    /// Those that the schema declares, as in Confluent's Java deserializer.
+    Declared,
+    /// Those of the compiled descriptor, as in the serializers for Python, Go and .NET.
+    All,
+    /// All but map entries, as in the Java serializer with `normalize.schemas`.
+    WithoutMapEntries,
+}
 
 impl ProtobufSchema {
-    pub fn compile(source: &str, references: &[Reference]) -> Result<Self, FormatError> {
-        let root = Reference { name: ROOT.to_owned(), source: source.to_owned() };
-        let files: Vec<_> = references.iter().cloned().chain([root]).collect();
-        if files.iter().any(|file| nesting(&file.source) > DEPTH_MAX) {
-            return Err(FormatError::new(format!("it is nested more than {DEPTH_MAX} levels deep")));
+    pub fn compile(source: &str, references: &[Reference]) -> FormatResult<Self> {
+        let root = SchemaFile::read(source)?;
+        // A file that only re-exports another one has the indexes of that one.
+        let indexed = match (&root.proto.message_type[..], &root.public_imports()[..]) {
+            ([], [import]) => import.clone(),
+            _ => ROOT.to_owned(),
+        };
+        let (mut files, missing) = with_imports(root, references)?;
+        let generated = files.get_mut(&indexed).map(|file| std::mem::take(&mut file.generated));
+        let pool = file::link(files).map_err(|error| match missing.first() {
+            Some(name) => FormatError::new(format!("{error}; the import {name} was not found")),
+            None => error,
+        })?;
+        let found = pool.get_file_by_name(&indexed).zip(generated);
+        let (file, generated) = found.ok_or_else(|| FormatError::new(format!("{indexed} was not found")))?;
+        Ok(Self { file, generated })
+    }
+
+    /// Uses the first way of counting whose message has all fields of the value, or else the first that finds one.
+    pub fn decode(&self, payload: &[u8]) -> FormatResult<String> {
+        let (mut best, mut previous) = (None, None);
+        for counted in [Counted::Declared, Counted::All, Counted::WithoutMapEntries] {
+            let mut fields = payload;
+            let descriptor = self.read_message_type(&mut fields, counted);
+            let Some(descriptor) = descriptor.filter(|it| previous.as_ref() != Some(it)) else { continue };
+            previous = Some(descriptor.clone());
+            // With `Bytes`, nested `Any` values share the buffer.
+            let decoded = DynamicMessage::decode(descriptor, Bytes::copy_from_slice(fields));
+            let is_complete = decoded.as_ref().is_ok_and(|it| it.unknown_fields().next().is_none());
+            if is_complete || best.is_none() {
+                best = Some(decoded);
+            }
+            if is_complete {
+                break;
+            }
         }
-        let mut compiler = Compiler::with_file_resolver(Files(files));
-        compiler.open_file(ROOT).map_err(FormatError::new)?;
-        let file = compiler.descriptor_pool().get_file_by_name(ROOT);
-        Ok(Self(file.expect("the file was compiled")))
+        let message = best.ok_or_else(|| FormatError::new("the schema has no such message"))?;
+        let message = message.map_err(FormatError::new)?;
+        json::write(|out| mapping::write_message(&message, out))
     }
 
-    pub fn decode(&self, mut payload: &[u8]) -> Result<String, FormatError> {
-        let descriptor = self.read_message_type(&mut payload);
-        let descriptor = descriptor.ok_or_else(|| FormatError::new("the schema has no such message"))?;
-        let message = DynamicMessage::decode(descriptor, payload).map_err(FormatError::new)?;
-        let options = SerializeOptions::new()
-            .use_proto_field_name(true)
-            .skip_default_fields(false)
-            .stringify_64_bit_integers(false);
-        json::write(|out| message.serialize_with_options(out, &options))
-    }
-
-    fn read_message_type(&self, payload: &mut &[u8]) -> Option<MessageDescriptor> {
+    fn read_message_type(&self, payload: &mut &[u8], counted: Counted) -> Option<MessageDescriptor> {
         let mut read = || {
             let zigzag = decode_varint(payload).ok().filter(|it| it % 2 == 0)?;
             usize::try_from(zigzag / 2).ok()
         };
+        let is_counted = |message: &MessageDescriptor| match counted {
+            Counted::Declared => {
+                let name = &message.full_name()[self.file.package_name().len()..];
+                !self.generated.contains(name.trim_start_matches('.'))
+            }
+            Counted::All => true,
+            Counted::WithoutMapEntries => !message.is_map_entry(),
+        };
         let count = read()?;
-        let mut message = self.0.messages().nth(if count == 0 { 0 } else { read()? })?;
+        let mut message = self.file.messages().nth(if count == 0 { 0 } else { read()? })?;
         for _ in 1..count {
-            let child = message.child_messages().nth(read()?)?;
+            let child = message.child_messages().filter(is_counted).nth(read()?)?;
             message = child;
         }
-        Some(message)
+        Some(message).filter(|it| !it.is_map_entry())
     }
 }
 
-/// Resolves imports from the references, and never from the file system.
-struct Files(Vec<Reference>);
-
-impl FileResolver for Files {
-    fn open_file(&self, name: &str) -> Result<File, protox::Error> {
-        if let Ok(file) = GoogleFileResolver::new().open_file(name) {
-            return Ok(file);
+/// Returns the files by name, and the imports that were not found. Registries accept those, and they matter only if a
+/// field uses one of their types. Imports never come from the file system.
+fn with_imports(
+    root: SchemaFile,
+    references: &[Reference],
+) -> FormatResult<(BTreeMap<String, SchemaFile>, BTreeSet<String>)> {
+    let (mut pending, mut missing) = (root.proto.dependency.clone(), BTreeSet::new());
+    let mut files = BTreeMap::from([(ROOT.to_owned(), root)]);
+    while let Some(name) = pending.pop() {
+        if files.contains_key(&name) {
+            continue;
         }
-        if let Some(Reference { source, .. }) = self.0.iter().find(|file| file.name == name) {
-            // Some clients register a file descriptor in base64, and some registries return it unchanged.
-            let bytes = STANDARD.decode(source).ok().filter(|bytes| !bytes.is_empty());
-            return match bytes.and_then(|bytes| FileDescriptorProto::decode(&bytes[..]).ok()) {
-                Some(file) => Ok(File::from_file_descriptor_proto(FileDescriptorProto {
-                    name: Some(name.to_owned()),
-                    ..file
-                })),
-                None => File::from_source(name, source),
-            };
-        }
-        let built_in = BUILT_IN.iter().find(|(path, ..)| *path == name);
-        let (_, package, definitions) = built_in.ok_or_else(|| protox::Error::file_not_found(name))?;
-        File::from_source(name, &format!("syntax = 'proto3'; package {package}; {definitions}"))
-    }
-}
-
-/// Returns the deepest nesting of brackets outside of strings and comments. Only a matching bracket closes one.
-fn nesting(source: &str) -> usize {
-    let (mut rest, mut expected, mut deepest) = (source.as_bytes(), Vec::new(), 0);
-    let after = |text: &[u8], end: &[u8]| {
-        text.windows(end.len()).position(|it| it == end).map_or(text.len(), |at| at + end.len())
-    };
-    while let Some((&byte, tail)) = rest.split_first() {
-        rest = match (byte, tail) {
-            (b'/', [b'/', ..]) | (b'#', _) => &tail[after(tail, b"\n")..],
-            (b'/', [b'*', comment @ ..]) => &comment[after(comment, b"*/")..],
-            (b'"' | b'\'', _) => after_string(tail, byte),
-            _ => tail,
+        let well_known = DescriptorPool::global().get_file_by_name(&name);
+        let file = match (well_known, references.iter().find(|it| it.name == name)) {
+            (Some(file), _) => Some(SchemaFile::new(file.file_descriptor_proto().clone())),
+            (None, Some(reference)) => {
+                let file = SchemaFile::read(&reference.source);
+                Some(file.map_err(|error| FormatError::new(format!("{name}: {error}")))?)
+            }
+            (None, None) => standard::file(&name),
         };
-        match byte {
-            b'{' => expected.push(b'}'),
-            b'[' => expected.push(b']'),
-            b'<' => expected.push(b'>'),
-            _ => drop(expected.pop_if(|closing| *closing == byte)),
+        match file {
+            Some(file) => {
+                pending.extend_from_slice(&file.proto.dependency);
+                files.insert(name, file);
+            }
+            None => _ = missing.insert(name),
         }
-        deepest = deepest.max(expected.len());
     }
-    deepest
-}
-
-fn after_string(mut text: &[u8], quote: u8) -> &[u8] {
-    loop {
-        text = match text {
-            [b'\\', _, tail @ ..] => tail,
-            [byte, tail @ ..] if *byte != quote && *byte != b'\n' => tail,
-            [_, tail @ ..] => return tail,
-            [] => return text,
-        };
-    }
+    Ok((files, missing))
 }

@@ -6,6 +6,7 @@
 mod batches;
 mod browse;
 mod cursor;
+mod decoder;
 mod export;
 mod limits;
 mod lines;

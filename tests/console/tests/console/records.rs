@@ -1,5 +1,6 @@
 //! Tests of the record routes, with records that librdkafka wrote.
 
+mod decoding;
 mod storage;
 mod support;
 
@@ -162,7 +163,8 @@ fn a_search_finds_every_match_and_says_when_it_is_incomplete() -> Result<()> {
     }
     let limited = topic.request("search=absent&byte_limit=1")?.end;
     assert!(limited["complete"] == false && limited["remaining_offsets"] != "0", "{limited}");
-    assert_eq!(topic.read_all("search=00&field=key&byte_limit=1&limit=20")?.len(), 104);
+    // One of these is the hex of the binary key.
+    assert_eq!(topic.read_all("search=00&field=key&byte_limit=1&limit=20")?.len(), 105);
     let complete = topic.page("search=absent")?.end;
     assert_eq!((&complete["complete"], &complete["remaining_offsets"]), (&json!(true), &json!("0")));
     let invalid = topic.get("records", "search=(&match=regex")?;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::{Context, Result, ensure};
-use kastle_console_tests::{Mode, TIMEOUT, TestCluster, eventually};
-use serde_json::Value;
+use kastle_console_tests::{Api, Mode, TIMEOUT, TestCluster, eventually};
+use serde_json::{Value, json};
 
 const SAMPLES: &str = include_str!("../../../../crates/record-formats/src/tests/samples.json");
 /// Basic authentication for `reader:a:b`.
@@ -53,7 +53,7 @@ fn records_are_decoded_and_searched_with_registered_schemas() -> Result<()> {
     };
     let api = cluster.api()?;
     let values = |query: &str| -> Result<Vec<Value>> {
-        let lines = api.send("GET", &format!("/api/v1/records?from=oldest&{query}"), None)?.lines()?;
+        let lines = api.send("GET", &format!("/api/v1/records?{query}"), None)?.lines()?;
         ensure!(lines.last().is_some_and(|end| end["complete"] == true), "{lines:?}");
         Ok(lines
             .into_iter()
@@ -64,7 +64,7 @@ fn records_are_decoded_and_searched_with_registered_schemas() -> Result<()> {
     let line = |name| format!("{}\n", samples["values"][name].as_str().unwrap_or_default());
     produce("orders", ["avro", "protobuf", "json"].map(line).concat() + "00000003e7ff\n")?;
     eventually(|| {
-        let shown = values("topic=orders")?;
+        let shown = values("topic=orders&from=oldest")?;
         let formats = shown.iter().map(|value| value["format"].as_str().unwrap_or_default());
         ensure!(formats.eq(["avro", "protobuf", "json_schema", "binary"]), "{shown:?}");
         let error = shown[3]["error"].as_str().unwrap_or_default();
@@ -80,5 +80,24 @@ fn records_are_decoded_and_searched_with_registered_schemas() -> Result<()> {
     eventually(|| values("topic=counters&search=absent"))?;
     let requests = requests.load(Ordering::Relaxed);
     ensure!(requests < 1_000, "the registry got {requests} requests");
+
+    // Keys of Java's LongSerializer appear to name 100 schemas. The newest records are decoded first.
+    let record = |n: i64| {
+        let value = &samples["values"][if n == 0 { "avro-union" } else { "avro-string" }];
+        format!(
+            "{}\n",
+            json!({ "keyHex": format!("{:016x}", 4_000_000_000_000 + n * 987_654_321), "valueHex": value })
+        )
+    };
+    cluster.kastle(&["topics", "create", "longs", "-p", "1"])?;
+    cluster.kastle_with_input(
+        &["produce", "longs", "--format", "json"],
+        String::from_iter((0..100).map(record)).as_bytes(),
+    )?;
+    let shown = values("topic=longs&from=newest&limit=200")?;
+    ensure!(shown.len() == 100 && shown.iter().all(|value| value["format"] == "avro"), "{shown:?}");
+    produce("changes", line("avro-debezium"))?;
+    let found = values(&format!("topic=changes&path={}&search=-3&match=exact", Api::encode("after.größe")))?;
+    ensure!(found.len() == 1, "{found:?}");
     Ok(())
 }

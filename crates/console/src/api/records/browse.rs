@@ -80,7 +80,8 @@ async fn respond(console: Console, caller: Caller, query: RecordQuery) -> ApiRes
         time_limit: TIME_LIMIT,
     };
     let work = if options.matcher.is_some() { Work::Search } else { Work::Browse };
-    let mut source = Source::open(&console, &caller, work, &query.topic, !query.uncommitted).await?;
+    let mut source =
+        Source::open(&console, &caller, work, &query.topic, !query.uncommitted, query.formats()).await?;
     let (partitions, cursor) = (query.partitions(&source.reader)?, query.cursor(&source.reader)?);
     let bounds = source.authorized_bounds(&partitions).await?;
     let mut positions = positions(&mut source, &bounds, start, cursor.as_ref()).await?;

@@ -12,19 +12,19 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderName};
 use axum::response::{IntoResponse, Response};
-use record_formats::{Decoded, Format};
+use record_formats::{ChosenFormat, Decoded, Format};
 use records::batch::{BatchRef, Record};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tools::consume::format::RecordFormat;
 
+use super::decoder::{Decoder, Part};
 use super::limits::Work;
 use super::lookup::{self, RecordSink};
 use super::source::Source;
 use crate::caller::ReadOnly;
 use crate::error::{ApiError, ApiResult};
 use crate::int64::Int64;
-use crate::schema_registry::Decoder;
 use crate::state::Console;
 
 const RECORDS_MAX: usize = 10_000;
@@ -43,6 +43,10 @@ pub(super) struct ExportRequest {
     topic: String,
     format: ExportFormat,
     records: Vec<RecordPosition>,
+    #[serde(default)]
+    key_format: ChosenFormat,
+    #[serde(default)]
+    value_format: ChosenFormat,
 }
 
 #[derive(Clone, Copy, Deserialize)]
@@ -84,7 +88,8 @@ pub(super) async fn post(
     if request.records.len() > RECORDS_MAX {
         return Err(too_large(&format!("{RECORDS_MAX} records")));
     }
-    let mut source = Source::open(&console, &caller, Work::Search, &request.topic, false).await?;
+    let formats = [request.key_format, request.value_format];
+    let mut source = Source::open(&console, &caller, Work::Search, &request.topic, false, formats).await?;
     let mut wanted: BTreeMap<i32, BTreeSet<i64>> = BTreeMap::new();
     for RecordPosition { partition, offset } in request.records {
         source.reader.check_partition(partition)?;
@@ -141,8 +146,9 @@ impl RecordSink for ExportFile {
                     .expect("writing to memory succeeds");
             }
             RecordWriter::Csv(decoder, runtime) => {
-                let decoded = [record.key, record.value]
-                    .map(|data| data.map(|it| runtime.block_on(decoder.decode(it))));
+                let decoded = [(Part::Key, record.key), (Part::Value, record.value)].map(|(part, data)| {
+                    data.map(|it| runtime.block_on(decoder.decode(part, it, record.key)))
+                });
                 write_csv_row(&self.topic, partition, record, &decoded, &mut self.bytes);
             }
         }
@@ -176,6 +182,8 @@ fn write_csv_row(
             Some(Format::Avro) => "avro",
             Some(Format::Protobuf) => "protobuf",
             Some(Format::JsonSchema) => "json_schema",
+            Some(Format::Number) => "number",
+            Some(Format::ConsumerOffsets) => "consumer_offsets",
         });
     let cells: [&str; 9] = [
         topic,

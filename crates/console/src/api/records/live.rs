@@ -82,7 +82,9 @@ async fn respond(console: Console, caller: Caller, query: RecordQuery) -> ApiRes
         byte_limit: BYTES_MAX,
         time_limit: SCAN_TIME_LIMIT,
     };
-    let mut source = Source::open(&console, &caller, Work::Live, &query.topic, !query.uncommitted).await?;
+    let mut source =
+        Source::open(&console, &caller, Work::Live, &query.topic, !query.uncommitted, query.formats())
+            .await?;
     let (partitions, cursor) = (query.partitions(&source.reader)?, query.cursor(&source.reader)?);
     let bounds = source.authorized_bounds(&partitions).await?;
     let position = |partition: i32| {

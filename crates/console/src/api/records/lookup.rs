@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Query, State};
+use record_formats::ChosenFormat;
 use records::batch::{BatchRef, Record};
 use serde::Deserialize;
 
@@ -31,6 +32,10 @@ pub(super) struct RecordAddress {
     topic: String,
     partition: i32,
     offset: Int64,
+    #[serde(default)]
+    key_format: ChosenFormat,
+    #[serde(default)]
+    value_format: ChosenFormat,
 }
 
 pub(super) async fn get(
@@ -38,8 +43,9 @@ pub(super) async fn get(
     caller: Caller,
     Query(address): Query<RecordAddress>,
 ) -> ApiResult<Json<RecordView>> {
-    let RecordAddress { topic, partition, offset: Int64(offset) } = address;
-    let mut source = Source::open(&console, &caller, Work::Browse, &topic, true).await?;
+    let RecordAddress { topic, partition, offset: Int64(offset), key_format, value_format } = address;
+    let mut source =
+        Source::open(&console, &caller, Work::Browse, &topic, true, [key_format, value_format]).await?;
     source.reader.check_partition(partition)?;
     let bounds = source.authorized_bounds(&[partition]).await?.remove(&partition);
     let bounds = bounds.ok_or_else(|| unavailable(&source, partition))?;

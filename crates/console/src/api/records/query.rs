@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use record_formats::ChosenFormat;
 use serde::Deserialize;
 
 use super::cursor::Cursor;
+use super::decoder::ChosenFormats;
 use super::matcher::{Field, MatchMode, Matcher};
 use super::reader::TopicReader;
 use crate::error::{ApiError, ApiResult};
@@ -38,6 +40,11 @@ pub(super) struct RecordQuery {
     mode: MatchMode,
     #[serde(default)]
     case_sensitive: bool,
+    path: Option<String>,
+    #[serde(default)]
+    key_format: ChosenFormat,
+    #[serde(default)]
+    value_format: ChosenFormat,
 }
 
 #[derive(Clone, Copy, Deserialize)]
@@ -99,10 +106,17 @@ impl RecordQuery {
         self.byte_limit.unwrap_or(BYTE_LIMIT_MAX).min(BYTE_LIMIT_MAX)
     }
 
-    /// Returns `None` if every record matches.
+    pub fn formats(&self) -> ChosenFormats {
+        [self.key_format, self.value_format]
+    }
+
+    /// Returns `None` if every record matches. A path without a search text matches the records that have the field.
     pub fn matcher(&self) -> ApiResult<Option<Arc<Matcher>>> {
-        let text = self.search.as_ref().filter(|text| !text.is_empty() || self.mode == MatchMode::Exact);
-        let matcher = text.map(|text| Matcher::new(text, self.field, self.mode, self.case_sensitive));
+        let path = self.path.as_deref().filter(|path| !path.trim().is_empty());
+        let text = self.search.as_deref().filter(|text| !text.is_empty() || self.mode == MatchMode::Exact);
+        let search = text.map(|text| (text, self.mode)).or(path.map(|_| ("", MatchMode::Contains)));
+        let matcher =
+            search.map(|(text, mode)| Matcher::new(text, self.field, path, mode, self.case_sensitive));
         Ok(matcher.transpose().map_err(ApiError::invalid)?.map(Arc::new))
     }
 

@@ -67,7 +67,7 @@ pub(super) struct Scan {
 pub(super) struct Totals {
     scanned_records: u64,
     scanned_bytes: u64,
-    /// The records that name a schema which could not be applied.
+    /// The records whose schema or chosen format could not be applied.
     undecoded_records: u64,
 }
 
@@ -288,11 +288,11 @@ impl Scan {
             let (mut scratch, mut undecoded) = (Vec::new(), 0);
             let coverage = for_each_record(&data, wanted, is_stopped, &mut |record, batch| {
                 let mut has_failed = false;
-                let mut decode = |data: &[u8]| {
-                    record_formats::schema_id(data).filter(|_| decoder.is_configured())?;
-                    let decoded = runtime.block_on(decoder.decode(data));
+                let mut decode = |part, data: &[u8]| {
+                    let decode = || runtime.block_on(decoder.decode(part, data, record.key));
+                    let decoded = decoder.applies_to(part, data).then(decode)?;
                     has_failed |= decoded.error.is_some();
-                    (decoded.error.is_none() && decoded.schema_id.is_some()).then_some(decoded.text)
+                    decoded.error.is_none().then_some(decoded.text)
                 };
                 if is_stopped() {
                     return ControlFlow::Break(());

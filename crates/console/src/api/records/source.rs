@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
+use super::decoder::{ChosenFormats, Decoder};
 use super::limits::{Limits, Slot, Work};
 use super::reader::{Bounds, TopicReader};
 use crate::caller::Caller;
 use crate::error::ApiResult;
 use crate::policy::Capability;
-use crate::schema_registry::Decoder;
+use crate::schema_registry::SchemaRegistry;
 use crate::state::Console;
 
 /// A reader that acts as the user, with the node's shared resources.
@@ -20,7 +21,7 @@ pub(super) struct Source {
 }
 
 #[derive(Default)]
-struct SharedDecoder(OnceLock<Arc<Decoder>>);
+struct SharedRegistry(OnceLock<Option<Arc<SchemaRegistry>>>);
 
 impl Source {
     /// Fails if record contents are hidden, if too many requests of this kind are running, or if the user cannot
@@ -31,6 +32,7 @@ impl Source {
         work: Work,
         topic: &str,
         is_read_committed: bool,
+        formats: ChosenFormats,
     ) -> ApiResult<Self> {
         caller.require(Capability::Records)?;
         // Without authentication, only the address distinguishes users.
@@ -40,8 +42,10 @@ impl Source {
         };
         let limits = console.shared::<Limits>();
         let slot = limits.acquire(work, user).await?;
-        let new_decoder = || Arc::new(Decoder::new(console.config().console.schema_registry.clone()));
-        let decoder = console.shared::<SharedDecoder>().0.get_or_init(new_decoder).clone();
+        let new_registry =
+            || console.config().console.schema_registry.clone().map(SchemaRegistry::new).map(Arc::new);
+        let registry = console.shared::<SharedRegistry>().0.get_or_init(new_registry).clone();
+        let decoder = Arc::new(Decoder::new(registry, topic, formats));
         let reader = Box::pin(TopicReader::open(caller.client(), topic, is_read_committed)).await?;
         Ok(Self { reader, limits, decoder, _slot: slot })
     }

@@ -7,12 +7,12 @@ use serde::Serialize;
 use tools::record_encoding::Encoding;
 
 use super::batches::OwnedRecord;
+use super::decoder::{Decoder, Part};
 use super::reader::Bounds;
 use crate::int64::Int64;
-use crate::schema_registry::Decoder;
 
 /// The start of a key or value that is decoded and that a detail has. An export has the rest.
-const DATA_BYTES_MAX: usize = 2 << 20;
+pub(super) const DATA_BYTES_MAX: usize = 2 << 20;
 /// The number of open transactions that a response lists.
 const OPEN_TRANSACTIONS_MAX: usize = 100;
 
@@ -80,15 +80,15 @@ pub(super) struct OpenTransaction {
 impl RecordView {
     pub async fn new(decoder: &Decoder, partition: i32, record: &OwnedRecord, limits: ViewLimits) -> Self {
         let mut views = [None, None];
-        for (view, data) in views.iter_mut().zip([&record.key, &record.value]) {
+        for (part, data) in [(Part::Key, &record.key), (Part::Value, &record.value)] {
             let Some(data) = data else { continue };
             let start = prefix(data, DATA_BYTES_MAX);
             let decoded = if start.len() < data.len() {
-                record_formats::decode(start, None)
+                decoder.decode_start(part, start)
             } else {
-                decoder.decode(data).await
+                decoder.decode(part, data, record.key.as_deref()).await
             };
-            *view = Some(DataView::new(decoded, start, data.len(), limits));
+            views[part as usize] = Some(DataView::new(decoded, start, data.len(), limits));
         }
         let header = |(key, value): &(Vec<u8>, Option<Vec<u8>>)| HeaderView {
             key: String::from_utf8_lossy(prefix(key, limits.header_bytes)).into_owned(),
