@@ -67,7 +67,7 @@ test("records are browsed, searched, linked and exported", async (t) => {
   await field(t, "Start from").selectOption("offset");
   await field(t, "Offset").fill("8");
   await field(t, "Partitions").fill("1");
-  await t.press("Load");
+  await t.press("Search");
   await status(t, "oldest first");
   assert.match(await rows(t).first().innerText(), /order-25/);
   await t.open("/topic/records", { name, from: "time", time: new Date(start + 28_000).toISOString() });
@@ -150,6 +150,38 @@ test("hostile records stay text, and the live view shows produced ones", async (
     await t.page.getByLabel("Password", { exact: true }).last().waitFor();
   }
 });
+
+test("records are decoded as chosen, filtered by a JSON field, and resent byte for byte", async (t) => {
+  t.allow(503);
+  const [name, other] = [unique("typed"), unique("copies")];
+  for (const topic of [name, other]) await createTopic(topic, "-p", "1");
+  const headers = [{ key: "raw", valueHex: "00ff" }, { key: "lines", value: "a\nb" }, { key: "none", value: null }];
+  await produce(name, [
+    { keyHex: "0000000000001267", value: '{"customer": {"name": "M\\u00fcller"}}\r\n', headers },
+    { keyHex: "0000000000000001", value: '{"seller": {"name": "M\\u00fcller"}}' },
+  ]);
+  await t.open("/topic/records", { name });
+  await status(t, "2 records");
+  assert.equal(await t.page.locator("main .button.primary").count(), 1);
+  await field(t, "Keys as").selectOption("int64");
+  await t.row("4711").waitFor();
+  await field(t, "JSON field").fill("customer.name");
+  await field(t, "Search").fill("Müller");
+  await t.press("Search");
+  await status(t, /^1 match$/);
+  assert.match(await rows(t).innerText(), /4711.*Müller/s);
+  await rows(t).getByRole("button", { name: "Details" }).click();
+  await t.page.getByRole("group", { name: "Key" }).getByText("4711").waitFor();
+  await t.screenshot("records-decoded");
+
+  await t.press("Resend");
+  await field(t, "Topic").last().fill(other);
+  await t.screenshot("records-resend");
+  await t.press("Produce");
+  await t.see("Produced a record to partition 0 at offset 0.");
+  const [original, copy] = await Promise.all([name, other].map((topic) => t.api("GET", `records/one?topic=${topic}&partition=0&offset=0`)));
+  assert.deepEqual([copy.key, copy.value, copy.headers], [original.key, original.value, original.headers]);
+}, { mode: "open" });
 
 test("an incomplete or canceled search does not claim that nothing matches", async (t) => {
   t.allow(503, 400);

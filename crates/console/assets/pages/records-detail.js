@@ -1,36 +1,47 @@
 // One record in full: its key, value and headers as text, JSON or hex, and the export of records.
 
-import { api, ApiError, Badge, Button, Code, CopyButton, ErrorNotice, format, href, html, Json, KeyValues, Notice, Segmented, sentence, Table, Text, toast, useAction, useApi, useState } from "../ui.js";
-import { KEY_SEARCH } from "./records-form.js";
+import { api, ApiError, Badge, Button, Code, CopyButton, ErrorNotice, format, href, html, Json, KeyValues, Notice, Segmented, sentence, Table, Text, toast, useAction, useApi, useQuery, useState } from "../ui.js";
+import { bytesOf, hex } from "./records-bytes.js";
+import { formatParams, KEY_SEARCH } from "./records-form.js";
+import { ResendButton } from "./records-produce.js";
 
 /** @typedef {import("./records-stream.js").Data} Data */
 /** @typedef {import("./records-stream.js").KafkaRecord} KafkaRecord */
+/** @typedef {(record: KafkaRecord) => void} OnResend */
 
 /** The characters that are shown until the user asks for all. Laying out megabytes blocks the page. */
 const SHOWN_LENGTH_MAX = 100_000;
 /** A longer key does not fit a search. */
 const KEY_LENGTH_MAX = 1000;
 /** @type {Record<string, string>} */
-const FORMAT_LABELS = { text: "Text", json: "JSON", binary: "Binary", avro: "Avro", protobuf: "Protobuf", json_schema: "JSON Schema" };
+const FORMAT_LABELS = { text: "Text", json: "JSON", binary: "Binary", avro: "Avro", protobuf: "Protobuf", json_schema: "JSON Schema", number: "Number", consumer_offsets: "Coordinator" };
 /** @type {Record<string, [import("../ui.js").Tone, string]>} */
 const TRANSACTION_BADGES = { committed: ["ok", "Committed"], aborted: ["bad", "Aborted"], open: ["warn", "Open"] };
 
 /** @param {Data} data */
 export const formatLabel = (data) => FORMAT_LABELS[data.format] ?? data.format;
 
-/** @param {string} topic @param {KafkaRecord} record */
-export const recordHref = (topic, record) => href("/topic/records", { name: topic, record: `${record.partition}:${record.offset}` });
+/** @param {Data} data */
+const isJson = (data) => !["text", "binary", "number"].includes(data.format);
 
-/** Shows a row of the list at once, and then the full record. @param {{ topic: string, preview: KafkaRecord }} props */
-export function ExpandedRecord({ topic, preview }) {
+/** Shows JSON without the escapes that it does not need, such as those that Python writes for letters outside ASCII. @param {Data} data */
+const shownText = (data) => (isJson(data) ? data.text.replace(/(?:\\u[0-9a-fA-F]{4})+|\\["\\/]/g, (run) => JSON.stringify(JSON.parse(`"${run}"`)).slice(1, -1)) : data.text);
+
+/** @param {string} topic @param {KafkaRecord} record @param {import("../ui.js").Query} query */
+export const recordHref = (topic, record, query) => href("/topic/records", { name: topic, record: `${record.partition}:${record.offset}`, ...formatParams(query) });
+
+/** Shows a row of the list at once, and then the full record. @param {{ topic: string, preview: KafkaRecord, onResend: OnResend }} props */
+export function ExpandedRecord({ topic, preview, onResend }) {
   /** @type {import("../ui.js").Resource<KafkaRecord>} */
-  const full = useApi("records/one", { topic, partition: preview.partition, offset: preview.offset });
-  return html`<div class="stack"><${ErrorNotice} error=${full.error} /><${RecordDetail} topic=${topic} record=${full.data ?? preview} /></div>`;
+  const full = useApi("records/one", { topic, partition: preview.partition, offset: preview.offset, ...formatParams(useQuery()[0]) });
+  return html`<div class="stack"><${ErrorNotice} error=${full.error} /><${RecordDetail} topic=${topic} record=${full.data ?? preview} onResend=${full.data && onResend} /></div>`;
 }
 
-/** @param {{ topic: string, record: KafkaRecord }} props */
-export function RecordDetail({ topic, record }) {
+/** @param {{ topic: string, record: KafkaRecord, onResend?: OnResend }} props */
+export function RecordDetail({ topic, record, onResend }) {
   const { key, value, headers } = record;
+  const [query] = useQuery();
+  const listHref = (/** @type {object} */ params) => href("/topic/records", { name: topic, ...params, ...formatParams(query) });
   const transaction = TRANSACTION_BADGES[record.transaction ?? ""];
   const facts = [
     ["Partition", String(record.partition)],
@@ -55,10 +66,11 @@ export function RecordDetail({ topic, record }) {
     <div class="stack">
       <${KeyValues} items=${facts} />
       <div class="row">
-        <${Button} small icon="link" href=${recordHref(topic, record)}>Link<//>
-        <${Button} small icon="records" href=${href("/topic/records", { name: topic, partitions: record.partition, from: "offset", offset: record.offset })}>Browse from here<//>
-        ${isKeySearchable && html`<${Button} small icon="key" href=${href("/topic/records", { name: topic, search: key.text, ...KEY_SEARCH })}>Same key<//>`}
+        <${Button} small icon="link" href=${recordHref(topic, record, query)}>Link<//>
+        <${Button} small icon="records" href=${listHref({ partitions: record.partition, from: "offset", offset: record.offset })}>Browse from here<//>
+        ${isKeySearchable && html`<${Button} small icon="key" href=${listHref({ search: key.text, ...KEY_SEARCH })}>Same key<//>`}
         <${ExportButton} topic=${topic} records=${[record]} kind="json">Export record<//>
+        <${ResendButton} record=${record} onResend=${onResend} />
       </div>
     </div>
   </div>`;
@@ -72,8 +84,8 @@ export function timestampText(record) {
 /** A key or a value on one line. Null is a badge, so that no text can imitate it. @param {{ data: Data | null, truncate?: boolean, nullLabel?: string }} props */
 export function DataText({ data, truncate, nullLabel = "null" }) {
   if (!data) return html`<${Badge}>${nullLabel}<//>`;
-  const hasLabel = data.format !== "text" && data.format !== "json";
-  const text = truncate && data.format !== "text" ? data.text.replace(/\s*\n\s*/g, " ") : data.text;
+  const hasLabel = !["text", "json", "number"].includes(data.format);
+  const text = truncate && data.format !== "text" ? shownText(data).replace(/\s*\n\s*/g, " ") : shownText(data);
   return html`<span class="record-data">
     ${hasLabel && html`<${Badge} tone="info">${data.format === "binary" ? "Hex" : formatLabel(data)}<//>`}
     <${Text} mono truncate=${truncate} value=${data.truncated ? `${text}…` : text} />
@@ -88,10 +100,10 @@ function DataView({ label, data }) {
     const shown = html`<${DataText} data=${data} nullLabel=${label === "Value" ? "null (tombstone)" : "null"} />`;
     return html`<div class="row"><strong>${label}</strong>${shown}</div>`;
   }
-  const isJson = data.format !== "text" && data.format !== "binary";
-  const views = [...(isJson ? ["JSON"] : []), "Text", "Hex"];
-  const view = views.includes(choice) ? choice : isJson ? "JSON" : data.format === "binary" ? "Hex" : "Text";
-  const text = view === "JSON" || data.base64 === undefined ? data.text : rawText(data.base64, view, showsAll);
+  const decodedView = isJson(data) ? "JSON" : data.format === "number" ? "Number" : "";
+  const views = [decodedView, "Text", "Hex"].filter(Boolean);
+  const view = views.includes(choice) ? choice : decodedView || (data.format === "binary" ? "Hex" : "Text");
+  const text = view === decodedView || data.base64 === undefined ? shownText(data) : rawText(data.base64, view, showsAll);
   const isCut = !showsAll && text.length > SHOWN_LENGTH_MAX;
   const shown = isCut ? text.slice(0, SHOWN_LENGTH_MAX) : text;
   const copied = view === "Hex" && data.base64 !== undefined && data.format !== "binary" ? hex(bytesOf(data.base64), "") : view === "Text" && data.base64 !== undefined ? rawText(data.base64, view, true) : data.text;
@@ -112,17 +124,6 @@ function DataView({ label, data }) {
   </div>`;
 }
 
-/** @param {string} base64 */
-function bytesOf(base64) {
-  const binary = atob(base64);
-  const bytes = new Uint8Array(binary.length);
-  for (let at = 0; at < bytes.length; at += 1) bytes[at] = binary.charCodeAt(at);
-  return bytes;
-}
-
-/** @param {Uint8Array} bytes @param {string} separator */
-const hex = (bytes, separator) => Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join(separator);
-
 /** Returns the stored bytes as UTF-8, or as a hex dump. @param {string} base64 @param {string} view @param {boolean} isComplete */
 function rawText(base64, view, isComplete) {
   const bytes = bytesOf(base64);
@@ -138,9 +139,10 @@ function rawText(base64, view, isComplete) {
 
 /** Downloads these records with their full contents. @param {{ topic: string, records: KafkaRecord[], kind: "json" | "csv", children: import("../ui.js").Children }} props */
 export function ExportButton({ topic, records, kind, children }) {
+  const [query] = useQuery();
   const action = useAction(async () => {
     try {
-      const response = await api.send("POST", api.url("records/export"), { topic, format: kind, records: records.map(({ partition, offset }) => ({ partition, offset })) });
+      const response = await api.send("POST", api.url("records/export"), { topic, format: kind, ...formatParams(query), records: records.map(({ partition, offset }) => ({ partition, offset })) });
       const link = document.createElement("a");
       link.href = URL.createObjectURL(await response.blob());
       link.download = /filename="(.*)"/.exec(response.headers.get("content-disposition") ?? "")?.[1] ?? "records";

@@ -5,7 +5,10 @@ import { Button, Checkbox, fromTimeInput, html, Select, TextField, toTimeInput, 
 /** @typedef {import("../ui.js").Query} Query */
 
 /** The parameters of the form, with the values that the URL omits. */
-const DEFAULTS = { search: "", field: "any", match: "contains", case_sensitive: "", from: "newest", offset: "", time: "", partitions: "", limit: "50", uncommitted: "", live: "" };
+const DEFAULTS = {
+  search: "", field: "any", path: "", match: "contains", case_sensitive: "",
+  from: "newest", offset: "", time: "", partitions: "", limit: "50", uncommitted: "", live: "", key_format: "auto", value_format: "auto",
+};
 /** The parameters of a search for exactly one key. */
 export const KEY_SEARCH = { field: "key", match: "exact", case_sensitive: "true" };
 
@@ -14,6 +17,10 @@ const options = (labels) => Object.entries(labels).map(([value, label]) => ({ va
 const FIELDS = options({ any: "Anywhere", key: "Key", value: "Value", headers: "Headers" });
 const MATCHES = options({ contains: "Contains", exact: "Is exactly", regex: "Regular expression" });
 const STARTS = options({ newest: "Newest", oldest: "Oldest", offset: "Offset", time: "Time" });
+const FORMATS = options({ auto: "Automatic", text: "Text", hex: "Hex", int16: "16-bit integer", int32: "32-bit integer", int64: "64-bit integer", float: "Float", double: "Double" });
+
+/** The chosen formats, which links, details and exports pass on. @param {Query} query */
+export const formatParams = ({ key_format, value_format }) => ({ key_format: key_format || undefined, value_format: value_format || undefined });
 
 /** @param {Query} query @returns {typeof DEFAULTS} */
 function valuesOf(query) {
@@ -68,8 +75,8 @@ export function RecordsForm({ onRefresh }) {
   }
   /** @param {{ currentTarget: HTMLButtonElement }} event */
   function findKey({ currentTarget }) {
-    if (draft.search) return apply({ ...KEY_SEARCH, live: "" });
-    setDraft({ ...draft, ...KEY_SEARCH });
+    if (draft.search) return apply({ ...KEY_SEARCH, path: "", live: "" });
+    setDraft({ ...draft, ...KEY_SEARCH, path: "" });
     currentTarget.form?.querySelector("input")?.focus();
   }
   const isLive = draft.live === "true";
@@ -77,10 +84,9 @@ export function RecordsForm({ onRefresh }) {
     <div class="records-fields">
       <div class="records-search"><${TextField} label="Search" type="search" placeholder=${draft.field === "key" ? "The key to find" : "Text in keys, values or headers"} ...${typed("search")} /></div>
       <${Select} label="In" options=${FIELDS} ...${typed("field")} />
+      <${TextField} label="JSON field" placeholder="customer.city" size="16" ...${typed("path")} />
       <${Select} label="Match" options=${MATCHES} ...${typed("match")} />
       <${Checkbox} label="Match case" checked=${draft.case_sensitive === "true"} onChange=${(/** @type {boolean} */ on) => typed("case_sensitive").onChange(on ? "true" : "")} />
-      <${Button} type="submit" kind="primary" icon="search">Search<//>
-      <${Button} icon="key" onClick=${findKey}>Find key<//>
     </div>
     <div class="records-fields">
       ${!isLive && html`<${Select} label="Start from" options=${STARTS} ...${chosen("from")} />`}
@@ -88,10 +94,14 @@ export function RecordsForm({ onRefresh }) {
       ${!isLive && draft.from === "time" && html`<${TextField} label="Local time" required type="datetime-local" step="1" ...${typed("time")} />`}
       <${TextField} label="Partitions" placeholder="All, or 0,2,5-7" size="14" ...${typed("partitions")} />
       ${!isLive && html`<${Select} label="Page size" options=${[...new Set(["20", "50", "100", "500", draft.limit])]} ...${chosen("limit")} />`}
+      <${Select} label="Keys as" options=${FORMATS} ...${chosen("key_format")} />
+      <${Select} label="Values as" options=${FORMATS} ...${chosen("value_format")} />
       <${Checkbox} label="Include uncommitted" checked=${draft.uncommitted === "true"} onChange=${(/** @type {boolean} */ on) => apply({ uncommitted: on ? "true" : "" })} />
-      <span class="spacer" />
-      ${!isLive && html`<${Button} type="submit" icon="refresh">Load<//>`}
-      <${Button} icon=${isLive ? "stop" : "play"} onClick=${() => apply({ live: isLive ? "" : "true" })}>${isLive ? "Stop following" : "Follow live"}<//>
+    </div>
+    <div class="records-fields">
+      <${Button} type="submit" kind="primary" icon="search">Search<//>
+      <${Button} kind="ghost" icon="key" onClick=${findKey}>Find key<//>
+      <${Button} kind="ghost" icon=${isLive ? "stop" : "play"} onClick=${() => apply({ live: isLive ? "" : "true" })}>${isLive ? "Stop following" : "Follow live"}<//>
     </div>
   </form>`;
 }

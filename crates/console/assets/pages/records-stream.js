@@ -57,6 +57,7 @@ export class RecordList {
     this.params = params;
     this.isLive = isLive;
     this.render = render;
+    this.isSearch = Boolean(params.search || params.path);
     this.isNewestFirst = isLive || (params.from ?? "newest") === "newest";
   }
 
@@ -106,7 +107,7 @@ export class RecordList {
     const sign = direction === "older" ? 1 : -1;
     const follows = (/** @type {KafkaRecord} */ row) => row.partition !== record.partition && sign * (Number(record.timestamp) - Number(row.timestamp)) > 0;
     let at = rows.length;
-    while (this.params.search && at > 0 && follows(rows[at - 1])) at -= 1;
+    while (this.isSearch && at > 0 && follows(rows[at - 1])) at -= 1;
     rows.splice(at, 0, record);
     this.rows = side === "top" ? rows.reverse() : rows;
   }

@@ -2,13 +2,14 @@
 
 import { Badge, Button, Card, Denied, Empty, ErrorNotice, format, href, html, Load, Loading, Notice, Notices, Table, unavailableReason, useApi, useQuery, useSession, useState } from "../ui.js";
 import { DataText, ExpandedRecord, ExportButton, RecordDetail, recordHref, timestampText } from "./records-detail.js";
-import { RecordsForm, scanParams } from "./records-form.js";
+import { formatParams, RecordsForm, scanParams } from "./records-form.js";
 import { ProduceDialog } from "./records-produce.js";
 import { recordId, useRecordList } from "./records-stream.js";
 import { TopicHeader } from "./topic-header.js";
 
 /** @typedef {import("./records-stream.js").KafkaRecord} KafkaRecord */
 /** @typedef {import("./records-stream.js").RecordList} RecordList */
+/** @typedef {import("./records-detail.js").OnResend} OnResend */
 
 /** The causes of a scan that ended before its page was full. @type {Record<string, string>} */
 const INTERRUPTIONS = {
@@ -22,30 +23,32 @@ export function RecordsPage() {
   const [query] = useQuery();
   const topic = query.name ?? "";
   const hidden = unavailableReason(useSession(), "records");
-  const [isProducing, setProducing] = useState(false);
+  const [dialog, setDialog] = useState(/** @type {{ original?: KafkaRecord } | null} */ (null));
+  const resend = (/** @type {KafkaRecord} */ original) => setDialog({ original });
   const [generation, setGeneration] = useState(0);
   const refresh = () => setGeneration((count) => count + 1);
   return html`<${TopicHeader} name=${topic} tab="records" onChange=${refresh}>
-      <${Button} kind="primary" icon="send" needs="change" onClick=${() => setProducing(true)}>Produce record<//>
+      <${Button} icon="send" needs="change" onClick=${() => setDialog({})}>Produce record<//>
     <//>
     ${hidden
       ? html`<${Card}><${Empty} icon="lock" title="Record contents are hidden">${hidden}<//><//>`
       : query.record
-        ? html`<${LinkedRecord} key=${query.record} topic=${topic} id=${query.record} />`
-        : html`<${Browser} topic=${topic} generation=${generation} onRefresh=${refresh} />`}
-    ${isProducing && html`<${ProduceDialog} topic=${topic} onClose=${() => setProducing(false)} onProduced=${() => query.live || refresh()} />`}`;
+        ? html`<${LinkedRecord} key=${query.record} topic=${topic} id=${query.record} onResend=${resend} />`
+        : html`<${Browser} topic=${topic} generation=${generation} onRefresh=${refresh} onResend=${resend} />`}
+    ${dialog && html`<${ProduceDialog} topic=${topic} original=${dialog.original} onClose=${() => setDialog(null)} onProduced=${() => query.live || refresh()} />`}`;
 }
 
-/** @param {{ topic: string, id: string }} props */
-function LinkedRecord({ topic, id }) {
+/** @param {{ topic: string, id: string, onResend: OnResend }} props */
+function LinkedRecord({ topic, id, onResend }) {
   const [partition, offset] = id.split(":");
-  const record = useApi("records/one", { topic, partition, offset });
-  return html`<div><${Button} small icon="chevron-left" href=${href("/topic/records", { name: topic })}>All records<//></div>
-    <${Load} resource=${record}>${(/** @type {KafkaRecord} */ data) => html`<${Card} title="Record"><${RecordDetail} topic=${topic} record=${data} /><//>`}<//>`;
+  const formats = formatParams(useQuery()[0]);
+  const record = useApi("records/one", { topic, partition, offset, ...formats });
+  return html`<div><${Button} small icon="chevron-left" href=${href("/topic/records", { name: topic, ...formats })}>All records<//></div>
+    <${Load} resource=${record}>${(/** @type {KafkaRecord} */ data) => html`<${Card} title="Record"><${RecordDetail} topic=${topic} record=${data} onResend=${onResend} /><//>`}<//>`;
 }
 
-/** @param {{ topic: string, generation: number, onRefresh: () => void }} props */
-function Browser({ topic, generation, onRefresh }) {
+/** @param {{ topic: string, generation: number, onRefresh: () => void, onResend: OnResend }} props */
+function Browser({ topic, generation, onRefresh, onResend }) {
   const [query] = useQuery();
   const list = useRecordList(scanParams(query), query.live === "true", generation);
   const { rows, error } = list;
@@ -54,12 +57,12 @@ function Browser({ topic, generation, onRefresh }) {
   const columns = [
     { key: "timestamp", label: "Timestamp", render: (record) => html`<span class="nowrap">${timestampText(record)}</span>` },
     { key: "partition", label: "Partition", numeric: true, render: (record) => String(record.partition) },
-    { key: "offset", label: "Offset", numeric: true, render: (record) => html`<a href=${recordHref(topic, record)}>${record.offset}</a>` },
+    { key: "offset", label: "Offset", numeric: true, render: (record) => html`<a href=${recordHref(topic, record, query)}>${record.offset}</a>` },
     { key: "key", label: "Key", render: (record) => html`<div class="record-key"><${DataText} truncate data=${record.key} /></div>` },
     { key: "value", label: "Value", wide: true, render: (record) => html`<${ValueCell} record=${record} showsTransactions=${Boolean(list.params.uncommitted)} />` },
     { key: "size", label: "Size", numeric: true, render: (record) => format.bytes((record.key?.size_bytes ?? 0) + (record.value?.size_bytes ?? 0)) },
   ];
-  const expand = (/** @type {KafkaRecord} */ record) => html`<${ExpandedRecord} topic=${topic} preview=${record} />`;
+  const expand = (/** @type {KafkaRecord} */ record) => html`<${ExpandedRecord} topic=${topic} preview=${record} onResend=${onResend} />`;
   return html`<${Card}><${RecordsForm} onRefresh=${onRefresh} /><//>
     <${ListNotices} list=${list} />
     <${Card} flush>
@@ -89,14 +92,13 @@ function MoreButton({ list, side }) {
   if (!list.cursors[side]) return null;
   const isOlder = (side === "bottom") === list.isNewestFirst;
   return html`<${Button} small icon=${side === "top" ? "up" : "down"} busy=${list.state === "running" && list.side === side} onClick=${() => list.load(side)}>
-    ${list.params.search ? "Search" : "Load"} ${isOlder ? "older" : "newer"}
+    ${list.isSearch ? "Search" : "Load"} ${isOlder ? "older" : "newer"}
   <//>`;
 }
 
 /** @param {{ list: RecordList }} props */
 function ScanStatus({ list }) {
-  const { progress, earlier, rows, state } = list;
-  const isSearch = Boolean(list.params.search);
+  const { progress, earlier, rows, state, isSearch } = list;
   const found = isSearch ? format.plural(rows.length, "match", "matches") : format.plural(rows.length, "record");
   const searched = `${format.plural(earlier.records + (progress?.scanned_records ?? 0), "record")} (${format.bytes(earlier.bytes + (progress?.scanned_bytes ?? 0))}) searched`;
   const done = progress && list.totalOffsets > 0 ? Math.max(0, 1 - Number(progress.remaining_offsets) / list.totalOffsets) : 0;
@@ -134,7 +136,7 @@ function ListNotices({ list }) {
   const notices = [
     ...list.notices,
     ...list.readErrors,
-    ...(undecoded > 0 ? [`${format.plural(undecoded, "record")} could not be decoded with a schema, so only their bytes were searched`] : []),
+    ...(undecoded > 0 ? [`${format.plural(undecoded, "record")} could not be decoded, so only their bytes were searched`] : []),
   ];
   const partitions = openTransactions.slice(0, 5).map((open) => `partition ${open.partition} from offset ${open.offset}`);
   const showUncommitted = html`<${Button} small onClick=${() => setQuery({ uncommitted: true }, { push: true })}>Show uncommitted records<//>`;
@@ -142,7 +144,7 @@ function ListNotices({ list }) {
     ${isLive && state === "time" && html`<${Notice} title="The live view reached its time limit" actions=${resume("Continue")} />`}
     ${!isLive &&
     INTERRUPTIONS[state] &&
-    html`<${Notice} tone="warn" title="The ${list.params.search ? "search" : "list"} is incomplete" actions=${resume("Continue")}>
+    html`<${Notice} tone="warn" title="The ${list.isSearch ? "search" : "list"} is incomplete" actions=${resume("Continue")}>
       ${INTERRUPTIONS[state]} ${state !== "errors" && list.progress && `Up to ${format.plural(list.progress.remaining_offsets, "record")} have not been read yet.`}
     <//>`}
     <${Notices} notices=${notices} />
@@ -154,15 +156,16 @@ function ListNotices({ list }) {
 
 /** Claims that nothing matches only after a complete search. @param {{ list: RecordList }} props */
 function NoRows({ list }) {
-  const { search, from, partitions } = list.params;
+  const { from, partitions } = list.params;
+  const { isSearch } = list;
   if (list.state === "failed") return null;
   if (list.isLive) return html`<${Empty} icon="activity" title=${list.state === "running" ? "Waiting for new records" : "The live view is paused"} />`;
-  if (list.state === "running") return html`<${Loading} title=${search ? "Searching…" : "Loading…"} />`;
+  if (list.state === "running") return html`<${Loading} title=${isSearch ? "Searching…" : "Loading…"} />`;
   if (list.cursors.bottom || list.state !== "end" || list.readErrors.length > 0 || list.openTransactions.length > 0) {
-    return html`<${Empty} icon="warn" title=${search ? "No matches so far" : "No records so far"}>Some records have not been read.<//>`;
+    return html`<${Empty} icon="warn" title=${isSearch ? "No matches so far" : "No records so far"}>Some records have not been read.<//>`;
   }
   const scope = `${partitions ? "these partitions" : "the topic"}${from === "offset" || from === "time" ? ` from this ${from} on` : ""}`;
-  return html`<${Empty} icon=${search ? "search" : "empty"} title=${search ? "No records match" : "No records"}>
-    ${search ? `The search covered all records of ${scope}.` : `There are no records in ${scope}.`}
+  return html`<${Empty} icon=${isSearch ? "search" : "empty"} title=${isSearch ? "No records match" : "No records"}>
+    ${isSearch ? `The search covered all records of ${scope}.` : `There are no records in ${scope}.`}
   <//>`;
 }

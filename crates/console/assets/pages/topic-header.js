@@ -51,9 +51,13 @@ export function LoadedTopicHeader({ name, tab, resource, onChange, children }) {
     { id: "configs", label: "Configs" },
   ];
   return html`<${PageHeader} title=${name} copy crumbs=${[{ label: "Topics", href: href("/topics") }]} badges=${badges}>
-      <${Button} icon="history" href=${href("/history", { topic: name })}>History<//>
-      ${action("grow", "Add partitions", "alter")} ${action("purge", "Purge records", "delete")} ${action("delete", "Delete topic", "delete", "danger")}
       ${children}
+      <${Button} icon="history" href=${href("/history", { topic: name })}>History<//>
+      ${action("grow", "Add partitions", "alter")}
+      ${topic &&
+      html`<div class="row topic-destructive" role="group" aria-label="Destructive actions">
+        ${action("purge", "Purge records", "delete", "danger")} ${action("delete", "Delete topic", "delete", "danger")}
+      </div>`}
     <//>
     <${Tabs} label="Topic" current=${tab} tabs=${tabs.map((it) => ({ ...it, href: tabHref(name, it.id) }))} />
     ${dialog && html`<${DIALOGS[dialog.kind]} topic=${dialog.topic} onChange=${changed} onClose=${() => setDialog(null)} />`}`;
