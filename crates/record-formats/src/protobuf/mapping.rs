@@ -19,10 +19,10 @@ pub fn write_message(message: &DynamicMessage, out: &mut JsonWriter) -> FormatRe
             return out.object(|out| write_any(&url, &content, out));
         }
         // This fails for a time that is out of range, for example.
-        Some("Timestamp" | "Duration" | "FieldMask" | "Struct" | "Value" | "ListValue") => {
-            if out.value(message).is_ok() {
-                return Ok(());
-            }
+        Some("Timestamp" | "Duration" | "FieldMask" | "Struct" | "Value" | "ListValue")
+            if out.value(message).is_ok() =>
+        {
+            return Ok(());
         }
         // A schema can define its own type with such a name, which must not recurse without nesting.
         Some(name)
