@@ -5,8 +5,11 @@ import { assert, cluster, createTopic, eventually, HOSTILE, kastle, shown, test,
 
 /** @typedef {import("./harness.js").Tester} Tester */
 
-/** A request can time out on a stalled machine. The step is then repeated after this time. */
-const ATTEMPT = { timeout: 15_000 };
+/** Creates a topic, and waits until the leaders of all its partitions respond. @param {string} name @param {string} partitions */
+async function createReadable(name, partitions) {
+  await createTopic(name, "-p", partitions);
+  await eventually(() => kastle(["records", "delete", name, "--all", "--dry-run"]));
+}
 
 /** @param {string} topic @param {object[]} records @param {string[]} flags */
 const produce = (topic, records, ...flags) => kastle(["produce", topic, "--format", "json", ...flags], records.map((record) => JSON.stringify(record)).join("\n"));
@@ -14,31 +17,22 @@ const produce = (topic, records, ...flags) => kastle(["produce", topic, "--forma
 /** @param {Tester} t */
 const rows = (t) => t.page.locator('table[aria-label="Records"] > tbody > tr:not(.detail)');
 
-/** Waits for a text of the list's status. A stalled machine can end a scan early, and the page then offers to go on. @param {Tester} t @param {string | RegExp} text */
-async function status(t, text) {
-  const found = t.page.locator(".records-status").getByText(text).first();
-  const resume = t.page.getByRole("button", { name: /^(Continue|Retry)$/ }).first();
-  await eventually(async () => {
-    await found.or(resume).first().waitFor();
-    if (!(await resume.isVisible())) return true;
-    await resume.click();
-    return false;
-  });
-}
+/** Waits for a text of the list's status. @param {Tester} t @param {string | RegExp} text */
+const status = (t, text) => t.page.locator(".records-status").getByText(text).first().waitFor();
 
 /** @param {Tester} t @param {string} label */
 const field = (t, label) => t.page.getByLabel(label, { exact: true });
 
 /** @param {Tester} t @param {string} button */
 async function download(t, button) {
-  const [file] = await eventually(() => Promise.all([t.page.waitForEvent("download", ATTEMPT), t.press(button)]));
+  const [file] = await Promise.all([t.page.waitForEvent("download"), t.press(button)]);
   return { name: file.suggestedFilename(), text: readFileSync(await file.path(), "utf8") };
 }
 
 test("records are browsed, searched, linked and exported", async (t) => {
-  t.allow(503, /^request to another origin: blob:/);
+  t.allow(/^request to another origin: blob:/);
   const name = unique("orders");
-  await createTopic(name, "-p", "3");
+  await createReadable(name, "3");
   const start = Math.floor(Date.now() / 1000) * 1000 - 600_000;
   const order = (/** @type {number} */ at) => `{"order":${at},"id":12345678901234567890,"status":"${at % 9 ? "paid" : "refunded"}","items":[{"sku":"A-${at * 7}","quantity":2}]}`;
   const headers = [{ key: "source", value: "checkout" }];
@@ -47,11 +41,9 @@ test("records are browsed, searched, linked and exported", async (t) => {
   await t.open("/topic/records", { name, limit: "20" });
   await status(t, "20 records");
   const value = t.page.getByRole("group", { name: "Value" });
-  await eventually(async () => {
-    await rows(t).filter({ hasText: "order-29" }).getByRole("button", { name: "Details" }).click();
-    await value.getByText("Hex", { exact: true }).click(ATTEMPT);
-    await value.getByText("00000000  7b 22 6f 72").waitFor(ATTEMPT);
-  });
+  await rows(t).filter({ hasText: "order-29" }).getByRole("button", { name: "Details" }).click();
+  await value.getByText("Hex", { exact: true }).click();
+  await value.getByText("00000000  7b 22 6f 72").waitFor();
   await value.getByRole("radiogroup").getByText("JSON").click();
   await t.see('"id": 12345678901234567890');
   await t.check("records");
@@ -89,19 +81,16 @@ test("records are browsed, searched, linked and exported", async (t) => {
   await status(t, /^1 match$/);
   await rows(t).getByRole("link").click();
   await eventually(() => t.page.url().endsWith("record=1%3A0"));
-  await eventually(async () => {
-    await t.page.reload();
-    await t.page.getByRole("link", { name: "Same key" }).waitFor(ATTEMPT);
-  });
+  await t.page.reload();
+  await t.page.getByRole("link", { name: "Same key" }).waitFor();
   await t.screenshot("records-one");
   await t.page.getByRole("link", { name: "Same key" }).click();
   await status(t, /^1 match$/);
 });
 
 test("hostile records stay text, and the live view shows produced ones", async (t) => {
-  t.allow(503);
   const name = unique("hostile");
-  await createTopic(name, "-p", "1");
+  await createReadable(name, "1");
   const headers = HOSTILE.map((text) => ({ key: text, value: text }));
   await produce(name, [...HOSTILE.map((text) => ({ key: text, value: text, headers })), { key: "", value: null }, { keyHex: "00ff", value: "null" }]);
   await t.open("/topic/records", { name });
@@ -124,10 +113,9 @@ test("hostile records stay text, and the live view shows produced ones", async (
   await t.press("Add header");
   await field(t, "Header 1 name").fill("h");
   await t.check("records-produce");
-  await eventually(async () => {
-    if ((await t.dialog.count()) > 0) await t.press("Produce");
-    await t.row("typed-key").getByText("hi.").waitFor(ATTEMPT);
-  });
+  await t.press("Produce");
+  await t.row("typed-key").getByText("hi.").waitFor();
+  await t.dialog.waitFor({ state: "detached" });
   await t.press("Pause");
   await status(t, "Paused");
   await produce(name, Array.from({ length: 130 }, (_, at) => ({ value: `burst-${at}` })));
@@ -152,9 +140,8 @@ test("hostile records stay text, and the live view shows produced ones", async (
 });
 
 test("records are decoded as chosen, filtered by a JSON field, and resent byte for byte", async (t) => {
-  t.allow(503);
   const [name, other] = [unique("typed"), unique("copies")];
-  for (const topic of [name, other]) await createTopic(topic, "-p", "1");
+  for (const topic of [name, other]) await createReadable(topic, "1");
   const headers = [{ key: "raw", valueHex: "00ff" }, { key: "lines", value: "a\nb" }, { key: "none", value: null }];
   await produce(name, [
     { keyHex: "0000000000001267", value: '{"customer": {"name": "M\\u00fcller"}}\r\n', headers },
@@ -184,9 +171,9 @@ test("records are decoded as chosen, filtered by a JSON field, and resent byte f
 }, { mode: "open" });
 
 test("an incomplete or canceled search does not claim that nothing matches", async (t) => {
-  t.allow(503, 400);
+  t.allow(400);
   const name = unique("partial");
-  await createTopic(name, "-p", "1");
+  await createReadable(name, "1");
   for (const value of ["needle", "hay"]) await produce(name, Array.from({ length: 600 }, (_, at) => ({ value: at ? "hay" : value })));
   /** The first request gets a tiny limit, and the second no response. */
   let count = 0;
@@ -194,11 +181,8 @@ test("an incomplete or canceled search does not claim that nothing matches", asy
     count += 1;
     if (count !== 2) route.continue(count === 1 ? { postData: { ...route.request().postDataJSON(), byte_limit: 1 } } : {});
   });
-  await eventually(async () => {
-    count = 0;
-    await t.open("/topic/records", { name, search: "needle" });
-    await t.page.getByText("No matches so far").waitFor(ATTEMPT);
-  });
+  await t.open("/topic/records", { name, search: "needle" });
+  await t.see("No matches so far");
   await t.screenshot("records-incomplete");
   await t.press("Continue");
   await t.press("Cancel");
@@ -215,7 +199,7 @@ test("an incomplete or canceled search does not claim that nothing matches", asy
 test("a user without Read is denied", async (t) => {
   t.allow(403);
   const name = unique("described");
-  await createTopic(name, "-p", "1");
+  await createReadable(name, "1");
   await produce(name, [{ value: "secret" }]);
   await eventually(() => kastle(["acls", "add", cluster.restricted.name, "--allow", "Describe", "--topic", name]));
   await eventually(async () => {

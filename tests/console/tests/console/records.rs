@@ -316,9 +316,9 @@ fn reads_are_authorized_audited_limited_and_end_with_the_session() -> Result<()>
         rejected.as_ref().is_some_and(|it| it.contains("429") && it.contains("3 live views")),
         "{rejected:?}"
     );
-    // Closing the connection releases the slot.
+    // The slot is released once the node notices the closed connection.
     streams.pop();
-    streams.push(public.follow("")?);
+    streams.push(eventually(|| public.follow(""))?);
     public.api.send("DELETE", "session", None)?.ok()?;
     streams.into_iter().try_for_each(LiveStream::await_close)
 }

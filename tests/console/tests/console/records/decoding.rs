@@ -103,6 +103,8 @@ fn committed_offsets_are_decoded_and_found_by_group() -> Result<()> {
     let commit = ["groups", "reset-offsets", &source.name, "-t", &source.name, "--to-latest", "--execute"];
     eventually(|| open().kastle(&commit))?;
     let offsets = Topic { name: "__consumer_offsets".into(), ..source };
+    // The commit may have created the topic.
+    eventually(|| offsets.page("limit=1"))?;
     let found = offsets.read_all("path=topic&search=records-committed&match=exact")?;
     let commit = found.first().context("no commit")?;
     let parsed =

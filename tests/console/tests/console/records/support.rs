@@ -1,9 +1,10 @@
 //! A topic that librdkafka writes and the console reads.
 //!
-//! A stalled machine or another test can make a request partial or exceed a limit, so these functions retry.
+//! Creating or growing a topic waits until all its leaders respond, so later requests must succeed at once.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
+use std::sync::Mutex;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -15,6 +16,9 @@ use serde_json::Value;
 
 /// The node whose console the tests use. The browser scripts use node 1, and so have their own limits.
 pub const NODE: i32 = 2;
+
+/// Held during a request. Tests in one process are one user, and would exceed that user's concurrent searches.
+static REQUEST: Mutex<()> = Mutex::new(());
 
 pub struct Topic<'a> {
     pub cluster: &'a TestCluster,
@@ -39,7 +43,7 @@ impl<'a> Topic<'a> {
     pub fn create(cluster: &'a TestCluster, name: &str, flags: &[&str]) -> Result<Self> {
         eventually(|| cluster.kastle(&[&["topics", "create", name, "--if-not-exists"], flags].concat()))?;
         let topic = Self { cluster, api: cluster.api_as(NODE, ADMIN)?, name: name.to_owned() };
-        topic.page("")?;
+        eventually(|| topic.page(""))?;
         Ok(topic)
     }
 
@@ -61,7 +65,7 @@ impl<'a> Topic<'a> {
                     server,
                 ])?;
             }
-            Ok(())
+            self.page("").map(drop)
         })
     }
 
@@ -86,12 +90,14 @@ impl<'a> Topic<'a> {
     }
 
     pub fn get(&self, route: &str, query: &str) -> Result<Response> {
-        retry(|| self.api.send("GET", &format!("{route}?topic={}&{query}", self.name), None))
+        let _turn = REQUEST.lock();
+        self.api.send("GET", &format!("{route}?topic={}&{query}", self.name), None)
     }
 
     pub fn post(&self, route: &str, mut body: Value) -> Result<Response> {
         body.as_object_mut().context("not an object")?.entry("topic").or_insert(self.name.clone().into());
-        retry(|| self.api.send("POST", route, Some(&body)))
+        let _turn = REQUEST.lock();
+        self.api.send("POST", route, Some(&body))
     }
 
     /// Returns one response, whatever the reason for its end.
@@ -107,11 +113,9 @@ impl<'a> Topic<'a> {
 
     /// Returns a page without errors that no time limit ended.
     pub fn page(&self, query: &str) -> Result<Page> {
-        eventually(|| {
-            let page = self.request(query)?;
-            ensure!(page.end["reason"] != "time" && page.end["errors"][0].is_null(), "{}", page.end);
-            Ok(page)
-        })
+        let page = self.request(query)?;
+        ensure!(page.end["reason"] != "time" && page.end["errors"][0].is_null(), "{}", page.end);
+        Ok(page)
     }
 
     /// Follows the cursors to the end of the log.
@@ -130,7 +134,7 @@ impl<'a> Topic<'a> {
 
     /// Opens a live view, and waits until it has a position in every partition.
     pub fn follow(&self, query: &str) -> Result<LiveStream> {
-        let mut stream = eventually(|| LiveStream::open(self, "records/live", query))?;
+        let mut stream = LiveStream::open(self, "records/live", query)?;
         let deadline = Instant::now() + TIMEOUT;
         while query.is_empty() && !stream.next_line(deadline)?["errors"][0].is_null() {}
         Ok(stream)
@@ -213,10 +217,4 @@ pub fn texts(records: &[Value]) -> Vec<String> {
 
 pub fn now_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_millis() as i64
-}
-
-fn retry(request: impl Fn() -> Result<Response>) -> Result<Response> {
-    eventually(|| {
-        request().and_then(|it| if matches!(it.status, 429 | 503 | 504) { bail!("{it:?}") } else { Ok(it) })
-    })
 }
