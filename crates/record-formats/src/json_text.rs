@@ -1,7 +1,7 @@
 //! Rewrites and navigates JSON text for searches.
 //!
 //! The functions work on tokens and validate nothing. So numbers keep their digits, and they also handle fragments and
-//! what lenient producers write, such as `NaN`.
+//! nonstandard values, such as `NaN`.
 
 use std::borrow::Cow;
 

@@ -39,7 +39,7 @@ enum Counted {
 
 impl ProtobufSchema {
     pub fn compile(source: &str, references: &[Reference]) -> FormatResult<Self> {
-        let root = SchemaFile::read(source)?;
+        let root = read_file(source)?;
         // A file that only re-exports another one has the indexes of that one.
         let indexed = match (&root.proto.message_type[..], &root.public_imports()[..]) {
             ([], [import]) => import.clone(),
@@ -102,6 +102,10 @@ impl ProtobufSchema {
     }
 }
 
+fn read_file(source: &str) -> FormatResult<SchemaFile> {
+    SchemaFile::from_descriptor(source).map_or_else(|| parser::parse(source), Ok)
+}
+
 /// Returns the files by name, and the imports that were not found. Registries accept those, and they matter only if a
 /// field uses one of their types. Imports never come from the file system.
 fn with_imports(
@@ -118,7 +122,7 @@ fn with_imports(
         let file = match (well_known, references.iter().find(|it| it.name == name)) {
             (Some(file), _) => Some(SchemaFile::new(file.file_descriptor_proto().clone())),
             (None, Some(reference)) => {
-                let file = SchemaFile::read(&reference.source);
+                let file = read_file(&reference.source);
                 Some(file.map_err(|error| FormatError::new(format!("{name}: {error}")))?)
             }
             (None, None) => standard::file(&name),

@@ -15,7 +15,6 @@ use prost_reflect::prost_types::{
 };
 use prost_reflect::{DescriptorPool, DynamicMessage, Kind, ReflectMessage, Value};
 
-use super::parser;
 use crate::{FormatError, FormatResult, check_name};
 
 /// One file, before it is linked.
@@ -40,17 +39,14 @@ impl SchemaFile {
     }
 
     /// Some clients register a file descriptor in base64, and some registries return it unchanged.
-    pub fn read(source: &str) -> FormatResult<Self> {
-        let from_descriptor = || {
-            let bytes = STANDARD.decode(source).ok()?;
-            let mut file = Self::new(FileDescriptorProto::decode(&bytes[..]).ok()?);
-            // The generated type lacks the fields of editions.
-            let dynamic = DynamicMessage::decode(file.proto.descriptor(), &bytes[..]).ok()?;
-            file.features = Features::of(&dynamic);
-            copy_features(&dynamic, "message_type", &mut file.proto.message_type);
-            Some(file)
-        };
-        from_descriptor().map_or_else(|| parser::parse(source), Ok)
+    pub fn from_descriptor(source: &str) -> Option<Self> {
+        let bytes = STANDARD.decode(source).ok()?;
+        let mut file = Self::new(FileDescriptorProto::decode(&bytes[..]).ok()?);
+        // The generated type lacks the fields of editions.
+        let dynamic = DynamicMessage::decode(file.proto.descriptor(), &bytes[..]).ok()?;
+        file.features = Features::of(&dynamic);
+        copy_features(&dynamic, "message_type", &mut file.proto.message_type);
+        Some(file)
     }
 
     pub fn public_imports(&self) -> Vec<String> {

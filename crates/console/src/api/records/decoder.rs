@@ -14,6 +14,8 @@ use tokio::time::Instant;
 use super::limits::lock;
 use crate::schema_registry::SchemaRegistry;
 
+/// The start of a key or value that is decoded and that a detail has. An export has the rest.
+pub(super) const DATA_BYTES_MAX: usize = 2 << 20;
 /// The failed lookups for keys, or for values, of one size. Integers and UUIDs have a fixed size.
 const FAILURES_PER_SIZE_MAX: usize = 64;
 /// The failed lookups for all keys, or for all values.

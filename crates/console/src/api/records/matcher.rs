@@ -14,8 +14,7 @@ use records::batch::Record;
 use regex::bytes::{Regex, RegexBuilder};
 use serde::Deserialize;
 
-use super::decoder::Part;
-use super::view::DATA_BYTES_MAX;
+use super::decoder::{DATA_BYTES_MAX, Part};
 
 /// The longest search text.
 const TEXT_BYTES_MAX: usize = 4 << 10;

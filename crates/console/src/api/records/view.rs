@@ -7,12 +7,10 @@ use serde::Serialize;
 use tools::record_encoding::Encoding;
 
 use super::batches::OwnedRecord;
-use super::decoder::{Decoder, Part};
+use super::decoder::{DATA_BYTES_MAX, Decoder, Part};
 use super::reader::Bounds;
 use crate::int64::Int64;
 
-/// The start of a key or value that is decoded and that a detail has. An export has the rest.
-pub(super) const DATA_BYTES_MAX: usize = 2 << 20;
 /// The number of open transactions that a response lists.
 const OPEN_TRANSACTIONS_MAX: usize = 100;
 
