@@ -1,6 +1,9 @@
 //! The parts of a cluster's spec that decisions depend on.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
+
+use model::TopicName;
 
 /// The state that the user requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -11,6 +14,8 @@ pub struct Desired {
     pub is_stopped: bool,
     /// The configs that apply to the whole cluster without a restart.
     pub dynamic_config: BTreeMap<String, String>,
+    /// The replication of the internal topics. A node applies it only when it creates them.
+    pub internal_topics: BTreeMap<TopicName, Replication>,
     /// The highest `metadata.version` to upgrade to. `None` is the highest that the nodes support.
     pub metadata_version_max: Option<i16>,
     /// Whether new brokers get a share of the existing partitions.
@@ -30,6 +35,15 @@ pub struct DesiredPool {
     pub replicas: usize,
     /// The names of each node's volumes. The first one stores the metadata log.
     pub volumes: Vec<String>,
+}
+
+/// The replication of an internal topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Replication {
+    /// The replication factor.
+    pub factor: NonZeroUsize,
+    /// The topic's own `min.insync.replicas`, unless it follows the cluster's.
+    pub min_isr: Option<usize>,
 }
 
 /// The `process.roles` of a node.

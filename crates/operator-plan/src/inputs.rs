@@ -8,7 +8,8 @@ use crate::desired::{Desired, DesiredPool};
 use crate::membership::Membership;
 use crate::observed::{ClusterState, NodeState, Observed, PodPhase, Workload};
 
-static NO_OBJECTS: NodeState = NodeState { volumes: BTreeMap::new(), workload: Workload::Absent, pod: None };
+static NO_OBJECTS: NodeState =
+    NodeState { volumes: BTreeMap::new(), workload: Workload::Absent, pod: None, pod_rejection: None };
 
 #[derive(Clone, Copy)]
 pub(crate) struct Inputs<'a> {
@@ -45,9 +46,12 @@ impl<'a> Inputs<'a> {
 
     /// Describes a node whose pod is not ready.
     pub(crate) fn describe_unready(self, node: NodeId) -> String {
-        match &self.node(node).pod {
-            Some(pod) => format!("node {node} (pod {}) is not ready: {}", pod.name, pod.problem),
-            None => format!("node {node} has no pod yet; if that lasts, see the events of its StatefulSet"),
+        match (&self.node(node).pod, &self.node(node).pod_rejection) {
+            (Some(pod), _) => format!("node {node} (pod {}) is not ready: {}", pod.name, pod.problem),
+            (None, Some(rejection)) => format!("node {node} has no pod: {rejection}"),
+            (None, None) => {
+                format!("node {node} has no pod yet; if that lasts, see the events of its StatefulSet")
+            }
         }
     }
 }

@@ -9,7 +9,8 @@
 //! A plan depends only on its inputs, and every step can be repeated, so the operator may stop at any time.
 //!
 //! Invariants: no step costs the quorum its majority or takes a partition below its minimum ISR, unless the
-//! quorum or the partition is too small to survive any restart. No step discards the last copy of a partition.
+//! quorum or the partition is too small to survive any restart. No step discards the last copy of a partition, and no
+//! message advises an action that would.
 
 mod desired;
 mod health;
@@ -29,7 +30,7 @@ mod step;
 mod tests;
 mod voters;
 
-pub use desired::{Desired, DesiredPool, NodeRoles};
+pub use desired::{Desired, DesiredPool, NodeRoles, Replication};
 pub use membership::{Member, MemberPhase, Membership};
 pub use observed::{
     ClusterState, NodeState, Observed, PodPhase, PodState, QuorumState, VolumeState, VoterProgress,

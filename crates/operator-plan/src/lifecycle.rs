@@ -27,7 +27,7 @@ pub(crate) fn create_volumes(inputs: Inputs<'_>) -> Option<Activity> {
     if !controllers.iter().any(|&node| has_metadata_volume(inputs, node)) {
         let message = format!(
             "all controllers ({}) have lost their volumes, and with them the cluster's metadata; restore their \
-             PersistentVolumeClaims, or delete this resource and its remaining claims to start empty",
+             PersistentVolumeClaims, and keep the remaining ones, which still have their records",
             named(&controllers)
         );
         return Some(Activity::wait(Reason::VolumesLost, message));
@@ -40,16 +40,18 @@ pub(crate) fn create_volumes(inputs: Inputs<'_>) -> Option<Activity> {
     Some(Activity::step(Reason::UpdatingVolumes, Step::CreateVolumes(nodes), message))
 }
 
-/// Deletes a claim that never got storage and no longer matches the spec, so that it is created again.
+/// Deletes a claim that never got storage and no longer matches the spec. It is created again if the spec has it.
 pub(crate) fn replace_unbound_claims(inputs: Inputs<'_>) -> Option<Activity> {
-    let (node, name) = find_volume(inputs, VolumeState::PendingOutdated)?;
+    let (node, name) = find_volume(inputs, |is_in_spec, state| {
+        state == VolumeState::PendingOutdated || (state == VolumeState::Pending && !is_in_spec)
+    })?;
     let message = format!("deleting the unbound claim {name} of node {node}");
     Some(Activity::step(Reason::UpdatingVolumes, Step::DeleteVolume(node, name), message).on(node))
 }
 
 /// Expands a volume. One that is larger than the spec requests stays as it is.
 pub(crate) fn grow_volumes(inputs: Inputs<'_>) -> Option<Activity> {
-    let (node, name) = find_volume(inputs, VolumeState::Undersized)?;
+    let (node, name) = find_volume(inputs, |_, state| state == VolumeState::Undersized)?;
     let message = format!("expanding the volume {name} of node {node}");
     Some(Activity::step(Reason::UpdatingVolumes, Step::GrowVolume(node, name), message).on(node))
 }
@@ -81,7 +83,7 @@ pub(crate) fn stop(inputs: Inputs<'_>) -> Option<Activity> {
     if let Some((node, _)) = inputs.membership.running().find(|it| inputs.node(it.0).holds_deleted_volume()) {
         let message = format!(
             "a PersistentVolumeClaim of node {node} was deleted, so stopping the node would destroy its data; \
-             unset spec.stopped until the volume is replaced, or delete the pod to accept the loss"
+             unset spec.stopped until the volume is replaced"
         );
         return Some(Activity::wait(Reason::Stopping, message).on(node));
     }
@@ -114,9 +116,12 @@ pub(crate) fn forget_initial_voters(inputs: Inputs<'_>, reason: Reason) -> Activ
     Activity::step(reason, Step::Save(changed), "discarding the list of initial voters".to_owned())
 }
 
-fn find_volume(inputs: Inputs<'_>, state: VolumeState) -> Option<(NodeId, String)> {
+/// `is_match` gets whether the pool has the volume, and its state.
+fn find_volume(inputs: Inputs<'_>, is_match: fn(bool, VolumeState) -> bool) -> Option<(NodeId, String)> {
     inputs.membership.running().find_map(|(node, _)| {
-        let (name, _) = inputs.node(node).volumes.iter().find(|(_, volume)| **volume == state)?;
+        let mut volumes = inputs.node(node).volumes.iter();
+        let (name, _) =
+            volumes.find(|(name, state)| is_match(inputs.pool(node).volumes.contains(name), **state))?;
         Some((node, name.clone()))
     })
 }

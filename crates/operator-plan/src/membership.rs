@@ -56,14 +56,21 @@ pub enum MemberPhase {
 impl Membership {
     /// Returns the membership of a new cluster, in which all controllers are initial voters.
     pub fn new(desired: &Desired) -> Self {
-        let mut membership = Self::default();
-        for pool in &desired.pools {
-            (0..pool.replicas).for_each(|_| membership.add(pool));
-        }
+        let mut membership = Self::default().filled(desired);
         let controllers = membership.members.iter().filter(|(_, member)| member.roles.is_controller());
         membership.initial_voters = controllers.map(|(&node, _)| node).collect();
         assert!(!membership.initial_voters.is_empty(), "a cluster without controllers was accepted");
         membership
+    }
+
+    /// Returns a copy with the nodes that the pools lack.
+    pub fn filled(&self, desired: &Desired) -> Self {
+        let mut filled = self.clone();
+        for pool in &desired.pools {
+            let size = self.members.values().filter(|member| member.pool == pool.name).count();
+            (size..pool.replicas).for_each(|_| filled.add(pool));
+        }
+        filled
     }
 
     /// Whether partitions may have to be reassigned. The plan then needs their sizes and the brokers' cordons.

@@ -31,6 +31,8 @@ pub struct NodeState {
     pub workload: Workload,
     /// Its pod.
     pub pod: Option<PodState>,
+    /// The API server's reason for not creating its pod.
+    pub pod_rejection: Option<String>,
 }
 
 /// The state of a PersistentVolumeClaim.
@@ -42,7 +44,7 @@ pub enum VolumeState {
     PendingOutdated,
     /// It has storage.
     Bound,
-    /// It has storage, but less than the spec requests.
+    /// It has less storage than the spec requests, and its claim requests another size.
     Undersized,
     /// It was deleted, and exists only until its pod stops.
     Deleting,

@@ -13,7 +13,7 @@ use crate::{health, lifecycle, reassign, restart, safety, scaling, settings, vot
 type Decision = fn(Inputs<'_>) -> Option<Activity>;
 
 /// The decisions for a cluster that should run, most urgent first.
-const RUNNING: [Decision; 17] = [
+const RUNNING: [Decision; 18] = [
     lifecycle::create_volumes,
     lifecycle::start,
     lifecycle::replace_unbound_claims,
@@ -28,6 +28,7 @@ const RUNNING: [Decision; 17] = [
     scaling::retire,
     scaling::clean_up,
     restart::rolling,
+    reassign::raise_replication,
     reassign::rebalance,
     settings::metadata_version,
     health::problem,

@@ -19,7 +19,7 @@ pub enum Refusal {
     /// Adopted volumes belong to a pool that the spec lacks.
     #[error(
         "spec.pools: the volumes of node {node} belong to the pool {pool}, which is missing; add that pool with \
-         the roles {roles}, or delete the cluster's PersistentVolumeClaims to start empty",
+         the roles {roles}, or use another cluster name to start empty",
         roles = roles.as_str()
     )]
     UnknownPool {
@@ -44,8 +44,8 @@ pub enum Refusal {
     },
     /// A volume that may have data was removed from its pool.
     #[error(
-        "spec.pools[{pool}]: removing the volume {volume} would lose its data; restore it, add a pool with the \
-         new volumes, and then remove this one"
+        "spec.pools[{pool}]: removing the volume {volume} would lose its data; restore storage.volumes, add a \
+         pool with fewer volumes, and then remove this one"
     )]
     VolumeRemoved {
         /// The name of the pool.
@@ -98,11 +98,12 @@ pub fn check(
     Ok(())
 }
 
-/// Checks that the desired brokers can host all replicas.
+/// Checks that the desired brokers can host all replicas. The internal topics shrink with the cluster.
 pub fn check_brokers(desired: &Desired, cluster: &ClusterState) -> Result<(), Refusal> {
     let brokers = desired.count(NodeRoles::is_broker);
-    let factors =
-        cluster.layout.partitions.keys().map(|name| (cluster.settled_replicas(name).len(), &name.topic));
+    let fixed =
+        cluster.layout.partitions.keys().filter(|name| !desired.internal_topics.contains_key(&name.topic));
+    let factors = fixed.map(|name| (cluster.settled_replicas(name).len(), &name.topic));
     match factors.max() {
         Some((factor, topic)) if factor > brokers => {
             Err(Refusal::TooFewBrokers { topic: topic.clone(), factor, brokers })

@@ -31,15 +31,13 @@ pub(crate) fn rolling(inputs: Inputs<'_>) -> Option<Activity> {
         return Some(restart(inputs, node));
     }
     let blocker = blocker(inputs, next).expect("no node can restart");
-    let pod = inputs.node(next).pod.as_ref().expect("only pods are due");
-    let consequence = match outage(inputs, next) {
-        Outage::Restart => "to restart it anyway",
-        Outage::VolumeLoss => "to discard its deleted volume anyway",
-    };
-    let message = format!(
-        "node {next} restarts next ({left} left), but {blocker}; {consequence}, delete the pod {}",
-        pod.name
-    );
+    let mut message = format!("node {next} restarts next ({left} left), but {blocker}");
+    if outage(inputs, next) == Outage::VolumeLoss {
+        let pod = &inputs.node(next).pod.as_ref().expect("only pods are due").name;
+        message = format!(
+            "{message}; keep the pod {pod} running, because its deleted volume is lost when it stops"
+        );
+    }
     Some(Activity::wait(Reason::RollingRestart, message).on(next))
 }
 
@@ -91,7 +89,12 @@ fn blocker(inputs: Inputs<'_>, node: NodeId) -> Option<String> {
         Some(_) => phase == PodPhase::Ready && member.phase == MemberPhase::Active,
     };
     if let Some((other, _)) = inputs.membership.running().find(is_in_the_way) {
-        return Some(inputs.describe_unready(other));
+        let state = inputs.node(other);
+        let has_failed = state.pod.as_ref().map_or(state.pod_rejection.is_some(), |pod| {
+            !pod.is_outdated && !matches!(pod.phase, PodPhase::Starting | PodPhase::Terminating)
+        });
+        let advice = if has_failed { "; if the spec is the cause, correct or revert it" } else { "" };
+        return Some(format!("{}{advice}", inputs.describe_unready(other)));
     }
     match &inputs.observed.cluster {
         Ok(cluster) => safety::blocker(inputs, cluster, node, outage),

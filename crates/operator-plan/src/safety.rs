@@ -89,7 +89,7 @@ fn quorum_blocker(
     };
     (voters - 1 - failed.len() < required).then(|| match failed.first() {
         Some(other) => format!("the quorum would lose its majority, because voter {other} is not in sync"),
-        None => "the quorum needs three voters to replace a volume".to_owned(),
+        None => "the quorum needs three voters to replace a volume; add controllers".to_owned(),
     })
 }
 
@@ -105,7 +105,9 @@ fn partition_blocker(
         |other: &&NodeId| **other != node && partition.isr.contains(other) && inputs.is_settled(**other);
     let remaining = partition.replicas.iter().filter(in_sync).count();
     if outage == Outage::VolumeLoss && (remaining == 0 || partition.leader.is_none()) {
-        return Some(format!("no other broker has all records of {name}"));
+        let advice =
+            if partition.replicas.len() == 1 { "; raise the topic's replication factor" } else { "" };
+        return Some(format!("no other broker has all records of {name}{advice}"));
     }
     // A replica that is catching up may have joined the ISR since it was observed.
     let may_join = partition.leader.is_some() && cluster.broker(node) != BrokerAvailability::Down;

@@ -7,6 +7,7 @@ use model::NodeId;
 use reassignment::BrokerAvailability;
 
 use crate::desired::DesiredPool;
+use crate::health;
 use crate::inputs::Inputs;
 use crate::membership::{Member, MemberPhase};
 use crate::observed::{ClusterState, VolumeState, Workload};
@@ -16,7 +17,7 @@ use crate::step::{Activity, Reason, Step, named};
 /// Fills a pool: first with nodes that were leaving it, then with retired ones, then with new ones.
 pub(crate) fn grow(inputs: Inputs<'_>) -> Option<Activity> {
     let membership = inputs.membership;
-    let pools = inputs.desired.pools.iter().filter(|_| membership.is_formed);
+    let pools = inputs.desired.pools.iter();
     let mut short = pools.map(|pool| (pool, pool.replicas.saturating_sub(active(inputs, pool).len())));
     let (pool, missing) = short.find(|(_, missing)| *missing > 0)?;
     let needs_rebalance = membership.needs_rebalance || pool.roles.is_broker();
@@ -28,7 +29,7 @@ pub(crate) fn grow(inputs: Inputs<'_>) -> Option<Activity> {
         // A stopped broker must start first: the cluster may depend on it to respond.
         let step = match membership.members[&node].phase {
             MemberPhase::Stopping => Step::Save(membership.with_phase(&[node], MemberPhase::Draining)),
-            _ if pool.roles.is_broker() => Step::Uncordon(node, changed),
+            _ if pool.roles.is_broker() => inputs.cluster().map(|_| Step::Uncordon(node, changed))?,
             _ => Step::Save(changed),
         };
         return Some(
@@ -56,9 +57,10 @@ pub(crate) fn shrink(inputs: Inputs<'_>) -> Option<Activity> {
     let surplus: Vec<NodeId> = surplus.collect();
     let nodes = named(surplus.first().map(|_| &surplus)?);
     if !inputs.membership.is_formed {
+        let cause = health::problem(inputs)?.message;
         let message = format!(
-            "{nodes} cannot be removed before the first election, which needs all initial controllers; if they \
-             cannot start, delete this resource and its PersistentVolumeClaims, and create it again"
+            "{cause}; {nodes} can be removed only after the first election, which needs all initial controllers, so \
+             correct the settings of their pool, or use another cluster name"
         );
         return Some(Activity::wait(Reason::Creating, message));
     }

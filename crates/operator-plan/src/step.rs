@@ -32,6 +32,9 @@ pub enum Step {
     Uncordon(NodeId, Membership),
     /// Starts reassignments that keep the replication factor.
     Reassign(Vec<PartitionMove>),
+    /// Sets the `min.insync.replicas` of one topic, if given, and starts reassignments that change its replication
+    /// factor.
+    Replicate(Vec<PartitionMove>, Option<usize>),
     /// Cancels reassignments.
     CancelReassignments(Vec<PartitionMove>),
     /// Elects the preferred leaders.
@@ -82,6 +85,8 @@ pub enum Reason {
     ScaleDownRefused,
     /// A voter is being added, removed or replaced.
     ChangingVoters,
+    /// An internal topic is getting more replicas.
+    Replicating,
     /// Partitions are moving to new brokers.
     Rebalancing,
     /// Nodes are being restarted.
@@ -110,6 +115,7 @@ impl Step {
             Self::Cordon(_) => "Cordon",
             Self::Uncordon(..) => "Uncordon",
             Self::Reassign(_) => "Reassign",
+            Self::Replicate(..) => "Replicate",
             Self::CancelReassignments(_) => "CancelReassignments",
             Self::ElectLeaders(_) => "ElectLeaders",
             Self::Unregister(..) => "Unregister",

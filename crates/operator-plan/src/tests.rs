@@ -4,11 +4,15 @@ mod random;
 mod steps;
 mod world;
 
-use model::NodeId;
+use std::num::NonZeroUsize;
+
+use model::{NodeId, OFFSETS_TOPIC, TopicName};
 
 use self::steps::Violation;
 use self::world::{Defect, Revision, VOLUME, World};
-use crate::{Desired, DesiredPool, NodeRoles, Observed, PodPhase, Reason, VolumeState, check, plan};
+use crate::{
+    Desired, DesiredPool, NodeRoles, Observed, PodPhase, Reason, Replication, Step, VolumeState, check, plan,
+};
 
 /// Enough for any sequence to converge.
 const SETTLE_TICKS_MAX: usize = 1500;
@@ -26,8 +30,11 @@ fn desired(sizes: [usize; 3]) -> Desired {
         replicas,
         volumes: vec![VOLUME.to_owned()],
     };
+    let factor = NonZeroUsize::new((sizes[0] + sizes[1]).clamp(1, 3)).unwrap();
+    let replication = Replication { factor, min_isr: Some((factor.get() - 1).max(1)) };
     Desired {
         pools: pools.into_iter().zip(sizes).map(pool).collect(),
+        internal_topics: [(TopicName::new(OFFSETS_TOPIC).unwrap(), replication)].into(),
         rebalances: true,
         ..Desired::default()
     }
@@ -56,6 +63,9 @@ fn settle(
             messages.push(activity.message.clone());
         }
         last = format!("{:?}: {}", activity.reason, activity.message);
+        if activity.message.split([' ', ',']).any(|word| word == "delete") {
+            return Err(format!("advised a deletion: {last}"));
+        }
     }
     Err(format!("the cluster does not converge: {last}"))
 }
@@ -114,12 +124,17 @@ fn an_upgrade_restarts_a_broken_pod_first_and_the_active_controller_last() {
 
 #[test]
 fn a_bad_image_stops_at_one_node_and_the_fix_is_rolled_out() {
-    for defect in [Defect::Crashes, Defect::NeverReady] {
+    for (defect, cause) in [
+        (Defect::Crashes, "is not ready: Down"),
+        (Defect::NeverReady, "is not ready: Unready"),
+        (Defect::Unschedulable, "is not ready: Unscheduled"),
+        (Defect::Rejected, "has no pod: exceeded quota"),
+    ] {
         let mut world = cluster([5, 0, 0], &[(3, 1)]);
         world.revision = Revision { number: 1, defect: Some(defect) };
-        check_blocked(&mut world, &["restarts next (4 left)", "is not ready", "delete the pod main-"]);
+        check_blocked(&mut world, &["restarts next (4 left)", cause, "correct or revert it"]);
         world.revision = Revision::default();
-        assert_eq!(steps(&mut world).len(), 1);
+        assert_eq!(steps(&mut world).len(), usize::from(defect != Defect::Rejected));
     }
 }
 
@@ -159,7 +174,7 @@ fn a_lagging_replica_is_named_and_forbids_evictions() {
     world.revision.number = 1;
     let activity = plan(&world.desired, &world.membership, &world.observe()).activity.unwrap();
     let expected = "node 0 restarts next (3 left), but topic0-0 would have 1 of the 2 in-sync replicas that it needs, \
-                    because its replica on node 2 is not in sync; to restart it anyway, delete the pod main-0-0";
+                    because its replica on node 2 is not in sync";
     assert_eq!((activity.message.as_str(), activity.node, activity.step), (expected, Some(node(0)), None));
 }
 
@@ -202,6 +217,84 @@ fn nodes_that_never_started_or_died_can_be_removed() {
     world.desired = desired([3, 0, 0]);
     steps(&mut world);
     assert_eq!((world.registered.len(), world.voters.len()), (3, 3));
+}
+
+#[test]
+fn the_internal_topics_follow_the_number_of_brokers() {
+    let mut world = cluster([1, 0, 0], &[(1, 1)]);
+    world.create_named(OFFSETS_TOPIC, 1, 1);
+    let mut check = |nodes, expected: [(usize, usize); 2]| {
+        world.desired = desired([nodes, 0, 0]);
+        steps(&mut world);
+        assert_eq!(Vec::from_iter(world.partitions.values().map(|it| (it.isr.len(), it.min_isr))), expected);
+    };
+    check(2, [(2, 1), (1, 1)]);
+    check(5, [(3, 2), (1, 1)]);
+    check(1, [(1, 1), (1, 1)]);
+}
+
+#[test]
+fn an_internal_topic_keeps_further_replicas_while_they_fit() {
+    let mut world = cluster([5, 0, 0], &[]);
+    world.create_named(OFFSETS_TOPIC, 4, 2);
+    world.desired = desired([4, 0, 0]);
+    steps(&mut world);
+    assert_eq!(world.partitions.values().next().unwrap().replicas.len(), 4);
+}
+
+#[test]
+fn an_internal_topic_is_not_reduced_to_a_broker_that_has_just_failed() {
+    let mut world = cluster([1, 2, 0], &[]);
+    world.create_named(OFFSETS_TOPIC, 3, 2);
+    world.desired = desired([1, 0, 0]);
+    world.membership = world.membership.with_phase(&[node(1), node(2)], crate::MemberPhase::Draining);
+    world.cordoned.extend([node(1), node(2)]);
+    world.refresh();
+    let next = |world: &World| plan(&world.desired, &world.membership, &world.observe()).activity.unwrap();
+    assert!(matches!(next(&world).step, Some(Step::Replicate(..))));
+    world.set_phase(node(2), PodPhase::Down);
+    assert!(next(&world).step.is_none() && next(&world).message.contains("broker 2 is unavailable"));
+}
+
+#[test]
+fn a_pool_that_never_started_is_replaced_before_the_operator_has_seen_the_quorum() {
+    let mut world = World::new(1, desired([0, 1, 1]));
+    world.defective_pool = Some(("brokers".to_owned(), Defect::Unschedulable));
+    check_blocked(&mut world, &["Creating", "node 0", "Unscheduled"]);
+    world.desired = desired([1, 0, 1]);
+    steps(&mut world);
+    assert_eq!(Vec::from_iter(world.registered), [node(2)]);
+}
+
+#[test]
+fn a_removal_is_reverted_only_once_the_cluster_responds() {
+    let mut world = cluster([1, 1, 0], &[]);
+    world.membership = world.membership.with_phase(&[node(1)], crate::MemberPhase::Draining);
+    world.set_phase(node(0), PodPhase::Down);
+    assert_eq!(plan(&world.desired, &world.membership, &world.observe()).step(), None);
+    assert!(steps(&mut world).contains(&"keeping node 1 after all".to_owned()));
+}
+
+#[test]
+fn an_unbound_claim_that_the_spec_no_longer_has_is_deleted() {
+    let world = cluster([1, 0, 0], &[]);
+    let mut observed = world.observe();
+    observed.nodes.get_mut(&node(0)).unwrap().volumes.insert("data-1".to_owned(), VolumeState::Pending);
+    assert_eq!(check(&world.desired, &world.membership, &observed.nodes), Ok(()));
+    let step = Step::DeleteVolume(node(0), "data-1".to_owned());
+    assert_eq!(plan(&world.desired, &world.membership, &observed).step(), Some(&step));
+}
+
+#[test]
+fn the_advice_for_a_deleted_claim_of_the_only_node_saves_its_data() {
+    let mut world = cluster([1, 0, 0], &[(1, 1)]);
+    world.create_named(OFFSETS_TOPIC, 1, 1);
+    world.node(node(0)).volume = Some(VolumeState::Deleting);
+    check_blocked(&mut world, &["add controllers", "keep the pod main-0-0 running"]);
+    world.desired = Desired { rebalances: false, ..desired([3, 0, 0]) };
+    check_blocked(&mut world, &["topic0-0; raise the topic's replication factor"]);
+    world.partitions.values_mut().last().unwrap().target = Some(vec![node(0), node(1)]);
+    assert!(steps(&mut world).iter().any(|step| step.contains("replace its deleted volume")));
 }
 
 #[test]

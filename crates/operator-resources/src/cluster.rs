@@ -27,7 +27,7 @@ pub use status::{BrokerAddress, KastleStatus, ListenerStatus, NodeStatus, Rollou
 #[serde(rename_all = "camelCase", default)]
 pub struct KastleSpec {
     /// The nodes' image. A change starts a rolling upgrade. Without it, a new cluster gets the operator's default
-    /// image, and an existing cluster keeps the image that it has.
+    /// image, and an existing cluster keeps the last image with which all its nodes were ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub image: Option<String>,
@@ -48,7 +48,7 @@ pub struct KastleSpec {
     /// Groups of nodes with the same roles, resources and storage.
     #[schemars(length(min = 1, max = 16))]
     pub pools: Vec<Pool>,
-    /// The listeners for clients. Nodes have their own listeners, which always use mTLS.
+    /// The listeners for clients. Nodes have their own listeners, on which they always use mTLS.
     #[schemars(length(min = 1, max = 16))]
     pub listeners: Vec<Listener>,
     /// Broker config keys. Cluster-wide dynamic keys apply without a restart; others start a rolling restart.
@@ -59,7 +59,7 @@ pub struct KastleSpec {
     pub rack: Rack,
     /// Exceptions from the ACLs, which apply to all other principals.
     pub authorization: Authorization,
-    /// The lifetime of the certificates that the operator issues.
+    /// The certificates that the operator issues.
     pub certificates: Certificates,
     /// Remote storage for topics with `remote.storage.enable=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -95,7 +95,7 @@ pub struct Authorization {
     pub super_users: Vec<String>,
 }
 
-/// The lifetime of certificates.
+/// The lifetime of certificates, and the Secrets of the CAs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Certificates {
@@ -105,6 +105,9 @@ pub struct Certificates {
     /// Days before its expiry at which a certificate is renewed.
     #[schemars(range(min = 1, max = 3650))]
     pub renew_before_days: u32,
+    /// Annotations for the Secrets `NAME-cluster-ca` and `NAME-clients-ca`, which have private keys, and `NAME-ca`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub annotations: BTreeMap<String, String>,
 }
 
 /// Remote storage.
@@ -217,6 +220,6 @@ impl Default for Authorization {
 
 impl Default for Certificates {
     fn default() -> Self {
-        Self { validity_days: 365, renew_before_days: 30 }
+        Self { validity_days: 365, renew_before_days: 30, annotations: BTreeMap::new() }
     }
 }

@@ -13,6 +13,21 @@ pub(crate) const MIN_ISR: &str = "min.insync.replicas";
 /// The replication factor of new topics in a cluster with enough brokers.
 const REPLICATION_FACTOR: u32 = 3;
 
+/// Each internal topic, with the keys of its replication factor and of its own minimum ISR.
+pub(crate) const INTERNAL_TOPICS: [(&str, &str, Option<&str>); 3] = [
+    (model::OFFSETS_TOPIC, "offsets.topic.replication.factor", None),
+    (
+        model::TRANSACTIONS_TOPIC,
+        "transaction.state.log.replication.factor",
+        Some("transaction.state.log.min.isr"),
+    ),
+    (
+        model::SHARE_GROUPS_TOPIC,
+        "share.coordinator.state.topic.replication.factor",
+        Some("share.coordinator.state.topic.min.isr"),
+    ),
+];
+
 /// Keys that the operator owns, with the fix. An entry that ends with a dot is a prefix.
 const OWNED: [(&[&str], &str); 9] = [
     (
@@ -81,6 +96,19 @@ pub fn dynamic_config(spec: &KastleSpec) -> BTreeMap<String, String> {
         values.insert(key, parsed.map_or(text, |value| value.to_string()));
     }
     values
+}
+
+/// Returns the replication factor and the own minimum ISR with which the nodes create each internal topic. A topic is
+/// missing if its factor is a placeholder.
+pub fn internal_topics(spec: &KastleSpec) -> impl Iterator<Item = (&'static str, usize, Option<usize>)> {
+    let number = |key: &str, default: u32| match spec.config.get(key) {
+        Some(value) => value.text()?.trim().parse().ok(),
+        None => Some(default as usize),
+    };
+    INTERNAL_TOPICS.into_iter().filter_map(move |(topic, factor, min_isr)| {
+        let min_isr = min_isr.and_then(|key| number(key, default_min_isr(spec)));
+        Some((topic, number(factor, default_replication_factor(spec))?, min_isr))
+    })
 }
 
 /// Returns the user's keys that need a restart.

@@ -1,4 +1,5 @@
 //! The CustomResourceDefinitions, with the CEL rules by which the API server rejects an invalid cluster or change.
+//! Changes of storage are checked in [`storage`](crate::storage).
 //!
 //! The chart's templates and the field reference are generated from them.
 
@@ -23,19 +24,11 @@ pub const EMBEDDED_FIELDS: [&str; 7] = [
 const SCHEMA: &str = "/spec/versions/0/schema/openAPIV3Schema";
 
 /// The path of a field, a rule for it, and the message for a violation.
-const RULES: [(&str, &str, &str); 20] = [
+const RULES: [(&str, &str, &str); 16] = [
     (
         "",
         "self.metadata.name.size() <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')",
         "the name is part of host names: use at most 40 lowercase letters, digits and hyphens, and start with a letter",
-    ),
-    (
-        "spec",
-        "self.stopped || !has(oldSelf.tieredStorage) || has(self.tieredStorage) \
-         && (has(oldSelf.tieredStorage.location) \
-         ? has(self.tieredStorage.location) && self.tieredStorage.location == oldSelf.tieredStorage.location \
-         : has(self.tieredStorage.claimName) && self.tieredStorage.claimName == oldSelf.tieredStorage.claimName)",
-        "without the same tieredStorage, uploaded records cannot be read: to move them, set stopped to true first",
     ),
     ("spec.tieredStorage", "has(self.location) != has(self.claimName)", "set either location or claimName"),
     (
@@ -59,25 +52,9 @@ const RULES: [(&str, &str, &str); 20] = [
         "roles cannot be changed: add a pool with the new roles, and remove this one",
     ),
     (
-        "spec.pools[].storage",
-        "has(self.storageClassName) == has(oldSelf.storageClassName) \
-         && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)",
-        "storageClassName cannot be changed: add a pool with the new class, and remove this one",
-    ),
-    (
         "spec.pools[].storage.size",
         "self.matches('^[0-9]+([.][0-9]+)?[MGTP]i?$') && quantity(self).isGreaterThan(quantity('0'))",
         "write a size with a unit, such as 100Gi",
-    ),
-    (
-        "spec.pools[].storage.size",
-        "!isQuantity(self) || !quantity(self).isLessThan(quantity(oldSelf))",
-        "volumes cannot shrink: add a pool with smaller volumes, and remove this one",
-    ),
-    (
-        "spec.pools[].storage.volumes",
-        "self >= oldSelf",
-        "volumes cannot be removed: add a pool with fewer volumes, and remove this one",
     ),
     (
         "spec.pools[].podTemplate.mounts[]",

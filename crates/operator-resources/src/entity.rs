@@ -36,6 +36,9 @@ pub trait Entity:
     /// The validated spec.
     type Desired: Send + Sync;
 
+    /// Whether a deleted resource passes its name to another one that wants it, instead of being cleaned up first.
+    const HANDS_OVER: bool;
+
     /// Returns the namespace and the name of its cluster.
     fn cluster(&self) -> (&str, &str);
 

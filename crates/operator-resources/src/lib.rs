@@ -9,7 +9,9 @@ mod config_value;
 pub mod crd;
 pub mod entity;
 pub mod names;
+pub mod quantity;
 pub mod render;
+pub mod storage;
 pub mod topic;
 pub mod user;
 mod validate;
@@ -19,6 +21,6 @@ pub use cluster::{
     ListenerStatus, ListenerType, LogLevel, Monitoring, Mount, NodeStatus, OAuth, PodTemplate, Pool, Rack,
     Role, Rollout, Storage, Tenant, TieredStorage,
 };
-pub use config_keys::dynamic_config;
+pub use config_keys::{dynamic_config, internal_topics};
 pub use config_value::ConfigValue;
 pub use validate::{Invalid, InvalidField, validate};

@@ -8,6 +8,8 @@ use model::NodeId;
 pub const MANAGED_BY_LABEL: &str = "app.kubernetes.io/managed-by";
 /// The operator's name.
 pub const MANAGER: &str = "kastle-operator";
+/// The standard label with the cluster's name, on the objects that are deleted with it.
+pub const INSTANCE_LABEL: &str = "app.kubernetes.io/instance";
 /// The label with the cluster's name.
 pub const CLUSTER_LABEL: &str = "kastle.io/cluster";
 /// The label with the node ID.
@@ -30,6 +32,8 @@ pub const CONFIG_HASH_ANNOTATION: &str = "kastle.io/config-hash";
 /// The annotation of a cluster that requests a rolling restart with each new value. Pods have the value that it had
 /// when they were created.
 pub const RESTART_ANNOTATION: &str = "kastle.io/restart";
+/// The annotation that lists the keys of the annotations from the spec, so that removed ones can be deleted.
+pub const SPEC_ANNOTATIONS_ANNOTATION: &str = "kastle.io/spec-annotations";
 /// The annotation of a StatefulSet with its pool as JSON.
 pub const POOL_ANNOTATION: &str = "kastle.io/pool-spec";
 

@@ -67,7 +67,8 @@ pub struct KastleTopicSpec {
     /// Topic config keys. Other keys are reset to the cluster's defaults, except those in `status.adoptedConfig`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub config: BTreeMap<String, ConfigValue>,
-    /// `Delete` deletes the topic and its records when this resource is deleted.
+    /// `Delete` deletes the topic and its records when this resource is deleted, unless another resource names the
+    /// same topic.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
 }
@@ -132,6 +133,9 @@ impl KastleTopic {
 impl Entity for KastleTopic {
     type Details = TopicDetails;
     type Desired = DesiredTopic;
+
+    /// The other resource would get an empty topic.
+    const HANDS_OVER: bool = true;
 
     fn cluster(&self) -> (&str, &str) {
         (self.spec.cluster_namespace.as_deref().unwrap_or(self.own_namespace()), &self.spec.cluster)

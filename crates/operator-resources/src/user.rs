@@ -65,6 +65,10 @@ pub struct KastleUserSpec {
     /// quotas, for example of an OAuth principal.
     #[serde(default)]
     pub authentication: UserAuthentication,
+    /// For `SCRAM`: an existing Secret in this namespace with the password, instead of a generated one. It must not be
+    /// the Secret that the operator writes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub password_secret: Option<PasswordSecret>,
     /// The listener whose address goes into the Secret. Without it, the operator chooses one with this
     /// authentication, and prefers an internal one with TLS.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -97,6 +101,18 @@ pub enum UserAuthentication {
     #[serde(rename = "mTLS")]
     Mtls,
     None,
+}
+
+/// The source of a password.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct PasswordSecret {
+    /// The Secret's name.
+    #[schemars(length(max = 253), regex(pattern = "^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$"))]
+    pub name: String,
+    /// The key with the password.
+    #[serde(default = "password_key")]
+    #[schemars(length(min = 1, max = 253))]
+    pub key: String,
 }
 
 /// The quotas of a user.
@@ -134,7 +150,7 @@ pub struct UserDetails {
     /// The Secret with the credential and the client configuration.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret_name: Option<String>,
-    /// Identifies the version of the Secret whose credential is in effect.
+    /// An opaque value that identifies the credential in effect.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret_version: Option<String>,
     /// The last value of the annotation `kastle.io/rotate` that has taken effect.
@@ -170,6 +186,9 @@ impl KastleUser {
 impl Entity for KastleUser {
     type Details = UserDetails;
     type Desired = DesiredUser;
+
+    /// The other resource may be invalid, and would then leave the credential and the ACLs in effect.
+    const HANDS_OVER: bool = false;
 
     fn cluster(&self) -> (&str, &str) {
         (self.spec.cluster_namespace.as_deref().unwrap_or(self.own_namespace()), &self.spec.cluster)
@@ -210,6 +229,19 @@ impl Entity for KastleUser {
                 "use only ASCII letters, digits, '.', '_', '@' and '-'",
             ));
         }
+        if let Some(source) = &self.spec.password_secret {
+            if self.spec.authentication != UserAuthentication::Scram {
+                return Err(Problem::invalid(
+                    "spec.passwordSecret",
+                    "it needs authentication: SCRAM; remove it",
+                ));
+            }
+            if source.name == self.secret_name() {
+                let cause =
+                    "the operator writes the Secret with this name; store the password in another one";
+                return Err(Problem::invalid("spec.passwordSecret.name", cause));
+            }
+        }
         let acls = acl::bindings(&self.spec.acls, &Scope::of(cluster, self.own_namespace())?)?;
         let quotas = self.spec.quotas.clone().unwrap_or_default();
         let quotas = [
@@ -238,6 +270,10 @@ impl DesiredUser {
             .chain(removed.map(|key| (key.clone(), None)))
             .collect()
     }
+}
+
+fn password_key() -> String {
+    "password".to_owned()
 }
 
 #[cfg(test)]
@@ -277,6 +313,15 @@ mod tests {
         check("kafka", "CN=a,O=b", "None", "Ok");
         check("kafka", "ANONYMOUS", "mTLS", "NotAllowed");
         check("kafka", "system:kastle", "None", "NotAllowed");
+    }
+
+    #[test]
+    fn a_password_comes_from_another_secret_and_needs_scram() {
+        let is_valid = |name: &str, authentication: &str| {
+            let spec = json!({ "cluster": "main", "passwordSecret": { "name": name }, "authentication": authentication });
+            resource::<KastleUser>("kafka", "u", 0, spec).desired(&cluster(json!({}))).is_ok()
+        };
+        assert!(is_valid("vault", "SCRAM") && !is_valid("u", "SCRAM") && !is_valid("vault", "mTLS"));
     }
 
     #[test]

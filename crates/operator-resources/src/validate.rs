@@ -48,6 +48,7 @@ pub fn validate(kastle: &Kastle) -> Result<(), Invalid> {
     errors.extend(check_bucket(spec));
     errors.extend(check_super_users(spec));
     errors.extend(check_listeners(spec));
+    errors.extend(check_annotations(spec));
     errors.extend(spec.pools.iter().flat_map(check_variables));
     errors.extend(spec.pools.iter().filter_map(check_user));
     if errors.is_empty() {
@@ -142,6 +143,23 @@ fn check_listeners(spec: &KastleSpec) -> Vec<InvalidField> {
         }
     }
     errors
+}
+
+/// The cluster's identity is stored in annotations with the operator's prefix.
+fn check_annotations(spec: &KastleSpec) -> impl Iterator<Item = InvalidField> {
+    let claims =
+        spec.pools.iter().map(|pool| (format!("pools[{}].storage", pool.name), &pool.storage.annotations));
+    claims.chain([("certificates".to_owned(), &spec.certificates.annotations)]).filter_map(
+        |(path, annotations)| {
+            let key = annotations.keys().find(|key| key.starts_with("kastle.io/"))?;
+            let field = format!("spec.{path}.annotations[{key}]");
+            Some(InvalidField::new(
+                field,
+                "the operator sets the annotations of kastle.io",
+                "use another prefix",
+            ))
+        },
+    )
 }
 
 /// The image turns these variables into config keys, which would bypass the validation.

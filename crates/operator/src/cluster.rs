@@ -10,12 +10,12 @@
 mod accept;
 mod apply;
 mod certificates;
+mod dry_run;
 mod execute;
 mod inventory;
 mod memory;
 mod metadata;
 mod nodes;
-mod quantity;
 mod reconcile;
 mod state;
 mod status;
@@ -38,10 +38,13 @@ use operator_resources::{Kastle, Role, names};
 use tracing::Instrument;
 
 use self::memory::Memory;
+use self::state::Accepted;
 use crate::ca::{Authority, Purpose};
 use crate::error::Error;
 use crate::kafka::Credentials;
-use crate::objects::{CLAIM, KASTLE, Kind, Objects, POD, SECRET, SERVICE, STATEFUL_SET, label, name_of};
+use crate::objects::{
+    CLAIM, CONFIG_MAP, KASTLE, Kind, Objects, POD, SECRET, SERVICE, STATEFUL_SET, label, name_of, typed,
+};
 
 /// Merges the many events of one pod's start into few reconciliations.
 const DEBOUNCE: Duration = Duration::from_millis(100);
@@ -66,6 +69,22 @@ pub async fn run(client: Client, namespaces: Vec<String>, default_image: String)
         scopes.push(None);
     }
     join_all(scopes.into_iter().map(|namespace| watch(context.clone(), namespace))).await;
+}
+
+/// Returns a cluster with the spec that is in effect, which is an earlier one while its own is invalid. `None` if it has
+/// not had a valid one.
+pub async fn in_effect(client: &Client, cluster: &Kastle) -> Result<Option<Kastle>, Error> {
+    let objects = Objects::new(client, cluster.metadata.namespace.as_deref().unwrap_or_default());
+    let stored = objects.get(CONFIG_MAP, &state::config_map_name(name_of(&cluster.metadata))).await?;
+    let is_own = |map: &DynamicObject| {
+        let mut owners = map.metadata.owner_references.iter().flatten();
+        owners.all(|owner| owner.kind != KASTLE.name || Some(&owner.uid) == cluster.metadata.uid.as_ref())
+    };
+    let stored = stored.filter(is_own).map(|map| typed(CONFIG_MAP, &map)).transpose()?;
+    Ok(stored
+        .as_ref()
+        .and_then(Accepted::read)
+        .map(|accepted| Kastle { spec: accepted.spec, ..cluster.clone() }))
 }
 
 /// Returns the addresses of a cluster's brokers, and credentials with full access.

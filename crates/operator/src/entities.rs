@@ -10,6 +10,7 @@
 //!
 //! Invariant: a topic or user without a resource is never changed.
 
+mod binding;
 mod context;
 mod item;
 mod pass;
@@ -24,6 +25,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use operator_resources::topic::KastleTopic;
@@ -31,6 +33,7 @@ use operator_resources::user::KastleUser;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
+pub use self::binding::CleanupBinding;
 use self::context::Context;
 use self::pass::{Progress, Reconciled};
 use self::store::{EntityKind, WorkerKey};
@@ -43,9 +46,10 @@ const BACKOFF_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Reconciles the topics and users in `namespaces`, or in all if it is empty. Runs until it is dropped.
-pub async fn run(client: kube::Client, namespaces: Vec<String>) {
+pub async fn run(client: kube::Client, namespaces: Vec<String>, cleanup: Option<CleanupBinding>) {
     let context = Context::new(client, namespaces);
-    tokio::join!(watch::run(&context).boxed(), supervise(&context).boxed());
+    let bindings = OptionFuture::from(cleanup.as_ref().map(|it| it.run(&context).boxed()));
+    tokio::join!(watch::run(&context).boxed(), supervise(&context).boxed(), bindings);
 }
 
 /// Wakes the workers whose inputs have changed, and starts those that are missing.

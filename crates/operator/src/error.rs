@@ -34,9 +34,20 @@ impl Error {
         Self::Object { object: format!("the {kind} {name}"), cause: cause.to_string() }
     }
 
+    /// Creates the error for an object that has the name of one of the cluster's, and may have another owner's data.
+    pub(crate) fn foreign(kind: &str, name: &str) -> Self {
+        Self::object(kind, name, "it exists and does not belong to this cluster; use another cluster name")
+    }
+
     /// Whether an object changed after it was read. Reading it again resolves that.
     pub(crate) fn is_conflict(&self) -> bool {
-        matches!(self, Self::Kubernetes { source, .. } if matches!(&**source, kube::Error::Api(it) if it.code == 409))
+        self.code() == Some(409)
+    }
+
+    /// Returns the HTTP status with which the API server rejected a request.
+    pub(crate) fn code(&self) -> Option<u16> {
+        let Self::Kubernetes { source, .. } = self else { return None };
+        if let kube::Error::Api(status) = &**source { Some(status.code) } else { None }
     }
 }
 

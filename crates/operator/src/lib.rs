@@ -14,11 +14,17 @@ mod objects;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+pub use entities::CleanupBinding;
 pub use error::Error;
 
 /// Reconciles the resources in `namespaces`, or in all namespaces if it is empty. Never returns.
-pub async fn run(client: kube::Client, namespaces: Vec<String>, default_image: String) {
-    let entities = Box::pin(entities::run(client.clone(), namespaces.clone()));
+pub async fn run(
+    client: kube::Client,
+    namespaces: Vec<String>,
+    default_image: String,
+    cleanup: Option<CleanupBinding>,
+) {
+    let entities = Box::pin(entities::run(client.clone(), namespaces.clone(), cleanup));
     tokio::join!(cluster::run(client, namespaces, default_image), entities);
 }
 

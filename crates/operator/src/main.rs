@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::process::ExitCode;
 
 use clap::Parser;
-use kastle_operator::health;
 use kastle_operator::lease::Lease;
+use kastle_operator::{CleanupBinding, health};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
@@ -28,6 +28,12 @@ struct Arguments {
     /// Hold a Lease in this namespace, so that only one instance is active.
     #[arg(long, env = "KASTLE_LEASE_NAMESPACE", value_name = "NAME")]
     lease_namespace: Option<String>,
+    /// Bind this ClusterRole in each of --namespaces that has finalizers, to remove them while it is being deleted.
+    #[arg(long, value_name = "NAME", requires = "cleanup_user")]
+    cleanup_role: Option<String>,
+    /// The operator's user name, for --cleanup-role.
+    #[arg(long, value_name = "NAME")]
+    cleanup_user: Option<String>,
     /// Serve a liveness probe over HTTP at this address.
     #[arg(long, env = "KASTLE_HEALTH_ADDRESS", value_name = "IP:PORT")]
     health_address: Option<SocketAddr>,
@@ -78,9 +84,11 @@ async fn run(arguments: Arguments) -> Result<(), String> {
     namespaces.dedup();
 
     let lease = arguments.lease_namespace.map(|namespace| Lease::new(&client, &namespace, &namespaces));
+    let cleanup =
+        arguments.cleanup_role.zip(arguments.cleanup_user).map(|(role, user)| CleanupBinding { role, user });
     let reconcile = async {
         tracing::info!(version = env!("CARGO_PKG_VERSION"), ?namespaces, "the operator is active");
-        kastle_operator::run(client, namespaces, arguments.image).await;
+        kastle_operator::run(client, namespaces, arguments.image, cleanup).await;
         "the reconcilers have stopped".to_owned()
     };
     let work = async {

@@ -26,6 +26,9 @@ pub(crate) const SECRET: Kind = Kind::new("", "v1", "Secret", "secrets");
 pub(crate) const CONFIG_MAP: Kind = Kind::new("", "v1", "ConfigMap", "configmaps");
 pub(crate) const SERVICE_ACCOUNT: Kind = Kind::new("", "v1", "ServiceAccount", "serviceaccounts");
 pub(crate) const NODE: Kind = Kind::new("", "v1", "Node", "nodes");
+pub(crate) const NAMESPACE: Kind = Kind::new("", "v1", "Namespace", "namespaces");
+pub(crate) const ROLE_BINDING: Kind =
+    Kind::new("rbac.authorization.k8s.io", "v1", "RoleBinding", "rolebindings");
 pub(crate) const STATEFUL_SET: Kind = Kind::new("apps", "v1", "StatefulSet", "statefulsets");
 pub(crate) const BUDGET: Kind = Kind::new("policy", "v1", "PodDisruptionBudget", "poddisruptionbudgets");
 pub(crate) const EVENT: Kind = Kind::new("events.k8s.io", "v1", "Event", "events");
@@ -47,6 +50,7 @@ pub(crate) struct Kind {
 pub(crate) struct Objects {
     client: kube::Client,
     namespace: String,
+    is_dry_run: bool,
 }
 
 impl Kind {
@@ -69,7 +73,13 @@ impl Kind {
 
 impl Objects {
     pub(crate) fn new(client: &kube::Client, namespace: &str) -> Self {
-        Self { client: client.clone(), namespace: namespace.to_owned() }
+        Self { client: client.clone(), namespace: namespace.to_owned(), is_dry_run: false }
+    }
+
+    /// Returns a client whose [`store`](Self::store) and [`apply`](Self::apply) are validated and admitted, but have no
+    /// effect.
+    pub(crate) fn dry_run(&self) -> Self {
+        Self { is_dry_run: true, ..self.clone() }
     }
 
     pub(crate) async fn get(&self, kind: Kind, name: &str) -> Result<Option<DynamicObject>, Error> {
@@ -87,7 +97,8 @@ impl Objects {
     /// Creates an object, or replaces it if it has a resource version. Fails if it has changed since it was read.
     pub(crate) async fn store(&self, kind: Kind, object: &DynamicObject) -> Result<DynamicObject, Error> {
         let (api, name) = (self.api(kind), name_of(&object.metadata));
-        let parameters = PostParams { field_manager: Some(names::MANAGER.to_owned()), dry_run: false };
+        let parameters =
+            PostParams { field_manager: Some(names::MANAGER.to_owned()), dry_run: self.is_dry_run };
         match object.metadata.resource_version {
             Some(_) => call("update", kind, name, api.replace(name, &parameters, object)).await,
             None => call("create", kind, name, api.create(&parameters, object)).await,
@@ -97,8 +108,9 @@ impl Objects {
     /// Sets the fields of `object`, and removes those that an earlier call set.
     pub(crate) async fn apply(&self, kind: Kind, object: &DynamicObject) -> Result<DynamicObject, Error> {
         let (api, name) = (self.api(kind), name_of(&object.metadata));
-        let (parameters, patch) = (PatchParams::apply(names::MANAGER).force(), Patch::Apply(to_json(object)));
-        call("apply", kind, name, api.patch(name, &parameters, &patch)).await
+        let parameters =
+            PatchParams { dry_run: self.is_dry_run, ..PatchParams::apply(names::MANAGER).force() };
+        call("apply", kind, name, api.patch(name, &parameters, &Patch::Apply(to_json(object)))).await
     }
 
     /// Applies a JSON merge patch.
@@ -125,7 +137,7 @@ impl Objects {
 
     fn api(&self, kind: Kind) -> Api<DynamicObject> {
         match kind {
-            NODE => Api::all_with(self.client.clone(), &kind.resource()),
+            NODE | NAMESPACE => Api::all_with(self.client.clone(), &kind.resource()),
             _ => Api::namespaced_with(self.client.clone(), &self.namespace, &kind.resource()),
         }
     }
@@ -142,6 +154,20 @@ pub(crate) fn untyped(object: &impl Serialize) -> DynamicObject {
 
 pub(crate) fn to_json(value: &impl Serialize) -> Value {
     serde_json::to_value(value).expect("objects have only string keys")
+}
+
+/// Returns the JSON merge patch from one value to another. Such a patch removes only the fields that it sets to null.
+pub(crate) fn merge_patch(previous: &Value, next: Value) -> Value {
+    match (previous, next) {
+        (Value::Object(previous), Value::Object(mut next)) => {
+            for (key, old) in previous {
+                let new = next.remove(key).unwrap_or_default();
+                next.insert(key.clone(), merge_patch(old, new));
+            }
+            Value::Object(next)
+        }
+        (_, next) => next,
+    }
 }
 
 pub(crate) fn name_of(object: &ObjectMeta) -> &str {
@@ -173,9 +199,7 @@ fn call<T>(
 
 fn found<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
     match result {
-        Err(Error::Kubernetes { source, .. }) if matches!(&*source, kube::Error::Api(it) if it.code == 404) => {
-            Ok(None)
-        }
+        Err(error) if error.code() == Some(404) => Ok(None),
         other => other.map(Some),
     }
 }

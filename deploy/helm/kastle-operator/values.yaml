@@ -20,7 +20,8 @@ replicas: 1
 logLevel: info
 resources:
   requests:
-    cpu: 10m
+    # With much less, a busy Kubernetes node can starve the operator until its Lease expires.
+    cpu: 100m
     memory: 64Mi
   limits:
     memory: 256Mi

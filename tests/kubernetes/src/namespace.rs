@@ -186,7 +186,7 @@ impl Drop for Namespace {
         // Without an operator, a finalizer would block the deletion forever.
         let finalized =
             "--output=jsonpath={range .items[?(@.metadata.finalizers)]}{.kind}/{.metadata.name} {end}";
-        let objects = self.kubectl(&["get", "kastle-all", finalized]).unwrap_or_default();
+        let objects = self.kubectl(&["get", "kastle-all,rolebindings", finalized]).unwrap_or_default();
         if !objects.trim().is_empty() {
             let patch = ["patch", "--type=merge", r#"--patch={"metadata":{"finalizers":null}}"#];
             let _ = run(self.kubectl_command().args(patch).args(objects.split_whitespace()));

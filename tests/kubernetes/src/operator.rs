@@ -73,7 +73,12 @@ impl Operator {
         config["users"][0]["user"] = json!({"token": token.trim()});
         let dir = tempfile::tempdir()?;
         fs::write(dir.path().join("kubeconfig"), config.to_string())?;
-        let arguments = vec![format!("--namespaces={watched}"), format!("--image={}", self.cluster.image())];
+        let arguments = vec![
+            format!("--namespaces={watched}"),
+            format!("--image={}", self.cluster.image()),
+            format!("--cleanup-role={RELEASE}.{}.cleanup", self.namespace),
+            format!("--cleanup-user=system:serviceaccount:{}:{RELEASE}", self.namespace),
+        ];
         self.process = Some(Process { binary, arguments, dir, child: None });
         self.kill()
     }

@@ -1,20 +1,25 @@
-//! Seeded sequences of spec changes, failures and operator restarts. When they end, the cluster must converge.
+//! Seeded sequences of spec changes, reverts, failures and operator restarts. When they end, the cluster must converge.
 //!
 //! `KASTLE_SEEDS` sets the number of sequences.
 
 use std::collections::BTreeSet;
 
 use fastrand::Rng;
-use model::NodeId;
+use model::{NodeId, OFFSETS_TOPIC};
 
 use super::steps::Violation;
 use super::world::{Defect, Revision, World};
 use super::{desired, settle};
-use crate::{MemberPhase, NodeRoles, Observed, PodPhase, Step, VolumeState, VoterProgress, check, plan};
+use crate::{
+    Desired, MemberPhase, NodeRoles, Observed, PodPhase, Step, VolumeState, VoterProgress, check, plan,
+};
 
 const SEEDS: u64 = 150;
 const TICKS: usize = 250;
 const TOPICS_MAX: usize = 8;
+/// The ticks after which a change no longer advances, as far as a revert is concerned.
+const IDLE_TICKS: usize = 60;
+const DEFECTS: [Defect; 4] = [Defect::Crashes, Defect::NeverReady, Defect::Unschedulable, Defect::Rejected];
 
 /// A mistake that an operator could make, planted by hiding the relevant fact from the plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,16 +35,28 @@ enum Bug {
 
 #[test]
 fn no_step_does_harm_and_every_sequence_converges() {
-    let seeds = std::env::var("KASTLE_SEEDS").map_or(SEEDS, |count| count.parse().unwrap());
     let mut kinds = BTreeSet::new();
-    for seed in 0..seeds {
+    for seed in 0..seeds() {
         if let Err(violation) = run(seed, None, &mut kinds) {
             panic!("seed {seed}: {violation}");
         }
     }
     // Few sequences cancel a reassignment, so that step has its own test.
     kinds.remove("CancelReassignments");
-    assert_eq!(kinds.len(), 17, "the sequences must reach every kind of step: {kinds:?}");
+    assert_eq!(kinds.len(), 18, "the sequences must reach every kind of step: {kinds:?}");
+}
+
+#[test]
+fn a_change_can_be_reverted_at_any_step() {
+    for seed in 0..seeds() / 3 {
+        for steps in 0.. {
+            match revert_after(seed, steps) {
+                Ok(true) => {}
+                Ok(false) => break,
+                Err(violation) => panic!("seed {seed}, reverted after {steps} steps: {violation}"),
+            }
+        }
+    }
 }
 
 #[test]
@@ -57,6 +74,54 @@ fn planted_bugs_are_found() {
         let mut violations = (0..SEEDS).filter_map(|seed| run(seed, Some(bug), &mut BTreeSet::new()).err());
         assert!(violations.any(|violation| violation.contains(symptom)), "no sequence finds {bug:?}");
     }
+}
+
+fn seeds() -> u64 {
+    std::env::var("KASTLE_SEEDS").map_or(SEEDS, |count| count.parse().unwrap())
+}
+
+/// Changes a ready cluster, usually for the worse, and restores its spec after a number of steps. Returns whether the
+/// change had that many.
+fn revert_after(seed: u64, steps: usize) -> Result<bool, Violation> {
+    let (mut rng, is_small) = (Rng::with_seed(seed), seed.is_multiple_of(2));
+    let original = Desired { metadata_version_max: Some(0), ..desired(sizes(&mut rng, is_small)) };
+    let original = if seed.is_multiple_of(6) { resized(&original, [1, 0, 0]) } else { original };
+    let mut world = World::new(rng.u64(..), original.clone());
+    settle(&mut world, |_, _| {})?;
+    let factor = original.count(NodeRoles::is_broker).min(3);
+    world.create_named(OFFSETS_TOPIC, factor, 1);
+    (0..3).for_each(|_| world.create_topic(rng.usize(1..=factor), 2));
+
+    if rng.u8(..4) > 0 {
+        world.desired = resized(&original, sizes(&mut rng, is_small));
+    }
+    world.desired.dynamic_config.insert("key".to_owned(), "typo".to_owned());
+    let defect = rng.choice(DEFECTS).unwrap();
+    let unused = original.pools.iter().find(|pool| pool.replicas == 0);
+    match (rng.u8(..5), unused) {
+        (0, _) => world.revision.number = 1,
+        (1..3, Some(pool)) => world.defective_pool = Some((pool.name.clone(), defect)),
+        _ => world.revision = Revision { number: 1, defect: Some(defect) },
+    }
+    let (mut taken, mut idle) = (0, 0);
+    while taken < steps && idle < IDLE_TICKS {
+        world.tick();
+        idle += 1;
+        if let Some(step) = plan(&world.desired, &world.membership, &world.observe()).step() {
+            world.execute(step, false).map_err(|violation| format!("{violation}: {step:?}"))?;
+            world.refresh();
+            (taken, idle) = (taken + 1, 0);
+        }
+    }
+    // A removed pool keeps its defect.
+    (world.desired, world.revision) = (original, Revision::default());
+    settle(&mut world, |_, _| {})?;
+    check_converged(&world).map(|()| taken == steps)
+}
+
+fn resized(spec: &Desired, sizes: [usize; 3]) -> Desired {
+    let Desired { pools, internal_topics, .. } = desired(sizes);
+    Desired { pools, internal_topics, ..spec.clone() }
 }
 
 fn run(seed: u64, bug: Option<Bug>, kinds: &mut BTreeSet<&'static str>) -> Result<(), Violation> {
@@ -117,10 +182,9 @@ fn sizes(rng: &mut Rng, is_small: bool) -> [usize; 3] {
 fn change_spec(world: &mut World, is_small: bool) {
     let number = world.revision.number + 1;
     match world.rng.u16(..400) {
-        0..4 => world.desired.pools = desired(sizes(&mut world.rng, is_small)).pools,
+        0..4 => world.desired = resized(&world.desired, sizes(&mut world.rng, is_small)),
         4..9 => world.revision = Revision { number, defect: None },
-        9 => world.revision = Revision { number, defect: Some(Defect::Crashes) },
-        10 => world.revision = Revision { number, defect: Some(Defect::NeverReady) },
+        9..11 => world.revision = Revision { number, defect: world.rng.choice(DEFECTS) },
         11 => world.desired.is_stopped = true,
         12..30 => world.desired.is_stopped = false,
         30..33 => {
@@ -132,6 +196,9 @@ fn change_spec(world: &mut World, is_small: bool) {
             node.volume =
                 node.volume.map(|it| if it == VolumeState::Bound { VolumeState::Undersized } else { it });
         }),
+        90..100 if world.partitions.keys().all(|name| name.topic.as_str() != OFFSETS_TOPIC) => {
+            world.create_named(OFFSETS_TOPIC, if is_small { 1 } else { 2 }, 1);
+        }
         100..250 if world.partitions.len() < TOPICS_MAX => {
             let factor = if is_small { world.rng.usize(1..=2) } else { world.rng.usize(2..=3) };
             let min_isr = world.rng.usize(1..=3);
@@ -217,6 +284,13 @@ fn check_converged(world: &World) -> Result<(), Violation> {
         ("voters", world.voters.keys().eq(&with_role(NodeRoles::is_controller))),
         ("votes", world.voters.keys().all(|&node| world.votes(node))),
         ("brokers", world.registered == with_role(NodeRoles::is_broker) && world.cordoned.is_empty()),
+        (
+            "internal topics",
+            world.partitions.iter().all(|(name, partition)| {
+                let wanted = world.desired.internal_topics.get(&name.topic);
+                wanted.is_none_or(|wanted| partition.replicas.len() >= wanted.factor.get())
+            }),
+        ),
         ("config", world.config == world.desired.dynamic_config),
         ("metadata.version", world.metadata_version == world.revision.number),
         (

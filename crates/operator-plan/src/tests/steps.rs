@@ -1,6 +1,7 @@
 //! Executes steps in the model, and checks each one against the true state instead of the observed one.
 
 use model::NodeId;
+use reassignment::PartitionMove;
 
 use super::world::World;
 use crate::{MemberPhase, Membership, PodPhase, Step, VolumeState, Workload};
@@ -44,20 +45,15 @@ impl World {
             Step::RemoveVoter(node, _) => self.change_voter(*node, None)?,
             Step::Cordon(node) => drop(self.cordoned.insert(*node)),
             Step::Uncordon(node, membership) => {
+                require!(self.observe().cluster.is_ok(), "sent a request to a cluster that is unavailable");
                 self.cordoned.remove(node);
                 saved = Some(membership);
             }
-            Step::Reassign(moves) => {
-                for planned in moves {
-                    let partition = self.partitions.get_mut(&planned.partition).unwrap();
-                    // The controller rejects the others, which were planned from a stale layout.
-                    if planned.to.len() == partition.replicas.len()
-                        && planned.to.iter().all(|it| self.registered.contains(it))
-                    {
-                        partition.target = Some(planned.to.clone());
-                    }
-                }
-                self.refresh();
+            Step::Reassign(moves) => self.reassign(moves, false),
+            Step::Replicate(moves, min_isr) => {
+                let partition = self.partitions.get_mut(&moves[0].partition).unwrap();
+                partition.min_isr = min_isr.unwrap_or(partition.min_isr);
+                self.reassign(if is_killed { &[] } else { moves }, true);
             }
             Step::CancelReassignments(moves) => moves.iter().for_each(|ongoing| {
                 let partition = self.partitions.get_mut(&ongoing.partition).unwrap();
@@ -113,6 +109,19 @@ impl World {
         Ok(())
     }
 
+    fn reassign(&mut self, moves: &[PartitionMove], may_change_factor: bool) {
+        for planned in moves {
+            let partition = self.partitions.get_mut(&planned.partition).unwrap();
+            // The controller rejects the others, which were planned from a stale layout.
+            if (may_change_factor || planned.to.len() == partition.replicas.len())
+                && planned.to.iter().all(|it| self.registered.contains(it))
+            {
+                partition.target = Some(planned.to.clone());
+            }
+        }
+        self.refresh();
+    }
+
     fn stop(&mut self, node: NodeId) -> Result<(), Violation> {
         self.node(node).workload = Workload::Stopped;
         if self.desired.is_stopped { Ok(()) } else { self.disrupt(node) }
@@ -127,8 +136,10 @@ impl World {
                 self.membership.in_phase(MemberPhase::Active).filter(|(other, _)| *other != node)
             {
                 require!(self.runs(other), "restarted node {node} while node {other} was down");
-                let is_current =
-                    self.nodes[&other].pod.as_ref().is_some_and(|pod| pod.revision == self.revision);
+                let is_current = self.nodes[&other]
+                    .pod
+                    .as_ref()
+                    .is_some_and(|pod| pod.revision == self.revision_of(other));
                 require!(
                     self.leader != Some(node) || is_current,
                     "restarted the active controller before node {other}"

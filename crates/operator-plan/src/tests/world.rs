@@ -24,6 +24,8 @@ pub(super) struct World {
     /// The pods' settings. A pod with another revision is outdated.
     pub(super) revision: Revision,
     pub(super) nodes: BTreeMap<NodeId, Node>,
+    /// A pool whose own settings have a defect.
+    pub(super) defective_pool: Option<(String, Defect)>,
     /// The voters with their directories; empty before the first election.
     pub(super) voters: BTreeMap<NodeId, u128>,
     pub(super) leader: Option<NodeId>,
@@ -49,6 +51,10 @@ pub(super) enum Defect {
     Crashes,
     /// The process works, but its probe fails.
     NeverReady,
+    /// No Kubernetes node fits.
+    Unschedulable,
+    /// The API server rejects the pod.
+    Rejected,
 }
 
 #[derive(Debug, Default)]
@@ -98,6 +104,7 @@ impl World {
             desired,
             revision: Revision::default(),
             nodes: BTreeMap::new(),
+            defective_pool: None,
             voters: BTreeMap::new(),
             leader: None,
             partitions: BTreeMap::new(),
@@ -149,11 +156,15 @@ impl World {
 
     /// Creates a topic with one partition, if enough brokers accept replicas.
     pub(super) fn create_topic(&mut self, factor: usize, min_isr: usize) {
+        self.create_named(&format!("topic{}", self.partitions.len()), factor, min_isr);
+    }
+
+    pub(super) fn create_named(&mut self, name: &str, factor: usize, min_isr: usize) {
         let accepts = |node: &NodeId| self.serves(*node) && !self.cordoned.contains(node);
         let mut brokers: Vec<NodeId> = self.registered.iter().copied().filter(accepts).collect();
         self.rng.shuffle(&mut brokers);
         if let Some(replicas) = brokers.get(..factor).filter(|_| self.has_majority()) {
-            let topic = TopicName::new(&format!("topic{}", self.partitions.len())).unwrap();
+            let topic = TopicName::new(name).unwrap();
             let isr = replicas.iter().copied().collect();
             let partition = Partition { replicas: replicas.to_vec(), target: None, isr, min_isr };
             self.partitions.insert(TopicPartition { topic, partition: PartitionIndex::new(0) }, partition);
@@ -182,11 +193,13 @@ impl World {
                 name: format!("main-{node}-0"),
                 uid: pod.uid.to_string(),
                 phase: pod.phase,
-                is_outdated: pod.revision != self.revision,
+                is_outdated: pod.revision != self.revision_of(node),
                 problem: format!("{:?}", pod.phase),
             });
             let volumes = state.volume.map(|volume| (VOLUME.to_owned(), volume)).into_iter().collect();
-            (node, NodeState { volumes, workload: state.workload, pod })
+            let is_rejected = pod.is_none() && self.revision_of(node).defect == Some(Defect::Rejected);
+            let pod_rejection = is_rejected.then(|| "exceeded quota".to_owned());
+            (node, NodeState { volumes, workload: state.workload, pod, pod_rejection })
         });
         // The active controller itself lists the voters and the reassignments.
         let cluster = self.visible_leader().ok_or_else(|| "no response".to_owned()).map(|leader| {
@@ -210,6 +223,13 @@ impl World {
         self.snapshot = self.describe();
     }
 
+    /// Returns the settings of a node's next pod.
+    pub(super) fn revision_of(&self, node: NodeId) -> Revision {
+        let pool = self.membership.members.get(&node).map(|member| &member.pool);
+        let own = self.defective_pool.as_ref().filter(|(name, _)| Some(name) == pool);
+        Revision { defect: own.map(|(_, defect)| *defect).or(self.revision.defect), ..self.revision }
+    }
+
     /// Returns the leader if the operator can reach it through a broker.
     fn visible_leader(&self) -> Option<NodeId> {
         let responds = |node: &NodeId| self.serves(*node) && self.phase(*node) != Some(PodPhase::Starting);
@@ -228,10 +248,12 @@ impl World {
         self.ids += 1;
         let (id, is_lucky, has_leader) = (self.ids, self.rng.bool(), self.leader.is_some());
         let initial = self.membership.initial_voters.contains(&node).then_some(100 + node.get() as u128);
+        let revision = self.revision_of(node);
         let state = self.nodes.get_mut(&node).unwrap();
         let Some(pod) = &mut state.pod else {
-            let pod = Pod { uid: id, revision: self.revision, phase: PodPhase::Unscheduled, age: 0 };
-            state.pod = Some(pod).filter(|_| state.workload == Workload::Running && is_lucky);
+            let pod = Pod { uid: id, revision, phase: PodPhase::Unscheduled, age: 0 };
+            let is_created = is_lucky && revision.defect != Some(Defect::Rejected);
+            state.pod = Some(pod).filter(|_| state.workload == Workload::Running && is_created);
             return;
         };
         pod.age += 1;
@@ -239,7 +261,7 @@ impl World {
             PodPhase::Terminating => return state.pod = state.pod.take().filter(|_| !is_lucky),
             _ if state.workload != Workload::Running => PodPhase::Terminating,
             PodPhase::Starting if pod.age > SETTLE_TICKS => PodPhase::Unready,
-            _ if !is_lucky => return,
+            _ if !is_lucky || pod.revision.defect == Some(Defect::Unschedulable) => return,
             PodPhase::Unscheduled if !matches!(state.volume, None | Some(VolumeState::Deleting)) => {
                 state.volume =
                     state.volume.map(|it| if it == VolumeState::Pending { VolumeState::Bound } else { it });

@@ -48,15 +48,19 @@ pub enum Role {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Storage {
-    /// The size of each volume. It can grow if the storage class allows expansion, and cannot shrink.
+    /// The size of each volume. It can grow if the storage class allows expansion. Existing volumes cannot shrink.
     pub size: Quantity,
-    /// The storage class; by default, that of the Kubernetes cluster. It cannot be changed.
+    /// The storage class; by default, that of the Kubernetes cluster. It cannot be changed once a volume exists.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub storage_class_name: Option<String>,
-    /// The number of volumes, each with one log directory. The first also stores the metadata log. It cannot decrease.
+    /// The number of volumes, each with one log directory. The first also stores the metadata log. Existing volumes
+    /// cannot be removed.
     #[schemars(range(min = 1, max = 32))]
     pub volumes: u32,
+    /// Annotations for the PersistentVolumeClaims. A change restarts nothing.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub annotations: BTreeMap<String, String>,
 }
 
 /// Settings of a pool's pods.
@@ -140,7 +144,12 @@ impl Pool {
 
 impl Default for Storage {
     fn default() -> Self {
-        Self { size: Quantity("10Gi".to_owned()), storage_class_name: None, volumes: 1 }
+        Self {
+            size: Quantity("10Gi".to_owned()),
+            storage_class_name: None,
+            volumes: 1,
+            annotations: BTreeMap::new(),
+        }
     }
 }
 

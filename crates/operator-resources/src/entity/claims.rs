@@ -1,7 +1,8 @@
 //! Decides which resource may manage a name in a cluster.
 //!
 //! The cluster's own namespace may use any name, and a tenant those with its prefixes. Of the resources that may use a
-//! name, the current holder keeps it; otherwise the oldest gets it.
+//! name, the current holder keeps it; otherwise the oldest gets it. A topic's holder that is being deleted yields to
+//! the others, so that renaming a resource deletes no records.
 //!
 //! Invariant: at most one resource holds a name.
 
@@ -39,7 +40,8 @@ pub fn claims<E: Entity>(cluster: &Kastle, entities: &[&E]) -> Vec<Claim> {
     order.sort_by_key(|&at| {
         let entity = entities[at];
         let created = entity.meta().creation_timestamp.as_ref().map(|time| time.0);
-        (allowed[at].is_err(), !holds(at), created, entity.own_namespace(), entity.own_name())
+        let yields = E::HANDS_OVER && entity.meta().deletion_timestamp.is_some();
+        (allowed[at].is_err(), yields, !holds(at), created, entity.own_namespace(), entity.own_name())
     });
     let mut holders = BTreeMap::new();
     for at in order {
@@ -105,8 +107,10 @@ fn token(cluster: &Kastle, entity: &impl Entity) -> String {
 
 fn conflict<E: Entity>(holder: &E) -> Problem {
     let (kind, namespace, name) = (E::kind(&()), holder.own_namespace(), holder.own_name());
+    let effect = if E::HANDS_OVER { "with its records" } else { "after the current credential is revoked" };
     let message = format!(
-        "the {kind} {namespace}/{name} already manages {}; delete one of the two resources",
+        "the {kind} {namespace}/{name} already manages {}; delete this resource, or delete that one to let this one \
+         take over {effect}",
         holder.kafka_name()
     );
     Problem::error("NameConflict", message)
@@ -121,7 +125,7 @@ mod tests {
     use crate::entity::testing::{cluster, resource};
     use crate::topic::KastleTopic;
 
-    /// Takes topics as `NAMESPACE TOPIC`, oldest first. A trailing `held` or `forged` adds a claim to the status.
+    /// Takes topics as `NAMESPACE TOPIC`, oldest first. A trailing `held`, `deleted` or `forged` adds a claim to the status.
     #[track_caller]
     fn check(topics: &[&str], expected: &[&str]) {
         let cluster = cluster(json!({ "tenants": [
@@ -133,7 +137,9 @@ mod tests {
             let spec = json!({ "cluster": "main", "topicName": words[1] });
             let mut topic: KastleTopic = resource(words[0], &format!("r{}", 9 - at), at, spec);
             let claim =
-                words.get(2).map(|&it| if it == "held" { token(&cluster, &topic) } else { "00".into() });
+                words.get(2).map(|&it| if it == "forged" { "00".into() } else { token(&cluster, &topic) });
+            topic.metadata.deletion_timestamp =
+                topic.metadata.creation_timestamp.clone().filter(|_| line.ends_with("deleted"));
             topic.status = Some(EntityStatus { claim, ..EntityStatus::default() });
             topic
         };
@@ -163,6 +169,13 @@ mod tests {
         check(&["kafka shop-a", "shop shop-a held"], &["NameConflict", "Ok held"]);
         check(&["kafka shop-a", "shop shop-a forged"], &["Ok held", "NameConflict"]);
         check(&["web shop-a", "shop shop-a"], &["NotAllowed", "Ok held"]);
+    }
+
+    #[test]
+    fn a_deleted_holder_cleans_up_only_a_topic_that_no_other_resource_may_use() {
+        check(&["kafka a deleted", "kafka a"], &["NameConflict", "Ok held"]);
+        check(&["kafka shop-a deleted", "shop shop-a"], &["NameConflict", "Ok held"]);
+        check(&["kafka a deleted", "shop a", "kafka b"], &["Ok held", "NotAllowed", "Ok held"]);
     }
 
     #[test]

@@ -15,10 +15,7 @@ pub(super) type Labels = BTreeMap<String, String>;
 /// Returns the metadata of an object that belongs to the cluster and is deleted with it.
 pub fn metadata(kastle: &Kastle, name: impl Into<String>) -> ObjectMeta {
     let mut labels = cluster_selector(kastle);
-    labels.extend(pairs([
-        ("app.kubernetes.io/name", "kastle"),
-        ("app.kubernetes.io/instance", name_of(kastle)),
-    ]));
+    labels.extend(pairs([("app.kubernetes.io/name", "kastle"), (names::INSTANCE_LABEL, name_of(kastle))]));
     ObjectMeta {
         name: Some(name.into()),
         namespace: kastle.metadata.namespace.clone(),
@@ -38,6 +35,34 @@ pub fn node_metadata(kastle: &Kastle, name: impl Into<String>, id: NodeId, pool:
         (names::CONTROLLER_LABEL, &pool.is_controller().to_string()),
     ]));
     metadata
+}
+
+/// Updates the metadata of an object that can outlive the cluster, with its `annotations` from the spec.
+///
+/// Such an object has no owner. With the instance label, Argo CD's label tracking would take it for a part of the
+/// application that is named like the cluster, and prune it.
+pub fn update_retained(object: &mut ObjectMeta, annotations: &BTreeMap<String, String>) {
+    let labels = object.labels.get_or_insert_default();
+    if labels.get(names::INSTANCE_LABEL) == labels.get(names::CLUSTER_LABEL) {
+        labels.remove(names::INSTANCE_LABEL);
+    }
+    let previous = spec_annotations(object);
+    let mut all = object.annotations.take().unwrap_or_default();
+    all.retain(|key, _| !previous.contains_key(key) && key != names::SPEC_ANNOTATIONS_ANNOTATION);
+    all.extend(annotations.clone());
+    let keys: Vec<&str> = annotations.keys().map(String::as_str).collect();
+    if !keys.is_empty() {
+        all.insert(names::SPEC_ANNOTATIONS_ANNOTATION.to_owned(), keys.join(","));
+    }
+    object.annotations = Some(all).filter(|all| !all.is_empty());
+}
+
+/// Returns the annotations that [`update_retained`] has given an object.
+pub fn spec_annotations(object: &ObjectMeta) -> BTreeMap<String, String> {
+    let mut all = object.annotations.clone().unwrap_or_default();
+    let keys = all.remove(names::SPEC_ANNOTATIONS_ANNOTATION).unwrap_or_default();
+    all.retain(|key, _| keys.split(',').any(|it| it == key));
+    all
 }
 
 /// Returns the labels that select all pods of the cluster.

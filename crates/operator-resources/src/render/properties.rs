@@ -7,7 +7,7 @@ use super::inputs::{Cluster, Node};
 use super::tls::{self, CLUSTER_CA_FILE, NODE_FILE, TLS_DIR};
 use crate::cluster::{Authentication, KastleSpec, Listener, Pool};
 use crate::config_keys::{
-    MIN_ISR, default_min_isr, default_replication_factor, dynamic_config, static_config,
+    INTERNAL_TOPICS, MIN_ISR, default_min_isr, default_replication_factor, dynamic_config, static_config,
 };
 use crate::names::{self, CONTROLLER_PORT, HTTP_PORT, REPLICATION_PORT};
 
@@ -22,14 +22,8 @@ pub(super) const HTTP_PASSWORD_VARIABLE: &str = "KASTLE_HTTP_PASSWORD";
 
 const PROVIDERS: [(&str, &str); 3] =
     [("env", "EnvVarConfigProvider"), ("file", "FileConfigProvider"), ("dir", "DirectoryConfigProvider")];
-const REPLICATION_FACTORS: [&str; 4] = [
-    "default.replication.factor",
-    "offsets.topic.replication.factor",
-    "transaction.state.log.replication.factor",
-    "share.coordinator.state.topic.replication.factor",
-];
-const INTERNAL_MIN_ISRS: [&str; 2] =
-    ["transaction.state.log.min.isr", "share.coordinator.state.topic.min.isr"];
+/// Off unless `spec.config` turns them on, because every pod can reach the console.
+const CONSOLE_CAPABILITIES: [&str; 2] = ["console.records.enable", "console.changes.enable"];
 
 /// The entries of the file while it is built.
 #[derive(Default)]
@@ -40,6 +34,9 @@ pub(crate) fn node_properties(cluster: &Cluster<'_>, node: &Node<'_>) -> BTreeMa
     let spec = cluster.spec();
     let mut entries = Entries::default();
     entries.add_replication_defaults(spec);
+    for key in CONSOLE_CAPABILITIES {
+        entries.set(key, false);
+    }
     entries.0.extend(static_config(spec));
     entries.set("node.id", node.id);
     entries.set("process.roles", roles(node.pool));
@@ -110,6 +107,13 @@ pub(super) fn super_users(spec: &KastleSpec) -> Vec<String> {
     users
 }
 
+/// The console needs a login if any listener of a broker requires authentication, and only a client listener can offer
+/// one. So if all of those are open, a peer without a certificate may connect here too, as the same `User:ANONYMOUS`.
+fn replication_client_auth(cluster: &Cluster<'_>, node: &Node<'_>) -> &'static str {
+    let is_open = cluster.spec().listeners.iter().all(|it| it.authentication == Authentication::None);
+    if is_open && !open_listeners(cluster, node).is_empty() { "requested" } else { "required" }
+}
+
 impl Entries {
     fn set(&mut self, key: &str, value: impl ToString) {
         self.0.insert(key.to_owned(), value.to_string());
@@ -120,11 +124,10 @@ impl Entries {
     }
 
     fn add_replication_defaults(&mut self, spec: &KastleSpec) {
-        for key in REPLICATION_FACTORS {
-            self.set(key, default_replication_factor(spec));
-        }
-        for key in INTERNAL_MIN_ISRS {
-            self.set(key, default_min_isr(spec));
+        self.set("default.replication.factor", default_replication_factor(spec));
+        for (_, factor, min_isr) in INTERNAL_TOPICS {
+            self.set(factor, default_replication_factor(spec));
+            min_isr.into_iter().for_each(|key| self.set(key, default_min_isr(spec)));
         }
         // The first controller stores this value, so it holds before the operator sets the dynamic configs.
         self.0.extend(dynamic_config(spec).remove_entry(MIN_ISR));
@@ -136,11 +139,11 @@ impl Entries {
         let mut open = Vec::new();
         if node.pool.is_controller() {
             open.push(("CONTROLLER".to_owned(), "SSL", CONTROLLER_PORT, own(CONTROLLER_PORT)));
-            self.add_internal_listener("controller");
+            self.add_internal_listener("controller", "required");
         }
         if node.pool.is_broker() {
             open.push(("REPLICATION".to_owned(), "SSL", REPLICATION_PORT, own(REPLICATION_PORT)));
-            self.add_internal_listener("replication");
+            self.add_internal_listener("replication", replication_client_auth(cluster, node));
             self.set("inter.broker.listener.name", "REPLICATION");
         }
         for (listener, Advertised { host, port }) in open_listeners(cluster, node) {
@@ -170,8 +173,8 @@ impl Entries {
         }
     }
 
-    fn add_internal_listener(&mut self, name: &str) {
-        self.set_for(name, "ssl.client.auth", "required");
+    fn add_internal_listener(&mut self, name: &str, client_auth: &str) {
+        self.set_for(name, "ssl.client.auth", client_auth);
         self.set_for(name, "ssl.principal.mapping.rules", format!("RULE:^.+$/{}/", names::INTERNAL_USER));
     }
 

@@ -1,6 +1,6 @@
 //! The Services of nodes and listeners.
 
-use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
+use k8s_openapi::api::core::v1::{ContainerPort, Pod, Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use model::NodeId;
@@ -45,6 +45,43 @@ pub fn bootstrap_services(kastle: &Kastle) -> Vec<Service> {
         services.push(external(metadata, brokers(), listener, None));
     }
     services
+}
+
+/// Adds the ports that the selected pods still listen on to an internal Service. A rolling restart that replaces a
+/// listener takes time, and may never finish.
+pub fn keep_open_ports<'a>(service: &mut Service, pods: impl Iterator<Item = &'a Pod>) {
+    let Some(ServiceSpec { type_: None, selector: Some(selector), ports: Some(ports), .. }) =
+        &mut service.spec
+    else {
+        return;
+    };
+    let is_selected = |pod: &&Pod| {
+        selector
+            .iter()
+            .all(|(key, value)| pod.metadata.labels.as_ref().and_then(|it| it.get(key)) == Some(value))
+    };
+    for open in pods.filter(is_selected).flat_map(open_ports) {
+        let number = u16::try_from(open.container_port).unwrap_or_default();
+        let is_own = [names::HTTP_PORT, names::CONTROLLER_PORT].contains(&number);
+        if !is_own && ports.iter().all(|port| port.port != open.container_port) {
+            // A renamed port has no endpoints for a moment.
+            let name = open.name.clone().filter(|_| ports.iter().all(|port| port.name != open.name));
+            ports.push(port(&name.unwrap_or_else(|| format!("tcp-old-{number}")), number));
+        }
+    }
+}
+
+/// Whether the external Service of a removed listener stays, because a pod still listens on its port. If the spec
+/// reuses that port, the Service would expose another listener.
+pub fn is_in_use<'a>(service: &Service, kastle: &Kastle, pods: impl Iterator<Item = &'a Pod>) -> bool {
+    let port = service.spec.as_ref().and_then(|spec| Some(spec.ports.as_ref()?.first()?.port));
+    let is_reused = kastle.spec.listeners.iter().any(|listener| Some(listener.port.into()) == port);
+    !is_reused && pods.flat_map(open_ports).any(|open| Some(open.container_port) == port)
+}
+
+fn open_ports(pod: &Pod) -> impl Iterator<Item = &ContainerPort> {
+    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    containers.filter(|it| it.name == names::CONTAINER).flat_map(|it| it.ports.iter().flatten())
 }
 
 /// Returns the node port that the listener prescribes for a broker, or for bootstrapping.

@@ -75,6 +75,7 @@ fn only_settings_that_are_read_at_startup_change_the_hash() {
     let same = [
         "pools: [{name: nodes, replicas: 5, roles: [controller, broker], storage: {size: 1Ti}}]",
         "pools: [{name: nodes}, {name: more, resources: {limits: {cpu: 1}}}]",
+        "{pools: [{name: nodes, storage: {annotations: {a: b}}}], certificates: {annotations: {a: b}}}",
         "config: {log.retention.ms: 5, min.insync.replicas: 1}",
         "{stopped: true, deleteVolumes: true, metadataVersion: '4.3', certificates: {validityDays: 40}}",
         "{monitoring: {podMonitor: true, alerts: true}, tenants: [{namespace: a, prefixes: [a]}]}",
@@ -167,6 +168,79 @@ fn volumes_have_an_owner_only_if_they_are_to_be_deleted() {
         assert_eq!(claims[0].metadata.name.as_deref(), Some("demo-1-data-0"));
         assert_eq!(claims[0].metadata.owner_references.is_some(), has_owner);
     }
+}
+
+#[test]
+fn a_claim_has_the_annotations_of_the_spec_and_no_instance_label() {
+    let kastle = kastle("pools: [{name: a, storage: {annotations: {one: '1', two: '2'}}}]");
+    let mut claim = volume_claims(&cluster(&kastle), &node(&kastle)).remove(0).metadata;
+    let created = json!(claim);
+    assert!(created["annotations"]["two"] == "2" && created["labels"][names::INSTANCE_LABEL].is_null());
+    claim.labels.get_or_insert_default().insert(names::INSTANCE_LABEL.to_owned(), "demo".to_owned());
+    claim.annotations.get_or_insert_default().insert("foreign".to_owned(), "kept".to_owned());
+    update_retained(&mut claim, &[("one".to_owned(), "new".to_owned())].into());
+    let updated = json!(claim);
+    assert_eq!(updated["labels"], created["labels"]);
+    assert_eq!(
+        json!(["one", "two", "foreign"].map(|key| &updated["annotations"][key])),
+        json!(["new", null, "kept"])
+    );
+}
+
+#[test]
+fn a_service_keeps_the_port_of_a_replaced_listener_while_a_pod_has_it() {
+    let (old, new) = (kastle("{}"), kastle("listeners: [{name: plain, port: 9093}]"));
+    let ports = |mut service: Service, spec: &Kastle| {
+        keep_open_ports(&mut service, [&pod(&cluster(spec), &node(spec))].into_iter());
+        let ports = service.spec.and_then(|spec| spec.ports).expect("it has ports");
+        Vec::from_iter(ports.iter().map(|port| port.port))
+    };
+    let of_node = |id| node_services(&new, id, &new.spec.pools[0]).remove(0);
+    assert_eq!(ports(bootstrap_services(&new).remove(0), &old), [9093, 9091, 9092]);
+    assert_eq!(ports(bootstrap_services(&new).remove(0), &new), [9093, 9091]);
+    assert!(ports(of_node(IDS[1]), &old).contains(&9092) && !ports(of_node(IDS[0]), &old).contains(&9092));
+}
+
+#[test]
+fn an_external_service_outlasts_its_listener_only_while_its_port_leads_to_that_listener() {
+    let old = kastle("listeners: [{name: out, port: 9094, type: LoadBalancer}]");
+    let (service, services) = (bootstrap_services(&old).remove(1), assigned(&old));
+    let running = pod(&Cluster { services: &services, ..cluster(&old) }, &node(&old));
+    let stays = |spec: &str, pod| is_in_use(&service, &kastle(spec), [pod].into_iter());
+    assert!(stays("{}", &running));
+    assert!(!stays("listeners: [{name: out, port: 9094}]", &running));
+    assert!(!stays("listeners: [{name: other, port: 9094}]", &running));
+    let new = kastle("listeners: [{name: out, port: 9095}]");
+    assert!(!stays("listeners: [{name: out, port: 9095}]", &pod(&cluster(&new), &node(&new))));
+}
+
+#[test]
+fn the_console_shows_records_and_makes_changes_only_on_request() {
+    let keys = |spec: &str| {
+        let kastle = kastle(spec);
+        let mut entries = node_properties(&cluster(&kastle), &node(&kastle));
+        ["records", "changes"]
+            .map(|name| entries.remove(&format!("console.{name}.enable")).unwrap_or_default())
+    };
+    assert_eq!(keys("{}"), ["false", "false"]);
+    assert_eq!(keys("config: {console.records.enable: true}"), ["true", "false"]);
+}
+
+#[test]
+fn the_replication_listener_requires_a_certificate_unless_all_client_listeners_are_open() {
+    let client_auth = |listeners: &str| {
+        let kastle = kastle(&format!("listeners: [{listeners}]"));
+        let mut entries = node_properties(&cluster(&kastle), &node(&kastle));
+        assert_eq!(entries["listener.name.controller.ssl.client.auth"], "required");
+        entries.remove("listener.name.replication.ssl.client.auth").unwrap_or_default()
+    };
+    assert_eq!(client_auth("{name: a, port: 9092}, {name: b, port: 9093, tls: true}"), "requested");
+    assert_eq!(
+        client_auth("{name: a, port: 9092}, {name: b, port: 9093, authentication: SCRAM}"),
+        "required"
+    );
+    assert_eq!(client_auth("{name: a, port: 9092, tls: true, authentication: mTLS}"), "required");
+    assert_eq!(client_auth("{name: a, port: 9092, type: LoadBalancer}"), "required");
 }
 
 #[test]

@@ -4,14 +4,17 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec, StatefulSetUpdateStrategy};
 use k8s_openapi::api::core::v1::{
-    ConfigMap, PersistentVolumeClaim, PersistentVolumeClaimSpec, VolumeResourceRequirements,
+    ConfigMap, PersistentVolumeClaim, PersistentVolumeClaimSpec, Pod, VolumeResourceRequirements,
 };
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use model::{DirectoryId, NodeId};
 
 use super::inputs::{Cluster, Node, RackState, name_of};
-use super::meta::{cluster_selector, matching, metadata, node_metadata, node_selector, pairs};
+use super::meta::{
+    cluster_selector, matching, metadata, node_metadata, node_selector, pairs, update_retained,
+};
 use super::pod::{self, CLUSTER_ID_VARIABLE, FORMAT_OPTIONS_VARIABLE, FORMAT_VOTERS_VARIABLE};
 use crate::cluster::{Kastle, Pool};
 use crate::names;
@@ -40,6 +43,23 @@ pub fn stateful_set(cluster: &Cluster<'_>, node: &Node<'_>, is_running: bool) ->
     StatefulSet { metadata, spec: Some(spec), status: None }
 }
 
+/// Returns the pod that a node's StatefulSet creates, for a dry run.
+pub fn pod(cluster: &Cluster<'_>, node: &Node<'_>) -> Pod {
+    let template = pod::template(cluster, node);
+    let mut metadata = template.metadata.unwrap_or_default();
+    metadata.name = Some(names::pod(cluster.name(), node.id));
+    // Admission policies may reject a pod without a controller. The UID is not looked up.
+    metadata.owner_references = Some(vec![OwnerReference {
+        api_version: "apps/v1".to_owned(),
+        kind: "StatefulSet".to_owned(),
+        name: names::node(cluster.name(), node.id),
+        uid: cluster.kastle.metadata.uid.clone().unwrap_or_default(),
+        controller: Some(true),
+        block_owner_deletion: None,
+    }]);
+    Pod { metadata, spec: template.spec, status: None }
+}
+
 /// Returns the pool from which a StatefulSet was rendered.
 pub fn stored_pool(stateful_set: &StatefulSet) -> Option<Pool> {
     serde_json::from_str(stateful_set.metadata.annotations.as_ref()?.get(names::POOL_ANNOTATION)?).ok()
@@ -56,6 +76,7 @@ pub fn volume_claims(cluster: &Cluster<'_>, node: &Node<'_>) -> Vec<PersistentVo
             (names::CLUSTER_ID_ANNOTATION, cluster.cluster_id),
             (names::IMAGE_ANNOTATION, cluster.image),
         ]));
+        update_retained(&mut metadata, &storage.annotations);
         let requests = BTreeMap::from([("storage".to_owned(), storage.size.clone())]);
         let spec = PersistentVolumeClaimSpec {
             access_modes: Some(vec!["ReadWriteOnce".to_owned()]),

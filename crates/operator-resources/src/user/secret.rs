@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::listener::ClientListener;
-use super::{KastleUser, ROTATE_ANNOTATION, UserAuthentication};
+use super::{KastleUser, PasswordSecret, ROTATE_ANNOTATION, UserAuthentication};
 use crate::entity::{Entity, Problem};
 
 /// Marks the Secrets of users, so that the operator watches no others.
@@ -55,6 +55,7 @@ pub enum Credential {
 pub struct StoredSecret {
     /// `metadata.resourceVersion`.
     pub version: String,
+    uid: String,
     /// The namespace and name of the resource that it belongs to.
     pub user: Option<(String, String)>,
     /// The UID of the owner, if that is a KastleUser.
@@ -70,6 +71,20 @@ pub struct StoredSecret {
 /// The desired keys of a Secret.
 pub struct SecretContent(BTreeMap<&'static str, String>);
 
+impl PasswordSecret {
+    /// Reads the password from the Secret, if that exists.
+    pub fn read(&self, secret: Option<&Secret>) -> Result<Credential, Problem> {
+        let Self { name, key } = self;
+        let Some(password) = secret.and_then(|secret| password(secret, key)) else {
+            let message = format!(
+                "spec.passwordSecret: there is no Secret {name} with a value for {key}; create it, or correct the field"
+            );
+            return Err(Problem::error("PasswordNotFound", message));
+        };
+        check_password(&password, name, "correct it").map(|()| Credential::Password(password))
+    }
+}
+
 impl StoredSecret {
     /// Summarizes a Secret.
     pub fn read(secret: &Secret) -> Self {
@@ -79,21 +94,20 @@ impl StoredSecret {
         let controller =
             secret.metadata.owner_references.iter().flatten().find(|it| it.controller == Some(true));
         let owner = controller.filter(|it| it.kind == KastleUser::kind(&())).map(|it| it.uid.clone());
-        // `echo` adds a line break to a password that is set by hand.
-        let password = text(PASSWORD).map(|it| it.trim_end_matches(['\r', '\n']).to_owned());
         let certificate = text(CERTIFICATE).zip(text(KEY));
         let certificate = certificate
             .map(|(certificate_pem, key_pem)| Credential::Certificate { certificate_pem, key_pem });
         let user = annotation(USER_ANNOTATION).and_then(|it| it.split_once('/'));
         Self {
             version: secret.metadata.resource_version.clone().unwrap_or_default(),
+            uid: secret.metadata.uid.clone().unwrap_or_default(),
             user: user.map(|(namespace, name)| (namespace.to_owned(), name.to_owned())),
             has_foreign_owner: controller.is_some() && owner.is_none(),
             owner,
             has_label: secret.metadata.labels.as_ref().is_some_and(|it| it.contains_key(SECRET_LABEL)),
             rotation: annotation(ROTATE_ANNOTATION).cloned(),
             user_name: text(USERNAME),
-            credential: password.filter(|it| !it.is_empty()).map(Credential::Password).or(certificate),
+            credential: password(secret, PASSWORD).map(Credential::Password).or(certificate),
             digest: digest(bytes),
         }
     }
@@ -104,7 +118,7 @@ impl StoredSecret {
         !self.has_foreign_owner && named == Some((user.own_namespace(), user.own_name()))
     }
 
-    /// Returns the credential to keep, or `None` if the user needs a new one.
+    /// Returns the credential to keep, or `None` if the user needs a new one or has it in another Secret.
     pub fn credential_for(&self, user: &KastleUser) -> Result<Option<&Credential>, Problem> {
         let name = user.secret_name();
         if !self.belongs_to(user) {
@@ -117,20 +131,12 @@ impl StoredSecret {
         // The garbage collector has not yet deleted the Secret of an earlier resource, whose credential is revoked.
         let is_revoked = self.owner.is_some() && self.owner != user.metadata.uid;
         let is_rotated = user.rotation().is_some_and(|it| Some(it) != self.rotation.as_deref());
-        if is_revoked || is_rotated {
+        if is_revoked || is_rotated || user.spec.password_secret.is_some() {
             return Ok(None);
         }
         match (&self.credential, user.spec.authentication) {
             (Some(Credential::Password(password)), UserAuthentication::Scram) => {
-                if password.len() > PASSWORD_BYTES_MAX
-                    || !password.bytes().all(|byte| byte.is_ascii_graphic())
-                {
-                    let message = format!(
-                        "the password in the Secret {name} must be at most {PASSWORD_BYTES_MAX} printable ASCII \
-                         characters without spaces; correct it, or remove the key to get a new one"
-                    );
-                    return Err(Problem::error("InvalidPassword", message));
-                }
+                check_password(password, name, "correct it, or remove the key to get a new one")?;
                 Ok(self.credential.as_ref())
             }
             (Some(Credential::Certificate { .. }), UserAuthentication::Mtls) => {
@@ -138,6 +144,16 @@ impl StoredSecret {
             }
             _ => Ok(None),
         }
+    }
+
+    /// Identifies the credential, whatever else changes in the Secret. The Secret's UID is the salt, so that readers of
+    /// the user's status cannot test guesses.
+    pub fn credential_version(&self) -> String {
+        let text = match &self.credential {
+            Some(Credential::Password(text) | Credential::Certificate { certificate_pem: text, .. }) => text,
+            None => "",
+        };
+        model::hex(&Sha256::digest(format!("{}/{text}", self.uid))[..8])
     }
 
     /// Whether the Secret needs no change.
@@ -230,6 +246,23 @@ impl SecretContent {
     }
 }
 
+fn password(secret: &Secret, key: &str) -> Option<String> {
+    let text = String::from_utf8_lossy(&secret.data.as_ref()?.get(key)?.0);
+    // `echo` adds a line break to a password that is set by hand.
+    Some(text.trim_end_matches(['\r', '\n']).to_owned()).filter(|it| !it.is_empty())
+}
+
+fn check_password(password: &str, secret: &str, fix: &str) -> Result<(), Problem> {
+    if password.len() <= PASSWORD_BYTES_MAX && password.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Ok(());
+    }
+    let message = format!(
+        "the password in the Secret {secret} must be at most {PASSWORD_BYTES_MAX} printable ASCII characters without \
+         spaces; {fix}"
+    );
+    Err(Problem::error("InvalidPassword", message))
+}
+
 fn digest<'a>(value_of: impl Fn(&str) -> Option<&'a [u8]>) -> [u8; 32] {
     let mut hash = Sha256::new();
     for value in KEYS.map(value_of) {
@@ -246,7 +279,7 @@ mod tests {
     use k8s_openapi::api::core::v1::Secret;
     use serde_json::json;
 
-    use super::{ClientListener, Credential, KastleUser, SecretContent, StoredSecret};
+    use super::{ClientListener, Credential, KastleUser, PasswordSecret, SecretContent, StoredSecret};
     use crate::entity::testing::resource;
 
     const PASSWORD: &str = r#"a"b\:c=d#;"#;
@@ -305,6 +338,37 @@ mod tests {
             "new credential",
         );
         check(|user, _| user.metadata.uid = Some("recreated".into()), "new credential");
+    }
+
+    #[test]
+    fn only_another_password_or_secret_has_another_credential_version() {
+        let version = |change: fn(&mut Secret)| {
+            let mut secret =
+                serde_json::from_value(content().to_json(&user(), None)).expect("a valid Secret");
+            change(&mut secret);
+            StoredSecret::read(&secret).credential_version()
+        };
+        let original = version(|_| {});
+        assert_eq!(version(|secret| secret.metadata.resource_version = Some("9".into())), original);
+        assert_eq!(version(|secret| set(secret, "ca.crt", "renewed")), original);
+        assert_ne!(version(|secret| set(secret, "password", "other")), original);
+        assert_ne!(version(|secret| secret.metadata.uid = Some("other".into())), original);
+    }
+
+    #[test]
+    fn a_password_from_another_secret_is_validated() {
+        let read = |key: &str, value: &str| {
+            let mut secret = Secret::default();
+            set(&mut secret, key, value);
+            PasswordSecret { name: "vault".into(), key: "pw".into() }
+                .read(Some(&secret))
+                .map_err(|it| it.reason)
+        };
+        assert!(read("pw", "chosen\n") == Ok(Credential::Password("chosen".into())));
+        assert!(read("pw", "a b") == Err("InvalidPassword"));
+        assert!(
+            read("pw", "") == Err("PasswordNotFound") && read("password", "a") == Err("PasswordNotFound")
+        );
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Tests of the validation, each with a spec in YAML.
 
-use crate::{Kastle, dynamic_config, validate};
+use crate::{Kastle, dynamic_config, internal_topics, validate};
 
 fn kastle(spec: &str) -> Kastle {
     Kastle::new("demo", serde_saphyr::from_str(spec).expect("the spec parses"))
@@ -68,6 +68,16 @@ fn the_operators_keys_are_rejected() {
     check_key("log.dirs", "/tmp", "use spec.pools[].storage");
     check_key("listener.name.replication.ssl.client.auth", "none", "use spec.listeners");
     check_key("listener.name.replication.max.connections", "0", "use spec.listeners");
+    check(
+        "certificates: {annotations: {kastle.io/renew-ca: '1'}}",
+        "spec.certificates.annotations",
+        "prefix",
+    );
+    check(
+        "pools: [{name: a, storage: {annotations: {kastle.io/state: ''}}}]",
+        "spec.pools[a].storage.",
+        "prefix",
+    );
     check_key("super.users", "'User:me'", "use spec.authorization");
     check(
         "pools: [{name: a, podTemplate: {env: [{name: KAFKA_NODE_ID}]}}]",
@@ -125,5 +135,15 @@ fn dynamic_configs_always_have_the_minimum_isr() {
     assert_eq!(
         dynamic("config: {log.retention.ms: 6.048e+08, num.partitions: 3}"),
         r#"{"log.retention.ms": "604800000", "min.insync.replicas": "2"}"#
+    );
+}
+
+#[test]
+fn the_internal_topics_have_the_replication_of_the_config_or_else_of_the_brokers() {
+    let replication = |spec: &str| Vec::from_iter(internal_topics(&kastle(spec).spec).map(|it| (it.1, it.2)));
+    assert_eq!(replication("pools: [{name: a, replicas: 2}]"), [(2, None), (2, Some(1)), (2, Some(1))]);
+    assert_eq!(
+        replication("config: {offsets.topic.replication.factor: 1, transaction.state.log.min.isr: 3}"),
+        [(1, None), (3, Some(3)), (3, Some(2))]
     );
 }

@@ -14,7 +14,7 @@ use super::{Authority, DAY, Duration, KeyPair, Purpose, certificates};
 const START: i64 = 1_800_000_000;
 
 fn create(previous: Option<&Authority>, day: i64) -> Authority {
-    let policy = Certificates { validity_days: 365, renew_before_days: 30 };
+    let policy = Certificates::default();
     let created = Authority::create("main", Purpose::Cluster, previous, &policy, START + day * DAY).unwrap();
     let stored = Secret { data: Some(created.to_data()), ..Secret::default() };
     let loaded = Authority::from_secret(&stored, &policy).unwrap();
@@ -62,7 +62,10 @@ fn a_certificate_is_renewed_when_it_is_due_or_its_ca_was_renewed() {
     assert!(authority.needs_renewal(&pem, START + 335 * DAY));
     assert!(create(Some(&authority), 1).needs_renewal(&pem, START + DAY));
     assert!(authority.needs_renewal("not a certificate", START));
-    let shorter = Authority { policy: Certificates { validity_days: 7, renew_before_days: 1 }, ..authority };
+    let shorter = Authority {
+        policy: Certificates { validity_days: 7, renew_before_days: 1, ..Certificates::default() },
+        ..authority
+    };
     assert!(shorter.needs_renewal(&pem, START));
 }
 
@@ -71,8 +74,10 @@ fn a_new_certificate_is_never_due_at_once() {
     for (validity_days, renew_before_days, day) in
         [(2, 1, 0), (30, 365, 0), (3650, 3649, 2900), (365, 30, 3649)]
     {
-        let authority =
-            Authority { policy: Certificates { validity_days, renew_before_days }, ..create(None, 0) };
+        let authority = Authority {
+            policy: Certificates { validity_days, renew_before_days, ..Certificates::default() },
+            ..create(None, 0)
+        };
         assert!(!authority.needs_renewal(&issue(&authority, day).certificate_pem, START + day * DAY + 60));
     }
 }

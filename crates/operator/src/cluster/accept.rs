@@ -1,19 +1,25 @@
 //! Decides which spec the operator acts on.
 //!
 //! A spec that is invalid or refused changes nothing. The operator continues with the last one that it accepted, so
-//! that it still renews certificates, replaces volumes and finishes a rolling restart.
+//! that it still renews certificates, replaces volumes, finishes a rolling restart, and manages topics and users.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use model::NodeId;
-use operator_plan::{ClusterState, Desired, DesiredPool, MemberPhase, Membership, NodeRoles, NodeState};
-use operator_resources::render::{self, ReferenceKind};
-use operator_resources::{Kastle, KastleSpec, Pool, dynamic_config, names, validate};
+use model::{NodeId, TopicName};
+use operator_plan::{
+    ClusterState, Desired, DesiredPool, MemberPhase, Membership, NodeRoles, NodeState, Replication,
+};
+use operator_resources::render::{self, Reference, ReferenceKind};
+use operator_resources::{
+    Kastle, KastleSpec, Pool, dynamic_config, internal_topics, names, storage, validate,
+};
 use record_schemas::metadata::MetadataVersion;
 
 use super::certificates;
-use super::inventory::Inventory;
+use super::dry_run::{self, Rejection};
+use super::inventory::{Inventory, node_of};
 use super::nodes;
 use super::state::{Accepted, State};
 use crate::error::Error;
@@ -30,11 +36,11 @@ pub(super) struct Verdict {
 /// Validates the spec, and compares it with the existing cluster.
 pub(super) async fn judge(
     objects: &Objects,
-    kastle: &Kastle,
+    (kastle, default_image): (&Kastle, &str),
     state: Option<&State>,
     inventory: &Inventory,
     cluster: Option<&ClusterState>,
-) -> Result<Verdict, Error> {
+) -> Verdict {
     let previous = state.and_then(|state| state.accepted.as_ref());
     let no_members = Membership::default();
     let membership = state.map_or(&no_members, |state| &state.membership);
@@ -46,19 +52,34 @@ pub(super) async fn judge(
         let mut accepted = previous.cloned().filter(usable);
         // A request to keep the volumes counts even in an invalid spec.
         accepted.iter_mut().for_each(|it| it.spec.delete_volumes &= kastle.spec.delete_volumes);
-        Ok(Verdict { accepted, objection: Some((reason, message)) })
+        Verdict { accepted, objection: Some((reason, message)) }
     };
-    if previous != Some(&next) {
-        if let Err(invalid) = validate(kastle) {
-            return reject("InvalidSpec", invalid.to_string());
-        }
-        if let Some(message) = unusable_reference(objects, &kastle.spec).await? {
-            return reject("InvalidSpec", message);
-        }
+    let is_changed = previous != Some(&next);
+    if is_changed && let Err(invalid) = validate(kastle) {
+        return reject(INVALID, invalid.to_string());
     }
     let wanted = desired(&next.spec);
     if let Err(refusal) = operator_plan::check(&wanted, membership, &volumes) {
-        return reject("ChangeRefused", refusal.to_string());
+        return reject(REFUSED, refusal.to_string());
+    }
+    let is_current = |claim: &&PersistentVolumeClaim| {
+        membership.current().any(|it| Some(it.0) == node_of(&claim.metadata))
+    };
+    let claims: Vec<_> = inventory.claims.iter().filter(is_current).collect();
+    let config = cluster.map(|cluster| &cluster.dynamic_config);
+    if let Some(Err(refusal)) =
+        previous.map(|it| storage::check_change((&it.spec, &next.spec), &claims, config))
+    {
+        return reject(REFUSED, refusal);
+    }
+    let image = kastle.spec.image.as_deref().unwrap_or(state.map_or(default_image, |state| &state.image));
+    if is_changed
+        && let Err((field, error)) =
+            check_objects(objects, (kastle, image), &membership.filled(&wanted), inventory).await
+    {
+        let is_invalid =
+            matches!(error, Error::Object { .. }) || matches!(error.code(), Some(400 | 403 | 413 | 422));
+        return reject(if is_invalid { INVALID } else { "ReconcileFailed" }, format!("{field}: {error}"));
     }
     let brokers = membership.in_phase(MemberPhase::Active).filter(|(_, member)| member.roles.is_broker());
     let mut objection = None;
@@ -66,7 +87,7 @@ pub(super) async fn judge(
     if membership.is_formed && wanted.count(NodeRoles::is_broker) < brokers.count() {
         match cluster.map(|cluster| operator_plan::check_brokers(&wanted, cluster)) {
             Some(Ok(())) => {}
-            Some(Err(refusal)) => return reject("ChangeRefused", refusal.to_string()),
+            Some(Err(refusal)) => return reject(REFUSED, refusal.to_string()),
             None => {
                 next.spec
                     .pools
@@ -77,11 +98,13 @@ pub(super) async fn judge(
             }
         }
     }
-    Ok(Verdict { accepted: Some(next), objection })
+    Verdict { accepted: Some(next), objection }
 }
 
 /// The reason of an objection that ends by itself.
 pub(super) const DEFERRED: &str = "ScalingDown";
+const INVALID: &str = "InvalidSpec";
+const REFUSED: &str = "ChangeRefused";
 
 /// Returns the resource as if it had the accepted spec.
 pub(super) fn effective(kastle: &Kastle, accepted: &Accepted) -> Kastle {
@@ -106,10 +129,14 @@ pub(super) fn desired(spec: &KastleSpec) -> Desired {
         volumes: (0..pool.storage.volumes).map(nodes::volume_name).collect(),
     };
     let level = |name: &String| MetadataVersion::from_name(name).unwrap_or(MetadataVersion::MINIMUM).level();
+    let replication = |(topic, factor, min_isr)| {
+        Some((TopicName::new(topic).ok()?, Replication { factor: NonZeroUsize::new(factor)?, min_isr }))
+    };
     Desired {
         pools: spec.pools.iter().map(pool).collect(),
         is_stopped: spec.stopped,
         dynamic_config: dynamic_config(spec),
+        internal_topics: internal_topics(spec).filter_map(replication).collect(),
         metadata_version_max: spec.metadata_version.as_ref().map(level),
         rebalances: spec.rebalance,
         deletes_volumes: spec.delete_volumes,
@@ -140,34 +167,36 @@ fn volumes(claims: &[PersistentVolumeClaim]) -> BTreeMap<NodeId, NodeState> {
     states
 }
 
-/// Finds an object that the spec names and that would keep a restarted pod from starting.
-async fn unusable_reference(objects: &Objects, spec: &KastleSpec) -> Result<Option<String>, Error> {
-    for reference in render::references(spec) {
-        let kind = match reference.kind {
+/// Checks that the objects that the spec names exist, and that Kubernetes would accept those that it turns into.
+async fn check_objects(
+    objects: &Objects,
+    (kastle, image): (&Kastle, &str),
+    membership: &Membership,
+    inventory: &Inventory,
+) -> Result<(), Rejection> {
+    for Reference { field, kind, name } in render::references(&kastle.spec) {
+        let kind = match kind {
             ReferenceKind::Secret => SECRET,
             ReferenceKind::ConfigMap => CONFIG_MAP,
             ReferenceKind::PersistentVolumeClaim => CLAIM,
             ReferenceKind::ServiceAccount => SERVICE_ACCOUNT,
         };
-        let (field, name) = (&reference.field, &reference.name);
-        if !is_object_name(name) || objects.get(kind, name).await?.is_none() {
-            let name = model::escape_controls(name);
-            return Ok(Some(format!(
-                "{field}: the {} {name} does not exist; create it, or correct the name",
-                kind.name
-            )));
+        if !is_object_name(&name)
+            || objects.get(kind, &name).await.map_err(|it| (field.clone(), it))?.is_none()
+        {
+            let cause = "it does not exist; create it, or correct the name";
+            return Err((field, Error::object(kind.name, &model::escape_controls(&name), cause)));
         }
     }
-    for file in render::tls_files(spec) {
-        if let Err(error) = certificates::provided(objects, &file.source).await {
-            return if matches!(error, Error::Object { .. }) {
-                Ok(Some(format!("spec.listeners: {error}")))
-            } else {
-                Err(error)
-            };
-        }
+    for file in render::tls_files(&kastle.spec) {
+        certificates::provided(objects, &file.source)
+            .await
+            .map_err(|error| ("spec.listeners".to_owned(), error))?;
     }
-    Ok(None)
+    let services = &inventory.services;
+    let cluster =
+        render::Cluster { kastle, cluster_id: "", image, controllers: &[], initial_voters: &[], services };
+    Box::pin(dry_run::validate(objects, &cluster, membership, inventory)).await
 }
 
 /// Any other name would change the path of the request.

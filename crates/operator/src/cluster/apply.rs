@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::Service;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::core::DynamicObject;
 use model::NodeId;
 use operator_plan::MemberPhase;
@@ -20,7 +20,7 @@ use super::state::State;
 use crate::error::Error;
 use crate::objects::{
     BUDGET, CLAIM, CONFIG_MAP, KASTLE, Kind, NODE, Objects, POD_MONITOR, RULE, SECRET, SERVICE, STATEFUL_SET,
-    label, name_of, to_json, typed, untyped,
+    label, merge_patch, name_of, to_json, typed, untyped,
 };
 
 /// Writes the objects of one cluster.
@@ -49,40 +49,32 @@ impl<'a> Applier<'a> {
     ) -> Result<Option<DynamicObject>, Error> {
         let key = (kind, name_of(&object.metadata).to_owned());
         let digest: [u8; 32] = Sha256::digest(to_json(&object).to_string()).into();
-        let existing = match self.inventory.listed.get(&key) {
-            Some(listed) => Some(listed.clone()),
-            None => self.objects.get(kind, &key.1).await?.map(|found| found.metadata),
-        };
-        if let Some(existing) = existing {
-            if label(&existing, names::CLUSTER_LABEL) != Some(self.cluster_name()) {
-                let cause =
-                    "it exists and does not belong to this cluster; delete it, or use another cluster name";
-                return Err(Error::object(kind.name, &key.1, cause));
-            }
-            if self.memory.applied.get(&key) == Some(&(digest, existing.resource_version)) {
-                return Ok(None);
-            }
+        let existing = existing(self.objects, self.inventory, self.cluster_name(), (kind, &object)).await?;
+        if existing.is_some_and(|it| self.memory.applied.get(&key) == Some(&(digest, it.resource_version))) {
+            return Ok(None);
         }
         let applied = self.objects.apply(kind, &object).await?;
         self.memory.applied.insert(key, (digest, applied.metadata.resource_version.clone()));
         Ok(Some(applied))
     }
 
-    /// Copies the state to all claims, and ties them to the resource only if they are to be deleted with it.
+    /// Copies the state and the annotations to all claims, and ties them to the resource only if they are to be deleted with it.
     pub(super) async fn claims(&mut self, state: &State) -> Result<(), Error> {
-        let annotations = state.claim_annotations();
         for claim in self.inventory.claims.iter().filter(|claim| claim.metadata.deletion_timestamp.is_none())
         {
-            let current = claim.metadata.owner_references.clone().unwrap_or_default();
-            let mut owners = current.clone();
+            let mut next = claim.metadata.clone();
+            let pool = label(&next, names::POOL_LABEL).and_then(|name| self.kastle.spec.pool(name));
+            let annotations =
+                pool.map_or_else(|| render::spec_annotations(&next), |it| it.storage.annotations.clone());
+            render::update_retained(&mut next, &annotations);
+            next.annotations.get_or_insert_default().extend(state.claim_annotations());
+            let mut owners = next.owner_references.take().unwrap_or_default();
             owners.retain(|owner| owner.kind != KASTLE.name);
             owners.extend(self.volume_owners().into_iter().flatten());
-            let has = |(key, value)| {
-                claim.metadata.annotations.as_ref().is_some_and(|it| it.get(key) == Some(value))
-            };
-            if owners.len() != current.len() || !annotations.iter().all(has) {
-                let metadata =
-                    json!({"uid": claim.metadata.uid, "annotations": annotations, "ownerReferences": owners});
+            next.owner_references = Some(owners).filter(|owners| !owners.is_empty());
+            let fields = |it: &ObjectMeta| json!({"uid": it.uid, "labels": it.labels, "annotations": it.annotations, "ownerReferences": it.owner_references});
+            if next != claim.metadata {
+                let metadata = merge_patch(&fields(&claim.metadata), fields(&next));
                 self.objects.merge(CLAIM, name_of(&claim.metadata), json!({"metadata": metadata})).await?;
             }
         }
@@ -94,19 +86,24 @@ impl<'a> Applier<'a> {
         render::metadata(self.kastle, "").owner_references.filter(|_| self.kastle.spec.delete_volumes)
     }
 
-    /// Applies all Services, deletes those of removed listeners, and returns them with their addresses.
+    /// Applies all Services, deletes those of listeners that no pod has any longer, and returns them with their addresses.
     pub(super) async fn services(&mut self, state: &State) -> Result<Vec<Service>, Error> {
         let mut wanted = render::bootstrap_services(self.kastle);
         for (node, member) in state.membership.current() {
             wanted.extend(render::node_services(self.kastle, node, self.pool(&member.pool)));
         }
+        let pods = || self.inventory.pods.values();
+        wanted.iter_mut().for_each(|service| render::keep_open_ports(service, pods()));
         let names: BTreeSet<&str> = wanted.iter().map(|service| name_of(&service.metadata)).collect();
         let mut actual = BTreeMap::new();
         for service in &self.inventory.services {
             let name = name_of(&service.metadata);
             if names.contains(name) {
                 actual.insert(name, service.clone());
-            } else if label(&service.metadata, names::LISTENER_LABEL).is_some() && self.owns(service) {
+            } else if label(&service.metadata, names::LISTENER_LABEL).is_some()
+                && self.owns(service)
+                && !render::is_in_use(service, self.kastle, pods())
+            {
                 let deleted = self.objects.delete(SERVICE, &service.metadata).await;
                 self.warnings.extend(deleted.err().map(|error| error.to_string()));
             }
@@ -224,5 +221,25 @@ impl<'a> Applier<'a> {
 
     fn pool(&self, name: &str) -> &'a Pool {
         self.kastle.spec.pool(name).expect("an accepted spec has the pools of all current nodes")
+    }
+}
+
+/// Returns the metadata of the object that would be replaced. Fails if that does not belong to `cluster`.
+pub(super) async fn existing(
+    objects: &Objects,
+    inventory: &Inventory,
+    cluster: &str,
+    (kind, object): (Kind, &DynamicObject),
+) -> Result<Option<ObjectMeta>, Error> {
+    let name = name_of(&object.metadata);
+    let existing = match inventory.listed.get(&(kind, name.to_owned())) {
+        Some(listed) => Some(listed.clone()),
+        None => objects.get(kind, name).await?.map(|found| found.metadata),
+    };
+    match existing {
+        Some(other) if label(&other, names::CLUSTER_LABEL) != Some(cluster) => {
+            Err(Error::foreign(kind.name, name))
+        }
+        own => Ok(own),
     }
 }

@@ -33,9 +33,10 @@ pub(super) async fn apply(
     let authority = authority(applier, Purpose::Cluster).await?;
     let clients = self::authority(applier, Purpose::Clients).await?;
     let public = BTreeMap::from([(BUNDLE.to_owned(), authority.bundle().to_owned())]);
-    applier
-        .ensure(SECRET, untyped(&secret(render::metadata(applier.kastle, names::ca_secret(name)), public)))
-        .await?;
+    let mut metadata = render::metadata(applier.kastle, names::ca_secret(name));
+    metadata.annotations =
+        Some(applier.kastle.spec.certificates.annotations.clone()).filter(|it| !it.is_empty());
+    applier.ensure(SECRET, untyped(&secret(metadata, public))).await?;
     monitoring_password(applier).await?;
 
     // `None` keeps the file that a node has.
@@ -110,14 +111,12 @@ async fn authority(applier: &mut Applier<'_>, purpose: Purpose) -> Result<Author
         None => Authority::create(cluster, purpose, previous.as_ref(), policy, now)?,
     };
     // Like the volumes, a CA outlives the resource, so that clients still trust an adopted cluster.
-    let owners = applier.volume_owners();
-    let has_owners =
-        stored.is_some_and(|it| it.metadata.owner_references.as_ref().is_some_and(|it| !it.is_empty()));
-    if previous.as_ref() != Some(&authority) || has_owners != owners.is_some() {
-        let mut metadata =
-            stored.map_or_else(|| render::metadata(kastle, &name), |stored| stored.metadata.clone());
-        metadata.annotations.get_or_insert_default().extend(annotations);
-        metadata.owner_references = owners;
+    let mut metadata =
+        stored.map_or_else(|| render::metadata(kastle, &name), |stored| stored.metadata.clone());
+    metadata.annotations.get_or_insert_default().extend(annotations);
+    metadata.owner_references = applier.volume_owners();
+    render::update_retained(&mut metadata, &policy.annotations);
+    if previous.as_ref() != Some(&authority) || stored.is_none_or(|stored| stored.metadata != metadata) {
         let updated = Secret { metadata, data: Some(authority.to_data()), ..Secret::default() };
         applier.objects.store(SECRET, &untyped(&updated)).await?;
     }

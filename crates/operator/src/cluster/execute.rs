@@ -65,6 +65,12 @@ impl<'a> Executor<'a, '_> {
                 self.save(membership).await?;
             }
             Step::Reassign(moves) => self.admin().reassign(moves).await?,
+            Step::Replicate(moves, min_isr) => {
+                if let Some(min_isr) = *min_isr {
+                    self.admin().set_min_isr(&moves[0].partition.topic, min_isr).await?;
+                }
+                self.admin().change_replication_factor(moves).await?;
+            }
             Step::CancelReassignments(moves) => self.admin().cancel_reassignments(moves).await?,
             Step::ElectLeaders(membership) => {
                 self.admin().elect_preferred_leaders().await?;
@@ -122,8 +128,11 @@ impl<'a> Executor<'a, '_> {
             for mut claim in claims {
                 claim.metadata.annotations.get_or_insert_default().extend(self.state.claim_annotations());
                 objects.store(CLAIM, &untyped(&claim)).await.map_err(|error| {
-                    let cause = "it exists and does not belong to this cluster; delete it, or use another cluster name";
-                    if error.is_conflict() { Error::object(CLAIM.name, name_of(&claim.metadata), cause) } else { error }
+                    if error.is_conflict() {
+                        Error::foreign(CLAIM.name, name_of(&claim.metadata))
+                    } else {
+                        error
+                    }
                 })?;
             }
         }

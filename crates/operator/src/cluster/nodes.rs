@@ -5,23 +5,28 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod, PodCondition};
 use model::NodeId;
 use operator_plan::{NodeState, PodPhase, PodState, VolumeState, Workload};
-use operator_resources::{KastleSpec, Storage, names};
+use operator_resources::{KastleSpec, Storage, names, storage};
 
 use super::inventory::{Inventory, node_of};
-use super::quantity;
 use crate::objects::{label, name_of};
 
 /// The time after which the cluster has noticed any change of a node: twice `replica.lag.time.max.ms`.
 pub(super) const SETTLE_SECONDS: i64 = 60;
 /// The time that a kubelet gets to expand a mounted file system.
 const ONLINE_EXPANSION_SECONDS: i64 = 300;
+/// The time for which the status reports that a container ran out of memory.
+const OUT_OF_MEMORY_SECONDS: i64 = 3600;
+const OUT_OF_MEMORY: &str = "it ran out of memory (OOMKilled); raise the memory in the pool's resources";
 /// The end of a container's last output that a status quotes.
 const OUTPUT_CHARACTERS_MAX: usize = 400;
 
 /// Returns the state of each pod. None is outdated yet.
 pub(super) fn pod_states(pods: &BTreeMap<NodeId, Pod>, now: i64) -> BTreeMap<NodeId, PodState> {
     let state = |pod: &Pod| {
-        let (phase, problem) = health(pod, now);
+        let (phase, mut problem) = health(pod, now);
+        if !matches!(phase, PodPhase::Ready | PodPhase::Terminating) && ran_out_of_memory(pod, now) {
+            problem = format!("{}; {OUT_OF_MEMORY}", problem.trim_end());
+        }
         let uid = pod.metadata.uid.clone().unwrap_or_default();
         PodState { name: name_of(&pod.metadata).to_owned(), uid, phase, is_outdated: false, problem }
     };
@@ -56,29 +61,20 @@ pub(super) fn volume(
     claim: &PersistentVolumeClaim,
     desired: Option<&Storage>,
 ) -> Option<(NodeId, String, VolumeState)> {
-    let (node, spec) = (node_of(&claim.metadata)?, claim.spec.as_ref()?);
+    let node = node_of(&claim.metadata)?;
     let index = name_of(&claim.metadata).rsplit_once('-')?.1.parse().ok()?;
     let cluster = label(&claim.metadata, names::CLUSTER_LABEL)?;
     // A clone of a claim has its labels.
     if name_of(&claim.metadata) != names::volume_claim(cluster, node, index) {
         return None;
     }
-    let requested =
-        spec.resources.as_ref().and_then(|it| quantity::bytes(it.requests.as_ref()?.get("storage")?));
-    let size = desired.and_then(|storage| quantity::bytes(&storage.size));
-    let is_undersized = requested.zip(size).is_some_and(|(requested, size)| requested < size);
-    let class = desired.and_then(|storage| storage.storage_class_name.as_ref());
-    let has_other_class = class.is_some_and(|class| Some(class) != spec.storage_class_name.as_ref());
-    // A claim that is being restored names its volume or its source before it is bound.
-    let may_have_data = spec.volume_name.as_ref().is_some_and(|name| !name.is_empty())
-        || spec.data_source.is_some()
-        || spec.data_source_ref.is_some()
-        || spec.selector.is_some();
-    let state = match (may_have_data, is_undersized) {
+    let needs_resize = desired.is_some_and(|desired| storage::needs_resize(claim, desired));
+    let has_other_class = desired.is_some_and(|desired| storage::has_other_class(claim, desired));
+    let state = match (storage::may_have_data(claim), needs_resize) {
         _ if claim.metadata.deletion_timestamp.is_some() => VolumeState::Deleting,
         (true, true) => VolumeState::Undersized,
         (true, false) => VolumeState::Bound,
-        (false, _) if is_undersized || has_other_class => VolumeState::PendingOutdated,
+        (false, _) if needs_resize || has_other_class => VolumeState::PendingOutdated,
         (false, _) => VolumeState::Pending,
     };
     Some((node, volume_name(index), state))
@@ -108,6 +104,23 @@ pub(super) fn readiness_changed(pod: &Pod) -> Option<i64> {
     Some(condition(pod, "Ready")?.last_transition_time.as_ref()?.0.as_second())
 }
 
+/// Describes a node that was recently killed for lack of memory. It may be ready again within seconds.
+pub(super) fn memory_warning(pod: &Pod, now: i64) -> Option<String> {
+    ran_out_of_memory(pod, now)
+        .then(|| format!("the pod {} was restarted: {OUT_OF_MEMORY}", name_of(&pod.metadata)))
+}
+
+fn ran_out_of_memory(pod: &Pod, now: i64) -> bool {
+    let statuses = pod.status.iter().flat_map(|it| [&it.init_container_statuses, &it.container_statuses]);
+    let states = statuses.flatten().flatten().flat_map(|it| [&it.state, &it.last_state]).flatten();
+    let mut exits = states.filter_map(|state| state.terminated.as_ref());
+    exits.any(|exit| {
+        let is_recent =
+            exit.finished_at.as_ref().is_none_or(|at| now - at.0.as_second() < OUT_OF_MEMORY_SECONDS);
+        exit.reason.as_deref() == Some("OOMKilled") && is_recent
+    })
+}
+
 fn health(pod: &Pod, now: i64) -> (PodPhase, String) {
     if pod.metadata.deletion_timestamp.is_some() {
         return (PodPhase::Terminating, "it is stopping".to_owned());
@@ -121,8 +134,13 @@ fn health(pod: &Pod, now: i64) -> (PodPhase, String) {
     let mut own = status.into_iter().flat_map(|status| status.container_statuses.iter().flatten());
     let own = own.find(|container| container.name == names::CONTAINER);
     let Some(running) = own.and_then(|container| container.state.as_ref()?.running.as_ref()) else {
-        let cause = init.chain(own).find_map(obstacle);
-        return (PodPhase::Down, cause.unwrap_or_else(|| "it is being created".to_owned()));
+        // The kubelet describes an eviction, and a pod that it does not admit.
+        let cause =
+            status.and_then(|status| status.message.clone()).or_else(|| init.chain(own).find_map(obstacle));
+        return (
+            PodPhase::Down,
+            cause.unwrap_or_else(|| "it is being created; if that lasts, see its events".to_owned()),
+        );
     };
     if condition(pod, "Ready").is_some_and(|ready| ready.status == "True") {
         return (PodPhase::Ready, String::new());
@@ -156,4 +174,24 @@ fn obstacle(container: &ContainerStatus) -> Option<String> {
 
 fn condition<'a>(pod: &'a Pod, kind: &str) -> Option<&'a PodCondition> {
     pod.status.as_ref()?.conditions.as_ref()?.iter().find(|condition| condition.type_ == kind)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::{NodeId, OUT_OF_MEMORY_SECONDS, Pod, memory_warning, pod_states};
+
+    #[test]
+    fn a_lack_of_memory_is_reported_after_the_container_has_restarted() {
+        let killed = json!({"reason": "OOMKilled", "exitCode": 137, "finishedAt": "1970-01-01T00:00:00Z"});
+        let container =
+            json!({"name": "kastle", "state": {"running": {}}, "lastState": {"terminated": killed}});
+        let pod =
+            json!({"metadata": {}, "spec": {"nodeName": "a"}, "status": {"containerStatuses": [container]}});
+        let pod: Pod = serde_json::from_value(pod).expect("a valid pod");
+        assert!(memory_warning(&pod, 10).is_some() && memory_warning(&pod, OUT_OF_MEMORY_SECONDS).is_none());
+        let problem = &pod_states(&[(NodeId::new(0), pod)].into(), 10)[&NodeId::new(0)].problem;
+        assert!(problem.starts_with("it is starting; it ran out of memory"), "{problem}");
+    }
 }

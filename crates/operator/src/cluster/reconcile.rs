@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 
 use kube::core::DynamicObject;
 use model::NodeId;
-use operator_plan::{Activity, Membership, Observed, Plan, PodPhase, PodState, Reason, Step};
+use operator_plan::{
+    Activity, MemberPhase, Membership, NodeState, Observed, Plan, PodPhase, PodState, Reason, Step, Workload,
+};
 use operator_resources::Kastle;
 use operator_resources::render::{self, RackState};
 use reassignment::BrokerAvailability;
@@ -18,7 +20,7 @@ use super::memory::Memory;
 use super::metadata::{self, ClusterMetadata};
 use super::state::{self, Accepted, State};
 use super::status::{self, PROGRESSING, READY, Report, WARNING};
-use super::{certificates, nodes};
+use super::{certificates, dry_run, nodes};
 use crate::ca::{Authority, Purpose};
 use crate::error::Error;
 use crate::kafka::Admin;
@@ -104,7 +106,8 @@ async fn run(
         (_, Err(cause)) => Err(cause),
     };
     let cluster = metadata.as_ref().ok().map(|metadata| &metadata.state);
-    let verdict = accept::judge(objects, &kastle, stored.as_ref(), &inventory, cluster).await?;
+    let verdict =
+        accept::judge(objects, (&kastle, default_image), stored.as_ref(), &inventory, cluster).await;
     let Some(accepted) = verdict.accepted else {
         let (reason, message) = verdict.objection.expect("a spec is rejected for a reason");
         report.set(READY, false, reason, &message);
@@ -138,39 +141,38 @@ async fn advance(
     let controllers = state.membership.running().filter(|(_, member)| member.roles.is_controller());
     let (controllers, initial_voters) =
         (Vec::from_iter(controllers.map(|(node, _)| node)), state.initial_voters());
-    let (cluster_id, image) = (state.cluster_id.as_str(), state.image.as_str());
+    let (cluster_id, image) =
+        (state.cluster_id.as_str(), kastle.spec.image.as_deref().unwrap_or(&state.image));
     let (controllers, initial_voters, services) = (&controllers[..], &initial_voters[..], &services[..]);
     let cluster = render::Cluster { kastle, cluster_id, image, controllers, initial_voters, services };
     certificates::apply(&mut applier, &cluster, &nodes).await?;
-    applier.failure.take().map_or(Ok(()), Err)?;
-    applier.workloads(&cluster, &nodes).await?;
-    applier.prune(state).await?;
-    applier.monitoring().await;
-
-    let desired = accept::desired(&kastle.spec);
-
-    for node in &nodes {
-        if let Some(pod) = pods.get_mut(&node.id) {
-            let is_misplaced =
-                pod.phase == PodPhase::Ready && has_other_rack(kastle, node, metadata.as_ref().ok());
-            let actual = &inventory.pods[&node.id];
-            pod.is_outdated = is_misplaced
-                || nodes::blocks_expansion(&inventory, actual, crate::now())
-                || !render::is_up_to_date(&cluster, node, actual);
-        }
+    if applier.failure.is_none() {
+        applier.failure = applier.workloads(&cluster, &nodes).await.err();
     }
+    mark_outdated(&mut pods, (&cluster, &nodes), &inventory, metadata.as_ref().ok());
     let admin = metadata.as_ref().ok().map(|metadata| metadata.admin.clone());
+    let mut states = nodes::states(&inventory, &kastle.spec, pods);
+    explain_missing_pods(objects, (&cluster, &nodes), &mut states).await;
     let observed = Observed {
-        nodes: nodes::states(&inventory, &kastle.spec, pods),
+        nodes: states,
         is_outage_lasting: applier.memory.outage(metadata.is_ok()).as_secs().cast_signed()
             >= nodes::SETTLE_SECONDS,
         cluster: metadata.map(|metadata| metadata.state),
         failures: applier.memory.failures(),
     };
-    let plan = operator_plan::plan(&desired, &state.membership, &observed);
-    applier.budget(plan.allows_eviction).await?;
-
     report.describe(state, (&cluster, &nodes), &observed);
+    applier.failure.take().map_or(Ok(()), Err)?;
+    // Recorded before the plan can raise metadata.version, after which the previous image may not start.
+    if image != state.image && is_rolled_out(&state.membership, &observed) {
+        let mut upgraded = state.clone();
+        image.clone_into(&mut upgraded.image);
+        return upgraded.save(objects, kastle, &inventory).await.map(|()| Some(Duration::ZERO));
+    }
+    applier.prune(state).await?;
+    applier.monitoring().await;
+
+    let plan = operator_plan::plan(&accept::desired(&kastle.spec), &state.membership, &observed);
+    applier.budget(plan.allows_eviction).await?;
     let is_waiting = plan.activity.as_ref().is_some_and(|activity| activity.reason != Reason::Stopped);
     let delay = Some(RESYNC).filter(|_| !is_waiting && objection.is_none());
     describe_plan(report, &mut applier, state, &plan, objection);
@@ -184,6 +186,47 @@ async fn advance(
         Executor { applier: &mut applier, state, cluster: &cluster, nodes: &nodes, admin: admin.as_ref() };
     take_step(executor, activity, step).await?;
     Ok(Some(AFTER_STEP))
+}
+
+fn mark_outdated(
+    pods: &mut BTreeMap<NodeId, PodState>,
+    (cluster, nodes): (&render::Cluster<'_>, &[render::Node<'_>]),
+    inventory: &Inventory,
+    metadata: Option<&ClusterMetadata>,
+) {
+    for node in nodes {
+        if let Some(pod) = pods.get_mut(&node.id) {
+            let is_misplaced = pod.phase == PodPhase::Ready && has_other_rack(cluster.kastle, node, metadata);
+            let actual = &inventory.pods[&node.id];
+            pod.is_outdated = is_misplaced
+                || nodes::blocks_expansion(inventory, actual, crate::now())
+                || !render::is_up_to_date(cluster, node, actual);
+        }
+    }
+}
+
+/// A StatefulSet reports only in events that it cannot create its pod, and those expire.
+async fn explain_missing_pods(
+    objects: &Objects,
+    (cluster, nodes): (&render::Cluster<'_>, &[render::Node<'_>]),
+    states: &mut BTreeMap<NodeId, NodeState>,
+) {
+    for node in nodes {
+        if let Some(state) =
+            states.get_mut(&node.id).filter(|it| it.workload == Workload::Running && it.pod.is_none())
+        {
+            state.pod_rejection =
+                dry_run::pod_rejection(objects, cluster, node).await.map(|it| it.to_string());
+        }
+    }
+}
+
+/// Whether all nodes that stay are ready with the current spec.
+fn is_rolled_out(membership: &Membership, observed: &Observed) -> bool {
+    membership.in_phase(MemberPhase::Active).all(|(node, _)| {
+        let pod = observed.nodes.get(&node).and_then(|state| state.pod.as_ref());
+        pod.is_some_and(|pod| pod.phase == PodPhase::Ready && !pod.is_outdated)
+    })
 }
 
 async fn take_step(mut executor: Executor<'_, '_>, activity: &Activity, step: &Step) -> Result<(), Error> {
@@ -225,13 +268,15 @@ fn describe_plan(
         |step: &Step| matches!(step, Step::GrowVolume(..)) || applier.memory.has_failed(step.kind());
     if !plan.step().is_some_and(is_retry) {
         report.progress(state, plan.activity.as_ref());
-        let advice = "if the storage class cannot expand volumes, replace them one at a time";
+        let advice = "restore the size, or add a pool with larger volumes, and then remove this one";
         applier
             .warnings
             .extend(plan.warning.iter().map(|it| format!("spec.pools[].storage.size: {it}; {advice}")));
-        match applier.warnings.first() {
-            Some(warning) => report.set(WARNING, true, "PartlyApplied", warning),
-            None => report.set(WARNING, false, "NoWarnings", ""),
+        let mut pods = applier.inventory.pods.values();
+        match (pods.find_map(|pod| nodes::memory_warning(pod, crate::now())), applier.warnings.first()) {
+            (Some(warning), _) => report.set(WARNING, true, "OutOfMemory", &warning),
+            (None, Some(warning)) => report.set(WARNING, true, "PartlyApplied", warning),
+            (None, None) => report.set(WARNING, false, "NoWarnings", ""),
         }
     }
     if let Some((reason, message)) =
@@ -248,9 +293,6 @@ fn describe_plan(
 fn updated(stored: Option<State>, accepted: Accepted, default_image: &str) -> State {
     let new = || State::new(default_image.to_owned(), Membership::new(&accept::desired(&accepted.spec)));
     let mut state = stored.unwrap_or_else(new);
-    if let Some(image) = &accepted.spec.image {
-        state.image.clone_from(image);
-    }
     state.accepted = Some(accepted);
     state
 }

@@ -34,6 +34,7 @@ const PHASES: [(MemberPhase, &str); 4] = [
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct State {
     pub(super) cluster_id: String,
+    /// The last image with which all nodes were ready, or else the default one.
     pub(super) image: String,
     pub(super) membership: Membership,
     /// `None` until an adopting resource has a valid spec.
@@ -74,6 +75,13 @@ struct StoredNode {
     phase: String,
 }
 
+impl Accepted {
+    /// Reads it from the cluster's ConfigMap.
+    pub(super) fn read(stored: &ConfigMap) -> Option<Self> {
+        serde_json::from_value(stored.data.as_ref()?.get(ACCEPTED_KEY)?.parse().ok()?).ok()
+    }
+}
+
 impl State {
     /// Creates the state of a new cluster, with a random ID.
     pub(super) fn new(image: String, membership: Membership) -> Self {
@@ -91,18 +99,18 @@ impl State {
     pub(super) fn load(cluster: &str, inventory: &Inventory) -> Result<Option<Self>, Error> {
         let name = config_map_name(cluster);
         let stored = inventory.config_map(&name);
-        let value = |key| stored?.data.as_ref()?.get(key);
         let mut copies: Vec<(&str, Self)> = Vec::new();
         for claim in &inventory.claims {
             let copy = annotation(&claim.metadata, ANNOTATION).and_then(Self::parse);
             copies.extend(copy.map(|copy| (name_of(&claim.metadata), copy)));
         }
-        let own = value(STATE_KEY).and_then(|text| Self::parse(text));
+        let own = stored.and_then(|map| Self::parse(map.data.as_ref()?.get(STATE_KEY)?));
         let id = own.iter().chain(copies.iter().map(|(_, copy)| copy)).map(|it| it.cluster_id.clone()).next();
         if let Some((claim, copy)) = copies.iter().find(|(_, copy)| Some(&copy.cluster_id) != id.as_ref()) {
             let cause = format!(
-                "it belongs to the cluster ID {}, not {}; remove the claims of the wrong cluster, and the ConfigMap \
-                 {name} if that has the wrong ID",
+                "it belongs to the cluster ID {}, not {}; restore the claims of one cluster only, and keep the \
+                 other's PersistentVolumes with the reclaim policy Retain; delete the ConfigMap {name} if that has the \
+                 wrong ID",
                 copy.cluster_id,
                 id.unwrap_or_default()
             );
@@ -110,13 +118,14 @@ impl State {
         }
         let newest = copies.into_iter().map(|(_, copy)| copy).chain(own).max_by_key(|state| state.revision);
         let Some(mut state) = newest else {
-            let cause =
-                format!("its annotation {ANNOTATION} is missing or invalid; restore it, or delete the claim");
+            let cause = format!(
+                "its annotation {ANNOTATION} is missing or invalid; restore it, or use another cluster name"
+            );
             let claim = inventory.claims.first().map(|claim| name_of(&claim.metadata));
             return claim.map_or(Ok(None), |claim| Err(Error::object(CLAIM.name, claim, cause)));
         };
         state.version = stored.and_then(|map| map.metadata.resource_version.clone());
-        state.accepted = value(ACCEPTED_KEY).and_then(|text| serde_json::from_value(text.parse().ok()?).ok());
+        state.accepted = stored.and_then(Accepted::read);
         Ok(Some(state))
     }
 

@@ -5,7 +5,7 @@
 //! | `Ready` | the cluster matches the spec, and all nodes and replicas are healthy |
 //! | `Available` | the quorum has a leader and a broker responds |
 //! | `Progressing` | the operator is changing the cluster, or waits to |
-//! | `Warning` | a part of the spec has no effect, but the cluster works |
+//! | `Warning` | a part of the spec has no effect or a node ran out of memory, but the cluster works |
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, MicroTime, ObjectMeta, Time};
 use k8s_openapi::jiff::Timestamp;
@@ -14,11 +14,11 @@ use operator_plan::{Activity, MemberPhase, Observed, PodPhase, Reason};
 use operator_resources::render::{self, RackState};
 use operator_resources::{KastleStatus, NodeStatus, Rollout, names};
 use record_schemas::metadata::MetadataVersion;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::state::State;
 use crate::error::Error;
-use crate::objects::{EVENT, KASTLE, Objects, name_of, to_json};
+use crate::objects::{EVENT, KASTLE, Objects, merge_patch, name_of, to_json};
 
 pub(super) const READY: &str = "Ready";
 pub(super) const PROGRESSING: &str = "Progressing";
@@ -90,7 +90,7 @@ impl Report {
             Some(format!("{}/{}", described.iter().filter(|it| it.ready).count(), nodes.len()));
         self.next.nodes = described;
         self.next.cluster_id = Some(state.cluster_id.clone());
-        self.next.image = Some(state.image.clone());
+        self.next.image = Some(cluster.image.to_owned());
         self.next.listeners = render::listener_status(cluster, nodes);
         if let Some(level) = metadata.map(|it| it.metadata_version) {
             let name = MetadataVersion::from_level(level).map(|version| version.name().to_owned());
@@ -154,9 +154,7 @@ impl Report {
         if self.next == self.previous {
             return Ok(false);
         }
-        // A merge patch removes only the fields that it sets to null.
-        let mut status = to_json(&self.next);
-        add_nulls(&mut status, &to_json(&self.previous));
+        let status = merge_patch(&to_json(&self.previous), to_json(&self.next));
         let patch = json!({"metadata": {"uid": self.resource.uid}, "status": status});
         objects.merge_status(KASTLE, name_of(&self.resource), patch).await?;
         let previous = std::mem::replace(&mut self.previous, self.next.clone());
@@ -208,13 +206,5 @@ pub(super) async fn event(
         }));
     if let Err(error) = objects.store(EVENT, &event).await {
         tracing::warn!("{error}");
-    }
-}
-
-fn add_nulls(next: &mut Value, previous: &Value) {
-    if let (Value::Object(next), Value::Object(previous)) = (next, previous) {
-        for (key, old) in previous {
-            add_nulls(next.entry(key).or_insert(Value::Null), old);
-        }
     }
 }

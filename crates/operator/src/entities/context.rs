@@ -20,12 +20,20 @@ pub(super) struct Context {
     pub namespaces: Vec<String>,
     /// Signals that the store has changes for the workers.
     pub changed: Notify,
+    /// Signals that a namespace may have gained or lost its finalizers.
+    pub finalizers_changed: Notify,
     store: Mutex<Store>,
 }
 
 impl Context {
     pub fn new(client: kube::Client, namespaces: Vec<String>) -> Self {
-        Self { client, namespaces, changed: Notify::new(), store: Mutex::default() }
+        Self {
+            client,
+            namespaces,
+            changed: Notify::new(),
+            finalizers_changed: Notify::new(),
+            store: Mutex::default(),
+        }
     }
 
     pub fn store(&self) -> MutexGuard<'_, Store> {

@@ -7,16 +7,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use kube::Api;
+use kube::core::DynamicObject;
 use operator_resources::Kastle;
 use operator_resources::entity::{Entity, Problem, claims};
 use tokio::time::Instant;
 
-use super::context::{Context, api_call, concurrently};
+use super::context::{Context, concurrently};
 use super::item::{Item, kafka_problem};
 use super::publish::{publish, set_finalizer};
 use super::store::{Key, Stored, is_available};
 use crate::kafka::{Admin, KafkaError};
+use crate::objects::{KASTLE, NAMESPACE, Objects};
 
 /// The number of resources whose changes are made before their statuses are written.
 const BATCH: usize = 200;
@@ -140,33 +141,46 @@ pub(super) async fn run<E: Reconciled>(
     progress
 }
 
-/// Returns the cluster, or the problem and whether the cluster is certainly gone.
-async fn find_cluster(context: &Context, (namespace, name): &Key) -> Result<Arc<Kastle>, (Problem, bool)> {
+/// Returns the cluster with the spec that is in effect, or the problem and whether the cluster is certainly gone.
+async fn find_cluster(context: &Context, (namespace, name): &Key) -> Result<Kastle, (Problem, bool)> {
     let gone = |cause: &str| {
         let message = format!("spec.cluster: the Kastle {namespace}/{name} {cause}");
         Err((Problem::error("ClusterNotFound", message), true))
     };
-    let stored = context.store().get::<Kastle>(namespace, name);
-    match stored {
-        Some(cluster) if cluster.metadata.deletion_timestamp.is_some() => gone("is being deleted"),
-        Some(cluster) => Ok(cluster),
-        None if !context.watches(namespace) => {
-            gone("is in a namespace that the operator does not watch; add it to the chart")
-        }
-        None => {
-            // Finalizers are removed without a cleanup, so the store's word is not enough.
-            let api = Api::<Kastle>::namespaced(context.client.clone(), namespace);
-            match api_call("read the Kastle", api.get_metadata_opt(name)).await {
-                Ok(None) => {
-                    gone("does not exist; create it, or check spec.cluster and spec.clusterNamespace")
-                }
-                Ok(Some(_)) => {
-                    Err((Problem::transient("Pending", "the operator has not read the Kastle yet"), false))
-                }
-                Err(problem) => Err((problem, false)),
+    let pending = |reason, message: &str| Err((Problem::transient(reason, message), false));
+    let (stored, objects) =
+        (context.store().get::<Kastle>(namespace, name), Objects::new(&context.client, namespace));
+    let error = match stored {
+        Some(cluster) if cluster.metadata.deletion_timestamp.is_some() => return gone("is being deleted"),
+        Some(cluster) => match crate::cluster::in_effect(&context.client, &cluster).await {
+            Ok(Some(cluster)) => return Ok(cluster),
+            Ok(None) => {
+                return pending(
+                    "ClusterUnavailable",
+                    "the Kastle has not had a valid spec yet; see its status",
+                );
             }
+            Err(error) => error,
+        },
+        None if !context.watches(namespace) => {
+            return gone("is in a namespace that the operator does not watch; add it to the chart");
         }
+        // Finalizers are removed without a cleanup, so the store's word is not enough.
+        None => match objects.get(KASTLE, name).await {
+            Ok(None) => {
+                return gone("does not exist; create it, or check spec.cluster and spec.clusterNamespace");
+            }
+            Ok(Some(_)) => return pending("Pending", "the operator has not read the Kastle yet"),
+            Err(error) => error,
+        },
+    };
+    // The operator's Role is deleted with the namespace.
+    let is_deleted =
+        |found: Option<DynamicObject>| found.is_none_or(|it| it.metadata.deletion_timestamp.is_some());
+    if error.code() == Some(403) && objects.get(NAMESPACE, namespace).await.is_ok_and(is_deleted) {
+        return gone("was deleted with its namespace");
     }
+    pending("KubernetesError", &error.to_string())
 }
 
 /// Decides the claims and validates the specs.

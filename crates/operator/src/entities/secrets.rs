@@ -24,8 +24,6 @@ const PASSWORD_BYTES: usize = 16;
 
 /// The inputs of the Secrets that one pass writes. Each is read when the first user needs it.
 pub(super) struct SecretWriter {
-    /// The cluster's spec must be valid, or its listeners may differ from the running ones.
-    is_cluster_valid: bool,
     authority: OnceCell<Result<Authority, Problem>>,
     /// The `ca.crt` of Secrets in the cluster's namespace.
     trusted: BTreeMap<String, OnceCell<Result<Option<String>, Problem>>>,
@@ -34,8 +32,8 @@ pub(super) struct SecretWriter {
 /// The credential in a user's Secret.
 pub(super) struct Issued {
     pub credential: Credential,
-    /// The Secret's resource version.
-    pub version: String,
+    /// The credential's version, and the Secret's resource version, which identified it up to release 0.3.
+    pub versions: [String; 2],
 }
 
 /// The inputs of one user's Secret.
@@ -43,21 +41,18 @@ struct Inputs<'a> {
     user: &'a KastleUser,
     listener: ClientListener,
     ca_pem: Option<String>,
+    /// The password from `spec.passwordSecret`.
+    provided: Option<Credential>,
     /// Present for a user with a certificate.
     authority: Option<&'a Authority>,
 }
 
 impl SecretWriter {
     pub fn new(cluster: &Kastle) -> Self {
-        let is_cluster_valid = operator_resources::validate(cluster).is_ok();
         let own = names::ca_secret(cluster.metadata.name.as_deref().unwrap_or_default());
         let secrets =
             cluster.spec.listeners.iter().filter_map(|it| it.certificate_secret.clone()).chain([own]);
-        Self {
-            is_cluster_valid,
-            authority: OnceCell::new(),
-            trusted: secrets.map(|name| (name, OnceCell::new())).collect(),
-        }
+        Self { authority: OnceCell::new(), trusted: secrets.map(|name| (name, OnceCell::new())).collect() }
     }
 
     /// Brings the user's Secret up to date. Returns `None` for a user without a credential.
@@ -90,7 +85,7 @@ impl SecretWriter {
             return Ok(Some(issued));
         }
         let kept = stored.as_ref().map(|stored| inputs.kept(stored)).transpose()?.flatten();
-        let credential = kept.cloned().map_or_else(|| inputs.issue(), Ok)?;
+        let credential = kept.or(inputs.provided.as_ref()).cloned().map_or_else(|| inputs.issue(), Ok)?;
         let body = inputs.content(&credential).to_json(&user, stored.as_ref());
         let written = if stored.is_some() {
             api_call("update the Secret", api.patch(name, &PatchParams::default(), &Patch::Merge(body)))
@@ -100,11 +95,13 @@ impl SecretWriter {
             api_call("create the Secret", api.create(&PostParams::default(), &secret)).await?
         };
         item.changes.push(match (kept, &credential) {
-            (Some(_), _) => format!("updated the Secret {name}"),
-            (None, Credential::Password(_)) => format!("wrote a new password to the Secret {name}"),
+            (None, Credential::Password(_)) if inputs.provided.is_none() => {
+                format!("wrote a new password to the Secret {name}")
+            }
             (None, Credential::Certificate { .. }) => format!("wrote a new certificate to the Secret {name}"),
+            _ => format!("updated the Secret {name}"),
         });
-        Ok(Some(Issued { credential, version: written.metadata.resource_version.unwrap_or_default() }))
+        Ok(Some(Issued::new(credential, &StoredSecret::read(&written))))
     }
 
     async fn inputs<'a>(
@@ -113,9 +110,6 @@ impl SecretWriter {
         cluster: &Kastle,
         user: &'a KastleUser,
     ) -> Result<Inputs<'a>, Problem> {
-        if !self.is_cluster_valid {
-            return Err(Problem::transient("ClusterInvalid", "the Kastle's spec is invalid; see its status"));
-        }
         let listener = client_listener(cluster, &user.spec)?;
         let ca_pem = match &listener.ca_secret {
             Some(name) => self.trusted(context, cluster, name).await?,
@@ -130,7 +124,13 @@ impl SecretWriter {
             };
             authority = Some(self.authority.get_or_init(load).await.as_ref().map_err(Problem::clone)?);
         }
-        Ok(Inputs { user, listener, ca_pem, authority })
+        let mut provided = None;
+        if let Some(source) = &user.spec.password_secret {
+            let api = Api::<Secret>::namespaced(context.client.clone(), user.own_namespace());
+            let secret = api_call("read the Secret with the password", api.get_opt(&source.name)).await?;
+            provided = Some(source.read(secret.as_ref())?);
+        }
+        Ok(Inputs { user, listener, ca_pem, provided, authority })
     }
 
     async fn trusted(
@@ -152,12 +152,18 @@ impl SecretWriter {
     }
 }
 
+impl Issued {
+    fn new(credential: Credential, stored: &StoredSecret) -> Self {
+        Self { credential, versions: [stored.credential_version(), stored.version.clone()] }
+    }
+}
+
 impl Inputs<'_> {
     /// Returns the credential if the Secret needs no change.
     fn current(&self, stored: &StoredSecret) -> Option<Issued> {
-        let credential = self.kept(stored).ok()??;
+        let credential = self.kept(stored).ok()?.or(self.provided.as_ref())?;
         let is_current = stored.is_current(self.user, &self.content(credential));
-        is_current.then(|| Issued { credential: credential.clone(), version: stored.version.clone() })
+        is_current.then(|| Issued::new(credential.clone(), stored))
     }
 
     /// Returns the stored credential, unless it must be replaced.

@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource;
 use operator_resources::Kastle;
-use operator_resources::entity::Entity;
+use operator_resources::entity::{Entity, FINALIZER};
 use operator_resources::topic::KastleTopic;
 use operator_resources::user::{KastleUser, ROTATE_ANNOTATION, StoredSecret};
 use serde::de::DeserializeOwned;
@@ -80,6 +80,20 @@ impl Store {
         all.filter(|entity| entity.cluster() == (namespace.as_str(), name.as_str())).cloned().collect()
     }
 
+    /// Whether a topic or user in a namespace has the finalizer or will get it. `None` until all are known.
+    pub fn has_finalizers(&self, namespace: &str) -> Option<bool> {
+        fn any<E: Entity>(table: &Table<E>, namespace: &str) -> bool {
+            let own = table
+                .range((namespace.to_owned(), String::new())..)
+                .take_while(|(key, _)| key.0 == namespace);
+            own.map(|(_, (_, entity))| entity).any(|entity| match entity.meta().deletion_timestamp {
+                None if entity.needs_cleanup(true) => true,
+                _ => entity.meta().finalizers.iter().flatten().any(|it| it == FINALIZER),
+            })
+        }
+        (self.unsynced == 0).then(|| any(&self.users, namespace) || any(&self.topics, namespace))
+    }
+
     /// Stores an object from a list, which is never older than the store.
     pub fn replace<K: Stored>(&mut self, object: K) {
         let (key, version) = (key_of(object.meta()), version_of(object.meta()));
@@ -137,8 +151,9 @@ impl Stored for Kastle {
     }
 
     fn has_same_inputs(old: &Self, new: &Self) -> bool {
-        let [old_status, new_status] =
-            [old, new].map(|it| it.status.as_ref().map(|status| &status.listeners));
+        // The generation and the phase show when another spec has taken effect.
+        let [old_status, new_status] = [old, new]
+            .map(|it| it.status.as_ref().map(|it| (&it.listeners, it.observed_generation, &it.phase)));
         same_revision(&old.metadata, &new.metadata)
             && old.metadata.annotations == new.metadata.annotations
             && old_status == new_status

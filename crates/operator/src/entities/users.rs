@@ -207,7 +207,8 @@ async fn write_secrets(
     concurrently(calls).await
 }
 
-/// Sets the passwords that may differ from the cluster's, and records the credentials that are in effect.
+/// Sets the passwords that may differ from the cluster's, and records the credentials that are in effect. Setting a
+/// password closes the user's connections, even if it is the same.
 async fn set_passwords(
     target: &Target<'_>,
     observed: &ObservedUsers,
@@ -216,12 +217,12 @@ async fn set_passwords(
 ) -> Result<(), KafkaError> {
     // A recreated cluster may have adopted volumes with an older password.
     let cluster = target.cluster.metadata.uid.as_deref().unwrap_or_default();
-    let version_of =
-        |issued: &Issued| format!("{}-{}", issued.version, &cluster[..cluster.floor_char_boundary(8)]);
+    let in_cluster =
+        |version: &String| Some(format!("{version}-{}", &cluster[..cluster.floor_char_boundary(8)]));
     let mut passwords = Vec::new();
     for ((item, _), issued) in batch.iter().zip(&issued) {
         if let Some(issued @ Issued { credential: Credential::Password(password), .. }) = issued
-            && (item.status.details.secret_version != Some(version_of(issued))
+            && (issued.versions.iter().all(|it| item.status.details.secret_version != in_cluster(it))
                 || !observed.has_own_password(&item.entity))
         {
             passwords.push((item.entity.kafka_name().to_owned(), password.clone()));
@@ -240,7 +241,7 @@ async fn set_passwords(
     for ((item, _), issued) in batch.iter_mut().zip(&issued) {
         item.record(outcomes.get(item.entity.kafka_name()), || "set the password".to_owned());
         if let Some(issued) = issued.as_ref().filter(|_| item.outcome.is_ok()) {
-            item.status.details.secret_version = Some(version_of(issued));
+            item.status.details.secret_version = in_cluster(&issued.versions[0]);
             item.status.details.rotation = item.entity.rotation().map(str::to_owned);
         }
     }

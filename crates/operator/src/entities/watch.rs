@@ -47,6 +47,15 @@ async fn watch<K: Stored>(context: &Context, namespace: Option<&str>, config: wa
     let (mut unlisted, mut is_synced) = (BTreeSet::<Key>::new(), false);
     while let Some(event) = events.next().await {
         let mut store = context.store();
+        // A namespace that the operator has no access to, such as a deleted one, must not hold up the others.
+        let is_listed = match &event {
+            Err(watcher::Error::InitialListFailed(kube::Error::Api(it))) => {
+                it.is_forbidden() && namespace.is_some()
+            }
+            other => matches!(other, Ok(Event::InitDone)),
+        };
+        store.unsynced -= usize::from(is_listed && !is_synced);
+        is_synced |= is_listed;
         match event {
             Ok(Event::Init) => {
                 let keys = K::table(&mut store).keys();
@@ -58,14 +67,13 @@ async fn watch<K: Stored>(context: &Context, namespace: Option<&str>, config: wa
             }
             Ok(Event::InitDone) => {
                 std::mem::take(&mut unlisted).iter().for_each(|key| store.remove::<K>(key));
-                store.unsynced -= usize::from(!is_synced);
-                is_synced = true;
             }
             Ok(Event::Apply(object)) => parsed(object).into_iter().for_each(|object| store.apply(object)),
             Ok(Event::Delete(object)) => store.remove::<K>(&key_of(object.meta())),
             Err(error) => tracing::warn!(namespace, "cannot watch {}: {error}; retrying", K::plural(&())),
         }
         context.changed.notify_one();
+        context.finalizers_changed.notify_one();
     }
 }
 

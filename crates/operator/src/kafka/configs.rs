@@ -10,7 +10,7 @@ use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, Al
 use wire::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest, text};
 
 use super::client::{Admin, BATCH_MAX, call};
-use super::error::{KafkaError, Outcomes, check};
+use super::error::{KafkaError, Outcomes, check, ignoring};
 use super::topics::topic_name;
 
 /// Lists the log directories that get no new replicas (KIP-1066), or `*` for all.
@@ -77,10 +77,16 @@ impl Admin {
             .try_for_each(|it| check("alter the broker configs", it.error_code, it.error_message.as_deref()))
     }
 
-    /// Stops or resumes the placement of new replicas on a broker.
+    /// Stops or resumes the placement of new replicas on a broker. One that has never registered gets none anyway.
     pub async fn set_cordoned(&self, node: NodeId, is_cordoned: bool) -> Result<(), KafkaError> {
-        self.alter_broker_configs(Some(node), &[(CORDONED.to_owned(), is_cordoned.then(|| "*".to_owned()))])
-            .await
+        let change = (CORDONED.to_owned(), is_cordoned.then(|| "*".to_owned()));
+        ignoring(ErrorCode::BrokerIdNotRegistered, self.alter_broker_configs(Some(node), &[change]).await)
+    }
+
+    /// Sets the `min.insync.replicas` of a topic.
+    pub async fn set_min_isr(&self, topic: &TopicName, min_isr: usize) -> Result<(), KafkaError> {
+        let changes = [(topic.clone(), vec![(MIN_ISR.to_owned(), Some(min_isr.to_string()))])];
+        self.alter_topic_configs(&changes).await?.into_values().collect()
     }
 
     /// Returns the effective `min.insync.replicas` of those of the topics that exist.

@@ -14,6 +14,11 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{ .Release.Name }}.{{ .Release.Namespace }}
 {{- end }}
 
+{{/* The name of the role and the bindings with which the operator removes finalizers from a deleted namespace. */}}
+{{- define "kastle.cleanupName" -}}
+{{ include "kastle.roleName" . }}.cleanup
+{{- end }}
+
 {{- define "kastle.subjects" -}}
 subjects:
   - kind: ServiceAccount
@@ -36,9 +41,10 @@ subjects:
 - apiGroups: [""]
   resources: [configmaps, persistentvolumeclaims, secrets, services]
   verbs: [get, list, watch, create, update, patch, delete]
+# Pods are created only in dry runs, which need the same permission.
 - apiGroups: [""]
   resources: [pods]
-  verbs: [get, list, watch, delete]
+  verbs: [get, list, watch, create, delete]
 - apiGroups: [""]
   resources: [serviceaccounts]
   verbs: [get]

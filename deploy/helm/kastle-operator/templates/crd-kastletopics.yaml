@@ -70,7 +70,7 @@ spec:
                 type: object
               deletionPolicy:
                 default: Retain
-                description: "`Delete` deletes the topic and its records when this resource is deleted."
+                description: "`Delete` deletes the topic and its records when this resource is deleted, unless another resource names the same topic."
                 enum:
                 - Retain
                 - Delete

@@ -53,6 +53,8 @@ spec:
             - --health-address=0.0.0.0:8080
             {{- with .Values.namespaces }}
             - --namespaces={{ join "," . }}
+            - --cleanup-role={{ include "kastle.cleanupName" $ }}
+            - --cleanup-user=system:serviceaccount:{{ $.Release.Namespace }}:{{ $.Release.Name }}
             {{- end }}
           env:
             - name: KASTLE_LOG

@@ -15,7 +15,13 @@ rules:
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get]
-  {{- if not .Values.namespaces }}
+  {{- if .Values.namespaces }}
+  # To tell a deleted namespace from a missing permission.
+  - apiGroups: [""]
+    resources: [namespaces]
+    resourceNames: {{ toJson .Values.namespaces }}
+    verbs: [get]
+  {{- else }}
   {{- include "kastle.namespacedRules" . | nindent 2 }}
   {{- end }}
 ---
@@ -52,6 +58,26 @@ roleRef:
   kind: Role
   name: {{ .Release.Name }}-lease
 {{ include "kastle.subjects" . }}
+{{- if .Values.namespaces }}
+---
+# The operator binds this role in a watched namespace, where the binding outlasts its Role during a deletion.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ include "kastle.cleanupName" . | quote }}
+  labels: {{- include "kastle.labels" . | nindent 4 }}
+rules:
+  - apiGroups: [kastle.io]
+    resources: [kastles, kastletopics, kastleusers]
+    verbs: [get, list, watch, patch]
+  - apiGroups: [kastle.io]
+    resources: [kastletopics/status, kastleusers/status]
+    verbs: [patch]
+  - apiGroups: [rbac.authorization.k8s.io]
+    resources: [rolebindings]
+    resourceNames: [{{ include "kastle.cleanupName" . | quote }}]
+    verbs: [get, patch, delete]
+{{- end }}
 {{- range .Values.namespaces }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -60,7 +86,12 @@ metadata:
   name: {{ include "kastle.roleName" $ | quote }}
   namespace: {{ . | quote }}
   labels: {{- include "kastle.labels" $ | nindent 4 }}
-rules: {{- include "kastle.namespacedRules" $ | nindent 2 }}
+rules:
+  {{- include "kastle.namespacedRules" $ | nindent 2 }}
+  - apiGroups: [rbac.authorization.k8s.io]
+    resources: [rolebindings]
+    resourceNames: [{{ include "kastle.cleanupName" $ | quote }}]
+    verbs: [get, create, patch, delete]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -38,7 +38,10 @@ fn the_operator_has_access_only_to_its_kinds_and_namespaces() -> Result<()> {
         }
         install(&format!("--set=namespaces={{{}}}", own.name()))?;
         own.wait("access to one namespace", || is_allowed(&own, &user, "get secrets"))?;
-        other.wait("no access to other namespaces", || Ok(!is_allowed(&other, &user, "get secrets")?))
+        other.wait("no access to other namespaces", || Ok(!is_allowed(&other, &user, "get secrets")?))?;
+        ensure!(!is_allowed(&other, &user, "patch kastleusers")?, "the operator may change foreign users");
+        ensure!(!is_allowed(&own, &user, "create rolebindings")?, "the operator may create any binding");
+        Ok(())
     };
     let result = check();
     result.and(helm(&["uninstall", "roles"]).map(drop))

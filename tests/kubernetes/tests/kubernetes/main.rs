@@ -2,6 +2,7 @@
 
 mod chart;
 mod entities;
+mod mistakes;
 mod page;
 mod rules;
 mod scenarios;

@@ -27,27 +27,15 @@ const CHANGES: &[(&str, &str, &str)] = &[
     ("", "{tieredStorage: {}}", "set either location or claimName"),
     ("", "{config: {num.partitions: 3, auto.create.topics.enable: false, compression.type: lz4}}", ""),
     ("{}", "{pools: [{name: nodes, roles: [controller]}, {name: b}]}", "roles cannot be changed"),
-    ("{}", "{pools: [{name: nodes, storage: {size: 10G}}]}", "volumes cannot shrink"),
-    (
-        "{}",
-        "{pools: [{name: nodes, storage: {storageClassName: fast}}]}",
-        "storageClassName cannot be changed",
-    ),
     ("{}", "{pools: [{name: nodes, roles: [controller, broker], storage: {size: 1.5Ti, volumes: 2}}]}", ""),
     ("{}", "{pools: [{name: other, storage: {size: 1Gi, storageClassName: fast}}]}", ""),
-    ("{pools: [{name: a, storage: {volumes: 2}}]}", "{pools: [{name: a}]}", "volumes cannot be removed"),
-    ("{tieredStorage: {location: 's3://a/b'}}", "{}", "uploaded records cannot be read"),
+    // Only the operator knows whether the storage exists.
     (
-        "{tieredStorage: {location: 's3://a/b'}}",
-        "{tieredStorage: {location: 's3://a/c'}}",
-        "uploaded records",
-    ),
-    (
-        "{tieredStorage: {location: 's3://a/b'}}",
-        "{tieredStorage: {location: 's3://a/b', credentialsSecret: s}}",
+        "{pools: [{name: a, storage: {size: 100Ti, volumes: 2, storageClassName: typo}}]}",
+        "{pools: [{name: a}]}",
         "",
     ),
-    ("{tieredStorage: {location: 's3://a/b'}}", "{stopped: true, tieredStorage: {location: 's3://a/c'}}", ""),
+    ("{tieredStorage: {location: 's3://typo/b'}}", "{}", ""),
 ];
 
 fn cluster(name: &str, spec: &str) -> String {

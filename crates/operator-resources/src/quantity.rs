@@ -3,7 +3,7 @@
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 /// Returns the number of bytes, rounded to the nearest one.
-pub(super) fn bytes(quantity: &Quantity) -> Option<u64> {
+pub fn bytes(quantity: &Quantity) -> Option<u64> {
     let text = quantity.0.trim();
     let number = text.trim_end_matches(|it: char| it.is_ascii_alphabetic());
     let power =
