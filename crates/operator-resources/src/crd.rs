@@ -159,12 +159,17 @@ fn field<'a>(root: &'a mut Value, path: &str) -> &'a mut Value {
     root.pointer_mut(&pointer).unwrap_or_else(|| panic!("the schema has no field {path}"))
 }
 
-/// Unwraps or removes descriptions, and replaces integer formats that the API server would warn of.
+/// Unwraps or removes descriptions, bounds integers, and replaces formats that the API server would warn of.
 fn tidy(schema: &mut Value, is_described: bool) {
     let Some(fields) = schema.as_object_mut() else { return };
     match fields.get_mut("description") {
         Some(Value::String(text)) if is_described => *text = text.replace('\n', " "),
         _ => drop(fields.remove("description")),
+    }
+    // The API server does not enforce this format, and the operator could not read a larger number.
+    if fields.get("format").is_some_and(|format| format == "int32") {
+        fields.entry("minimum").or_insert(i32::MIN.into());
+        fields.entry("maximum").or_insert(i32::MAX.into());
     }
     if fields.get("format").and_then(Value::as_str).is_some_and(|format| format.starts_with("uint")) {
         fields.insert("format".to_owned(), "int64".into());

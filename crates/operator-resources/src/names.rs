@@ -32,6 +32,8 @@ pub const CONFIG_HASH_ANNOTATION: &str = "kastle.io/config-hash";
 /// The annotation of a cluster that requests a rolling restart with each new value. Pods have the value that it had
 /// when they were created.
 pub const RESTART_ANNOTATION: &str = "kastle.io/restart";
+/// The annotation of a claim whose class came from the spec. Kubernetes fills in the default class of the others.
+pub const STORAGE_CLASS_ANNOTATION: &str = "kastle.io/storage-class";
 /// The annotation that lists the keys of the annotations from the spec, so that removed ones can be deleted.
 pub const SPEC_ANNOTATIONS_ANNOTATION: &str = "kastle.io/spec-annotations";
 /// The annotation of a StatefulSet with its pool as JSON.

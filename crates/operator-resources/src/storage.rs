@@ -5,14 +5,12 @@
 
 use std::collections::BTreeMap;
 
+use config::alter::LOCATION_ID;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use crate::cluster::{KastleSpec, Pool, Storage};
 use crate::{names, quantity};
-
-/// The cluster-wide config that the brokers set before their first upload.
-const LOCATION_ID: &str = "remote.log.storage.location.id";
 
 /// Checks a change from the `previous` accepted spec. `claims` are those of the current nodes, and `dynamic_config` is
 /// `None` while the cluster is unavailable.
@@ -28,6 +26,7 @@ pub fn check_change(
         spec.tiered_storage.as_ref().map(|it| (it.location.clone(), it.claim_name.clone()))
     };
     let is_moved = location(previous).is_some() && location(previous) != location(next);
+    // The brokers set this config before their first upload.
     if is_moved && !next.stopped && dynamic_config.is_none_or(|config| config.contains_key(LOCATION_ID)) {
         return Err("spec.tieredStorage: uploaded records cannot be read without the same location; restore it, or set \
                     stopped to true, and copy any objects before you start the cluster"
@@ -54,9 +53,11 @@ pub fn needs_resize(claim: &PersistentVolumeClaim, storage: &Storage) -> bool {
     size.is_some() && !has_size && requested(claim).and_then(quantity::bytes) != size
 }
 
-/// Whether `storage` names a class that the claim does not have.
+/// Whether `storage` names a class that the claim does not have, or no longer names the one that it was created with.
 pub fn has_other_class(claim: &PersistentVolumeClaim, storage: &Storage) -> bool {
-    storage.storage_class_name.as_ref().is_some_and(|name| Some(name) != class(claim))
+    let was_named =
+        claim.metadata.annotations.iter().any(|it| it.contains_key(names::STORAGE_CLASS_ANNOTATION));
+    storage.storage_class_name.as_ref().map_or(was_named, |name| Some(name) != class(claim))
 }
 
 fn check_pool(before: &Storage, pool: &Pool, claims: &[&PersistentVolumeClaim]) -> Result<(), String> {

@@ -188,6 +188,19 @@ fn a_claim_has_the_annotations_of_the_spec_and_no_instance_label() {
 }
 
 #[test]
+fn a_claim_has_another_class_once_the_spec_no_longer_names_its_own() {
+    let specs = ["", "storageClassName: typo", "storageClassName: standard"]
+        .map(|class| kastle(&format!("pools: [{{name: a, storage: {{{class}}}}}]")));
+    let differs = |created: &Kastle| {
+        let mut claim = volume_claims(&cluster(created), &node(created)).remove(0);
+        claim.spec.get_or_insert_default().storage_class_name.get_or_insert("standard".to_owned());
+        specs.each_ref().map(|it| crate::storage::has_other_class(&claim, &it.spec.pools[0].storage))
+    };
+    assert_eq!(differs(&specs[0]), [false, true, false]);
+    assert_eq!(differs(&specs[1]), [true, false, true]);
+}
+
+#[test]
 fn a_service_keeps_the_port_of_a_replaced_listener_while_a_pod_has_it() {
     let (old, new) = (kastle("{}"), kastle("listeners: [{name: plain, port: 9093}]"));
     let ports = |mut service: Service, spec: &Kastle| {

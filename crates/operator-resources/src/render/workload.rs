@@ -72,10 +72,13 @@ pub fn volume_claims(cluster: &Cluster<'_>, node: &Node<'_>) -> Vec<PersistentVo
         let name = names::volume_claim(cluster.name(), node.id, volume);
         let mut metadata = node_metadata(cluster.kastle, name, node.id, node.pool);
         metadata.owner_references = metadata.owner_references.filter(|_| cluster.spec().delete_volumes);
-        metadata.annotations = Some(pairs([
+        let mut annotations = pairs([
             (names::CLUSTER_ID_ANNOTATION, cluster.cluster_id),
             (names::IMAGE_ANNOTATION, cluster.image),
-        ]));
+        ]);
+        let class = storage.storage_class_name.clone();
+        annotations.extend(class.map(|name| (names::STORAGE_CLASS_ANNOTATION.to_owned(), name)));
+        metadata.annotations = Some(annotations);
         update_retained(&mut metadata, &storage.annotations);
         let requests = BTreeMap::from([("storage".to_owned(), storage.size.clone())]);
         let spec = PersistentVolumeClaimSpec {

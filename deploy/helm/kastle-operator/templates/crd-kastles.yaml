@@ -427,6 +427,8 @@ spec:
                                         type: object
                                       weight:
                                         format: int32
+                                        maximum: 2147483647
+                                        minimum: -2147483648
                                         type: integer
                                     required:
                                     - preference
@@ -548,6 +550,8 @@ spec:
                                         type: object
                                       weight:
                                         format: int32
+                                        maximum: 2147483647
+                                        minimum: -2147483648
                                         type: integer
                                     required:
                                     - podAffinityTerm
@@ -694,6 +698,8 @@ spec:
                                         type: object
                                       weight:
                                         format: int32
+                                        maximum: 2147483647
+                                        minimum: -2147483648
                                         type: integer
                                     required:
                                     - podAffinityTerm
@@ -1013,9 +1019,13 @@ spec:
                                 type: array
                               maxSkew:
                                 format: int32
+                                maximum: 2147483647
+                                minimum: -2147483648
                                 type: integer
                               minDomains:
                                 format: int32
+                                maximum: 2147483647
+                                minimum: -2147483648
                                 type: integer
                               nodeAffinityPolicy:
                                 type: string
@@ -1282,6 +1292,8 @@ spec:
                           id:
                             description: The node ID.
                             format: int32
+                            maximum: 2147483647
+                            minimum: -2147483648
                             type: integer
                         required:
                         - address
@@ -1307,6 +1319,8 @@ spec:
                     id:
                       description: The node ID.
                       format: int32
+                      maximum: 2147483647
+                      minimum: -2147483648
                       type: integer
                     pool:
                       description: The node's pool.
@@ -1366,11 +1380,15 @@ spec:
                   nextNode:
                     description: The ID of the node that is changed next.
                     format: int32
+                    maximum: 2147483647
+                    minimum: -2147483648
                     nullable: true
                     type: integer
                   remaining:
                     description: The number of nodes that still have to be changed.
                     format: int32
+                    maximum: 2147483647
+                    minimum: -2147483648
                     type: integer
                 required:
                 - remaining

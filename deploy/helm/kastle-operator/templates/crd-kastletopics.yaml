@@ -170,11 +170,15 @@ spec:
               partitions:
                 description: The number of partitions.
                 format: int32
+                maximum: 2147483647
+                minimum: -2147483648
                 nullable: true
                 type: integer
               replicas:
                 description: The lowest replication factor of any partition.
                 format: int32
+                maximum: 2147483647
+                minimum: -2147483648
                 nullable: true
                 type: integer
               topicId:

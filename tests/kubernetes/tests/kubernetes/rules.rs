@@ -26,6 +26,12 @@ const CHANGES: &[(&str, &str, &str)] = &[
     ("", "{certificates: {validityDays: 20}}", "renewBeforeDays must be less"),
     ("", "{tieredStorage: {}}", "set either location or claimName"),
     ("", "{config: {num.partitions: 3, auto.create.topics.enable: false, compression.type: lz4}}", ""),
+    (
+        "",
+        "{pools: [{name: a, podTemplate: {topologySpreadConstraints: [{maxSkew: 9999999999, topologyKey: a, \
+         whenUnsatisfiable: DoNotSchedule}]}}]}",
+        "less than or equal to",
+    ),
     ("{}", "{pools: [{name: nodes, roles: [controller]}, {name: b}]}", "roles cannot be changed"),
     ("{}", "{pools: [{name: nodes, roles: [controller, broker], storage: {size: 1.5Ti, volumes: 2}}]}", ""),
     ("{}", "{pools: [{name: other, storage: {size: 1Gi, storageClassName: fast}}]}", ""),
