@@ -23,6 +23,8 @@ pub struct ConsoleConfig {
     pub details: Option<bool>,
     /// `console.allowed.hosts`, in lower case. An entry may have a port.
     pub allowed_hosts: Vec<String>,
+    /// `console.login.ignored.listeners`, in upper case.
+    pub ignored_listeners: Vec<String>,
     /// `console.session.timeout.ms`.
     pub session_timeout: Duration,
     /// `console.schema.registry.*`, if a URL is set.
@@ -65,6 +67,11 @@ pub(crate) fn read(reader: &mut Reader<'_>) -> ConsoleConfig {
         records: optional_flag("console.records.enable"),
         details: optional_flag("console.details.enable"),
         allowed_hosts: read_hosts(reader),
+        ignored_listeners: reader
+            .list("console.login.ignored.listeners")
+            .iter()
+            .map(|it| it.to_uppercase())
+            .collect(),
         session_timeout: reader.millis("console.session.timeout.ms"),
         schema_registry: read_schema_registry(reader),
     }

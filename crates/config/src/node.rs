@@ -297,11 +297,13 @@ impl NodeConfig {
         self.listeners.iter().filter(|listener| !self.is_controller_listener(listener))
     }
 
-    /// Whether a broker listener requires SASL or a client certificate, by the static configuration.
+    /// Whether a broker listener requires SASL or a client certificate of the console's users, by the static configuration.
     pub fn requires_authentication(&self) -> bool {
-        let mut secured = self.broker_listeners().filter_map(|it| self.security.listeners.get(&it.name));
-        secured.any(|it| {
-            it.sasl.is_some() || it.tls.as_ref().is_some_and(|tls| tls.client_auth == ClientAuth::Required)
+        self.broker_listeners().any(|listener| {
+            let Some(security) = self.security.listeners.get(&listener.name) else { return false };
+            let tls =
+                security.tls.as_ref().filter(|_| !self.console.ignored_listeners.contains(&listener.name));
+            security.sasl.is_some() || tls.is_some_and(|tls| tls.client_auth == ClientAuth::Required)
         })
     }
 

@@ -225,6 +225,7 @@ const OWN_KEYS: &[&str] = &[
     "console.changes.enable",
     "console.details.enable",
     "console.enable",
+    "console.login.ignored.listeners",
     "console.records.enable",
     "console.schema.registry.basic.auth.user.info",
     "console.schema.registry.ssl.truststore.location",

@@ -47,6 +47,7 @@ const OWNED: [(&[&str], &str); 9] = [
             "advertised.listeners",
             "listener.",
             "controller.listener.names",
+            "console.login.ignored.listeners",
             "inter.broker.listener.name",
             "early.start.listeners",
             "security.",

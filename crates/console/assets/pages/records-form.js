@@ -1,6 +1,6 @@
 // The form that selects records. Its whole state is in the URL, under the names of the API's parameters.
 
-import { Button, Checkbox, fromTimeInput, html, Select, TextField, toTimeInput, useLayoutEffect, useQuery, useState } from "../ui.js";
+import { Button, Checkbox, fromTimeInput, html, Select, TextField, timeZoneName, toTimeInput, useLayoutEffect, useQuery, useState } from "../ui.js";
 
 /** @typedef {import("../ui.js").Query} Query */
 
@@ -91,7 +91,7 @@ export function RecordsForm({ onRefresh }) {
     <div class="records-fields">
       ${!isLive && html`<${Select} label="Start from" options=${STARTS} ...${chosen("from")} />`}
       ${!isLive && draft.from === "offset" && html`<${TextField} label="Offset" required inputmode="numeric" size="12" ...${typed("offset")} />`}
-      ${!isLive && draft.from === "time" && html`<${TextField} label="Local time" required type="datetime-local" step="1" ...${typed("time")} />`}
+      ${!isLive && draft.from === "time" && html`<${TextField} label=${`Time in ${timeZoneName()}`} required type="datetime-local" step="1" ...${typed("time")} />`}
       <${TextField} label="Partitions" placeholder="All, or 0,2,5-7" size="14" ...${typed("partitions")} />
       ${!isLive && html`<${Select} label="Page size" options=${[...new Set(["20", "50", "100", "500", draft.limit])]} ...${chosen("limit")} />`}
       <${Select} label="Keys as" options=${FORMATS} ...${chosen("key_format")} />

@@ -107,13 +107,6 @@ pub(super) fn super_users(spec: &KastleSpec) -> Vec<String> {
     users
 }
 
-/// The console needs a login if any listener of a broker requires authentication, and only a client listener can offer
-/// one. So if all of those are open, a peer without a certificate may connect here too, as the same `User:ANONYMOUS`.
-fn replication_client_auth(cluster: &Cluster<'_>, node: &Node<'_>) -> &'static str {
-    let is_open = cluster.spec().listeners.iter().all(|it| it.authentication == Authentication::None);
-    if is_open && !open_listeners(cluster, node).is_empty() { "requested" } else { "required" }
-}
-
 impl Entries {
     fn set(&mut self, key: &str, value: impl ToString) {
         self.0.insert(key.to_owned(), value.to_string());
@@ -139,11 +132,16 @@ impl Entries {
         let mut open = Vec::new();
         if node.pool.is_controller() {
             open.push(("CONTROLLER".to_owned(), "SSL", CONTROLLER_PORT, own(CONTROLLER_PORT)));
-            self.add_internal_listener("controller", "required");
+            self.add_internal_listener("controller");
         }
         if node.pool.is_broker() {
             open.push(("REPLICATION".to_owned(), "SSL", REPLICATION_PORT, own(REPLICATION_PORT)));
-            self.add_internal_listener("replication", replication_client_auth(cluster, node));
+            self.add_internal_listener("replication");
+            if cluster.spec().listeners.iter().all(|it| it.authentication == Authentication::None)
+                && !open_listeners(cluster, node).is_empty()
+            {
+                self.set("console.login.ignored.listeners", "REPLICATION");
+            }
             self.set("inter.broker.listener.name", "REPLICATION");
         }
         for (listener, Advertised { host, port }) in open_listeners(cluster, node) {
@@ -173,8 +171,8 @@ impl Entries {
         }
     }
 
-    fn add_internal_listener(&mut self, name: &str, client_auth: &str) {
-        self.set_for(name, "ssl.client.auth", client_auth);
+    fn add_internal_listener(&mut self, name: &str) {
+        self.set_for(name, "ssl.client.auth", "required");
         self.set_for(name, "ssl.principal.mapping.rules", format!("RULE:^.+$/{}/", names::INTERNAL_USER));
     }
 

@@ -240,20 +240,17 @@ fn the_console_shows_records_and_makes_changes_only_on_request() {
 }
 
 #[test]
-fn the_replication_listener_requires_a_certificate_unless_all_client_listeners_are_open() {
-    let client_auth = |listeners: &str| {
+fn the_console_needs_no_login_only_if_all_client_listeners_are_open() {
+    let is_anonymous = |listeners: &str| {
         let kastle = kastle(&format!("listeners: [{listeners}]"));
-        let mut entries = node_properties(&cluster(&kastle), &node(&kastle));
-        assert_eq!(entries["listener.name.controller.ssl.client.auth"], "required");
-        entries.remove("listener.name.replication.ssl.client.auth").unwrap_or_default()
+        let entries = node_properties(&cluster(&kastle), &node(&kastle));
+        assert_eq!(entries["listener.name.replication.ssl.client.auth"], "required");
+        entries.contains_key("console.login.ignored.listeners")
     };
-    assert_eq!(client_auth("{name: a, port: 9092}, {name: b, port: 9093, tls: true}"), "requested");
-    assert_eq!(
-        client_auth("{name: a, port: 9092}, {name: b, port: 9093, authentication: SCRAM}"),
-        "required"
-    );
-    assert_eq!(client_auth("{name: a, port: 9092, tls: true, authentication: mTLS}"), "required");
-    assert_eq!(client_auth("{name: a, port: 9092, type: LoadBalancer}"), "required");
+    assert!(is_anonymous("{name: a, port: 9092}, {name: b, port: 9093, tls: true}"));
+    assert!(!is_anonymous("{name: a, port: 9092}, {name: b, port: 9093, authentication: SCRAM}"));
+    assert!(!is_anonymous("{name: a, port: 9092, tls: true, authentication: mTLS}"));
+    assert!(!is_anonymous("{name: a, port: 9092, type: LoadBalancer}"));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::sync::{Arc, PoisonError, Weak};
 
 use auth::Principal;
 use auth::sasl::{Client, ClientCredentials, CredentialStore, SaslStep, Scram, Server};
-use config::{ClientAuth, SaslConfig};
+use config::{ClientAuth, ConsoleConfig, SaslConfig};
 use locks::Mutex;
 use model::{Mechanism, Timestamp};
 use tls::PeerCertificates;
@@ -53,8 +53,13 @@ impl Authenticators {
     }
 
     /// Describes the open listeners. There are none on a controller, or before a broker serves clients.
-    pub(crate) fn describe(&self) -> Vec<ListenerAuthentication> {
-        self.open().iter().map(|(name, listener)| listener.describe(name)).collect()
+    pub(crate) fn describe(&self, console: &ConsoleConfig) -> Vec<ListenerAuthentication> {
+        let mut listeners: Vec<_> =
+            self.open().iter().map(|(name, listener)| listener.describe(name)).collect();
+        for listener in &mut listeners {
+            listener.requires_certificate &= !console.ignored_listeners.contains(&listener.name);
+        }
+        listeners
     }
 
     /// Returns the bound address of a listener.

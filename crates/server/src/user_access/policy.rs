@@ -108,7 +108,8 @@ impl UserAccess {
             _ => true,
         });
         // The registration may be from before a restart with another config.
-        let is_starting = self.own.describe().is_empty() && self.context.config.requires_authentication();
+        let is_starting = self.own.describe(&self.context.config.console).is_empty()
+            && self.context.config.requires_authentication();
         match may_require || is_starting {
             true => LoginPolicy::Unavailable(format!(
                 "cannot find out how the cluster authenticates clients: {}",
@@ -120,7 +121,11 @@ impl UserAccess {
 
     /// Returns this node's listeners, and those of other brokers unless its own offer a SASL login.
     pub(super) async fn known_listeners(&self) -> KnownListeners {
-        let own = self.own.describe().into_iter().map(|listener| (self.context.node, listener));
+        let own = self
+            .own
+            .describe(&self.context.config.console)
+            .into_iter()
+            .map(|listener| (self.context.node, listener));
         let mut known = KnownListeners { listeners: own.collect(), failure: None };
         let methods = self.methods(&known);
         if !methods.password && !methods.oauth_bearer {

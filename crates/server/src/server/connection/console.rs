@@ -41,9 +41,9 @@ impl ClientConnection {
         let request =
             (field.len() <= REQUEST_BYTES_MAX).then(|| serde_json::from_slice(field).ok()).flatten();
         match request.ok_or(UNKNOWN_REQUEST)? {
-            ConsoleRequest::DescribeListeners => {
-                Ok(ConsoleResponse::Listeners(self.shared.authenticators.describe()))
-            }
+            ConsoleRequest::DescribeListeners => Ok(ConsoleResponse::Listeners(
+                self.shared.authenticators.describe(&self.shared.context.config.console),
+            )),
             ConsoleRequest::Authenticate { mechanism, user, secret, sender } => {
                 verify_sender(&self.shared.context, &self.peer.principal, sender).await?;
                 self.verify(&mechanism, &user, &secret).await
@@ -102,7 +102,7 @@ impl ClientConnection {
         sender: Option<Sender>,
     ) -> Result<ConsoleResponse, String> {
         // The other node may not know of every listener, or of a recent change.
-        let listeners = self.shared.authenticators.describe();
+        let listeners = self.shared.authenticators.describe(&self.shared.context.config.console);
         if user.is_none() && listeners.iter().any(ListenerAuthentication::is_required) {
             return Err(
                 "one of its listeners requires authentication, but the user has not logged in".to_owned()

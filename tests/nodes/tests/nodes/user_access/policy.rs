@@ -101,6 +101,15 @@ fn tls_requires_a_login_only_with_client_certificates() {
         }
         stop_separate(cluster).await;
 
+        let cluster =
+            start_separate(&tls, &format!("{mtls}console.login.ignored.listeners=plaintext\n")).await;
+        for id in [1, 2] {
+            let access = cluster.node(id).user_access();
+            assert_eq!(access.login_policy().await, LoginPolicy::NotRequired, "node {id}");
+            connect(&access, None, ("n2", 9092)).await.expect("an anonymous connection");
+        }
+        stop_separate(cluster).await;
+
         // A controller starts without the files of a config that it shares with the brokers.
         let cluster = start_separate(&tls.replace("node.pem", "missing.pem"), &tls).await;
         assert_unavailable(&cluster, 1, "no settings for the inter-broker listener").await;
