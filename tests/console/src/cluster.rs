@@ -72,8 +72,8 @@ pub struct TestCluster {
 }
 
 impl TestCluster {
-    /// Starts a cluster for a test that stops nodes or needs other `settings`. In those, `{id}` is the node ID and
-    /// `{dir}` the cluster's directory.
+    /// Starts a cluster for a test that stops nodes or needs other `settings`. In those, `{id}` is the node ID,
+    /// `{dir}` the cluster's directory, and `{listeners}` the usual listeners.
     pub fn start(mode: Mode, size: i32, settings: &[&str]) -> Result<Self> {
         let dir = tempfile::tempdir()?;
         let nodes = (1..=size).map(|id| Node::new(id, dir.path())).collect::<Result<Vec<_>>>()?;
@@ -209,7 +209,7 @@ impl TestCluster {
         let mut text = format!(
             "process.roles=broker,controller\nnode.id={{id}}\nlog.dirs={{dir}}/data{{id}}\n\
              controller.quorum.voters={}\ncontroller.listener.names=CONTROLLER\ninter.broker.listener.name=CLIENTS\n\
-             listeners=CLIENTS://127.0.0.1:{},CONTROLLER://127.0.0.1:{}\n\
+             listeners={{listeners}}\n\
              listener.security.protocol.map=CLIENTS:{protocol},CONTROLLER:{protocol}\n\
              http.listener={}\nconsole.schema.registry.url=http://127.0.0.1:{}\n\
              default.replication.factor={replicas}\nmin.insync.replicas={}\n\
@@ -217,8 +217,6 @@ impl TestCluster {
              offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\n\
              share.coordinator.state.topic.num.partitions=3\n",
             voters.join(","),
-            node.client_port,
-            node.controller_port,
             self.http_address(node.id),
             self.registry_port,
             replicas.div_ceil(2),
@@ -238,7 +236,13 @@ impl TestCluster {
             }
         }
         text += &settings.join("\n");
-        text.replace("{id}", &node.id.to_string()).replace("{dir}", &self.dir().to_string_lossy())
+        let listeners = format!(
+            "CLIENTS://127.0.0.1:{},CONTROLLER://127.0.0.1:{}",
+            node.client_port, node.controller_port
+        );
+        text.replace("{listeners}", &listeners)
+            .replace("{id}", &node.id.to_string())
+            .replace("{dir}", &self.dir().to_string_lossy())
     }
 }
 

@@ -9,7 +9,7 @@ use std::sync::{Arc, PoisonError, Weak};
 
 use auth::Principal;
 use auth::sasl::{Client, ClientCredentials, CredentialStore, SaslStep, Scram, Server};
-use config::{ClientAuth, ConsoleConfig, SaslConfig};
+use config::{ClientAuth, ConsoleConfig, NodeConfig, SaslConfig};
 use locks::Mutex;
 use model::{Mechanism, Timestamp};
 use tls::PeerCertificates;
@@ -92,18 +92,24 @@ impl Authenticators {
         Err(reason)
     }
 
-    /// Returns the principal of a client certificate on the first SSL listener that accepts it. `inter_broker` comes
-    /// last, because its mapping rules are meant for nodes.
+    /// Returns the principal of a client certificate on the first SSL listener that accepts it. The inter-broker listener
+    /// counts only if there is no other, because its CRLs and mapping rules are meant for nodes.
     pub(crate) fn verify_certificate(
         &self,
         certificates: &PeerCertificates,
-        inter_broker: &str,
+        config: &NodeConfig,
     ) -> Result<Principal, String> {
-        let mut listeners: Vec<_> = self.open().into_iter().filter(|(_, it)| it.sasl.is_none()).collect();
-        listeners.sort_by_key(|(name, _)| name == inter_broker);
-        let servers = listeners.iter().filter_map(|(_, listener)| listener.tls.as_ref());
+        let mut listeners = self.open();
+        listeners.retain(|name, listener| {
+            listener.sasl.is_none()
+                && listener.describe(name).requires_certificate
+                && !config.console.ignored_listeners.contains(name)
+        });
+        if listeners.len() > 1 {
+            listeners.remove(&config.inter_broker_listener);
+        }
         let mut reason = None;
-        for server in servers.filter(|server| server.client_auth() == ClientAuth::Required) {
+        for server in listeners.values().filter_map(|listener| listener.tls.as_ref()) {
             match server.authenticate(certificates) {
                 Ok(principal) => return Ok(principal),
                 Err(error) => reason = reason.or_else(|| Some(error.to_string())),

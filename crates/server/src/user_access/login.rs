@@ -212,6 +212,6 @@ impl UserAccess {
     }
 
     fn verify_certificate(&self, chain: &PeerCertificates) -> Result<Principal, String> {
-        self.own.verify_certificate(chain, &self.context.config.inter_broker_listener)
+        self.own.verify_certificate(chain, &self.context.config)
     }
 }

@@ -99,8 +99,7 @@ fn a_client_certificate_logs_in_by_the_rules_of_the_mtls_listener() -> Result<()
          ssl.principal.mapping.rules=RULE:^CN=(.*)$/$1/U\nhttp.listener.ssl.keystore.location={0}/node.pem",
         dir.path().display()
     );
-    let cluster = TestCluster::start(Mode::Open, 1, &[&settings])?;
-    let expect = |path: &str, options: &str, expected: &str| {
+    let expect_in = |cluster: &TestCluster, path: &str, options: &str, expected: &str| {
         eventually(|| {
             let mut curl = Command::new("curl");
             curl.args("-sS --noproxy * --max-time 60 --cacert ca.crt -w status=%{http_code}".split(' '));
@@ -110,6 +109,8 @@ fn a_client_certificate_logs_in_by_the_rules_of_the_mtls_listener() -> Result<()
             Ok(())
         })
     };
+    let cluster = TestCluster::start(Mode::Open, 1, &[&settings])?;
+    let expect = |path: &str, options: &str, expected: &str| expect_in(&cluster, path, options, expected);
     let log_in = r#"-H Content-Type:application/json -d {"method":"certificate"}"#;
     expect("/api/v1/session", "", r#""methods":["certificate"]"#)?;
     expect("/api/v1/topics", "", "status=401")?;
@@ -121,5 +122,20 @@ fn a_client_certificate_logs_in_by_the_rules_of_the_mtls_listener() -> Result<()
         &format!("{log_in} --cert alice.pem -c cookies"),
         r#""principal":"User:ALICE""#,
     )?;
-    expect("/api/v1/topics", "--cert alice.pem -b cookies", "status=200")
+    expect("/api/v1/topics", "--cert alice.pem -b cookies", "status=200")?;
+
+    // CLIENTS is the inter-broker listener, and must not admit a certificate that the listener for users does not.
+    for (protocol, extra) in [
+        ("SSL", "listener.name.users.ssl.principal.mapping.rules=RULE:^CN=node$/node/"),
+        ("SASL_PLAINTEXT", "sasl.enabled.mechanisms=SCRAM-SHA-256\nconsole.login.ignored.listeners=CLIENTS"),
+    ] {
+        let users = format!(
+            "listeners={{listeners}},USERS://127.0.0.1:0\n\
+             listener.security.protocol.map=CLIENTS:SSL,CONTROLLER:PLAINTEXT,USERS:{protocol}"
+        );
+        let cluster = TestCluster::start(Mode::Open, 1, &[&settings, &users, extra])?;
+        expect_in(&cluster, "/api/v1/session", "", r#""login_required":true"#)?;
+        expect_in(&cluster, "/api/v1/session", &format!("{log_in} --cert alice.pem"), "no listener accepts")?;
+    }
+    Ok(())
 }
