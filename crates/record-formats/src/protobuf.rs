@@ -4,6 +4,7 @@
 //! indexes, as zigzag varints. A count of zero stands for the first message.
 
 mod file;
+mod limit;
 mod mapping;
 mod parser;
 mod standard;
@@ -12,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use prost::bytes::Bytes;
 use prost::encoding::decode_varint;
-use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, MessageDescriptor};
+use prost_reflect::{DescriptorPool, FileDescriptor, MessageDescriptor};
 
 use self::file::SchemaFile;
 use crate::{FormatError, FormatResult, Reference, json};
@@ -65,7 +66,7 @@ impl ProtobufSchema {
             let Some(descriptor) = descriptor.filter(|it| previous.as_ref() != Some(it)) else { continue };
             previous = Some(descriptor.clone());
             // With `Bytes`, nested `Any` values share the buffer.
-            let decoded = DynamicMessage::decode(descriptor, Bytes::copy_from_slice(fields));
+            let decoded = limit::decode(descriptor, Bytes::copy_from_slice(fields));
             let is_complete = decoded.as_ref().is_ok_and(|it| it.unknown_fields().next().is_none());
             if is_complete || best.is_none() {
                 best = Some(decoded);
@@ -74,8 +75,7 @@ impl ProtobufSchema {
                 break;
             }
         }
-        let message = best.ok_or_else(|| FormatError::new("the schema has no such message"))?;
-        let message = message.map_err(FormatError::new)?;
+        let message = best.ok_or_else(|| FormatError::new("the schema has no such message"))??;
         json::write(|out| mapping::write_message(&message, out))
     }
 

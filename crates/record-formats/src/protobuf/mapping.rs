@@ -3,12 +3,14 @@
 //! Unlike the mapping of `prost-reflect`, this one sorts maps, and never rejects a whole message because one `Any` or
 //! well-known type has no JSON form.
 
+use std::collections::BTreeSet;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MapKey, ReflectMessage, Value};
 use serde::Serialize;
 
-use super::standard;
+use super::{limit, standard};
 use crate::FormatResult;
 use crate::json::JsonWriter;
 
@@ -49,7 +51,7 @@ fn unpack(any: &DynamicMessage) -> Option<(String, Value)> {
     let name = url.rsplit('/').next()?;
     let descriptor =
         any.descriptor().parent_pool().get_message_by_name(name).or_else(|| standard::message(name));
-    let message = descriptor.and_then(|it| DynamicMessage::decode(it, bytes.clone()).ok());
+    let message = descriptor.and_then(|it| limit::decode(it, bytes.clone()).ok());
     Some((url, message.map_or(Value::Bytes(bytes), Value::Message)))
 }
 
@@ -67,9 +69,11 @@ fn write_fields(message: &DynamicMessage, out: &mut JsonWriter) -> FormatResult 
     for field in message.descriptor().fields().filter(|it| message.has_field(it) || !has_presence(it)) {
         write_value(&message.get_field(&field), &field.kind(), out.key(field.name())?)?;
     }
-    message
-        .extensions()
-        .try_for_each(|(field, value)| write_value(value, &field.kind(), out.key(field.json_name())?))
+    for (field, value) in message.extensions() {
+        write_value(value, &field.kind(), out.key(field.json_name())?)?;
+    }
+    let unknown: BTreeSet<u32> = message.unknown_fields().map(|field| field.number()).collect();
+    if unknown.is_empty() { Ok(()) } else { out.key("@unknown_fields")?.value(unknown) }
 }
 
 /// Whether a field that is not set differs from one with the default value.

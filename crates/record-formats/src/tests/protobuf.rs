@@ -104,3 +104,30 @@ fn a_part_without_a_json_form_does_not_hide_the_message() {
         r#"{"any":{"@type":"x/Other","value":"CAU="},"at":{"seconds":1099511627776,"nanos":0}}"#
     );
 }
+
+#[test]
+fn fields_that_the_schema_lacks_are_named() {
+    let source = "syntax = 'proto3'; message M { int32 n = 1; M m = 2; }";
+    assert_eq!(
+        decode_with("PROTOBUF", source, b"\0\x12\x02\x38\x01\x40\x01\x40\x02").text,
+        r#"{"n":0,"m":{"n":0,"@unknown_fields":[7]},"@unknown_fields":[8]}"#
+    );
+}
+
+#[test]
+fn a_value_that_would_take_too_much_memory_is_not_decoded() {
+    let source = "message M { repeated M m = 1; repeated int32 n = 2; optional string s = 3; repeated group G = 4 {} }";
+    let error = |fields: &[u8]| decode_with("PROTOBUF", source, &[&[0], fields].concat()).error;
+    let field = |key: u8, content: &[u8]| {
+        let mut field = vec![key];
+        prost::encoding::encode_varint(content.len() as u64, &mut field);
+        [&field, content].concat()
+    };
+    let messages = b"\x0a\0".repeat(100_000);
+    for fields in
+        [&messages, &field(0x0a, &messages), &field(0x12, &vec![1; 600_000]), &b"\x23\x24".repeat(100_000)]
+    {
+        assert!(error(fields).is_some_and(|it| it.contains("too many fields")));
+    }
+    assert_eq!(error(&[&field(0x1a, &messages), &messages[..2_000]].concat()), None);
+}
