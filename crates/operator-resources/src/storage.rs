@@ -27,9 +27,13 @@ pub fn check_change(
     };
     let is_moved = location(previous).is_some() && location(previous) != location(next);
     // The brokers set this config before their first upload.
-    if is_moved && !next.stopped && dynamic_config.is_none_or(|config| config.contains_key(LOCATION_ID)) {
-        return Err("spec.tieredStorage: uploaded records cannot be read without the same location; restore it, or set \
-                    stopped to true, and copy any objects before you start the cluster"
+    if is_moved
+        && !previous.stopped
+        && !next.stopped
+        && dynamic_config.is_none_or(|config| config.contains_key(LOCATION_ID))
+    {
+        return Err("spec.tieredStorage: the location of uploaded records can change only in a stopped cluster; undo the \
+                    edit, or set stopped to true, and make sure that the new location has the objects before you start it"
             .to_owned());
     }
     Ok(())
@@ -184,5 +188,10 @@ mod tests {
         for after in ["stopped: true", "tieredStorage: {location: 's3://a/b', credentialsSecret: s}"] {
             assert_eq!(accepted(after), [true; 3], "{after}");
         }
+        let stopped = KastleSpec { stopped: true, ..before.clone() };
+        assert_eq!(
+            check_change((&stopped, &spec("tieredStorage: {location: 's3://a/c'}")), &[], None),
+            Ok(())
+        );
     }
 }
