@@ -98,7 +98,9 @@ pub(crate) fn retire(inputs: Inputs<'_>) -> Option<Activity> {
         return activity(node, step, format!("unregistering node {node}"));
     }
     let &node = stopping.first()?;
-    Some(Activity::wait(Reason::ScalingDown, format!("waiting for node {node} to stop")).on(node))
+    let pod = inputs.node(node).pod.as_ref().filter(|pod| !pod.problem.is_empty());
+    let problem = pod.map(|pod| format!(": {}", pod.problem)).unwrap_or_default();
+    Some(Activity::wait(Reason::ScalingDown, format!("waiting for node {node} to stop{problem}")).on(node))
 }
 
 /// Deletes the objects of retired nodes, and frees the ID of a node that has none left.

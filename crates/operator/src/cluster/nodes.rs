@@ -122,13 +122,23 @@ fn ran_out_of_memory(pod: &Pod, now: i64) -> bool {
 }
 
 fn health(pod: &Pod, now: i64) -> (PodPhase, String) {
-    if pod.metadata.deletion_timestamp.is_some() {
-        return (PodPhase::Terminating, "it is stopping".to_owned());
+    let host = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref());
+    // The time of a deletion is the end of its grace period.
+    if let Some(deadline) = &pod.metadata.deletion_timestamp {
+        let problem = match host.filter(|_| now - deadline.0.as_second() >= SETTLE_SECONDS) {
+            Some(host) => format!(
+                "its deletion is overdue; if the Kubernetes node {host} is down and stays off, run `kubectl delete pod \
+                 {} --force`",
+                name_of(&pod.metadata)
+            ),
+            None => "it is stopping".to_owned(),
+        };
+        return (PodPhase::Terminating, problem);
     }
-    if pod.spec.as_ref().is_none_or(|spec| spec.node_name.is_none()) {
+    let Some(host) = host else {
         let cause = condition(pod, "PodScheduled").and_then(|it| it.message.as_deref());
         return (PodPhase::Unscheduled, format!("it is not scheduled: {}", cause.unwrap_or("it is new")));
-    }
+    };
     let status = pod.status.as_ref();
     let init = status.into_iter().flat_map(|status| status.init_container_statuses.iter().flatten());
     let mut own = status.into_iter().flat_map(|status| status.container_statuses.iter().flatten());
@@ -147,9 +157,10 @@ fn health(pod: &Pod, now: i64) -> (PodPhase, String) {
     }
     let started = running.started_at.as_ref().map(|time| time.0.as_second());
     match started.max(readiness_changed(pod)) {
-        Some(since) if now - since >= SETTLE_SECONDS => {
-            (PodPhase::Unready, "it runs, but fails its readiness probe; see its log".to_owned())
-        }
+        Some(since) if now - since >= SETTLE_SECONDS => (
+            PodPhase::Unready,
+            format!("it fails its readiness probe; see its log, and check the Kubernetes node {host}"),
+        ),
         _ => (PodPhase::Starting, "it is starting".to_owned()),
     }
 }
@@ -181,6 +192,15 @@ mod tests {
     use serde_json::json;
 
     use super::{NodeId, OUT_OF_MEMORY_SECONDS, Pod, memory_warning, pod_states};
+
+    #[test]
+    fn an_overdue_deletion_names_the_kubernetes_node() {
+        let pod =
+            json!({"metadata": {"deletionTimestamp": "1970-01-01T00:00:00Z"}, "spec": {"nodeName": "a"}});
+        let pod: Pod = serde_json::from_value(pod).expect("a valid pod");
+        assert_eq!(super::health(&pod, 10).1, "it is stopping");
+        assert!(super::health(&pod, 100).1.contains("node a is down"));
+    }
 
     #[test]
     fn a_lack_of_memory_is_reported_after_the_container_has_restarted() {
