@@ -71,6 +71,20 @@ fn follower_on_a_full_disk_frees_the_segments_that_its_leader_has_deleted() {
     });
 }
 
+#[test]
+fn follower_does_not_report_a_remote_offset_as_out_of_range() {
+    run(async {
+        let (cluster, _, second, id) = start_tiered(3, TIERED, &CONFIGS).await;
+        write(&second, 0..40).await;
+        wait_for_local_start(&second, 30).await;
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        let follower = cluster.client(3).await;
+        assert_eq!(fetch(&follower, id, 5, 500).await, "NOT_LEADER_OR_FOLLOWERhw=-1");
+        read(&follower, id, 39, 40).await;
+        cluster.stop_all().await;
+    });
+}
+
 /// Starts `nodes` nodes with a tiered topic on all but node 1. Also returns a client of node 1, a client of
 /// the leader (node 2) and the topic id.
 async fn start_tiered(

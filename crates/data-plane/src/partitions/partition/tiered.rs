@@ -99,9 +99,11 @@ impl PartitionState {
         let (log, high_watermark) = self.log_for_consumer(params.current_epoch, allows_follower)?;
         let (local, end) = (log.start_offset(), log.end_offset());
         let last_stable = log.last_stable_offset(high_watermark);
-        let Some(epoch) = epoch.filter(|_| params.offset < local) else {
+        if params.offset >= local {
             return Ok(LogReadResult { log_start, ..read(log, params, high_watermark, high_watermark)? });
-        };
+        }
+        // A consumer that takes this follower for the leader would reset its offset after OFFSET_OUT_OF_RANGE.
+        let epoch = epoch.ok_or(PartitionError::NotLeader)?;
         let result = LogReadResult {
             high_watermark,
             last_stable,
