@@ -3,21 +3,18 @@
 //! A rule in the CRD sees only the previous spec, which may never have taken effect. It would forbid the correction of
 //! a typo, so the operator makes these checks.
 
-use std::collections::BTreeMap;
-
-use config::alter::LOCATION_ID;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use crate::cluster::{KastleSpec, Pool, Storage};
 use crate::{names, quantity};
 
-/// Checks a change from the `previous` accepted spec. `claims` are those of the current nodes, and `dynamic_config` is
-/// `None` while the cluster is unavailable.
+/// Checks a change from the `previous` accepted spec. `claims` are those of the current nodes, and `may_upload` tells
+/// whether the tiered location may be in use.
 pub fn check_change(
     (previous, next): (&KastleSpec, &KastleSpec),
     claims: &[&PersistentVolumeClaim],
-    dynamic_config: Option<&BTreeMap<String, String>>,
+    may_upload: bool,
 ) -> Result<(), String> {
     for pool in &next.pools {
         previous.pool(&pool.name).map_or(Ok(()), |before| check_pool(&before.storage, pool, claims))?;
@@ -26,12 +23,7 @@ pub fn check_change(
         spec.tiered_storage.as_ref().map(|it| (it.location.clone(), it.claim_name.clone()))
     };
     let is_moved = location(previous).is_some() && location(previous) != location(next);
-    // The brokers set this config before their first upload.
-    if is_moved
-        && !previous.stopped
-        && !next.stopped
-        && dynamic_config.is_none_or(|config| config.contains_key(LOCATION_ID))
-    {
+    if is_moved && may_upload && !previous.stopped && !next.stopped {
         return Err("spec.tieredStorage: the location of uploaded records can change only in a stopped cluster; undo the \
                     edit, or set stopped to true, and make sure that the new location has the objects before you start it"
             .to_owned());
@@ -107,7 +99,7 @@ fn class(claim: &PersistentVolumeClaim) -> Option<&String> {
 mod tests {
     use serde_json::json;
 
-    use super::{BTreeMap, KastleSpec, LOCATION_ID, PersistentVolumeClaim, check_change, needs_resize};
+    use super::{KastleSpec, PersistentVolumeClaim, check_change, needs_resize};
 
     /// Takes `REQUEST/CAPACITY`, or only the request of an unbound claim.
     fn claim(sizes: &str) -> PersistentVolumeClaim {
@@ -137,7 +129,7 @@ mod tests {
     fn check(before: &str, after: &str, claims: &[&str], expected: Option<&str>) {
         let claims: Vec<_> = claims.iter().copied().map(claim).collect();
         let error =
-            check_change((&with_storage(before), &with_storage(after)), &Vec::from_iter(&claims), None).err();
+            check_change((&with_storage(before), &with_storage(after)), &Vec::from_iter(&claims), true).err();
         assert!(
             error.as_ref().zip(expected).map_or(error.as_deref() == expected, |(it, part)| it.contains(part)),
             "{error:?}"
@@ -175,22 +167,19 @@ mod tests {
     }
 
     #[test]
-    fn a_tiered_location_changes_only_before_the_first_upload_or_in_a_stopped_cluster() {
+    fn a_tiered_location_changes_only_while_it_is_unused_or_in_a_stopped_cluster() {
         let before = spec("tieredStorage: {location: 's3://a/b'}");
-        let (unused, used) = (BTreeMap::new(), BTreeMap::from([(LOCATION_ID.to_owned(), "id".to_owned())]));
-        let accepted = |after: &str| {
-            [Some(&unused), Some(&used), None]
-                .map(|config| check_change((&before, &spec(after)), &[], config).is_ok())
-        };
+        let accepted =
+            |after: &str| [false, true].map(|it| check_change((&before, &spec(after)), &[], it).is_ok());
         for after in ["{}", "tieredStorage: {location: 's3://a/c'}", "tieredStorage: {claimName: c}"] {
-            assert_eq!(accepted(after), [true, false, false], "{after}");
+            assert_eq!(accepted(after), [true, false], "{after}");
         }
         for after in ["stopped: true", "tieredStorage: {location: 's3://a/b', credentialsSecret: s}"] {
-            assert_eq!(accepted(after), [true; 3], "{after}");
+            assert_eq!(accepted(after), [true; 2], "{after}");
         }
         let stopped = KastleSpec { stopped: true, ..before.clone() };
         assert_eq!(
-            check_change((&stopped, &spec("tieredStorage: {location: 's3://a/c'}")), &[], None),
+            check_change((&stopped, &spec("tieredStorage: {location: 's3://a/c'}")), &[], true),
             Ok(())
         );
     }

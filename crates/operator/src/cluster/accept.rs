@@ -6,11 +6,10 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 
+use config::alter::LOCATION_ID;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use model::{NodeId, TopicName};
-use operator_plan::{
-    ClusterState, Desired, DesiredPool, MemberPhase, Membership, NodeRoles, NodeState, Replication,
-};
+use operator_plan::{Desired, DesiredPool, MemberPhase, Membership, NodeRoles, NodeState, Replication};
 use operator_resources::render::{self, Reference, ReferenceKind};
 use operator_resources::{
     Kastle, KastleSpec, Pool, dynamic_config, internal_topics, names, storage, validate,
@@ -20,6 +19,7 @@ use record_schemas::metadata::MetadataVersion;
 use super::certificates;
 use super::dry_run::{self, Rejection};
 use super::inventory::{Inventory, node_of};
+use super::metadata::ClusterMetadata;
 use super::nodes;
 use super::state::{Accepted, State};
 use crate::error::Error;
@@ -39,9 +39,10 @@ pub(super) async fn judge(
     (kastle, default_image): (&Kastle, &str),
     state: Option<&State>,
     inventory: &Inventory,
-    cluster: Option<&ClusterState>,
+    metadata: Option<&ClusterMetadata>,
 ) -> Verdict {
     let previous = state.and_then(|state| state.accepted.as_ref());
+    let cluster = metadata.map(|metadata| &metadata.state);
     let no_members = Membership::default();
     let membership = state.map_or(&no_members, |state| &state.membership);
     let restart = annotation(&kastle.metadata, names::RESTART_ANNOTATION).map(str::to_owned);
@@ -66,9 +67,9 @@ pub(super) async fn judge(
         membership.current().any(|it| Some(it.0) == node_of(&claim.metadata))
     };
     let claims: Vec<_> = inventory.claims.iter().filter(is_current).collect();
-    let config = cluster.map(|cluster| &cluster.dynamic_config);
+    let may_upload = !is_changed || may_upload(metadata).await;
     if let Some(Err(refusal)) =
-        previous.map(|it| storage::check_change((&it.spec, &next.spec), &claims, config))
+        previous.map(|it| storage::check_change((&it.spec, &next.spec), &claims, may_upload))
     {
         return reject(REFUSED, refusal);
     }
@@ -99,6 +100,14 @@ pub(super) async fn judge(
         }
     }
     Verdict { accepted: Some(next), objection }
+}
+
+/// Whether the brokers may have uploaded records, or may do so before a rolling restart has ended.
+async fn may_upload(metadata: Option<&ClusterMetadata>) -> bool {
+    let Some(ClusterMetadata { state, admin }) = metadata else { return true };
+    let topics: Vec<TopicName> = state.min_isr.keys().cloned().collect();
+    // The brokers set this config before their first upload.
+    state.dynamic_config.contains_key(LOCATION_ID) || admin.is_any_tiered(&topics).await.unwrap_or(true)
 }
 
 /// The reason of an objection that ends by itself.

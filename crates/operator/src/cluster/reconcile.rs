@@ -105,9 +105,9 @@ async fn run(
         (None, _) => Err("the cluster is new".to_owned()),
         (_, Err(cause)) => Err(cause),
     };
-    let cluster = metadata.as_ref().ok().map(|metadata| &metadata.state);
     let verdict =
-        accept::judge(objects, (&kastle, default_image), stored.as_ref(), &inventory, cluster).await;
+        accept::judge(objects, (&kastle, default_image), stored.as_ref(), &inventory, metadata.as_ref().ok())
+            .await;
     let Some(accepted) = verdict.accepted else {
         let (reason, message) = verdict.objection.expect("a spec is rejected for a reason");
         report.set(READY, false, reason, &message);

@@ -89,6 +89,15 @@ impl Admin {
         self.alter_topic_configs(&changes).await?.into_values().collect()
     }
 
+    /// Whether any of the topics has tiered storage.
+    pub async fn is_any_tiered(&self, names: &[TopicName]) -> Result<bool, KafkaError> {
+        const KEY: &str = "remote.storage.enable";
+        let topics = self.describe_topics(names, Some(KEY)).await?;
+        Ok(topics
+            .values()
+            .any(|it| it.overrides.get(KEY).is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))))
+    }
+
     /// Returns the effective `min.insync.replicas` of those of the topics that exist.
     pub async fn min_isr(&self, names: &[TopicName]) -> Result<BTreeMap<TopicName, usize>, KafkaError> {
         let configs = self.describe_topics(names, Some(MIN_ISR)).await?;
