@@ -155,6 +155,6 @@ fn a_thread_that_waits_for_a_disk_is_logged_and_does_not_fail_the_liveness_probe
         ensure!(node.log().contains("all threads make progress again"), "{}", node.log());
         Ok(())
     })?;
-    ensure!(!node.log().contains("restart the node"), "{}", node.log());
+    ensure!(!node.log().contains("report this as a bug"), "{}", node.log());
     produce().map(drop)
 }
