@@ -33,8 +33,6 @@ const SHARED_KEYS: usize = 13;
 
 /// The number of brokers from which every partition should be replicated.
 const REPLICATED_FROM: usize = 3;
-/// The coordinators' topics. Their replication factor is fixed when they are created, often on the first broker.
-const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 /// The log directories of Kafka's defaults and sample files, which many systems clean at boot.
 const TEMPORARY_DIRS: [&str; 2] = ["/tmp/kafka-logs", "/tmp/kraft-"];
 
@@ -197,9 +195,10 @@ fn internal_topic_risks(configs: &Configs, brokers: usize, topics: &[TopicObserv
     risks.collect()
 }
 
+/// Their replication factor is fixed when they are created, often on the first broker.
 fn check_internal_topics(topics: &[TopicObservation], brokers: usize, report: &mut HealthReport) {
     let wanted = brokers.min(REPLICATED_FROM);
-    let internal = topics.iter().filter(|topic| INTERNAL_TOPICS.contains(&topic.name.as_str()));
+    let internal = topics.iter().filter(|topic| model::is_internal_topic(&topic.name));
     let short = internal.filter_map(|topic| Some((topic.name.as_str(), replication_factor(topic)?)));
     let (names, factors): (Vec<_>, Vec<_>) = short.filter(|(_, factor)| *factor < wanted).unzip();
     let Some(&fewest) = factors.iter().min() else { return };
@@ -289,7 +288,7 @@ fn check_topics(topics: &[TopicObservation], brokers: usize, report: &mut Health
         let risky = topics.iter().filter_map(|topic| {
             let factor = replication_factor(topic)?;
             // `check_internal_topics` has reported it.
-            let is_reported = factor == 1 && INTERNAL_TOPICS.contains(&topic.name.as_str());
+            let is_reported = factor == 1 && model::is_internal_topic(&topic.name);
             (!is_reported && is_risky(brokers, factor, topic.settings.as_ref().ok().copied()))
                 .then(|| (topic.name.clone(), factor))
         });
