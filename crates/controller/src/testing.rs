@@ -207,7 +207,9 @@ fn parse_line(image: &Image, line: &str) -> Vec<MetadataRecord> {
             let (topic, index) = partition_name.rsplit_once('-').expect("topic-partition");
             let mut records = Vec::new();
             if image.topic(topic).is_none() {
-                records.push(TopicRecord { name: topic.to_owned(), topic_id: topic_id(topic) }.into());
+                records.push(
+                    TopicRecord { name: topic.to_owned(), topic_id: topic_id(topic), origin: None }.into(),
+                );
             }
             let index = index.parse().expect("an index");
             records.push(partition_record(topic_id(topic), index, &words, &fields).into());
@@ -261,6 +263,7 @@ fn partition_record(
         last_known_elr: list("last"),
         recovered_logs: None,
         unclean_epoch: Default::default(),
+        restore: None,
     }
 }
 

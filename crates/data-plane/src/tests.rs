@@ -207,7 +207,7 @@ fn describe(partition: &Partition) -> String {
 }
 
 pub(super) fn topic(id: TopicId, name: &str) -> MetadataRecord {
-    TopicRecord { name: name.to_owned(), topic_id: id }.into()
+    TopicRecord { name: name.to_owned(), topic_id: id, origin: None }.into()
 }
 
 pub(super) fn partition(topic: TopicId, index: i32, replicas: &[i32], leader: i32) -> MetadataRecord {
@@ -290,7 +290,7 @@ fn a_deleted_topics_directories_are_renamed_at_once_and_removed_later() {
             ])
             .await;
         assert_eq!((names(&disk, "/a"), names(&disk, "/b")), (vec!["t-0".into()], vec!["t-1".into()]));
-        harness.apply_records(vec![RemoveTopicRecord { topic_id: TOPIC }.into()]).await;
+        harness.apply_records(vec![RemoveTopicRecord { topic_id: TOPIC, deletion: None }.into()]).await;
         assert!(harness.roles().is_empty());
         for name in names(&disk, "/a").into_iter().chain(names(&disk, "/b")) {
             assert!(name.starts_with("t-") && name.ends_with("-delete"), "{name}");

@@ -37,6 +37,8 @@ pub struct MetadataDelta {
     pub delegation_tokens: BTreeSet<String>,
     /// Whether a block of producer ids was allocated.
     pub producer_ids: bool,
+    /// Whether a deleted topic or a purge changed.
+    pub trash: bool,
 }
 
 impl MetadataDelta {
@@ -61,6 +63,7 @@ impl MetadataDelta {
         self.scram.extend(later.scram);
         self.delegation_tokens.extend(later.delegation_tokens);
         self.producer_ids |= later.producer_ids;
+        self.trash |= later.trash;
     }
 
     /// Returns the changed partitions of one topic.

@@ -16,6 +16,7 @@ impl MetadataDelta {
         changes.scram = changed_keys(&old.security.scram, &new.security.scram);
         changes.delegation_tokens = changed_keys(&old.security.tokens, &new.security.tokens);
         changes.producer_ids = old.producer_ids != new.producer_ids;
+        changes.trash = old.trash != new.trash;
         changes
     }
 }

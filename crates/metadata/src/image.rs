@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use model::{NodeId, Offset, PartitionIndex, ProducerId, TopicId, Uuid};
 use record_schemas::metadata::{
-    AccessControlEntryRecord, DelegationTokenRecord, MetadataRecord, MetadataVersion,
-    UserScramCredentialRecord,
+    AccessControlEntryRecord, DelegationTokenRecord, DeletedTopic, MetadataRecord, MetadataVersion,
+    TrashPurge, UserScramCredentialRecord,
 };
 
 use crate::acls::AclTable;
@@ -26,6 +26,7 @@ use crate::resources::{ConfigResource, QuotaEntity};
 use crate::security::SecurityImage;
 use crate::topics::{Topic, TopicsImage};
 use crate::transaction::MetadataTransaction;
+use crate::trash::TrashImage;
 
 /// The cluster metadata. Cheap to clone, because clones share their data.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -37,6 +38,7 @@ pub struct Image {
     pub(crate) quotas: Quotas,
     pub(crate) producer_ids: ProducerIds,
     pub(crate) security: SecurityImage,
+    pub(crate) trash: TrashImage,
     /// The records of the open metadata transaction.
     pub(crate) transaction: Option<MetadataTransaction>,
 }
@@ -85,8 +87,12 @@ impl Image {
             R::PartitionChange(record) => self.topics.change_partition(record, changes)?,
             R::ClearElr(record) => self.topics.clear_elr(record, changes)?,
             R::RemoveTopic(record) => {
-                let name = self.topics.remove(record, changes)?;
-                self.configs.remove_topic(name.as_str(), changes);
+                let topic = self.topics.remove(record, changes)?;
+                if let Some(deletion) = &record.deletion {
+                    let configs = self.configs.resources.get(&ConfigResource::topic(topic.name.as_str()));
+                    self.trash.add(&topic, configs.map(Arc::as_ref), deletion, changes);
+                }
+                self.configs.remove_topic(topic.name.as_str(), changes);
             }
             R::Config(record) => self.configs.set(record, changes),
             R::ClientQuota(record) => self.quotas.set(record, changes),
@@ -99,7 +105,7 @@ impl Image {
             R::DelegationToken(record) => self.security.set_token(record, changes),
             R::RemoveDelegationToken(record) => self.security.remove_token(record, changes),
             R::ZkMigrationState(record) => self.features.zk_migration_state = record.zk_migration_state,
-            R::NoOp(_) => {}
+            R::NoOp(record) => self.trash.apply(record, changes),
             R::BeginTransaction(_) | R::EndTransaction(_) | R::AbortTransaction(_) => {
                 unreachable!("`replay` handles transaction records, and they are never buffered")
             }
@@ -170,6 +176,21 @@ impl Image {
     /// Returns all topics, sorted by name.
     pub fn topics(&self) -> impl Iterator<Item = &Topic> {
         self.topics.iter()
+    }
+
+    /// Looks up a deleted topic. It may already be restored or erased.
+    pub fn deleted_topic(&self, id: TopicId) -> Option<&DeletedTopic> {
+        self.trash.topics.get(&id).map(Arc::as_ref)
+    }
+
+    /// Returns the deleted topics in all states, sorted by ID.
+    pub fn deleted_topics(&self) -> impl Iterator<Item = &DeletedTopic> {
+        self.trash.topics.values().map(Arc::as_ref)
+    }
+
+    /// Returns the purges that some broker may not have applied yet, oldest first.
+    pub fn purges(&self) -> impl DoubleEndedIterator<Item = &TrashPurge> {
+        self.trash.purges.values()
     }
 
     /// Returns the number of topics.

@@ -25,6 +25,7 @@ mod security;
 mod snapshot;
 mod topics;
 mod transaction;
+mod trash;
 
 pub use acls::AclTable;
 pub use cluster::{BrokerRegistration, ControllerRegistration, Endpoint, VersionRange};

@@ -4,7 +4,9 @@
 //! are almost always empty take one pointer.
 
 use model::{DirectoryId, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicId, Uuid};
-use record_schemas::metadata::{MetadataVersion, PartitionChangeRecord, PartitionRecord, RecoveredLogs};
+use record_schemas::metadata::{
+    MetadataVersion, PartitionChangeRecord, PartitionRecord, PartitionRestore, RecoveredLogs,
+};
 
 use crate::error::ReplayError;
 
@@ -97,6 +99,8 @@ pub struct PartitionRegistration {
     pub recovered_logs: Option<Box<RecoveredLogs>>,
     /// The leader epoch of the last unclean election, or 0. Its leader may lack committed records of earlier epochs.
     pub unclean_epoch: LeaderEpoch,
+    /// The last restore from the trash.
+    pub restore: Option<Box<PartitionRestore>>,
 }
 
 impl PartitionRegistration {
@@ -133,6 +137,7 @@ impl PartitionRegistration {
             partition_epoch: PartitionEpoch::new(record.partition_epoch),
             recovered_logs: record.recovered_logs.clone().map(Box::new),
             unclean_epoch: LeaderEpoch::new(record.unclean_epoch),
+            restore: record.restore.clone().map(Box::new),
         };
         ctx.check(partition)
     }
@@ -158,6 +163,7 @@ impl PartitionRegistration {
         }
         let recovered_logs = record.recovered_logs.clone().map(Box::new).or(next.recovered_logs);
         next.recovered_logs = recovered_logs.filter(|_| next.leader.is_none());
+        next.restore = record.restore.clone().map(Box::new).or(next.restore);
         if record.leader_recovery_state != NO_RECOVERY_CHANGE {
             next.leader_recovery_state = ctx.recovery(record.leader_recovery_state)?;
         }
@@ -210,6 +216,7 @@ impl PartitionRegistration {
             last_known_elr: elr_ids(&self.last_known_elr),
             recovered_logs: self.recovered_logs.as_deref().cloned(),
             unclean_epoch: self.unclean_epoch.get(),
+            restore: self.restore.as_deref().cloned(),
         }
     }
 }

@@ -26,6 +26,7 @@ impl Image {
         self.quotas.records(emit);
         self.producer_ids.records(emit);
         self.security.records(emit);
+        self.trash.records(emit);
         // A snapshot preserves an open transaction. Kafka never takes a snapshot inside one.
         if let Some(transaction) = &self.transaction {
             emit(BeginTransactionRecord { name: transaction.name.clone() }.into());

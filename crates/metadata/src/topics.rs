@@ -10,7 +10,7 @@ use imbl::OrdMap;
 use model::{NodeId, PartitionIndex, TopicId, TopicName};
 use record_schemas::metadata::{
     ClearElrRecord, MetadataRecord, MetadataVersion, PartitionChangeRecord, PartitionRecord,
-    RemoveTopicRecord, TopicRecord,
+    RemoveTopicRecord, TopicOrigin, TopicRecord,
 };
 
 use crate::delta::MetadataDelta;
@@ -24,6 +24,8 @@ pub struct Topic {
     pub name: TopicName,
     /// The topic id.
     pub id: TopicId,
+    /// The topic from whose trash entries this one was restored.
+    pub origin: Option<Box<TopicOrigin>>,
     /// Sorted by index. A vector is used because most topics are small and indexes have no gaps.
     partitions: Vec<(PartitionIndex, Arc<PartitionRegistration>)>,
 }
@@ -43,6 +45,12 @@ impl Topic {
     /// Returns the number of partitions.
     pub fn partition_count(&self) -> usize {
         self.partitions.len()
+    }
+
+    /// Returns the name of its folder in the remote storage. A restored topic keeps that of the deleted one.
+    pub fn remote_folder(&self) -> String {
+        let inherited = self.origin.as_ref().map(|it| it.remote_folder.clone()).filter(|it| !it.is_empty());
+        inherited.unwrap_or_else(|| format!("{}-{}", self.name, self.id))
     }
 
     fn position(&self, index: PartitionIndex) -> Result<usize, usize> {
@@ -112,7 +120,8 @@ impl TopicsImage {
         if let Some(existing) = self.by_id.get(&id) {
             return Err(already_in_use("id", id, &existing.name, &name));
         }
-        self.by_id.insert(id, Arc::new(Topic { name: name.clone(), id, partitions: Vec::new() }));
+        let origin = record.origin.clone().map(Box::new);
+        self.by_id.insert(id, Arc::new(Topic { name: name.clone(), id, origin, partitions: Vec::new() }));
         self.names.insert(name.clone(), id);
         changes.topics_created.insert(id, name);
         Ok(())
@@ -182,7 +191,7 @@ impl TopicsImage {
         &mut self,
         record: &RemoveTopicRecord,
         changes: &mut MetadataDelta,
-    ) -> Result<TopicName, ReplayError> {
+    ) -> Result<Arc<Topic>, ReplayError> {
         let unknown = || ReplayError::unknown("RemoveTopicRecord", "topic", record.topic_id);
         let topic = self.by_id.remove(&record.topic_id).ok_or_else(unknown)?;
         self.names.remove(&topic.name);
@@ -190,7 +199,7 @@ impl TopicsImage {
             self.update_broker_index(topic.id, &partition.replicas, &[]);
         }
         changes.mark_deleted(topic.id, topic.name.clone());
-        Ok(topic.name.clone())
+        Ok(topic)
     }
 
     fn put(
@@ -252,7 +261,8 @@ impl TopicsImage {
 
     pub(crate) fn records(&self, level: MetadataVersion, emit: &mut dyn FnMut(MetadataRecord)) {
         for topic in self.by_id.values() {
-            emit(TopicRecord { name: topic.name.as_str().to_owned(), topic_id: topic.id }.into());
+            let origin = topic.origin.as_deref().cloned();
+            emit(TopicRecord { name: topic.name.as_str().to_owned(), topic_id: topic.id, origin }.into());
             for (index, partition) in topic.partitions() {
                 emit(partition.to_record(topic.id, index, level).into());
             }

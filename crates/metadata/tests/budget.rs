@@ -55,7 +55,11 @@ fn large_image() -> Image {
         let topic_id =
             Uuid::from_u128((topic as u128 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835));
         let name = format!("orders.region-{topic}");
-        replay(&mut image, TopicRecord { name, topic_id }.into(), &mut MetadataDelta::default());
+        replay(
+            &mut image,
+            TopicRecord { name, topic_id, origin: None }.into(),
+            &mut MetadataDelta::default(),
+        );
         for partition_id in 0..PARTITIONS_PER_TOPIC {
             let replicas: Vec<i32> =
                 (0..3).map(|position| (topic + partition_id + position) % BROKERS).collect();

@@ -16,6 +16,7 @@ mod numbers;
 mod partitioning;
 pub mod recovery;
 mod time;
+mod trash;
 mod uuid;
 
 pub use bounded::Bounded;
@@ -34,4 +35,5 @@ pub use numbers::{
 };
 pub use partitioning::{java_hash, partition_for};
 pub use time::{Millis, Timestamp};
+pub use trash::TrashCause;
 pub use uuid::{DirectoryId, IncarnationId, TopicId, Uuid, UuidError};

@@ -211,7 +211,7 @@ fn restored_topic(name: &TopicName, topic_id: TopicId) -> [MetadataRecord; 4] {
     };
     let is_compacted = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].contains(&name.as_str());
     [
-        TopicRecord { name: name.to_string(), topic_id }.into(),
+        TopicRecord { name: name.to_string(), topic_id, origin: None }.into(),
         config("cleanup.policy", if is_compacted { "compact" } else { "delete" }),
         config("retention.ms", "-1"),
         config("retention.bytes", "-1"),

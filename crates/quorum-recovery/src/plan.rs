@@ -78,7 +78,7 @@ impl RecoveryPlan {
             Unread { lost: &lost, read: survivors.iter().flat_map(|it| &it.directories).copied().collect() };
         let mut current = surviving.clone();
         for topic_id in replaced_topics(&surviving, &logs, &unread, &known) {
-            let removal = RemoveTopicRecord { topic_id }.into();
+            let removal = RemoveTopicRecord { topic_id, deletion: None }.into();
             current.replay(Offset::ZERO, &removal, &mut MetadataDelta::default()).map_err(invalid)?;
         }
         let mut records = current.to_records();

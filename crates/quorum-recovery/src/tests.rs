@@ -52,7 +52,7 @@ fn cluster(isr: &[i32]) -> Vec<MetadataRecord> {
     };
     let ids = ProducerIdsRecord { broker_id: 1, broker_epoch: 0, next_producer_id: 3_000 };
     records.extend([
-        TopicRecord { name: "orders".to_owned(), topic_id }.into(),
+        TopicRecord { name: "orders".to_owned(), topic_id, origin: None }.into(),
         partition.into(),
         ids.into(),
     ]);
@@ -272,7 +272,9 @@ fn second_recovery_prefers_a_disk_that_the_first_did_not_see() {
 fn brokers_are_fenced_and_no_counter_is_reused() {
     let mut records = cluster(&[1]);
     records.push(BeginTransactionRecord::default().into());
-    records.push(TopicRecord { name: "unfinished".to_owned(), topic_id: Uuid::from_u128(9) }.into());
+    records.push(
+        TopicRecord { name: "unfinished".to_owned(), topic_id: Uuid::from_u128(9), origin: None }.into(),
+    );
     let (plan, image) = plan(&[TestNode::new(1).with_metadata(50, &records)]);
     assert!(image.brokers().all(|broker| broker.fenced));
     assert_eq!((image.topic_count(), image.is_in_transaction()), (1, false));
@@ -283,7 +285,9 @@ fn brokers_are_fenced_and_no_counter_is_reused() {
 #[test]
 fn topics_and_partitions_that_exist_only_on_disk_are_restored_without_retention() {
     let mut older = cluster(&[1]);
-    older.push(TopicRecord { name: "deleted".to_owned(), topic_id: Uuid::from_u128(700) }.into());
+    older.push(
+        TopicRecord { name: "deleted".to_owned(), topic_id: Uuid::from_u128(700), origin: None }.into(),
+    );
     let nodes = [
         TestNode::new(1).with_metadata(50, &cluster(&[1])).with_log("orders-1", 800, 0, 5),
         TestNode::new(2).with_log("new-2", 600, 1, 7).with_log("orders-2", ORDERS, 0, 3),

@@ -14,10 +14,14 @@ use crate::codec::{
     DecodeError, EncodeError, Form, Message, Reader, Tags, Wire, get_null_from, put_null_from, put_varint,
 };
 
+use model::Uuid;
+
 include!("generated/diagnosis.rs");
 
 /// The tag in both the request and the response: `KD` in ASCII. Kafka's own tags start at 0.
 pub const TAG: i32 = 0x4b44;
+/// The tag of a [`TrashChange`]: `KT` in ASCII.
+pub const TRASH_TAG: i32 = 0x4b54;
 
 /// The names of [`LogLine::level`], most severe first.
 pub const LOG_LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
@@ -65,6 +69,16 @@ pub mod operation {
     pub const RECENT_LOG: i8 = 23;
     /// Checks whether the node is safe to stop.
     pub const CHECK_RESTART: i8 = 24;
+    /// Lists the trash entries of all brokers, and the deleted topics that can be restored.
+    pub const LIST_TRASH: i8 = 25;
+    /// Lists the trash entries of this broker.
+    pub const LIST_LOCAL_TRASH: i8 = 26;
+    /// Restores a deleted topic, and returns the plan.
+    pub const RESTORE_TOPIC: i8 = 27;
+    /// Restores the records of trash entries, and returns the plan.
+    pub const RESTORE_RECORDS: i8 = 28;
+    /// Erases trash entries and deleted topics on all brokers, and returns their listing.
+    pub const PURGE_TRASH: i8 = 29;
 }
 
 /// The values of [`ReplicaFault::kind`].
@@ -117,6 +131,33 @@ impl DiagnosisResponse {
     /// Decodes the tagged field of a response.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, DecodeError> {
         Self::decode(VERSION, bytes)
+    }
+}
+
+impl TrashChange {
+    /// Encodes the tagged field.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        to_bytes(self)
+    }
+
+    /// Decodes the tagged field.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, DecodeError> {
+        Self::decode(VERSION, bytes)
+    }
+}
+
+impl TrashQuery {
+    /// Whether the query selects the topic.
+    pub fn selects_topic(&self, name: &str, id: Uuid) -> bool {
+        (self.topic.is_empty() || self.topic == name) && (self.topic_id.is_zero() || self.topic_id == id)
+    }
+
+    /// Whether the query selects the entry.
+    pub fn selects(&self, entry: &TrashEntry) -> bool {
+        self.selects_topic(&entry.topic, entry.topic_id)
+            && (self.entry_id.is_empty() || self.entry_id == entry.id)
+            && (self.cause.is_empty() || self.cause == entry.cause)
+            && self.since <= entry.time
     }
 }
 

@@ -9,6 +9,7 @@
 
 mod cause;
 mod level;
+mod trash;
 
 use std::ops::RangeInclusive;
 
@@ -22,6 +23,7 @@ use crate::codec::{
 pub use cause::ChangeCause;
 pub use level::MetadataVersion;
 use model::Uuid;
+pub use trash::deleted_state;
 
 include!("generated/metadata.rs");
 

@@ -62,6 +62,7 @@ fn topic(number: u128) -> MetadataRecord {
     MetadataRecord::Topic(TopicRecord {
         name: format!("topic-{number}"),
         topic_id: Uuid::from_u128(500 + number),
+        origin: None,
     })
 }
 

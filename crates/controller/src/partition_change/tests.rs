@@ -63,6 +63,7 @@ fn decide(before: &str, target: &str) -> String {
         leader_epoch: LeaderEpoch::new(5),
         recovered_logs: None,
         unclean_epoch: Default::default(),
+        restore: None,
         partition_epoch: PartitionEpoch::new(9),
     };
     let rules = PartitionChangeConfig {

@@ -317,7 +317,7 @@ fn push_records(
     plan: &TopicPlan,
     records: &mut Vec<MetadataRecord>,
 ) {
-    records.push(TopicRecord { name: topic.name.to_string(), topic_id: id }.into());
+    records.push(TopicRecord { name: topic.name.to_string(), topic_id: id, origin: None }.into());
     for (name, value) in &plan.configs {
         let record = ConfigRecord {
             resource_type: ResourceKind::TOPIC.0,

@@ -89,7 +89,7 @@ pub fn decide(
         };
         results.push(match resolved {
             Ok(id) => {
-                records.push(MetadataRecord::from(RemoveTopicRecord { topic_id: id }));
+                records.push(MetadataRecord::from(RemoveTopicRecord { topic_id: id, deletion: None }));
                 let name = view.image.topic_by_id(id).map(|existing| topic(existing.name.as_str()));
                 result.with_name(name).with_topic_id(to_wire_uuid(id))
             }

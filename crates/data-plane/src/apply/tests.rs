@@ -76,7 +76,7 @@ fn a_request_waits_only_for_its_own_partitions() {
             while harness.data.process_backlog().await {}
         });
         assert!(!waited, "it continues as soon as its partition exists");
-        harness.publish(vec![RemoveTopicRecord { topic_id: LARGE }.into()]);
+        harness.publish(vec![RemoveTopicRecord { topic_id: LARGE, deletion: None }.into()]);
         assert!(!waits(&harness, produce("t")).await);
     });
 }
@@ -131,7 +131,10 @@ fn a_deleted_topic_is_out_of_service_at_once_and_renamed_by_the_stop_at_the_late
         let disk = disk();
         let mut harness = with_small_topic(&disk).await;
         harness.apply_records(large(LARGE, "large")).await;
-        harness.publish(vec![RemoveTopicRecord { topic_id: LARGE }.into(), change_leader(TOPIC, 0, 2)]);
+        harness.publish(vec![
+            RemoveTopicRecord { topic_id: LARGE, deletion: None }.into(),
+            change_leader(TOPIC, 0, 2),
+        ]);
         harness.step().await;
         assert_eq!(harness.roles(), ["t-0 follows 2 in 1"]);
         assert_eq!(logs(&disk, |name| name.ends_with("-delete")), ROUND_LOGS_MAX);
@@ -146,7 +149,9 @@ fn the_log_of_a_topic_that_vanished_from_zookeeper_is_set_aside() {
         let disk = disk();
         let mut harness = with_small_topic(&disk).await;
         let view = ZooKeeperView { vanished: [TOPIC].into_iter().collect(), ..ZooKeeperView::default() };
-        harness.apply_from_zookeeper(&[RemoveTopicRecord { topic_id: TOPIC }.into()], view).await;
+        harness
+            .apply_from_zookeeper(&[RemoveTopicRecord { topic_id: TOPIC, deletion: None }.into()], view)
+            .await;
         assert_eq!(logs(&disk, |name| name.starts_with("t-0")), 1);
         assert_eq!(logs(&disk, |name| name.ends_with("-stray")), 1);
     });
@@ -164,7 +169,7 @@ fn a_topic_that_is_recreated_during_its_creation_or_deletion_gets_empty_logs() {
                 harness.data.process_backlog().await;
             }
             let old = logs(&disk, |name| name.starts_with("large-"));
-            let mut records = vec![RemoveTopicRecord { topic_id: LARGE }.into()];
+            let mut records = vec![RemoveTopicRecord { topic_id: LARGE, deletion: None }.into()];
             records.extend(large(Uuid::from_u128(2), "large"));
             harness.apply_records(records).await;
             assert_eq!(

@@ -33,7 +33,7 @@ fn create(id: Uuid) -> Vec<MetadataRecord> {
         partition_epoch: 0,
         ..Default::default()
     };
-    vec![TopicRecord { name: "orders".to_owned(), topic_id: id }.into(), partition.into()]
+    vec![TopicRecord { name: "orders".to_owned(), topic_id: id, origin: None }.into(), partition.into()]
 }
 
 fn change(leader: i32, isr: &[i32], cause: Option<(ChangeCause, i32)>) -> PartitionChangeRecord {
@@ -210,7 +210,7 @@ fn old_values_are_unknown_between_the_log_start_and_the_oldest_snapshot() {
         0,
         &[create(ORDERS), vec![retention(Some("2")), config(2, "orders", "segment.ms", Some("7"))]].concat(),
     ));
-    let deleted = RemoveTopicRecord { topic_id: Uuid::from_u128(7) };
+    let deleted = RemoveTopicRecord { topic_id: Uuid::from_u128(7), deletion: None };
     let early = [retention(Some("2")), change(1, &[1, 2, 3], None).into(), deleted.into()];
     check(
         &replay(&mut history, 10, &early),
@@ -254,7 +254,7 @@ fn a_removed_acl_is_described_and_a_deleted_topic_shows_its_last_configs() {
         acl.into(),
         retention(Some("1")),
         RemoveAccessControlEntryRecord { id }.into(),
-        RemoveTopicRecord { topic_id: ORDERS }.into(),
+        RemoveTopicRecord { topic_id: ORDERS, deletion: None }.into(),
     ];
     check(
         &after_creation(&records)[2..],
@@ -304,7 +304,7 @@ fn a_diff_has_only_the_net_changes() {
         &[shrunk.clone().into(), restored.into(), retention(Some("1")), retention(None)],
         &["partition orders-0: leader 1 -> 2"],
     );
-    let remove = |topic_id| MetadataRecord::from(RemoveTopicRecord { topic_id });
+    let remove = |topic_id| MetadataRecord::from(RemoveTopicRecord { topic_id, deletion: None });
     let other = Uuid::from_u128(7);
     check_diff(
         &[vec![shrunk.into(), remove(ORDERS)], create(other), vec![remove(other)]].concat(),

@@ -74,7 +74,7 @@ impl Broker {
             partition_epoch: 0,
             ..PartitionRecord::default()
         };
-        self.replay(TopicRecord { name: topic.to_owned(), topic_id }).replay(partition)
+        self.replay(TopicRecord { name: topic.to_owned(), topic_id, origin: None }).replay(partition)
     }
 
     fn set(self, topic: &str, key: &str, value: &str) -> Self {

@@ -34,7 +34,7 @@ fn put(disk: &MemDisk, path: &str, text: &str) {
 fn kraft_nodes() -> MemDisk {
     let disk = MemDisk::new();
     let voters = Voters([1, 2].map(|id| (NodeId::new(id), Voter::default())).into());
-    let topic = TopicRecord { name: "orders".to_owned(), topic_id: TOPIC };
+    let topic = TopicRecord { name: "orders".to_owned(), topic_id: TOPIC, origin: None };
     let partition = PartitionRecord {
         partition_id: 0,
         topic_id: TOPIC,

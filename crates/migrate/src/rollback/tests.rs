@@ -40,7 +40,7 @@ fn format_dir(disk: &MemDisk, dir: &str, id: i32) {
 
 /// Lets the metadata log of node `id` end at `end`, with `added` in its state.
 fn run_kastle(disk: &MemDisk, id: i32, end: i64, added: &[MetadataRecord]) {
-    let topic = TopicRecord { name: "t".to_owned(), topic_id: TOPIC };
+    let topic = TopicRecord { name: "t".to_owned(), topic_id: TOPIC, origin: None };
     let (replicas, isr) = (vec![1, 2, 3], vec![1, 2, 3]);
     let partition = PartitionRecord {
         partition_id: 0,

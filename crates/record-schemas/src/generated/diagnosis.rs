@@ -23,6 +23,8 @@ pub struct DiagnosisRequest {
     pub audit: Option<AuditQuery>,
     /// In every version, tag 11, default null.
     pub log: Option<LogQuery>,
+    /// In every version, tag 12, default null.
+    pub trash: Option<TrashQuery>,
 }
 
 impl Message for DiagnosisRequest {
@@ -52,6 +54,9 @@ impl Wire for DiagnosisRequest {
         if self.log.is_some() {
             tags.put(11, &self.log, form)?;
         }
+        if self.trash.is_some() {
+            tags.put(12, &self.trash, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -67,12 +72,14 @@ impl Wire for DiagnosisRequest {
             statistics: None,
             audit: None,
             log: None,
+            trash: None,
         };
         reader.tags(form, |tag, reader| {
             match tag {
                 0 => record.statistics = Wire::get(form, reader)?,
                 10 => record.audit = Wire::get(form, reader)?,
                 11 => record.log = Wire::get(form, reader)?,
+                12 => record.trash = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -96,6 +103,7 @@ impl Arbitrary for DiagnosisRequest {
             statistics: Arbitrary::arbitrary(form, random),
             audit: Arbitrary::arbitrary(form, random),
             log: Arbitrary::arbitrary(form, random),
+            trash: Arbitrary::arbitrary(form, random),
         }
     }
 }
@@ -133,6 +141,10 @@ pub struct DiagnosisResponse {
     pub log: Option<LogPage>,
     /// In every version, tag 13, default null.
     pub restart: Option<RestartCheck>,
+    /// In every version, tag 14, default null.
+    pub trash: Option<TrashListing>,
+    /// In every version, tag 15, default null.
+    pub restore: Option<RestorePlan>,
 }
 
 impl Message for DiagnosisResponse {
@@ -181,6 +193,12 @@ impl Wire for DiagnosisResponse {
         if self.restart.is_some() {
             tags.put(13, &self.restart, form)?;
         }
+        if self.trash.is_some() {
+            tags.put(14, &self.trash, form)?;
+        }
+        if self.restore.is_some() {
+            tags.put(15, &self.restore, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -201,6 +219,8 @@ impl Wire for DiagnosisResponse {
             authorizer: None,
             log: None,
             restart: None,
+            trash: None,
+            restore: None,
         };
         reader.tags(form, |tag, reader| {
             match tag {
@@ -214,6 +234,8 @@ impl Wire for DiagnosisResponse {
                 11 => record.authorizer = Wire::get(form, reader)?,
                 12 => record.log = Wire::get(form, reader)?,
                 13 => record.restart = Wire::get(form, reader)?,
+                14 => record.trash = Wire::get(form, reader)?,
+                15 => record.restore = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -242,6 +264,8 @@ impl Arbitrary for DiagnosisResponse {
             authorizer: Arbitrary::arbitrary(form, random),
             log: Arbitrary::arbitrary(form, random),
             restart: Arbitrary::arbitrary(form, random),
+            trash: Arbitrary::arbitrary(form, random),
+            restore: Arbitrary::arbitrary(form, random),
         }
     }
 }
@@ -429,6 +453,8 @@ pub struct RecordFacts {
     pub retained: Vec<RetainedLog>,
     /// In every version.
     pub transactions: Vec<OpenTransaction>,
+    /// In every version, tag 0.
+    pub trash: Vec<TrashEntry>,
 }
 
 impl Wire for RecordFacts {
@@ -438,16 +464,27 @@ impl Wire for RecordFacts {
         self.faults.put(form, out)?;
         self.retained.put(form, out)?;
         self.transactions.put(form, out)?;
-        Tags::default().finish(form, out)
+        let mut tags = Tags::default();
+        if !self.trash.is_empty() {
+            tags.put(0, &self.trash, form)?;
+        }
+        tags.finish(form, out)
     }
 
     fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let record = Self {
+        let mut record = Self {
             faults: Wire::get(form, reader)?,
             retained: Wire::get(form, reader)?,
             transactions: Wire::get(form, reader)?,
+            trash: Vec::new(),
         };
-        reader.tags(form, |_, _| Ok(false))?;
+        reader.tags(form, |tag, reader| {
+            match tag {
+                0 => record.trash = Wire::get(form, reader)?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(record)
     }
 }
@@ -473,6 +510,7 @@ impl Arbitrary for RecordFacts {
             faults: Arbitrary::arbitrary(form, random),
             retained: Arbitrary::arbitrary(form, random),
             transactions: Arbitrary::arbitrary(form, random),
+            trash: Arbitrary::arbitrary(form, random),
         }
     }
 }
@@ -2452,6 +2490,541 @@ impl Arbitrary for RestartCheck {
     fn arbitrary(form: Form, random: &mut Random) -> Self {
         Self {
             risk: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TrashQuery {
+    /// In every version.
+    pub topic: String,
+    /// In every version.
+    pub topic_id: Uuid,
+    /// In every version.
+    pub entry_id: String,
+    /// In every version.
+    pub cause: String,
+    /// In every version.
+    pub since: i64,
+    /// In every version.
+    pub target: String,
+    /// In every version.
+    pub allows_missing: bool,
+    /// In every version.
+    pub is_dry_run: bool,
+    /// In every version.
+    pub metadata_offset: i64,
+}
+
+impl Wire for TrashQuery {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <Uuid as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.topic.put(form, out)?;
+        self.topic_id.put(form, out)?;
+        self.entry_id.put(form, out)?;
+        self.cause.put(form, out)?;
+        self.since.put(form, out)?;
+        self.target.put(form, out)?;
+        self.allows_missing.put(form, out)?;
+        self.is_dry_run.put(form, out)?;
+        self.metadata_offset.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            topic: Wire::get(form, reader)?,
+            topic_id: Wire::get(form, reader)?,
+            entry_id: Wire::get(form, reader)?,
+            cause: Wire::get(form, reader)?,
+            since: Wire::get(form, reader)?,
+            target: Wire::get(form, reader)?,
+            allows_missing: Wire::get(form, reader)?,
+            is_dry_run: Wire::get(form, reader)?,
+            metadata_offset: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl Wire for Option<TrashQuery> {
+    const SIZE_MIN: usize = 1;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        put_varint(u32::from(self.is_some()), out);
+        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        if reader.varint()? == 0 { Ok(None) } else { TrashQuery::get(form, reader).map(Some) }
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for TrashQuery {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            topic: Arbitrary::arbitrary(form, random),
+            topic_id: Arbitrary::arbitrary(form, random),
+            entry_id: Arbitrary::arbitrary(form, random),
+            cause: Arbitrary::arbitrary(form, random),
+            since: Arbitrary::arbitrary(form, random),
+            target: Arbitrary::arbitrary(form, random),
+            allows_missing: Arbitrary::arbitrary(form, random),
+            is_dry_run: Arbitrary::arbitrary(form, random),
+            metadata_offset: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TrashListing {
+    /// In every version.
+    pub entries: Vec<TrashEntry>,
+    /// In every version.
+    pub deleted_topics: Vec<RestorableTopic>,
+    /// In every version.
+    pub unreachable: Vec<i32>,
+    /// In every version.
+    pub outdated: Vec<i32>,
+}
+
+impl Wire for TrashListing {
+    const SIZE_MIN: usize = <Vec<TrashEntry> as Wire>::SIZE_MIN + <Vec<RestorableTopic> as Wire>::SIZE_MIN + <Vec<i32> as Wire>::SIZE_MIN + <Vec<i32> as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.entries.put(form, out)?;
+        self.deleted_topics.put(form, out)?;
+        self.unreachable.put(form, out)?;
+        self.outdated.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            entries: Wire::get(form, reader)?,
+            deleted_topics: Wire::get(form, reader)?,
+            unreachable: Wire::get(form, reader)?,
+            outdated: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl Wire for Option<TrashListing> {
+    const SIZE_MIN: usize = 1;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        put_varint(u32::from(self.is_some()), out);
+        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        if reader.varint()? == 0 { Ok(None) } else { TrashListing::get(form, reader).map(Some) }
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for TrashListing {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            entries: Arbitrary::arbitrary(form, random),
+            deleted_topics: Arbitrary::arbitrary(form, random),
+            unreachable: Arbitrary::arbitrary(form, random),
+            outdated: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TrashEntry {
+    /// In every version.
+    pub id: String,
+    /// In every version.
+    pub broker_id: i32,
+    /// In every version.
+    pub topic: String,
+    /// In every version.
+    pub topic_id: Uuid,
+    /// In every version.
+    pub partition: i32,
+    /// In every version.
+    pub start_offset: i64,
+    /// In every version.
+    pub end_offset: i64,
+    /// In every version.
+    pub leader_epoch: i32,
+    /// In every version.
+    pub bytes: i64,
+    /// In every version.
+    pub time: i64,
+    /// In every version.
+    pub expires_at: i64,
+    /// In every version.
+    pub cause: String,
+    /// In every version.
+    pub detail: String,
+    /// In every version.
+    pub principal: String,
+    /// In every version.
+    pub path: String,
+    /// In every version.
+    pub is_contiguous: bool,
+    /// In every version.
+    pub is_remote: bool,
+}
+
+impl Wire for TrashEntry {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <Uuid as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.id.put(form, out)?;
+        self.broker_id.put(form, out)?;
+        self.topic.put(form, out)?;
+        self.topic_id.put(form, out)?;
+        self.partition.put(form, out)?;
+        self.start_offset.put(form, out)?;
+        self.end_offset.put(form, out)?;
+        self.leader_epoch.put(form, out)?;
+        self.bytes.put(form, out)?;
+        self.time.put(form, out)?;
+        self.expires_at.put(form, out)?;
+        self.cause.put(form, out)?;
+        self.detail.put(form, out)?;
+        self.principal.put(form, out)?;
+        self.path.put(form, out)?;
+        self.is_contiguous.put(form, out)?;
+        self.is_remote.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            id: Wire::get(form, reader)?,
+            broker_id: Wire::get(form, reader)?,
+            topic: Wire::get(form, reader)?,
+            topic_id: Wire::get(form, reader)?,
+            partition: Wire::get(form, reader)?,
+            start_offset: Wire::get(form, reader)?,
+            end_offset: Wire::get(form, reader)?,
+            leader_epoch: Wire::get(form, reader)?,
+            bytes: Wire::get(form, reader)?,
+            time: Wire::get(form, reader)?,
+            expires_at: Wire::get(form, reader)?,
+            cause: Wire::get(form, reader)?,
+            detail: Wire::get(form, reader)?,
+            principal: Wire::get(form, reader)?,
+            path: Wire::get(form, reader)?,
+            is_contiguous: Wire::get(form, reader)?,
+            is_remote: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for TrashEntry {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            id: Arbitrary::arbitrary(form, random),
+            broker_id: Arbitrary::arbitrary(form, random),
+            topic: Arbitrary::arbitrary(form, random),
+            topic_id: Arbitrary::arbitrary(form, random),
+            partition: Arbitrary::arbitrary(form, random),
+            start_offset: Arbitrary::arbitrary(form, random),
+            end_offset: Arbitrary::arbitrary(form, random),
+            leader_epoch: Arbitrary::arbitrary(form, random),
+            bytes: Arbitrary::arbitrary(form, random),
+            time: Arbitrary::arbitrary(form, random),
+            expires_at: Arbitrary::arbitrary(form, random),
+            cause: Arbitrary::arbitrary(form, random),
+            detail: Arbitrary::arbitrary(form, random),
+            principal: Arbitrary::arbitrary(form, random),
+            path: Arbitrary::arbitrary(form, random),
+            is_contiguous: Arbitrary::arbitrary(form, random),
+            is_remote: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RestorableTopic {
+    /// In every version.
+    pub topic: String,
+    /// In every version.
+    pub topic_id: Uuid,
+    /// In every version.
+    pub partitions: i32,
+    /// In every version.
+    pub time: i64,
+    /// In every version.
+    pub expires_at: i64,
+    /// In every version.
+    pub principal: String,
+    /// In every version.
+    pub is_tiered: bool,
+}
+
+impl Wire for RestorableTopic {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <Uuid as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.topic.put(form, out)?;
+        self.topic_id.put(form, out)?;
+        self.partitions.put(form, out)?;
+        self.time.put(form, out)?;
+        self.expires_at.put(form, out)?;
+        self.principal.put(form, out)?;
+        self.is_tiered.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            topic: Wire::get(form, reader)?,
+            topic_id: Wire::get(form, reader)?,
+            partitions: Wire::get(form, reader)?,
+            time: Wire::get(form, reader)?,
+            expires_at: Wire::get(form, reader)?,
+            principal: Wire::get(form, reader)?,
+            is_tiered: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for RestorableTopic {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            topic: Arbitrary::arbitrary(form, random),
+            topic_id: Arbitrary::arbitrary(form, random),
+            partitions: Arbitrary::arbitrary(form, random),
+            time: Arbitrary::arbitrary(form, random),
+            expires_at: Arbitrary::arbitrary(form, random),
+            principal: Arbitrary::arbitrary(form, random),
+            is_tiered: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RestorePlan {
+    /// In every version.
+    pub topic: String,
+    /// In every version.
+    pub topic_id: Uuid,
+    /// In every version.
+    pub target: String,
+    /// In every version.
+    pub is_deleted_topic: bool,
+    /// In every version.
+    pub is_in_place: bool,
+    /// In every version.
+    pub partitions: Vec<RestoredPartition>,
+    /// In every version.
+    pub warnings: Vec<String>,
+}
+
+impl Wire for RestorePlan {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <Uuid as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <Vec<RestoredPartition> as Wire>::SIZE_MIN + <Vec<String> as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.topic.put(form, out)?;
+        self.topic_id.put(form, out)?;
+        self.target.put(form, out)?;
+        self.is_deleted_topic.put(form, out)?;
+        self.is_in_place.put(form, out)?;
+        self.partitions.put(form, out)?;
+        self.warnings.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            topic: Wire::get(form, reader)?,
+            topic_id: Wire::get(form, reader)?,
+            target: Wire::get(form, reader)?,
+            is_deleted_topic: Wire::get(form, reader)?,
+            is_in_place: Wire::get(form, reader)?,
+            partitions: Wire::get(form, reader)?,
+            warnings: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl Wire for Option<RestorePlan> {
+    const SIZE_MIN: usize = 1;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        put_varint(u32::from(self.is_some()), out);
+        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        if reader.varint()? == 0 { Ok(None) } else { RestorePlan::get(form, reader).map(Some) }
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for RestorePlan {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            topic: Arbitrary::arbitrary(form, random),
+            topic_id: Arbitrary::arbitrary(form, random),
+            target: Arbitrary::arbitrary(form, random),
+            is_deleted_topic: Arbitrary::arbitrary(form, random),
+            is_in_place: Arbitrary::arbitrary(form, random),
+            partitions: Arbitrary::arbitrary(form, random),
+            warnings: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RestoredPartition {
+    /// In every version.
+    pub partition: i32,
+    /// In every version.
+    pub holders: Vec<i32>,
+    /// In every version.
+    pub is_available: bool,
+    /// In every version.
+    pub entry_id: String,
+    /// In every version.
+    pub start_offset: i64,
+    /// In every version.
+    pub remote_start_offset: i64,
+    /// In every version.
+    pub end_offset: i64,
+    /// In every version.
+    pub leader_epoch: i32,
+    /// In every version.
+    pub bytes: i64,
+}
+
+impl Wire for RestoredPartition {
+    const SIZE_MIN: usize = <i32 as Wire>::SIZE_MIN + <Vec<i32> as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.partition.put(form, out)?;
+        self.holders.put(form, out)?;
+        self.is_available.put(form, out)?;
+        self.entry_id.put(form, out)?;
+        self.start_offset.put(form, out)?;
+        self.remote_start_offset.put(form, out)?;
+        self.end_offset.put(form, out)?;
+        self.leader_epoch.put(form, out)?;
+        self.bytes.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            partition: Wire::get(form, reader)?,
+            holders: Wire::get(form, reader)?,
+            is_available: Wire::get(form, reader)?,
+            entry_id: Wire::get(form, reader)?,
+            start_offset: Wire::get(form, reader)?,
+            remote_start_offset: Wire::get(form, reader)?,
+            end_offset: Wire::get(form, reader)?,
+            leader_epoch: Wire::get(form, reader)?,
+            bytes: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for RestoredPartition {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            partition: Arbitrary::arbitrary(form, random),
+            holders: Arbitrary::arbitrary(form, random),
+            is_available: Arbitrary::arbitrary(form, random),
+            entry_id: Arbitrary::arbitrary(form, random),
+            start_offset: Arbitrary::arbitrary(form, random),
+            remote_start_offset: Arbitrary::arbitrary(form, random),
+            end_offset: Arbitrary::arbitrary(form, random),
+            leader_epoch: Arbitrary::arbitrary(form, random),
+            bytes: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A message, version 0.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TrashChange {
+    /// In every version, tag 0, default null.
+    pub restore: Option<RestorePlan>,
+    /// In every version, tag 1, default null.
+    pub purge: Option<TrashQuery>,
+}
+
+impl Message for TrashChange {
+    const NAME: &'static str = "TrashChange";
+    const VERSIONS: RangeInclusive<i16> = 0..=0;
+    const FLEXIBLE_FROM: Option<i16> = Some(0);
+}
+
+impl Wire for TrashChange {
+    const SIZE_MIN: usize = 1;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        let mut tags = Tags::default();
+        if self.restore.is_some() {
+            tags.put(0, &self.restore, form)?;
+        }
+        if self.purge.is_some() {
+            tags.put(1, &self.purge, form)?;
+        }
+        tags.finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let mut record = Self {
+            restore: None,
+            purge: None,
+        };
+        reader.tags(form, |tag, reader| {
+            match tag {
+                0 => record.restore = Wire::get(form, reader)?,
+                1 => record.purge = Wire::get(form, reader)?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
+        Ok(record)
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for TrashChange {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            restore: Arbitrary::arbitrary(form, random),
+            purge: Arbitrary::arbitrary(form, random),
         }
     }
 }

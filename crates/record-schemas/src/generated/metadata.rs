@@ -286,6 +286,8 @@ pub struct TopicRecord {
     pub name: String,
     /// In every version.
     pub topic_id: Uuid,
+    /// In every version, tag 9000, default null.
+    pub origin: Option<TopicOrigin>,
 }
 
 impl Message for TopicRecord {
@@ -300,15 +302,26 @@ impl Wire for TopicRecord {
     fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         self.name.put(form, out)?;
         self.topic_id.put(form, out)?;
-        Tags::default().finish(form, out)
+        let mut tags = Tags::default();
+        if self.origin.is_some() {
+            tags.put(9000, &self.origin, form)?;
+        }
+        tags.finish(form, out)
     }
 
     fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let record = Self {
+        let mut record = Self {
             name: Wire::get(form, reader)?,
             topic_id: Wire::get(form, reader)?,
+            origin: None,
         };
-        reader.tags(form, |_, _| Ok(false))?;
+        reader.tags(form, |tag, reader| {
+            match tag {
+                9000 => record.origin = Wire::get(form, reader)?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(record)
     }
 }
@@ -320,6 +333,70 @@ impl Arbitrary for TopicRecord {
         Self {
             name: Arbitrary::arbitrary(form, random),
             topic_id: Arbitrary::arbitrary(form, random),
+            origin: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(serde::Serialize)]
+pub struct TopicOrigin {
+    /// In every version.
+    pub topic: String,
+    /// In every version.
+    pub topic_id: Uuid,
+    /// In every version.
+    pub is_deleted_topic: bool,
+    /// In every version.
+    pub remote_folder: String,
+}
+
+impl Wire for TopicOrigin {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <Uuid as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.topic.put(form, out)?;
+        self.topic_id.put(form, out)?;
+        self.is_deleted_topic.put(form, out)?;
+        self.remote_folder.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            topic: Wire::get(form, reader)?,
+            topic_id: Wire::get(form, reader)?,
+            is_deleted_topic: Wire::get(form, reader)?,
+            remote_folder: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl Wire for Option<TopicOrigin> {
+    const SIZE_MIN: usize = 1;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        put_varint(u32::from(self.is_some()), out);
+        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        if reader.varint()? == 0 { Ok(None) } else { TopicOrigin::get(form, reader).map(Some) }
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for TopicOrigin {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            topic: Arbitrary::arbitrary(form, random),
+            topic_id: Arbitrary::arbitrary(form, random),
+            is_deleted_topic: Arbitrary::arbitrary(form, random),
+            remote_folder: Arbitrary::arbitrary(form, random),
         }
     }
 }
@@ -358,6 +435,8 @@ pub struct PartitionRecord {
     pub recovered_logs: Option<RecoveredLogs>,
     /// In every version, tag 9004.
     pub unclean_epoch: i32,
+    /// In every version, tag 9005, default null.
+    pub restore: Option<PartitionRestore>,
 }
 
 impl Default for PartitionRecord {
@@ -378,6 +457,7 @@ impl Default for PartitionRecord {
             last_known_elr: None,
             recovered_logs: None,
             unclean_epoch: 0,
+            restore: None,
         }
     }
 }
@@ -430,6 +510,9 @@ impl Wire for PartitionRecord {
         if self.unclean_epoch != 0 {
             tags.put(9004, &self.unclean_epoch, form)?;
         }
+        if self.restore.is_some() {
+            tags.put(9005, &self.restore, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -450,6 +533,7 @@ impl Wire for PartitionRecord {
             last_known_elr: None,
             recovered_logs: None,
             unclean_epoch: 0,
+            restore: None,
         };
         reader.tags(form, |tag, reader| {
             match tag {
@@ -458,6 +542,7 @@ impl Wire for PartitionRecord {
                 2 if form.version >= 2 => record.last_known_elr = Wire::get(form, reader)?,
                 9003 => record.recovered_logs = Wire::get(form, reader)?,
                 9004 => record.unclean_epoch = Wire::get(form, reader)?,
+                9005 => record.restore = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -486,6 +571,75 @@ impl Arbitrary for PartitionRecord {
             last_known_elr: if form.version >= 2 { Arbitrary::arbitrary(form, random) } else { None },
             recovered_logs: Arbitrary::arbitrary(form, random),
             unclean_epoch: Arbitrary::arbitrary(form, random),
+            restore: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(serde::Serialize)]
+pub struct PartitionRestore {
+    /// In every version.
+    pub leader_epoch: i32,
+    /// In every version.
+    pub broker_id: i32,
+    /// In every version.
+    pub entry_id: String,
+    /// In every version.
+    pub start_offset: i64,
+    /// In every version.
+    pub remote_start_offset: i64,
+}
+
+impl Wire for PartitionRestore {
+    const SIZE_MIN: usize = <i32 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.leader_epoch.put(form, out)?;
+        self.broker_id.put(form, out)?;
+        self.entry_id.put(form, out)?;
+        self.start_offset.put(form, out)?;
+        self.remote_start_offset.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            leader_epoch: Wire::get(form, reader)?,
+            broker_id: Wire::get(form, reader)?,
+            entry_id: Wire::get(form, reader)?,
+            start_offset: Wire::get(form, reader)?,
+            remote_start_offset: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl Wire for Option<PartitionRestore> {
+    const SIZE_MIN: usize = 1;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        put_varint(u32::from(self.is_some()), out);
+        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        if reader.varint()? == 0 { Ok(None) } else { PartitionRestore::get(form, reader).map(Some) }
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for PartitionRestore {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            leader_epoch: Arbitrary::arbitrary(form, random),
+            broker_id: Arbitrary::arbitrary(form, random),
+            entry_id: Arbitrary::arbitrary(form, random),
+            start_offset: Arbitrary::arbitrary(form, random),
+            remote_start_offset: Arbitrary::arbitrary(form, random),
         }
     }
 }
@@ -704,6 +858,8 @@ pub struct PartitionChangeRecord {
     pub compared_logs: Vec<ComparedLog>,
     /// In every version, tag 9003, default null.
     pub recovered_logs: Option<RecoveredLogs>,
+    /// In every version, tag 9005, default null.
+    pub restore: Option<PartitionRestore>,
 }
 
 impl Default for PartitionChangeRecord {
@@ -724,6 +880,7 @@ impl Default for PartitionChangeRecord {
             cause_broker: -1,
             compared_logs: Vec::new(),
             recovered_logs: None,
+            restore: None,
         }
     }
 }
@@ -792,6 +949,9 @@ impl Wire for PartitionChangeRecord {
         if self.recovered_logs.is_some() {
             tags.put(9003, &self.recovered_logs, form)?;
         }
+        if self.restore.is_some() {
+            tags.put(9005, &self.restore, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -812,6 +972,7 @@ impl Wire for PartitionChangeRecord {
             cause_broker: -1,
             compared_logs: Vec::new(),
             recovered_logs: None,
+            restore: None,
         };
         reader.tags(form, |tag, reader| {
             match tag {
@@ -828,6 +989,7 @@ impl Wire for PartitionChangeRecord {
                 9001 => record.cause_broker = Wire::get(form, reader)?,
                 9002 => record.compared_logs = Wire::get(form, reader)?,
                 9003 => record.recovered_logs = Wire::get(form, reader)?,
+                9005 => record.restore = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -856,6 +1018,7 @@ impl Arbitrary for PartitionChangeRecord {
             cause_broker: Arbitrary::arbitrary(form, random),
             compared_logs: Arbitrary::arbitrary(form, random),
             recovered_logs: Arbitrary::arbitrary(form, random),
+            restore: Arbitrary::arbitrary(form, random),
         }
     }
 }
@@ -1003,6 +1166,8 @@ impl Arbitrary for UnfenceBrokerRecord {
 pub struct RemoveTopicRecord {
     /// In every version.
     pub topic_id: Uuid,
+    /// In every version, tag 9000, default null.
+    pub deletion: Option<TopicDeletion>,
 }
 
 impl Message for RemoveTopicRecord {
@@ -1016,14 +1181,25 @@ impl Wire for RemoveTopicRecord {
 
     fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         self.topic_id.put(form, out)?;
-        Tags::default().finish(form, out)
+        let mut tags = Tags::default();
+        if self.deletion.is_some() {
+            tags.put(9000, &self.deletion, form)?;
+        }
+        tags.finish(form, out)
     }
 
     fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let record = Self {
+        let mut record = Self {
             topic_id: Wire::get(form, reader)?,
+            deletion: None,
         };
-        reader.tags(form, |_, _| Ok(false))?;
+        reader.tags(form, |tag, reader| {
+            match tag {
+                9000 => record.deletion = Wire::get(form, reader)?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(record)
     }
 }
@@ -1034,6 +1210,60 @@ impl Arbitrary for RemoveTopicRecord {
     fn arbitrary(form: Form, random: &mut Random) -> Self {
         Self {
             topic_id: Arbitrary::arbitrary(form, random),
+            deletion: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(serde::Serialize)]
+pub struct TopicDeletion {
+    /// In every version.
+    pub time: i64,
+    /// In every version.
+    pub principal: String,
+}
+
+impl Wire for TopicDeletion {
+    const SIZE_MIN: usize = <i64 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.time.put(form, out)?;
+        self.principal.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            time: Wire::get(form, reader)?,
+            principal: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl Wire for Option<TopicDeletion> {
+    const SIZE_MIN: usize = 1;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        put_varint(u32::from(self.is_some()), out);
+        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        if reader.varint()? == 0 { Ok(None) } else { TopicDeletion::get(form, reader).map(Some) }
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for TopicDeletion {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            time: Arbitrary::arbitrary(form, random),
+            principal: Arbitrary::arbitrary(form, random),
         }
     }
 }
@@ -1612,6 +1842,10 @@ impl Arbitrary for RemoveAccessControlEntryRecord {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[derive(serde::Serialize)]
 pub struct NoOpRecord {
+    /// In every version, tag 9000, default null.
+    pub deleted_topic: Option<DeletedTopic>,
+    /// In every version, tag 9001, default null.
+    pub purge: Option<TrashPurge>,
 }
 
 impl Message for NoOpRecord {
@@ -1624,13 +1858,29 @@ impl Wire for NoOpRecord {
     const SIZE_MIN: usize = 1;
 
     fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        Tags::default().finish(form, out)
+        let mut tags = Tags::default();
+        if self.deleted_topic.is_some() {
+            tags.put(9000, &self.deleted_topic, form)?;
+        }
+        if self.purge.is_some() {
+            tags.put(9001, &self.purge, form)?;
+        }
+        tags.finish(form, out)
     }
 
     fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let record = Self {
+        let mut record = Self {
+            deleted_topic: None,
+            purge: None,
         };
-        reader.tags(form, |_, _| Ok(false))?;
+        reader.tags(form, |tag, reader| {
+            match tag {
+                9000 => record.deleted_topic = Wire::get(form, reader)?,
+                9001 => record.purge = Wire::get(form, reader)?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(record)
     }
 }
@@ -1640,6 +1890,239 @@ impl Arbitrary for NoOpRecord {
     #[allow(unused_variables)]
     fn arbitrary(form: Form, random: &mut Random) -> Self {
         Self {
+            deleted_topic: Arbitrary::arbitrary(form, random),
+            purge: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(serde::Serialize)]
+pub struct DeletedTopic {
+    /// In every version.
+    pub topic_id: Uuid,
+    /// In every version.
+    pub name: String,
+    /// In every version.
+    pub state: i8,
+    /// In every version.
+    pub time: i64,
+    /// In every version.
+    pub principal: String,
+    /// In every version.
+    pub remote_folder: String,
+    /// In every version.
+    pub configs: Vec<DeletedConfig>,
+    /// In every version.
+    pub partitions: Vec<DeletedPartition>,
+}
+
+impl Wire for DeletedTopic {
+    const SIZE_MIN: usize = <Uuid as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i8 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <Vec<DeletedConfig> as Wire>::SIZE_MIN + <Vec<DeletedPartition> as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.topic_id.put(form, out)?;
+        self.name.put(form, out)?;
+        self.state.put(form, out)?;
+        self.time.put(form, out)?;
+        self.principal.put(form, out)?;
+        self.remote_folder.put(form, out)?;
+        self.configs.put(form, out)?;
+        self.partitions.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            topic_id: Wire::get(form, reader)?,
+            name: Wire::get(form, reader)?,
+            state: Wire::get(form, reader)?,
+            time: Wire::get(form, reader)?,
+            principal: Wire::get(form, reader)?,
+            remote_folder: Wire::get(form, reader)?,
+            configs: Wire::get(form, reader)?,
+            partitions: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl Wire for Option<DeletedTopic> {
+    const SIZE_MIN: usize = 1;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        put_varint(u32::from(self.is_some()), out);
+        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        if reader.varint()? == 0 { Ok(None) } else { DeletedTopic::get(form, reader).map(Some) }
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for DeletedTopic {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            topic_id: Arbitrary::arbitrary(form, random),
+            name: Arbitrary::arbitrary(form, random),
+            state: Arbitrary::arbitrary(form, random),
+            time: Arbitrary::arbitrary(form, random),
+            principal: Arbitrary::arbitrary(form, random),
+            remote_folder: Arbitrary::arbitrary(form, random),
+            configs: Arbitrary::arbitrary(form, random),
+            partitions: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(serde::Serialize)]
+pub struct DeletedConfig {
+    /// In every version.
+    pub name: String,
+    /// In every version.
+    pub value: String,
+}
+
+impl Wire for DeletedConfig {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.name.put(form, out)?;
+        self.value.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            name: Wire::get(form, reader)?,
+            value: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for DeletedConfig {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            name: Arbitrary::arbitrary(form, random),
+            value: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(serde::Serialize)]
+pub struct DeletedPartition {
+    /// In every version.
+    pub replicas: Vec<i32>,
+    /// In every version.
+    pub complete: Vec<i32>,
+    /// In every version.
+    pub leader_epoch: i32,
+}
+
+impl Wire for DeletedPartition {
+    const SIZE_MIN: usize = <Vec<i32> as Wire>::SIZE_MIN + <Vec<i32> as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.replicas.put(form, out)?;
+        self.complete.put(form, out)?;
+        self.leader_epoch.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            replicas: Wire::get(form, reader)?,
+            complete: Wire::get(form, reader)?,
+            leader_epoch: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for DeletedPartition {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            replicas: Arbitrary::arbitrary(form, random),
+            complete: Arbitrary::arbitrary(form, random),
+            leader_epoch: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(serde::Serialize)]
+pub struct TrashPurge {
+    /// In every version.
+    pub time: i64,
+    /// In every version.
+    pub topic: String,
+    /// In every version.
+    pub topic_id: Uuid,
+    /// In every version.
+    pub is_done: bool,
+}
+
+impl Wire for TrashPurge {
+    const SIZE_MIN: usize = <i64 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <Uuid as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.time.put(form, out)?;
+        self.topic.put(form, out)?;
+        self.topic_id.put(form, out)?;
+        self.is_done.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            time: Wire::get(form, reader)?,
+            topic: Wire::get(form, reader)?,
+            topic_id: Wire::get(form, reader)?,
+            is_done: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl Wire for Option<TrashPurge> {
+    const SIZE_MIN: usize = 1;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        put_varint(u32::from(self.is_some()), out);
+        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        if reader.varint()? == 0 { Ok(None) } else { TrashPurge::get(form, reader).map(Some) }
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for TrashPurge {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            time: Arbitrary::arbitrary(form, random),
+            topic: Arbitrary::arbitrary(form, random),
+            topic_id: Arbitrary::arbitrary(form, random),
+            is_done: Arbitrary::arbitrary(form, random),
         }
     }
 }

@@ -158,7 +158,7 @@ fn a_record_that_the_level_cannot_represent_is_rejected() {
         Err("unsupported metadata.version 34 (supported: 3.3-IV3 to 4.4-IV2)"),
     );
     check_level(
-        TopicRecord { name: "a".repeat(40_000), topic_id: Uuid::ZERO },
+        TopicRecord { name: "a".repeat(40_000), topic_id: Uuid::ZERO, origin: None },
         30,
         Err("the length 40000 exceeds the limit of 32767"),
     );

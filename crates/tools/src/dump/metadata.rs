@@ -4,7 +4,7 @@
 //! record has none: its HMAC is derived from `delegation.token.secret.key` and is never stored.
 
 use diagnosis::history::is_sensitive;
-use record_schemas::metadata::MetadataRecord;
+use record_schemas::metadata::{MetadataRecord, NoOpRecord};
 use serde_json::{Value, json};
 
 /// Printed in place of a secret.
@@ -14,7 +14,7 @@ const HIDDEN: &str = "[hidden]";
 pub fn to_json(record: &MetadataRecord, show_secrets: bool) -> (String, Value) {
     let name = record.name();
     let mut fields = json!(record);
-    if fields.as_object().is_some_and(serde_json::Map::is_empty) {
+    if fields.as_object().is_some_and(serde_json::Map::is_empty) || *record == NoOpRecord::default().into() {
         // The output format for a record without fields: `"kind":"NoOp","data":"NoOpRecord"`.
         return (name.trim_end_matches("Record").to_owned(), json!(name));
     }

@@ -106,7 +106,7 @@ impl Mirror {
         let new_id = read.id().filter(|_| topic.id.is_none());
         if let Some(topic_id) = new_id {
             (topic.id, topic.configs) = (Some(topic_id), BTreeMap::new());
-            self.records.push(TopicRecord { name: name.to_string(), topic_id }.into());
+            self.records.push(TopicRecord { name: name.to_string(), topic_id, origin: None }.into());
         }
         (topic.czxid, topic.version, topic.stored_id) = (read.czxid, read.version, read.znode.id);
         // A marker outlives its topic, and was read before it.
@@ -165,7 +165,7 @@ impl Mirror {
         else {
             return;
         };
-        self.records.push(RemoveTopicRecord { topic_id }.into());
+        self.records.push(RemoveTopicRecord { topic_id, deletion: None }.into());
         if !is_marked {
             self.vanished.insert(topic_id);
         }

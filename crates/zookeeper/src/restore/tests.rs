@@ -121,7 +121,7 @@ fn change(records: &mut Vec<MetadataRecord>) {
         }
     }
     records.extend([
-        TopicRecord { name: "new".to_owned(), topic_id }.into(),
+        TopicRecord { name: "new".to_owned(), topic_id, origin: None }.into(),
         PartitionRecord {
             partition_id: 0,
             topic_id,

@@ -35,7 +35,7 @@ impl Translator<'_> {
         let path = format!("{TOPICS}/{name}");
         let Some(topic) = self.read_required::<TopicZnode>(&path) else { return };
         let Some(topic_id) = self.topic_id(name, &path, topic.topic_id.as_deref()) else { return };
-        self.records.push(TopicRecord { name: name.to_owned(), topic_id }.into());
+        self.records.push(TopicRecord { name: name.to_owned(), topic_id, origin: None }.into());
         self.configs(&topic_config(name), TOPIC, name);
         let (adding, removing) = (&topic.adding_replicas, &topic.removing_replicas);
         for (&partition_id, replicas) in &topic.partitions {

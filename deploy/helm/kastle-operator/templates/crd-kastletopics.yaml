@@ -70,7 +70,7 @@ spec:
                 type: object
               deletionPolicy:
                 default: Retain
-                description: "`Delete` deletes the topic and its records when this resource is deleted, unless another resource names the same topic."
+                description: "`Delete` deletes the topic and its records when this resource is deleted."
                 enum:
                 - Retain
                 - Delete
@@ -170,15 +170,11 @@ spec:
               partitions:
                 description: The number of partitions.
                 format: int32
-                maximum: 2147483647
-                minimum: -2147483648
                 nullable: true
                 type: integer
               replicas:
                 description: The lowest replication factor of any partition.
                 format: int32
-                maximum: 2147483647
-                minimum: -2147483648
                 nullable: true
                 type: integer
               topicId:

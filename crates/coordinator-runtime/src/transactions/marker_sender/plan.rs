@@ -141,7 +141,7 @@ mod tests {
                 PartitionRecord { partition_id, topic_id, replicas: vec![1, 2], ..Default::default() };
             PartitionRecord { isr: vec![1, 2], leader, ..record }.into()
         };
-        let topic = TopicRecord { name: "t".to_owned(), topic_id }.into();
+        let topic = TopicRecord { name: "t".to_owned(), topic_id, origin: None }.into();
         let (mut image, mut changes) = (Image::default(), MetadataDelta::default());
         for (offset, record) in [topic, partition(0, 1), partition(1, 2), partition(2, -1)].iter().enumerate()
         {

@@ -21,7 +21,7 @@ fn create(id: TopicId) -> Vec<MetadataRecord> {
 }
 
 fn delete(topic_id: TopicId) -> Vec<MetadataRecord> {
-    vec![RemoveTopicRecord { topic_id }.into()]
+    vec![RemoveTopicRecord { topic_id, deletion: None }.into()]
 }
 
 /// Starts with a record in `/a/Orders-0`, and with an empty `/b/Orders-1`.

@@ -175,7 +175,11 @@ fn a_move_ends_on_cancellation_or_topic_deletion() {
             assert!(copies.len() == 1 && copies[0].ends_with("-future"), "{copies:?}");
             match ends {
                 "taken back" => assert_eq!(request_move(&harness, "/a", "t", 0).await, ErrorCode::None),
-                _ => harness.apply_records(vec![RemoveTopicRecord { topic_id: TOPIC }.into()]).await,
+                _ => {
+                    harness
+                        .apply_records(vec![RemoveTopicRecord { topic_id: TOPIC, deletion: None }.into()])
+                        .await
+                }
             }
             tokio::time::sleep(Duration::from_secs(100)).await;
             assert_eq!(names(&disk, "/b"), Vec::<String>::new(), "{ends}");

@@ -69,7 +69,7 @@ impl RecordGenerator {
         // The open transaction may already contain a topic with this name.
         if !self.image.is_in_transaction() {
             let topic_id = Uuid::from_u128(self.random.u128(..));
-            self.write(TopicRecord { name: format!("t{step}"), topic_id });
+            self.write(TopicRecord { name: format!("t{step}"), topic_id, origin: None });
         }
     }
 
@@ -122,7 +122,7 @@ impl RecordGenerator {
 
     fn remove_topic(&mut self) {
         let Some(topic) = self.random_topic().filter(|_| !self.image.is_in_transaction()) else { return };
-        self.write(RemoveTopicRecord { topic_id: topic.id });
+        self.write(RemoveTopicRecord { topic_id: topic.id, deletion: None });
     }
 
     fn register(&mut self, step: usize) {
@@ -250,7 +250,7 @@ proptest! {
     fn different_contents_have_different_digests(seed in any::<u64>()) {
         let generator = RecordGenerator::run(seed, 60);
         let mut image = generator.image.clone();
-        let record = TopicRecord { name: "one.more".to_owned(), topic_id: Uuid::from_u128(1) };
+        let record = TopicRecord { name: "one.more".to_owned(), topic_id: Uuid::from_u128(1), origin: None };
         if !image.is_in_transaction() {
             image.replay(Offset::ZERO, &record.into(), &mut MetadataDelta::default()).expect("a new topic");
             assert_ne!(image.digest(), generator.image.digest());

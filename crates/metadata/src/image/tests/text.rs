@@ -62,7 +62,7 @@ pub(super) fn records(script: &str) -> Vec<MetadataRecord> {
 fn record(args: &LineArgs<'_>) -> MetadataRecord {
     match args.positional[0] {
         "topic" => topic(args).into(),
-        "remove" => RemoveTopicRecord { topic_id: topic_id(args.positional[1]) }.into(),
+        "remove" => RemoveTopicRecord { topic_id: topic_id(args.positional[1]), deletion: None }.into(),
         "partition" => partition(args).into(),
         "change" => change(args).into(),
         "clear-elr" => {
@@ -86,7 +86,7 @@ fn record(args: &LineArgs<'_>) -> MetadataRecord {
 fn topic(args: &LineArgs<'_>) -> TopicRecord {
     let name = args.positional[1];
     let id = args.keyed.get("id").map_or_else(|| topic_id(name), |like| topic_id(like));
-    TopicRecord { name: name.to_owned(), topic_id: id }
+    TopicRecord { name: name.to_owned(), topic_id: id, origin: None }
 }
 
 fn partition(args: &LineArgs<'_>) -> PartitionRecord {
@@ -107,6 +107,7 @@ fn partition(args: &LineArgs<'_>) -> PartitionRecord {
         last_known_elr: args.list("last"),
         recovered_logs: None,
         unclean_epoch: Default::default(),
+        restore: None,
     }
 }
 

@@ -22,7 +22,7 @@ fn cluster(brokers: &str, controllers: &str, isr: &[i32]) -> KraftCluster {
         );
     }
     let topic_id = Uuid::from_u128(1_000);
-    records.push(TopicRecord { name: "t".to_owned(), topic_id }.into());
+    records.push(TopicRecord { name: "t".to_owned(), topic_id, origin: None }.into());
     let (replicas, isr, directories) = (vec![1, 2, 3], isr.to_vec(), vec![Uuid::ZERO; 3]);
     let partition =
         PartitionRecord { topic_id, leader: isr[0], replicas, isr, directories, ..Default::default() };

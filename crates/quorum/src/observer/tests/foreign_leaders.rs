@@ -47,7 +47,11 @@ async fn write(running: &RunningQuorumNode, records: impl IntoIterator<Item = Me
 }
 
 fn topic(id: u128) -> MetadataRecord {
-    MetadataRecord::Topic(TopicRecord { name: "orders".to_owned(), topic_id: Uuid::from_u128(id) })
+    MetadataRecord::Topic(TopicRecord {
+        name: "orders".to_owned(),
+        topic_id: Uuid::from_u128(id),
+        origin: None,
+    })
 }
 
 async fn start_foreign_controller(

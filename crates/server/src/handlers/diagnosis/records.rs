@@ -54,6 +54,7 @@ pub(super) fn collect(context: &NodeContext, image: &Image) -> RecordFacts {
         faults: faults.collect(),
         retained: retained.collect(),
         transactions: transactions.take(ENTRIES_MAX).collect(),
+        trash: Vec::new(),
     }
 }
 
