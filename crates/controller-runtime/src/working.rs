@@ -12,7 +12,7 @@ use std::time::Duration;
 use auth::RequestContext;
 use cluster_link::{QueuedControllerRequest, VersionedImage};
 use controller::batches::{BatchQueue, BatchSize};
-use controller::requests::{delegation_tokens, elect_leaders};
+use controller::requests::{delegation_tokens, elect_leaders, trash};
 use controller::{
     BrokerSessions, ControllerSettings, ControllerView, Decision, MutationQuotas, TokenHmacIndex,
 };
@@ -236,6 +236,7 @@ impl WorkingImage {
             let has_more = self.apply_periodic(elect_leaders::balance_leaders(&self.view()));
             self.balance.as_mut().expect("the task is due").reschedule(now, has_more);
         }
+        while self.apply_periodic(trash::expire(&self.view())) {}
         if self.expiry.as_ref().is_some_and(|task| task.is_due(now)) {
             let has_more = self.apply_periodic(delegation_tokens::remove_expired(&self.view()));
             self.expiry.as_mut().expect("the task is due").reschedule(now, has_more);

@@ -17,6 +17,8 @@ use wire::messages::{
     incremental_alter_configs_request,
 };
 
+use crate::requests::trash;
+
 /// The authorized part of a request, and the responses for the denied parts.
 pub(crate) type AuthorizedRequest<'a> = (Cow<'a, RequestKind>, Vec<ResponseKind>);
 
@@ -74,6 +76,7 @@ fn cluster_operation(request: &RequestKind) -> Option<Operation> {
         | K::UnregisterController(_) => Some(Operation::Alter),
         K::AlterClientQuotas(_) => Some(Operation::AlterConfigs),
         K::ListPartitionReassignments(_) => Some(Operation::Describe),
+        K::DeleteTopics(request) if trash::is_requested(request) => Some(Operation::ClusterAction),
         K::AlterPartition(_)
         | K::AllocateProducerIds(_)
         | K::AssignReplicasToDirs(_)

@@ -8,7 +8,7 @@ use crate::decision::Decision;
 use crate::requests::{
     allocate_producer_ids, alter_client_quotas, alter_configs, alter_partition, alter_scram_credentials,
     assign_replicas_to_dirs, create_acls, create_partitions, create_topics, delegation_tokens, delete_acls,
-    delete_topics, elect_leaders, heartbeat, reassign, register_broker, register_controller,
+    delete_topics, elect_leaders, heartbeat, reassign, register_broker, register_controller, trash,
     unregister_broker, unregister_controller, update_features,
 };
 use crate::view::ControllerView;
@@ -38,7 +38,12 @@ fn decide_authorized(
     let version = ctx.version;
     Some(match request {
         K::CreateTopics(request) => create_topics::decide(view, request).map(Into::into),
-        K::DeleteTopics(request) => delete_topics::decide(view, version, request).map(Into::into),
+        K::DeleteTopics(request) if trash::is_requested(request) => {
+            trash::decide(view, request).map(Into::into)
+        }
+        K::DeleteTopics(request) => {
+            delete_topics::decide(view, (version, &ctx.peer.principal.to_string()), request).map(Into::into)
+        }
         K::CreatePartitions(request) => create_partitions::decide(view, request).map(Into::into),
         K::ElectLeaders(request) => elect_leaders::decide(view, request).map(Into::into),
         K::IncrementalAlterConfigs(request) => alter_configs::decide(view, request).map(Into::into),

@@ -17,6 +17,7 @@ pub mod heartbeat;
 pub mod reassign;
 pub mod register_broker;
 pub mod register_controller;
+pub mod trash;
 pub mod unregister_broker;
 pub mod unregister_controller;
 pub mod update_features;

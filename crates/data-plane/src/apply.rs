@@ -9,6 +9,8 @@
 
 mod backlog;
 mod new_replica;
+mod removal;
+mod restore;
 #[cfg(test)]
 mod tests;
 
@@ -17,18 +19,20 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use cluster_link::{MetadataUpdate, VersionedImage};
-use metadata::{ConfigResource, Image, MetadataDelta, ResourceKind};
-use model::{Offset, TopicId, TopicName, TopicPartition, is_internal_topic};
+use log::trash::logs::ClosedLog;
+use metadata::{ConfigResource, Image, MetadataDelta, ResourceKind, Topic};
+use model::{Offset, PartitionIndex, TopicId, TopicName, TopicPartition, is_internal_topic};
 use replica::{PartitionAssignment, RoleTransition};
 
-use crate::apply::backlog::{CreationRound, LogDirBacklog, RemovedLog};
+use crate::apply::backlog::{CreationRound, LogDirBacklog};
 use crate::apply::new_replica::{NewReplica, has_other_topic_id, open_partition};
+use crate::apply::removal::{RemovalKind, RemovedLog};
+use crate::apply::restore::RestoreSource;
 use crate::partitions::partition::{Partition, PartitionActions, PartitionKey};
 use crate::partitions::plane::PlaneState;
 use crate::replication::fetchers::{FetcherChanges, ReplicaFetcherManager};
 use crate::settings::SettingsResolver;
 use crate::storage::open::LoadedLog;
-use crate::storage::pending_deletes::{self, DELETE_SUFFIX, STRAY_SUFFIX};
 
 /// Fewer items than this are processed on one thread.
 const PARALLEL_ITEMS_MIN: usize = 64;
@@ -106,6 +110,9 @@ impl MetadataApplier {
         let (image, changes) = (&step.versioned.image, &step.changes);
         self.versioned = step.versioned.clone();
         self.count_moves();
+        let (retention, min_free) = self.settings.trash(image);
+        self.plane.trash.context.update(retention, image.purges().next_back().map_or(0, |it| it.time));
+        self.plane.dirs.space.set_trash_min_free(min_free);
         let mut fetcher_changes = FetcherChanges::default();
         let mut removed_partitions = self.partitions_of_deleted_topics(changes);
         self.apply_configs(image, changes);
@@ -115,6 +122,8 @@ impl MetadataApplier {
             fetcher_changes.stop(partition.key);
             self.remove_replica(partition);
         }
+        self.remove_deleted_loaded(image);
+        self.restore_in_place(&retained).await;
         self.assign(image, &retained, &mut fetcher_changes);
         self.fetchers.change(&self.plane, fetcher_changes, &changes.brokers);
         // The broker is unfenced after its first step, and coordinators look up their partitions after each
@@ -129,7 +138,7 @@ impl MetadataApplier {
         self.vanished.clear();
         self.backlog.add(&queued);
         let mut completed = Vec::new();
-        if !queued.is_empty() || !removed_partitions.is_empty() {
+        if !queued.is_empty() || !removed_partitions.is_empty() || self.has_removals() {
             completed = self.next_round().await;
         }
         self.plane.progress.send_modify(|progress| {
@@ -155,7 +164,12 @@ impl MetadataApplier {
         !self.backlog.is_empty()
     }
 
-    /// Renames all removed logs. The next startup would treat them as stray logs, which are never deleted.
+    /// Whether any log is out of service and not renamed yet.
+    pub fn has_removals(&self) -> bool {
+        !self.backlog.removed.is_empty()
+    }
+
+    /// Renames all removed logs. The next startup could treat them as stray logs, which never expire.
     pub async fn finish_removals(&mut self) {
         let removed = std::mem::take(&mut self.backlog.removed);
         self.rename_removed(removed.into_iter().collect()).await;
@@ -178,16 +192,22 @@ impl MetadataApplier {
         }
         let (versioned, node_id) = (self.versioned.clone(), self.plane.options.node);
         let image = &versioned.image;
-        let mut new_replicas = Vec::new();
-        for key in round.create {
-            let Some(topic) = image.topic_by_id(key.0) else { continue };
-            if topic.partition(key.1).is_some_and(|partition| partition.replicas.contains(&node_id)) {
-                new_replicas.push(self.new_replica(image, key, &topic.name));
-            }
-        }
-        let same_name =
-            new_replicas.iter().filter_map(|new| self.backlog.removed.remove_entry(&new.name)).collect();
-        self.rename_removed(same_name).await;
+        let assigned = round.create.iter().filter_map(|key| Some((image.topic_by_id(key.0)?, key.1)));
+        let assigned: Vec<_> = assigned
+            .filter(|(topic, index)| topic.partition(*index).is_some_and(|it| it.replicas.contains(&node_id)))
+            .collect();
+        // A restored topic needs the log of the deleted one in the trash.
+        let needed = assigned.iter().flat_map(|&(topic, partition)| {
+            let origin = topic.origin.as_ref().and_then(|it| TopicName::new(&it.topic).ok());
+            origin
+                .into_iter()
+                .chain([topic.name.clone()])
+                .map(move |topic| TopicPartition { topic, partition })
+        });
+        let needed = needed.filter_map(|name| self.backlog.removed.remove_entry(&name)).collect();
+        self.rename_removed(needed).await;
+        let new_replicas: Vec<_> =
+            assigned.into_iter().map(|(topic, index)| self.new_replica(image, topic, index)).collect();
         if self.plane.dirs.ignores_case {
             self.free_similar_names(image, &new_replicas).await;
         }
@@ -196,6 +216,7 @@ impl MetadataApplier {
         self.resume_moves(&created);
         let completed: Vec<_> = round.completed.iter().filter_map(|&key| self.plane.partition(key)).collect();
         let mut fetcher_changes = FetcherChanges::default();
+        self.restore_in_place(&completed).await;
         self.assign(image, &completed, &mut fetcher_changes);
         self.fetchers.change(&self.plane, fetcher_changes, &BTreeSet::new());
         round.completed
@@ -233,24 +254,37 @@ impl MetadataApplier {
     }
 
     async fn rename_as_strays(&mut self, strays: BTreeMap<TopicPartition, LoadedLog>) {
-        self.remove_from_checkpoints(
-            strays.iter().map(|(partition, loaded)| (loaded.dir, partition.clone())).collect(),
-        )
-        .await;
-        let plane = self.plane.clone();
-        let work = move || {
-            for (partition, loaded) in strays {
-                drop(loaded.log);
-                let name = plane.dirs.pending_deletes.name(&partition, STRAY_SUFFIX);
-                match pending_deletes::rename(plane.dirs.disk.as_ref(), &loaded.path, &name) {
-                    Ok(to) => {
-                        tracing::warn!(%partition, to = %to.display(), "renamed a stray log: the partition is not assigned to this broker")
-                    }
-                    Err(error) => tracing::warn!(%partition, %error, "cannot rename a stray log"),
-                }
-            }
-        };
-        self.plane.options.blocking.run(work).await;
+        self.backlog.checkpointed.extend(strays.iter().map(|(name, loaded)| (loaded.dir, name.clone())));
+        let removed = strays.into_iter().map(|(name, mut loaded)| {
+            let kind = RemovalKind::of_unassigned(&self.versioned.image, &name, loaded.log.as_mut().ok());
+            (name, RemovedLog::from_loaded(loaded, kind))
+        });
+        self.rename_removed(removed.collect()).await;
+    }
+
+    /// Takes the logs out of service that were loaded at startup, and whose topics are known to be deleted.
+    fn remove_deleted_loaded(&mut self, image: &Image) {
+        let deleted_id =
+            |it: &LoadedLog| it.log.as_ref().ok()?.topic_id().filter(|id| image.deleted_topic(*id).is_some());
+        for (name, loaded) in self.loaded.extract_if(.., |_, it| deleted_id(it).is_some()) {
+            let kind = RemovalKind::Deleted(deleted_id(&loaded).unwrap_or_default());
+            self.dir_counts[loaded.dir] -= 1;
+            self.backlog.checkpointed.push((loaded.dir, name.clone()));
+            self.backlog.removed.insert(name, RemovedLog::from_loaded(loaded, kind));
+        }
+    }
+
+    async fn restore_in_place(&self, partitions: &[Arc<Partition>]) {
+        let (plane, versioned) = (self.plane.clone(), self.versioned.clone());
+        let pending: Vec<_> =
+            partitions.iter().filter(|it| restore::is_pending(&versioned.image, it)).cloned().collect();
+        if !pending.is_empty() {
+            self.plane
+                .options
+                .blocking
+                .run(move || restore::restore_in_place(&plane, &versioned.image, &pending))
+                .await;
+        }
     }
 
     fn partitions_of_deleted_topics(&self, changes: &MetadataDelta) -> Vec<Arc<Partition>> {
@@ -293,6 +327,7 @@ impl MetadataApplier {
         for (id, name) in topics {
             let settings = self.settings.for_topic(image, name.as_str());
             for partition in self.plane.partitions_of(id) {
+                self.plane.trash.observe(id, &settings);
                 let epoch = image.partition(id, partition.key.1).map(|it| it.leader_epoch);
                 let mut state = partition.write();
                 let previous = state.settings.leader;
@@ -335,18 +370,24 @@ impl MetadataApplier {
         (retained, new_replicas, removed)
     }
 
-    fn new_replica(&mut self, image: &Image, key: PartitionKey, topic: &TopicName) -> NewReplica {
-        let name = TopicPartition { topic: topic.clone(), partition: key.1 };
+    fn new_replica(&mut self, image: &Image, topic: &Topic, index: PartitionIndex) -> NewReplica {
+        let (key, name) = ((topic.id, index), TopicPartition { topic: topic.name.clone(), partition: index });
+        let has_log = self.loaded.get(&name).is_some_and(|loaded| !has_other_topic_id(loaded, topic.id));
+        let source = if has_log { None } else { RestoreSource::find(&self.plane, topic, index) };
         let (registration, mut is_superseded) = (image.partition(key.0, key.1), false);
         let assigned_dir = registration.and_then(|it| it.directory(self.plane.options.node));
         let is_dir_offline = !self.loaded.contains_key(&name)
             && assigned_dir.is_some_and(|dir| self.plane.dirs.keeps_offline(dir, key, &name));
         let dir = match self.loaded.get_mut(&name) {
+            _ if let Some(source) = &source => {
+                self.dir_counts[source.dir] += 1;
+                source.dir
+            }
             Some(loaded) => {
                 let own_dir = self.plane.dirs.all[loaded.dir].1;
                 let is_elsewhere = assigned_dir.is_some_and(|dir| !dir.is_reserved() && dir != own_dir);
                 if let Some(log) = loaded.log.as_mut().ok().filter(|_| is_elsewhere) {
-                    log.set_aside_when_truncated();
+                    log.mark_overlooked();
                     if assigned_dir.is_some_and(|dir| !self.plane.dirs.contains(dir)) {
                         is_superseded = registration.is_some_and(|it| {
                             it.replicas.len() == 1
@@ -378,15 +419,9 @@ impl MetadataApplier {
             }
         };
         let path = self.plane.dirs.all[dir].0.join(name.to_string());
-        NewReplica {
-            key,
-            name,
-            dir,
-            path,
-            settings: self.settings.for_topic(image, topic.as_str()),
-            is_dir_offline,
-            is_superseded,
-        }
+        let settings = self.settings.for_topic(image, topic.name.as_str());
+        self.plane.trash.observe(topic.id, &settings);
+        NewReplica { key, name, dir, path, settings, is_dir_offline, is_superseded, source }
     }
 
     /// Builds the partitions of new replicas, from a log loaded at startup or from a new one.
@@ -406,9 +441,15 @@ impl MetadataApplier {
             Some((loaded.dir, new_replica.name.clone()))
         });
         self.remove_from_checkpoints(strays.collect()).await;
-        let plane = self.plane.clone();
-        self.run_parallel(jobs, move |(new_replica, loaded)| open_partition(&plane, new_replica, loaded))
-            .await
+        let (plane, versioned) = (self.plane.clone(), self.versioned.clone());
+        let restores = jobs.iter().any(|(new_replica, _)| new_replica.source.is_some());
+        let open = move |(new_replica, loaded)| open_partition(&plane, &versioned.image, new_replica, loaded);
+        let created = self.run_parallel(jobs, open).await;
+        if restores {
+            let (plane, created) = (self.plane.clone(), created.clone());
+            self.plane.options.blocking.run(move || restore::persist_restored(&plane, &created)).await;
+        }
+        created
     }
 
     /// Restarts the moves between log directories that the last shutdown interrupted.
@@ -511,10 +552,20 @@ impl MetadataApplier {
             let is_overlooked = reassigned.is_some_and(|it| {
                 log.observe_election(it.unclean_epoch, false) || it.leader.is_none() && log.size_bytes() > 0
             });
-            let is_deleted = !is_overlooked && !self.versioned.has_vanished(partition.key.0);
+            let kind = match reassigned {
+                _ if is_overlooked => RemovalKind::Stray("the other replicas may lack its records"),
+                _ if self.versioned.has_vanished(partition.key.0) => {
+                    RemovalKind::Stray("its topic's znode was removed without a deletion")
+                }
+                Some(_) => RemovalKind::Reassigned,
+                None => RemovalKind::Deleted(partition.key.0),
+            };
+            let log = ClosedLog::Open(Box::new(log), state.replica.high_watermark());
             let removed = RemovedLog {
                 log,
-                delete_delay: is_deleted.then_some(state.settings.topic.file_delete_delay),
+                dir: state.dir,
+                kind,
+                delete_delay: state.settings.topic.file_delete_delay,
             };
             let other = self.backlog.removed.insert(partition.name.clone(), removed);
             assert!(other.is_none(), "a log is renamed before its name is used again");
@@ -523,12 +574,21 @@ impl MetadataApplier {
         partition.waiters.wake();
     }
 
-    /// Renames these logs for deletion, once no checkpoint has a line for any removed log.
+    /// Renames these logs into the trash or for deletion, once no checkpoint has a line for any removed log.
     async fn rename_removed(&mut self, removed: Vec<(TopicPartition, RemovedLog)>) {
         let checkpointed = std::mem::take(&mut self.backlog.checkpointed);
         self.remove_from_checkpoints(checkpointed).await;
+        let dirs: BTreeSet<usize> = removed.iter().map(|(_, it)| it.dir).collect();
+        let (plane, versioned) = (self.plane.clone(), self.versioned.clone());
+        let dispose = move |(partition, removed): (TopicPartition, RemovedLog)| {
+            if let Err(error) = removed.dispose(&plane, &versioned.image, &partition) {
+                tracing::error!(%partition, %error, "cannot rename the directory of a log that is out of service");
+            }
+        };
+        self.run_parallel(removed, dispose).await;
         let plane = self.plane.clone();
-        self.run_parallel(removed, move |(name, removed)| rename_for_deletion(&plane, &name, removed)).await;
+        // A disk that fails is reported when a log uses it.
+        self.run_parallel(dirs.into_iter().collect(), move |dir| drop(plane.trash.dirs[dir].sync())).await;
     }
 
     /// Removes logs from the checkpoints before they are renamed. After a crash in between, startup only
@@ -561,23 +621,5 @@ fn apply_limits(plane: &PlaneState, settings: &SettingsResolver, image: &Image) 
     settings.set_rates(image, plane.options.clock.now(), &plane.throttles);
     if let Some(remotes) = &plane.remote_logs {
         remotes.set_threads(settings.remote_threads(image));
-    }
-}
-
-fn rename_for_deletion(plane: &PlaneState, partition: &TopicPartition, removed: RemovedLog) {
-    let RemovedLog { log, delete_delay: delay } = removed;
-    let path = log.dir().to_owned();
-    drop(log);
-    let name = plane.dirs.pending_deletes.name(partition, delay.map_or(STRAY_SUFFIX, |_| DELETE_SUFFIX));
-    match (pending_deletes::rename(plane.dirs.disk.as_ref(), &path, &name), delay) {
-        (Ok(renamed), Some(delay)) => {
-            plane.dirs.pending_deletes.schedule(plane.options.clock.now().after(delay), renamed)
-        }
-        (Ok(renamed), None) => {
-            tracing::warn!(%partition, to = %renamed.display(), "renamed a stray log: the other replicas may lack its records, or its topic's znode was removed without a deletion");
-        }
-        (Err(error), _) => {
-            tracing::error!(%partition, %error, "cannot rename the directory of a deleted partition");
-        }
     }
 }

@@ -11,6 +11,7 @@
 //!   replication   replica fetchers, ISR changes, moves between log directories
 //!   share         share partitions and share sessions
 //!   partitions    the hosted partitions, and the state that the modules above share
+//!   trash         the trash, and the recent settings that decide what goes there
 //!   storage       log directories
 //! ```
 
@@ -27,6 +28,8 @@ mod settings;
 mod share;
 mod storage;
 mod throttle;
+mod trash;
+mod trash_listing;
 
 use std::path::Path;
 use std::sync::{Arc, Weak};
@@ -74,6 +77,7 @@ pub use crate::share::stats::{ShareCounter, ShareCounts, SharesInspection};
 pub use crate::storage::dirs::DirOptions;
 pub use crate::storage::disk_space::reserve_bytes;
 use crate::storage::open::{LoadOptions, LoadedLogs};
+use crate::trash::BrokerTrash;
 
 /// The data plane of one broker.
 pub struct DataPlane {
@@ -116,7 +120,11 @@ impl DataPlane {
     /// Opens the existing logs. Partitions are served from the first metadata step on.
     pub async fn open(options: DataPlaneOptions, dirs: DirOptions) -> Result<Arc<Self>, DataPlaneError> {
         let threads = threads(&options, dirs.all.len());
+        let (disk, all, clock, seed) =
+            (dirs.disk.clone(), dirs.all.clone(), options.clock.clone(), options.seed);
+        let trash = options.blocking.run(move || BrokerTrash::open(disk, &all, clock, seed)).await;
         let plan = LoadOptions {
+            trash: trash.dirs.clone(),
             disk: dirs.disk.clone(),
             dirs: dirs.all.iter().map(|(dir, _)| dir.clone()).collect(),
             options: SettingsResolver::before_metadata(&options.config).log,
@@ -134,10 +142,10 @@ impl DataPlane {
             // markers either.
             dirs.running.remove();
         }
-        let (node, seed) = (options.node, options.seed);
+        let node = options.node;
         let fetchers = Arc::new(ReplicaFetcherManager::new(options.config.replication.fetchers));
         let sessions = FetchSessionCache::new(options.config.network.fetch_sessions_max as usize, seed);
-        let plane = PlaneState::new(options, dirs);
+        let plane = PlaneState::new(options, dirs, trash);
         for (dir, error) in failed {
             tracing::error!(%node, %error, "a log directory cannot be used");
             plane.dirs.failed.report(dir);
@@ -160,6 +168,7 @@ impl DataPlane {
         plane.tasks.spawn("log maintenance", maintenance::periodic::run(plane.clone()));
         plane.tasks.spawn("the log cleaner", maintenance::cleaner::run(plane.clone()));
         plane.tasks.spawn("the disk space monitor", maintenance::disk_space::run(plane.clone()));
+        plane.tasks.spawn("trash maintenance", maintenance::trash::run(plane.clone()));
         plane.tasks.spawn("the log directory reporter", maintenance::dir_reports::run(plane.clone()));
         plane.tasks.spawn("the remote log manager", maintenance::remote::run(plane.clone()));
         plane.tasks.spawn(
@@ -203,8 +212,7 @@ impl DataPlane {
     pub async fn log_ahead_of(&self, image: &metadata::Image) -> Option<std::path::PathBuf> {
         let ahead = self.applier.lock().await.log_ahead_of(image)?;
         // A migration has checked the logs.
-        let dirs: Vec<_> = self.plane.dirs.all.iter().map(|(dir, _)| dir.clone()).collect();
-        (!log::set_aside::is_enabled(self.plane.dirs.disk.as_ref(), &dirs)).then_some(ahead)
+        (!self.plane.trash.context.is_migrating()).then_some(ahead)
     }
 
     /// Applies a metadata step. Call once per step, in log order, and await each call.
@@ -336,6 +344,8 @@ impl DataPlane {
         self.plane.stop.cancel();
         self.plane.tasks.join_all().await;
         self.applier.lock().await.finish_removals().await;
+        let plane = self.plane.clone();
+        self.plane.options.blocking.run(move || maintenance::trash::write_history(&plane)).await;
         let threads = threads(&self.plane.options, self.plane.dirs.all.len());
         maintenance::periodic::close_all(&self.plane, threads.max(CLOSE_THREADS_MIN)).await
             && !self.plane.dirs.failed.is_any()

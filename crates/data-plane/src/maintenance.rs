@@ -6,3 +6,4 @@ pub mod disk_space;
 pub mod failed_dirs;
 pub mod periodic;
 pub mod remote;
+pub mod trash;

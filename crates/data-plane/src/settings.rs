@@ -37,6 +37,8 @@ pub struct TopicSettings {
     pub throttled_followers: ThrottledReplicas,
     /// The deletions that wait for the operator's confirmation.
     pub hold: Option<TopicHold>,
+    /// Whether any dynamic config sets its retention.
+    pub is_retention_dynamic: bool,
 }
 
 impl TopicSettings {
@@ -57,7 +59,15 @@ impl TopicSettings {
             waits_for_sync: topic.flush_records <= 1,
         };
         let (throttled_leaders, throttled_followers) = (ThrottledReplicas::None, ThrottledReplicas::None);
-        Self { topic, log, leader, throttled_leaders, throttled_followers, hold: None }
+        Self {
+            topic,
+            log,
+            leader,
+            throttled_leaders,
+            throttled_followers,
+            hold: None,
+            is_retention_dynamic: false,
+        }
     }
 
     /// Returns the validation rules for a batch appended at `now`.
@@ -243,6 +253,12 @@ impl SettingsResolver {
         self.number(image, "log.dir.reserve.bytes").unwrap_or(self.config.log.reserve_bytes)
     }
 
+    /// Returns the current `log.trash.retention.ms` and `log.trash.min.free.bytes`.
+    pub fn trash(&self, image: &Image) -> (Duration, i64) {
+        let retention = self.number(image, "log.trash.retention.ms").map_or(u64::MAX, i64::unsigned_abs);
+        (Duration::from_millis(retention), self.number(image, "log.trash.min.free.bytes").unwrap_or(-1))
+    }
+
     /// Applies the current throttle rates.
     pub fn set_rates(&self, image: &Image, now: Millis, throttles: &Throttles) {
         let rate = |key| self.number(image, key);
@@ -277,6 +293,8 @@ impl SettingsResolver {
         let topic = TopicConfig::resolve(overrides, &self.layers(image));
         let throttled = |key| ThrottledReplicas::parse(overrides, key, self.node);
         let mut settings = TopicSettings::new(topic, &self.config);
+        let mut rules = DeletionRule::of_topic(&settings.topic, overrides, &self.layers(image)).into_iter();
+        settings.is_retention_dynamic = rules.any(|rule| rule.kind.is_retention() && rule.is_dynamic());
         settings.throttled_leaders = throttled("leader.replication.throttled.replicas");
         settings.throttled_followers = throttled("follower.replication.throttled.replicas");
         let expiration =

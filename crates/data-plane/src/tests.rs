@@ -530,6 +530,14 @@ fn an_unmounted_directory_fails_and_is_not_recreated() {
     });
 }
 
+fn load_options(disk: &MemDisk, was_clean: bool) -> crate::LoadOptions {
+    let (disk, dirs): (Arc<dyn Disk>, Vec<_>) = (Arc::new(disk.clone()), vec!["/a".into(), "/b".into()]);
+    let context = log::trash::TrashContext::new(disk.clone(), dirs.clone(), model::Timestamp::default, 0);
+    let trash = dirs.iter().map(|dir| log::trash::Trash::open(context.clone(), dir, TOPIC)).collect();
+    let options = log::LogConfig::default();
+    crate::LoadOptions { disk, dirs, trash, options, was_clean, lost_power: false, threads: 1 }
+}
+
 #[test]
 fn a_start_without_file_descriptors_fails_no_log_directory() {
     let disk = disk();
@@ -539,15 +547,8 @@ fn a_start_without_file_descriptors_fails_no_log_directory() {
     for calls in 0.. {
         let disk = disk.deep_copy();
         disk.create_dir_all(Path::new("/b")).expect("no fault");
+        let plan = load_options(&disk, false);
         disk.exhaust_descriptors_after(Some(calls));
-        let plan = crate::LoadOptions {
-            disk: Arc::new(disk),
-            dirs: vec!["/a".into(), "/b".into()],
-            options: log::LogConfig::default(),
-            was_clean: false,
-            lost_power: false,
-            threads: 1,
-        };
         match crate::storage::open::open_all(&plan) {
             Err(error) => assert!(matches!(error, crate::DataPlaneError::OutOfDescriptors(_)), "{error}"),
             Ok(opened) => {
@@ -560,7 +561,7 @@ fn a_start_without_file_descriptors_fails_no_log_directory() {
 }
 
 #[test]
-fn directories_that_a_start_deletes_are_set_aside_only_during_a_migration() {
+fn directories_that_a_start_deletes_go_to_the_trash_only_during_a_migration() {
     for (is_migrating, expected) in [(false, 0), (true, 2)] {
         let disk = disk();
         disk.create_dir_all(Path::new("/a/t-0")).expect("no fault");
@@ -571,20 +572,15 @@ fn directories_that_a_start_deletes_are_set_aside_only_during_a_migration() {
                 .expect("no fault");
         }
         if is_migrating {
-            let journal = Path::new("/a").join(log::set_aside::MIGRATION_JOURNAL);
+            let journal = Path::new("/a").join(log::trash::MIGRATION_JOURNAL);
             disk::write_atomically(&disk, &journal, b"{}").expect("no fault");
         }
-        let plan = crate::LoadOptions {
-            disk: Arc::new(disk.clone()),
-            dirs: vec!["/a".into(), "/b".into()],
-            options: log::LogConfig::default(),
-            was_clean: true,
-            lost_power: false,
-            threads: 1,
-        };
+        let plan = load_options(&disk, true);
         assert!(crate::storage::open::open_all(&plan).expect("no fault").failed.is_empty());
-        assert!(disk.list(Path::new("/b")).expect("no fault").iter().all(|entry| !entry.is_dir));
-        assert_eq!(log::set_aside::list(&disk, Path::new("/b")).expect("no fault").len(), expected);
+        assert!(
+            disk.list(Path::new("/b")).expect("no fault").iter().all(|entry| !entry.name.starts_with("t-0"))
+        );
+        assert_eq!(log::trash::migration_files(&disk, Path::new("/b")).expect("no fault").len(), expected);
     }
 }
 

@@ -10,6 +10,7 @@
 //! Symbolic links are followed, except that renaming or removing a link does not affect its target. A write
 //! never changes a file under another of its hard links.
 
+mod copy;
 mod corruption;
 pub mod descriptors;
 mod lent;
@@ -26,6 +27,8 @@ use std::os::fd::RawFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use copy::copy_file;
+pub use copy::copy_range;
 pub use corruption::Corruption;
 pub use lent::LentFiles;
 pub use mem::{Crash, MemDisk};
@@ -84,6 +87,11 @@ pub trait Disk: Send + Sync + 'static {
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()>;
     /// Renames a file or directory, replacing any file at `to`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
+    /// Gives the file `from` the second name `to`, replacing any file there, and syncs its contents. Without hard links,
+    /// it is copied. A handle of `from` that is already open must not be used to change it afterwards.
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        copy_file(self, from, to)
+    }
     /// Syncs a directory, which makes changes to its entries durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
     /// Whether a file or directory exists at `path`.

@@ -150,6 +150,20 @@ impl Disk for RealDisk {
         fs::rename(from, to)
     }
 
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        // A link to a relative symbolic link would lead elsewhere.
+        let from = fs::canonicalize(from)?;
+        self.open(&from, OpenMode::Read)?.sync()?;
+        let identity = |path: &Path| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
+        match identity(to) {
+            Some(existing) if Some(existing) == identity(&from) => return Ok(()),
+            Some(_) => fs::remove_file(to)?,
+            None => {}
+        }
+        // The file may be on another file system, or that may have no hard links.
+        fs::hard_link(&from, to).or_else(|_| crate::copy_file(self, &from, to))
+    }
+
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let _call = Call::begin();
         // The parent of a bare file name is the empty path.

@@ -18,9 +18,10 @@ mod partition;
 pub mod partition_metadata;
 pub mod producers;
 mod recent_writes;
+mod salvage;
 mod segment;
-pub mod set_aside;
 pub mod transactions;
+pub mod trash;
 
 pub use error::LogError;
 pub use local_host::LocalHost;
@@ -31,4 +32,3 @@ pub use partition::{
     LogPrefetcher, PendingSync, RecoveryParams, RecoveryReport, RetentionLimits, SegmentData,
     TimestampAndOffset, ValidatedBatch,
 };
-pub use segment::DELETED_SUFFIX;

@@ -48,6 +48,12 @@ impl LogEnd {
         Ok(Self { epoch: end.epoch.max(checkpointed), ..end })
     }
 
+    /// Returns the offset after the last batch of the synced segment at `base` in `dir`.
+    pub(crate) fn of_segment(disk: &dyn Disk, dir: &Path, base: Offset) -> io::Result<Offset> {
+        let mut end = Self { epoch: None, offset: base };
+        end.scan_segment(disk, dir, base, Offset::new(i64::MAX)).map(|_| end.offset)
+    }
+
     /// Advances over the batches of one segment. Returns whether all of them are valid.
     fn scan_segment(
         &mut self,

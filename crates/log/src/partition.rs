@@ -22,6 +22,8 @@ mod lookup;
 mod open;
 mod prefetch;
 mod read;
+mod restore;
+mod retention;
 mod temp_files;
 mod transactions;
 mod truncate;
@@ -39,8 +41,8 @@ pub use open::{RecoveryParams, RecoveryReport};
 pub use prefetch::LogPrefetcher;
 pub use read::{FileSlice, TimestampAndOffset};
 use records::batch::{BatchError, ValidationError};
+pub use retention::RetentionLimits;
 use truncate::PendingTruncation;
-pub use truncate::RetentionLimits;
 
 use crate::epochs::LeaderEpochCache;
 use crate::error::LogError;
@@ -49,6 +51,8 @@ use crate::partition_metadata;
 use crate::producers::{PendingVerifications, ProducerError, ProducerStateManager};
 use crate::recent_writes::RecentWrites;
 use crate::segment::{LogSegment, ScanError};
+use crate::trash::LogTrash;
+use crate::trash::remove::{Clearance, Retired};
 
 /// A sync round adds no more segments once it holds this many files. Any number of segments may be unsynced
 /// and several logs sync concurrently, so a long backlog takes several rounds.
@@ -126,7 +130,7 @@ pub struct Log {
     /// Whether `partition.metadata` still has to be written. It must be durable before the first record.
     topic_id_unwritten: bool,
     /// Files of deleted segments that were renamed to `.deleted` but not yet removed.
-    deleted_files: Vec<PathBuf>,
+    deleted_files: Vec<Retired>,
     /// The number of truncations. A sync that started before a truncation must not advance the recovery
     /// point.
     truncations: u64,
@@ -135,17 +139,17 @@ pub struct Log {
     pending_truncation: Option<PendingTruncation>,
     /// The lowest truncation offset since the last cleaner pass.
     lowest_truncation: Offset,
-    /// The base offset of the cleaned segment that is being swapped in.
-    swapping: Option<Offset>,
+    /// The base offset of the cleaned segment that is being swapped in, and the clearance of those that it replaces.
+    swapping: Option<(Offset, Clearance)>,
     /// The start of an offset gap that may be due to either compaction or a power loss.
     suspect_gap_start: Option<Offset>,
     /// The epoch to fetch with while the log ends in a message without one. See [`Log::become_follower`].
     assumed_epoch: Option<LeaderEpoch>,
     /// The epoch of the leader that this replica last began to follow.
     followed_epoch: LeaderEpoch,
-    /// Whether records that recovery removes are set aside.
-    sets_aside: bool,
-    /// See [`Log::set_aside_when_truncated`].
+    /// Preserves the records that are not removed routinely.
+    trash: LogTrash,
+    /// See [`Log::mark_overlooked`].
     was_overlooked: bool,
     /// The leader epoch of the last unclean election that was observed.
     unclean_epoch: LeaderEpoch,
@@ -254,7 +258,7 @@ impl Log {
 
     /// Takes the files of deleted segments, for the caller to remove later. Any that remain are removed when
     /// the log is reopened.
-    pub fn take_deleted_files(&mut self) -> Vec<PathBuf> {
+    pub fn take_deleted_files(&mut self) -> Vec<Retired> {
         std::mem::take(&mut self.deleted_files)
     }
 

@@ -27,6 +27,8 @@ const TRANSACTION_INDEX_SUFFIX: &str = ".txnindex";
 /// The suffixes of all files of a segment, `.log` first.
 pub const SEGMENT_SUFFIXES: [&str; 4] =
     [LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX, TRANSACTION_INDEX_SUFFIX];
+/// The suffix of a producer snapshot.
+pub const SNAPSHOT_SUFFIX: &str = ".snapshot";
 /// The suffix of files that the cleaner is writing.
 pub const CLEANED_SUFFIX: &str = ".cleaned";
 /// The suffix of complete cleaned files that are about to be swapped in.
@@ -360,33 +362,9 @@ impl LogSegment {
         Ok(files)
     }
 
-    /// Renames the files to `.deleted` and returns the new paths. The caller can remove them later.
-    pub fn rename_to_deleted(&self, disk: &dyn Disk, dir: &Path) -> io::Result<Vec<PathBuf>> {
+    /// Closes the file, before it is renamed or removed.
+    pub fn close_file(&self) {
         self.file.close();
-        let mut renamed = Vec::new();
-        for path in self.paths(dir) {
-            let mut name = path.file_name().unwrap_or_default().to_owned();
-            name.push(DELETED_SUFFIX);
-            let to = path.with_file_name(name);
-            match disk.rename(&path, &to) {
-                Ok(()) => renamed.push(to),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(renamed)
-    }
-
-    /// Removes the segment's files.
-    pub fn remove_files(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-        self.file.close();
-        for path in self.paths(dir) {
-            match disk.remove_file(&path) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                _ => {}
-            }
-        }
-        Ok(())
     }
 
     fn index_path(&self, dir: &Path) -> PathBuf {
@@ -402,7 +380,8 @@ impl LogSegment {
         dir.join(file_name(self.base_offset, TRANSACTION_INDEX_SUFFIX))
     }
 
-    fn paths(&self, dir: &Path) -> [PathBuf; 4] {
+    /// Returns the paths of all files that it may have.
+    pub fn paths(&self, dir: &Path) -> [PathBuf; 4] {
         [self.path(dir), self.index_path(dir), self.time_index_path(dir), self.transaction_index_path(dir)]
     }
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use disk::{Disk, read_file, write_atomically};
 use log::dirs::identity::{META_PROPERTIES, MetaProperties};
-use log::set_aside::{self, SetAsideFile};
+use log::trash::{self, MigrationFile};
 use model::NodeId;
 use zookeeper::Severity;
 
@@ -59,11 +59,11 @@ impl Finalization {
     }
 
     /// Returns the files that the nodes have set aside, which [`Self::execute`] deletes.
-    pub fn set_aside(&self, disk: &dyn Disk) -> Result<Vec<SetAsideFile>, OfflineMigrationError> {
+    pub fn set_aside(&self, disk: &dyn Disk) -> Result<Vec<MigrationFile>, OfflineMigrationError> {
         let mut files = Vec::new();
         let complete = self.nodes.iter().filter(|(_, journal)| !self.incomplete.contains(&journal.node));
         for dir in complete.flat_map(|(_, journal)| journal.identities.keys()) {
-            files.extend(set_aside::list(disk, dir).map_err(io(dir))?);
+            files.extend(trash::migration_files(disk, dir).map_err(io(dir))?);
         }
         Ok(files)
     }
@@ -84,7 +84,7 @@ impl Finalization {
             }
             for dir in journal.identities.keys() {
                 if is_complete {
-                    set_aside::remove_all(disk, dir).map_err(io(dir))?;
+                    trash::erase_migration_files(disk, dir).map_err(io(dir))?;
                 }
                 let path = dir.join(META_PROPERTIES);
                 let text = read_file(disk, &path, META_BYTES_MAX).map_err(io(&path))?;

@@ -114,7 +114,7 @@ pub fn scan_log_dir(disk: &dyn Disk, dir: &Path) -> io::Result<Inventory> {
             DirName::Future(_) => inventory.leftovers.push((path, Leftover::Future)),
             DirName::Stray => inventory.leftovers.push((path, Leftover::Stray)),
             DirName::Other if entry.is_dir => inventory.leftovers.push((path, Leftover::Other)),
-            DirName::Metadata | DirName::Other => {}
+            DirName::Trash | DirName::Metadata | DirName::Other => {}
         }
     }
     Ok(inventory)

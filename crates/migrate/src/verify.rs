@@ -12,7 +12,7 @@ use std::path::PathBuf;
 
 use disk::{Disk, OpenMode};
 use log::checkpoint::{self, CLEANER_OFFSET};
-use log::set_aside::{self, SetAsideFile};
+use log::trash::{self, MigrationFile};
 use metadata::{Image, MetadataDelta, ResourceKind};
 use model::{NodeId, Offset, TopicPartition, is_internal_topic};
 use quorum::migration::read_stopped;
@@ -42,7 +42,7 @@ pub struct VerifyReport {
     /// The partitions whose files are in order, each with the end offset that the running node must reach.
     pub required_ends: BTreeMap<TopicPartition, Offset>,
     /// The files that the node has set aside.
-    pub set_aside: Vec<SetAsideFile>,
+    pub set_aside: Vec<MigrationFile>,
 }
 
 /// A migrated node with its baseline.
@@ -132,7 +132,7 @@ impl<'a> Verifier<'a> {
             set_aside: Vec::new(),
         };
         for dir in config.all_dirs() {
-            report.set_aside.extend(set_aside::list(self.disk, &dir).map_err(at(&dir))?);
+            report.set_aside.extend(trash::migration_files(self.disk, &dir).map_err(at(&dir))?);
         }
         let compacted = self.compacted_topics();
         for (partition, entry) in baseline {

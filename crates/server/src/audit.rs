@@ -18,11 +18,12 @@ use auth::audit::{AuditLimiter, Event, EventKind, Summary};
 use auth::{Operation, Principal, RequestContext, Resource};
 use cluster_link::PublishedMetadata;
 use locks::{Mutex, MutexGuard};
-use model::NodeId;
+use model::{ErrorCode, NodeId};
 use net::{Blocking, Clock, HandlerResult, Reply};
 use record_schemas::diagnosis::{AuditEntry, AuditPage, AuditQuery};
 use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
+use wire::api::ApiKey;
 use wire::messages::RequestKind;
 
 use crate::audit::changes::{AuditedChange, is_change};
@@ -211,6 +212,7 @@ impl AuditLog {
 pub(crate) struct PendingChange {
     audit: Arc<AuditLog>,
     ctx: RequestContext,
+    operation: String,
     changes: Vec<AuditedChange>,
     /// The end of the node's metadata when the request arrived. The records of the change cannot be before it.
     metadata_offset: i64,
@@ -242,9 +244,37 @@ impl PendingChange {
         Some(Self {
             audit: audit.clone(),
             ctx: ctx.clone(),
+            operation: wire::api::name(ctx.api_key),
             changes,
             metadata_offset: versioned.end_offset.get(),
         })
+    }
+
+    /// Starts tracking a change that has no API of its own.
+    pub(crate) fn named(
+        (audit, published): (&Arc<AuditLog>, &PublishedMetadata),
+        ctx: &RequestContext,
+        operation: &str,
+        resource: String,
+        detail: String,
+    ) -> Self {
+        let (changes, metadata_offset) =
+            (vec![AuditedChange::new(resource, detail)], published.get().end_offset.get());
+        Self {
+            audit: audit.clone(),
+            ctx: ctx.clone(),
+            operation: operation.to_owned(),
+            changes,
+            metadata_offset,
+        }
+    }
+
+    /// Records the outcome of that change.
+    pub(crate) fn finish(mut self, error: Option<ErrorCode>) {
+        let outcomes = ChangeOutcomes::in_order([error.unwrap_or(ErrorCode::None).code()].into_iter());
+        for change in std::mem::take(&mut self.changes) {
+            self.record_change(change, outcomes.outcome(0, ""));
+        }
     }
 
     /// Wraps `answer` so that the change is recorded when the response is ready.
@@ -277,7 +307,7 @@ impl PendingChange {
             kind: EventKind::Change,
             principal: peer.principal.to_string(),
             address: peer.address.ip(),
-            operation: wire::api::name(self.ctx.api_key),
+            operation: self.operation.clone(),
             resource: change.resource,
             outcome: outcome.to_owned(),
             detail: change.detail,
@@ -287,7 +317,7 @@ impl PendingChange {
         // indefinitely.
         if outcome == DONE {
             self.audit.emit(&event.truncated(), 1, Some(self.metadata_offset));
-        } else if is_change(self.ctx.api_key) || outcome == UNKNOWN {
+        } else if self.ctx.api_key != ApiKey::OffsetCommit as i16 || outcome == UNKNOWN {
             // A denied offset commit already has an access event.
             self.audit.record_failure(event);
         }

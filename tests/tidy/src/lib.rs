@@ -25,6 +25,7 @@ pub const MAP: &[(&str, Kind)] = &[
     ("tiering", Kind::Pure),
     ("client-metrics", Kind::Pure),
     ("reassignment", Kind::Pure),
+    ("restore", Kind::Pure),
     ("record-formats", Kind::Pure),
     ("diagnosis", Kind::Pure),
     ("coordinator", Kind::Pure),

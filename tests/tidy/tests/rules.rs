@@ -30,6 +30,20 @@ const CONFINED_LIBRARIES: &[(&str, &str)] = &[("openraft", "quorum"), ("kafka_pr
 /// Code that must not be committed. `debug_assert` is banned because assertions must also hold in release builds.
 const LEFTOVERS: &[&str] = &["todo!(", "unimplemented!(", "dbg!(", "debug_assert"];
 
+/// The files of `log` and `data-plane` that remove markers, indexes, snapshots or the cleaner's unfinished output.
+const REMOVE_OTHER_FILES: &[&str] = &[
+    "cleaner/writer.rs",
+    "dirs/clean_shutdown.rs",
+    "dirs/running.rs",
+    "partition/closed.rs",
+    "partition/compact.rs",
+    "partition/open.rs",
+    "partition/retention.rs",
+    "partition/transactions.rs",
+    "storage/moved.rs",
+    "transactions.rs",
+];
+
 /// The tests that cover each vulnerability named in `docs/`.
 const CVE_TESTS: &[(&str, &str)] = &[
     ("CVE-2017-12610", "sasl_rejects_impersonation_and_replay"),
@@ -102,6 +116,22 @@ fn pure_crates_have_no_side_effects() {
         }
     }
     none_found(&found);
+}
+
+#[test]
+fn only_the_trash_removes_segments() {
+    let members =
+        crates("crates").into_iter().filter(|member| ["log", "data-plane"].contains(&&*member.name));
+    let is_allowed =
+        |place: &String, files: &[&str]| files.iter().any(|file| place.contains(&format!("src/{file}:")));
+    for member in members {
+        let dirs = lines_with(&member, "remove_dir_all(");
+        let files =
+            lines_with(&member, "remove_file(").filter(|place| !is_allowed(place, REMOVE_OTHER_FILES));
+        none_found(
+            &dirs.chain(files).filter(|place| !is_allowed(place, &["trash/remove.rs"])).collect::<Vec<_>>(),
+        );
+    }
 }
 
 #[test]

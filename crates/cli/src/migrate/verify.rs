@@ -1,7 +1,7 @@
 //! `kastle migrate verify`: compares the nodes' logs, and what they serve, with their state when Kafka stopped.
 
 use disk::RealDisk;
-use log::set_aside::SetAsideFile;
+use log::trash::MigrationFile;
 use migrate::{Severity, VerifyReport};
 use serde_json::{Value, json};
 
@@ -67,19 +67,19 @@ fn to_json(report: &VerifyReport, migrated: &MigratedBrokers) -> Value {
 }
 
 /// Prints one line on stderr for each file, starting with `action`.
-pub fn print_set_aside(action: &str, files: &[SetAsideFile]) {
+pub fn print_set_aside(action: &str, files: &[MigrationFile]) {
     for file in files {
         print_note(format_args!(
             "{action} {} ({} bytes, {})",
             file.path.display(),
             file.bytes,
-            file.reason.name()
+            file.reason()
         ));
     }
 }
 
 /// Converts files that were set aside to JSON.
-pub fn set_aside_json(files: &[SetAsideFile]) -> Value {
-    let file = |file: &SetAsideFile| json!({"file": file.path.display().to_string(), "bytes": file.bytes, "reason": file.reason.name()});
+pub fn set_aside_json(files: &[MigrationFile]) -> Value {
+    let file = |file: &MigrationFile| json!({"file": file.path.display().to_string(), "bytes": file.bytes, "reason": file.reason()});
     files.iter().map(file).collect()
 }

@@ -1,11 +1,12 @@
 //! DeleteTopics: deletes topics by name or by id.
 //!
-//! One record removes a topic. Replay also removes its partitions and configs.
+//! One record removes a topic. Replay also removes its partitions and configs, and retains them for a restore.
 
 use std::collections::BTreeSet;
 
+use metadata::ConfigResource;
 use model::{ErrorCode, TopicId};
-use record_schemas::metadata::{MetadataRecord, RemoveTopicRecord};
+use record_schemas::metadata::{MetadataRecord, RemoveTopicRecord, TopicDeletion};
 use wire::messages::delete_topics_request::DeleteTopicState;
 use wire::messages::delete_topics_response::DeletableTopicResult;
 use wire::messages::{DeleteTopicsRequest, DeleteTopicsResponse, from_wire_uuid, to_wire_uuid, topic};
@@ -22,6 +23,9 @@ pub enum DeleteTopicError {
         /// Whether the request version supports TOPIC_DELETION_DISABLED.
         has_code: bool,
     },
+    /// `deletion.protection.enable` is true.
+    #[error("Topic '{0}' is protected. To delete it, first set {PROTECTION}=false on the topic.")]
+    Protected(String),
     /// Both a name and an id were given.
     #[error("You may not specify both topic name and topic id.")]
     NameAndId,
@@ -50,6 +54,7 @@ impl DeleteTopicError {
     pub fn code(&self) -> ErrorCode {
         match self {
             Self::Disabled { has_code: true } => ErrorCode::TopicDeletionDisabled,
+            Self::Protected(_) => ErrorCode::PolicyViolation,
             Self::UnknownName => ErrorCode::UnknownTopicOrPartition,
             Self::UnknownId => ErrorCode::UnknownTopicId,
             _ => ErrorCode::InvalidRequest,
@@ -57,13 +62,14 @@ impl DeleteTopicError {
     }
 }
 
+const PROTECTION: &str = "deletion.protection.enable";
 /// The first request version that supports TOPIC_DELETION_DISABLED.
 const DISABLED_FROM: i16 = 3;
 
-/// Deletes the valid topics in the request. `version` is the request's API version.
+/// Deletes the valid topics in the request. `version` is its API version, and `principal` its sender.
 pub fn decide(
     view: &ControllerView<'_>,
-    version: i16,
+    (version, principal): (i16, &str),
     request: &DeleteTopicsRequest,
 ) -> Decision<DeleteTopicsResponse> {
     let by_name =
@@ -83,13 +89,15 @@ pub fn decide(
             .with_name(state.name.clone())
             .with_topic_id(state.topic_id);
         let resolved = if view.settings.may_delete_topics {
-            resolve(view, state, &duplicates)
+            resolve(view, state, &duplicates).and_then(|id| check_protection(view, id))
         } else {
             Err(DeleteTopicError::Disabled { has_code: version >= DISABLED_FROM })
         };
         results.push(match resolved {
             Ok(id) => {
-                records.push(MetadataRecord::from(RemoveTopicRecord { topic_id: id, deletion: None }));
+                let deletion =
+                    Some(TopicDeletion { time: view.wall_clock.get(), principal: principal.to_owned() });
+                records.push(MetadataRecord::from(RemoveTopicRecord { topic_id: id, deletion }));
                 let name = view.image.topic_by_id(id).map(|existing| topic(existing.name.as_str()));
                 result.with_name(name).with_topic_id(to_wire_uuid(id))
             }
@@ -124,6 +132,16 @@ impl Duplicates {
             }
         }
         duplicates
+    }
+}
+
+fn check_protection(view: &ControllerView<'_>, id: TopicId) -> Result<TopicId, DeleteTopicError> {
+    let name = view.image.topic_by_id(id).map_or("", |topic| topic.name.as_str());
+    match view.image.configs(&ConfigResource::topic(name)).and_then(|configs| configs.get(PROTECTION)) {
+        Some(value) if value.trim().eq_ignore_ascii_case("true") => {
+            Err(DeleteTopicError::Protected(name.to_owned()))
+        }
+        _ => Ok(id),
     }
 }
 

@@ -6,22 +6,14 @@
 //! Invariant: a log is renamed before another log with its name is created.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use log::Log;
 use model::TopicPartition;
 
+use crate::apply::removal::RemovedLog;
 use crate::partitions::partition::PartitionKey;
 
 /// Logs created or renamed in one round: some tens of milliseconds on a busy disk.
 pub(super) const ROUND_LOGS_MAX: usize = 128;
-
-/// The log of a replica that is out of service.
-pub(super) struct RemovedLog {
-    pub(super) log: Log,
-    /// `file.delete.delay.ms`, or `None` if the log is set aside instead of deleted.
-    pub(super) delete_delay: Option<Duration>,
-}
 
 /// Replicas that go into service together, so that fetchers restart their requests once and not in every round.
 #[derive(Default)]

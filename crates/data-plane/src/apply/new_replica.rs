@@ -1,17 +1,22 @@
-//! Builds the partition of a new replica, from a log that was loaded at startup or from a new one.
+//! Builds the partition of a new replica, from a log that was loaded at startup, from the trash or from a new log.
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
+use log::trash::NewLog;
+use log::trash::logs::ClosedLog;
 use log::{Log, LogError};
+use metadata::Image;
 use model::{Offset, TopicId, TopicPartition};
 
+use crate::apply::removal::{RemovalKind, RemovedLog};
+use crate::apply::restore::RestoreSource;
 use crate::partitions::partition::{Partition, PartitionKey, PartitionState};
 use crate::partitions::plane::PlaneState;
 use crate::partitions::remote::RemoteLog;
 use crate::settings::TopicSettings;
 use crate::storage::open::LoadedLog;
-use crate::storage::pending_deletes::{self, STRAY_SUFFIX};
 
 /// A replica that has no log yet.
 pub(super) struct NewReplica {
@@ -24,15 +29,18 @@ pub(super) struct NewReplica {
     pub(super) is_dir_offline: bool,
     /// Whether it is the only replica, and the log that it last served is missing.
     pub(super) is_superseded: bool,
+    /// The trash entry that it starts from.
+    pub(super) source: Option<RestoreSource>,
 }
 
 /// Returns the partition, which is offline if its log cannot be used. Blocks on the file system.
 pub(super) fn open_partition(
     plane: &PlaneState,
+    image: &Image,
     new_replica: NewReplica,
     loaded: Option<LoadedLog>,
 ) -> Arc<Partition> {
-    let NewReplica { key, name, dir, path, settings, is_dir_offline, is_superseded } = new_replica;
+    let NewReplica { key, name, dir, path, settings, is_dir_offline, is_superseded, source } = new_replica;
     let (dir_and_failed, remote) =
         ((dir, plane.dirs.failed.clone()), RemoteLog::new(key, plane.remote_logs.clone()));
     if is_dir_offline {
@@ -43,31 +51,56 @@ pub(super) fn open_partition(
     let create = || {
         plane.dirs.check(dir)?;
         let _names = plane.dirs.lock_names();
-        Log::create(plane.dirs.disk.clone(), path.clone(), settings.log.clone(), Some(key.0))
+        if let Some(source) = &source {
+            let new = NewLog {
+                partition: &name,
+                topic_id: key.0,
+                config: settings.log.clone(),
+                continues_topic: source.continues_topic,
+                start: source.start,
+                leader_epoch: source.leader_epoch,
+            };
+            match plane.trash.dirs[dir].restore(&source.entry, source.live.as_deref(), &new) {
+                Err(error) if source.leader_epoch.is_none() => {
+                    tracing::warn!(partition = %name, %error, "cannot restore a follower's log; copying it from the leader");
+                }
+                restored => return restored,
+            }
+        }
+        let mut log = Log::create(plane.dirs.disk.clone(), path.clone(), settings.log.clone(), Some(key.0))?;
+        log.set_trash(plane.trash.for_log(dir, &name));
+        Ok((log, Offset::ZERO))
     };
-    let replace = |reason: &str| {
-        let stray_name = plane.dirs.pending_deletes.name(&name, STRAY_SUFFIX);
-        tracing::warn!(partition = %name, aside = stray_name, "renamed a stray log: {reason}");
-        let renamed = pending_deletes::rename(plane.dirs.disk.as_ref(), &path, &stray_name);
-        renamed.map_err(|source| LogError::Io { action: "rename", path: path.clone(), source })?;
+    let replace = |stray: RemovedLog| {
+        let disposed = stray.dispose(plane, image, &name);
+        disposed.map_err(|source| LogError::Io { action: "rename", path: path.clone(), source })?;
         create()
     };
-    // Recovery may lack the space to set records aside. The other logs must stay online, so that retention frees it.
-    let lacks_space = loaded.as_ref().is_some_and(|it| it.log.as_ref().is_err_and(LogError::is_full));
-    let (log, high_watermark) = match loaded {
-        Some(loaded) if has_other_topic_id(&loaded, key.0) => {
-            drop(loaded.log);
-            (replace("it belongs to an earlier topic with the same name"), Offset::ZERO)
-        }
-        Some(loaded) => (loaded.log.map(|log| with_topic_id(log, key.0)), loaded.high_watermark),
+    // Recovery may lack the space for a trash entry, and a restore its entry. The other logs must stay online.
+    let is_dir_intact =
+        source.is_some() || loaded.as_ref().is_some_and(|it| it.log.as_ref().is_err_and(LogError::is_full));
+    let opened = match loaded {
+        Some(loaded) if has_other_topic_id(&loaded, key.0) => replace(RemovedLog::from_loaded(
+            loaded,
+            RemovalKind::Stray("it belongs to an earlier topic with the same name"),
+        )),
+        Some(loaded) => loaded.log.map(|log| (with_topic_id(log, key.0), loaded.high_watermark)),
         None => match create() {
             // At startup the files may be this replica's own, on a disk that was mounted too late.
             Err(LogError::Exists(_)) if plane.has_applied_metadata() => {
-                (replace("it is in the place of a new replica"), Offset::ZERO)
+                let kind = RemovalKind::Stray("it is in the place of a new replica");
+                replace(RemovedLog {
+                    log: ClosedLog::Dir(path.clone()),
+                    dir,
+                    kind,
+                    delete_delay: Duration::ZERO,
+                })
             }
-            created => (created, Offset::ZERO),
+            created => created,
         },
     };
+    let high_watermark = opened.as_ref().map_or(Offset::ZERO, |(_, it)| *it);
+    let log = opened.map(|(log, _)| log);
     let unopened = match &log {
         Err(LogError::Corrupt { path: file, reason }) => {
             Some((path, format!("{}: {reason}", file.display())))
@@ -82,7 +115,7 @@ pub(super) fn open_partition(
         Err(error) => {
             let code = error.code();
             tracing::error!(partition = %name, %error, code = code.code(), "a partition is offline");
-            if matches!(error, LogError::Io { .. }) && !error.is_exhausted() && !lacks_space {
+            if matches!(error, LogError::Io { .. }) && !error.is_exhausted() && !is_dir_intact {
                 plane.dirs.failed.report(dir);
             }
             None

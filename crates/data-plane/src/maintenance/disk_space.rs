@@ -1,4 +1,4 @@
-//! Measures free disk space, and runs retention early when space is low.
+//! Measures free disk space. When it is low, evicts the trash and runs retention early.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub async fn run(plane: Arc<PlaneState>) {
 /// and takes no time.
 async fn measure(plane: &Arc<PlaneState>) {
     let shared = plane.clone();
-    let work = move || shared.dirs.space.measure(shared.dirs.disk.as_ref());
+    let work = move || shared.dirs.measure(&shared.trash.dirs);
     if plane.options.blocking.has_threads() {
         plane.options.blocking.run(work).await;
     } else {

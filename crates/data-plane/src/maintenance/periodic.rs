@@ -4,7 +4,6 @@
 //! work on blocking threads.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -22,6 +21,7 @@ use crate::partitions::{checkpoint, durability};
 use crate::storage::checkpoints::PENDING_RETRY;
 use crate::storage::disk_space::SpaceLevel;
 use crate::storage::open::log_rebuilt_files;
+use crate::trash::{BrokerTrash, SettingsChange};
 
 /// Interval of the checks for overdue syncs (`flush.ms`) and due deletions.
 const FLUSH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -162,31 +162,10 @@ async fn sync_where(plane: &PlaneState, needs_sync: impl Fn(&PartitionState) -> 
 }
 
 async fn delete_due(plane: &Arc<PlaneState>) {
-    let due = plane.dirs.pending_deletes.take_due(plane.options.clock.now());
-    if due.is_empty() {
-        return;
+    let (now, shared) = (plane.options.clock.now(), plane.clone());
+    if plane.dirs.pending_deletes.is_any_due(now) {
+        plane.options.blocking.run(move || shared.dirs.delete_due(now)).await;
     }
-    let disk = plane.dirs.disk.clone();
-    let log_dirs: Vec<_> = plane.dirs.all.iter().map(|(dir, _)| dir.clone()).collect();
-    let work = move || {
-        for path in due {
-            let is_file = path.to_string_lossy().ends_with(log::DELETED_SUFFIX);
-            let removed = if is_file {
-                disk.remove_file(&path)
-            } else {
-                log::dirs::log_dir::remove(disk.as_ref(), &path, &log_dirs)
-            };
-            match removed {
-                // The file was removed with its partition's directory.
-                Err(error) if is_file && error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => {
-                    tracing::warn!(path = %path.display(), %error, "cannot delete a file or directory that was scheduled for deletion")
-                }
-                Ok(()) => {}
-            }
-        }
-    };
-    plane.options.blocking.run(work).await;
 }
 
 async fn check_confirmation(plane: &PlaneState) {
@@ -227,7 +206,8 @@ fn apply_retention_to(plane: &PlaneState, partition: &Partition, wall: model::Ti
         Ok(0)
     } else {
         let is_paused = plane.dirs.space.level(state.dir) == SpaceLevel::Critical;
-        apply_untiered_retention(&mut state, wall, is_paused)
+        let change = plane.trash.observe(partition.key.0, &state.settings);
+        apply_untiered_retention(&mut state, &change, wall, is_paused)
     };
     let Some(log) = &mut state.log else { return };
     match retained.and_then(|segments| Ok(segments + log.delete_segments_below_start()?)) {
@@ -272,13 +252,16 @@ fn report_held_retention(state: &mut PartitionState, wall: model::Timestamp) {
 /// disk has paused does not wait for its leader's next check.
 fn apply_untiered_retention(
     state: &mut PartitionState,
+    change: &SettingsChange,
     wall: model::Timestamp,
     is_paused: bool,
 ) -> Result<usize, LogError> {
     let applies = state.as_leader().is_ok() || is_paused;
     let committed = state.replica.high_watermark();
     match (state.settings.retention().filter(|_| applies), &mut state.log) {
-        (Some(retention), Some(log)) => log.delete_old_segments(&retention, wall, committed),
+        (Some(retention), Some(log)) => {
+            BrokerTrash::apply_retention(log, (&retention, change), wall, committed)
+        }
         _ => Ok(0),
     }
 }

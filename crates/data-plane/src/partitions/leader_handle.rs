@@ -245,7 +245,7 @@ impl LeaderHandle {
         state.used_at = Some(self.plane.options.clock.now());
         let (log, leader) = state.as_leader_in(Some(self.epoch)).map_err(LeaderHandleError::NotLeader)?;
         assert!(offset <= leader.high_watermark(), "a coordinator deletes uncommitted records");
-        if let Err(error) = log.advance_start_offset(offset) {
+        if let Err(error) = log.advance_start_offset(offset, &log::trash::Disposal::Routine) {
             state.fail_if_poisoned();
             return Err(LeaderHandleError::Log(error.into()));
         }

@@ -76,6 +76,8 @@ pub struct PartitionState {
     pub discarded_at: Option<Millis>,
     /// Whether this follower has records that may be of another history, because its leader has not confirmed any yet.
     pub is_unverified: bool,
+    /// The leader epoch of the last restore in place that the log is known to have applied.
+    pub restored_epoch: Option<LeaderEpoch>,
 }
 
 /// The parameters of a read from one partition.
@@ -299,6 +301,7 @@ impl PartitionState {
             used_at,
             discarded_at: None,
             is_unverified: false,
+            restored_epoch: None,
         }
     }
 

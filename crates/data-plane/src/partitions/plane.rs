@@ -31,6 +31,7 @@ use crate::partitions::txn_coordinator_client::TxnCoordinatorClient;
 use crate::partitions::waiters::{Waiter, WakeOn};
 use crate::storage::dirs::{DirOptions, LogDirs};
 use crate::throttle::Throttles;
+use crate::trash::BrokerTrash;
 
 /// The shared state of the data plane.
 pub struct PlaneState {
@@ -38,6 +39,8 @@ pub struct PlaneState {
     pub options: DataPlaneOptions,
     /// The log directories.
     pub dirs: LogDirs,
+    /// The trash.
+    pub trash: BrokerTrash,
     /// The deletion hold of a migrated broker.
     pub deletion_gate: Option<Arc<DeletionGate>>,
     /// The replication throttles.
@@ -84,7 +87,7 @@ pub struct CurrentLeader {
 
 impl PlaneState {
     /// Creates the state without partitions.
-    pub fn new(options: DataPlaneOptions, dirs: DirOptions) -> Arc<Self> {
+    pub fn new(options: DataPlaneOptions, dirs: DirOptions, trash: BrokerTrash) -> Arc<Self> {
         let remote_logs = options.config.remote.clone().zip(options.store.clone());
         let remote_logs = remote_logs
             .map(|(config, store)| Arc::new(RemoteLogManager::new(store, options.cluster.clone(), config)));
@@ -100,7 +103,8 @@ impl PlaneState {
                 dirs.disk.as_ref(),
                 dirs.all.iter().map(|(dir, _)| dir.clone()),
             ),
-            dirs: LogDirs::new(dirs, options.node, options.config.log.reserve_bytes, options.seed),
+            dirs: LogDirs::new(dirs, options.node, options.config.log.reserve_bytes),
+            trash,
             tasks: Tasks::new(options.faults.clone()),
             options,
             throttles: Throttles::new(),
@@ -206,9 +210,7 @@ impl PlaneState {
     /// Schedules the deletion of a log's retired segment files, after a delay for reads in progress.
     pub fn schedule_deletes(&self, state: &mut PartitionState) {
         let due = self.options.clock.now().after(state.settings.topic.file_delete_delay);
-        for path in state.log.as_mut().map(log::Log::take_deleted_files).into_iter().flatten() {
-            self.dirs.pending_deletes.schedule(due, path);
-        }
+        self.dirs.pending_deletes.schedule(due, state.log.iter_mut().flat_map(log::Log::take_deleted_files));
     }
 
     /// Waits until the metadata comes from the quorum instead of ZooKeeper. Returns `false` if the node stops first.

@@ -15,7 +15,8 @@ use std::time::Duration;
 
 use auth::{Operation, RequestContext, Resource};
 use log::checkpoint::LOG_START;
-use model::{ErrorCode, Mutant, NodeId, Offset, is_internal_topic};
+use log::trash::{Disposal, Reason};
+use model::{ErrorCode, Mutant, NodeId, Offset, TrashCause, is_internal_topic};
 use tokio::time::Instant;
 use wire::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use wire::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
@@ -24,6 +25,7 @@ use crate::partitions::checkpoint;
 use crate::partitions::partition::{Partition, PartitionError, PartitionState};
 use crate::partitions::plane::PlaneState;
 use crate::partitions::waiters::{Waiter, WakeOn};
+use crate::trash::is_purged_routinely;
 
 /// The offset in a request that stands for the high watermark.
 const HIGH_WATERMARK: i64 = -1;
@@ -129,7 +131,7 @@ fn advance_all(
             let partition = topic_id.and_then(|id| plane.find(image, id, data.partition_index));
             let advanced = partition
                 .map_err(DeleteRecordsError::Code)
-                .and_then(|it| advance_start(plane, it, data.offset));
+                .and_then(|it| advance_start(plane, ctx, it, data.offset));
             (data.partition_index, advanced)
         });
         let partitions = partitions.collect();
@@ -140,6 +142,7 @@ fn advance_all(
 
 fn advance_start(
     plane: &PlaneState,
+    ctx: &RequestContext,
     partition: Arc<Partition>,
     offset: i64,
 ) -> Result<PendingDeletion, DeleteRecordsError> {
@@ -166,7 +169,11 @@ fn advance_start(
         drop(state);
         return Ok(PendingDeletion { partition, below });
     }
-    if let Err(error) = log.advance_start_offset(below) {
+    let reason =
+        Reason { principal: ctx.peer.principal.to_string(), ..Reason::new(TrashCause::RecordsDeleted, "") };
+    let disposal =
+        if is_purged_routinely(&partition.name) { Disposal::Routine } else { Disposal::Trash(reason) };
+    if let Err(error) = log.advance_start_offset(below, &disposal) {
         tracing::error!(partition = %partition.name, %error, "cannot delete records");
         state.fail_if_poisoned();
         return Err(PartitionError::from(error).into());

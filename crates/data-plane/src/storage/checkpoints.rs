@@ -122,6 +122,25 @@ impl Checkpoints {
         }
     }
 
+    /// Sets the entries of some logs in the checkpoint `name` of `dir`. Unlike a full write, this needs no other log.
+    pub fn set_entries(
+        &self,
+        disk: &dyn Disk,
+        dir: &Path,
+        name: &'static str,
+        entries: &CheckpointOffsets,
+    ) -> io::Result<()> {
+        let _guard = self.lock_writes();
+        let mut lines = match checkpoint::read(disk, dir, name) {
+            Err(error) if error.is_exhausted() => Err(io::Error::other(error)),
+            read => Ok(read.unwrap_or_default()),
+        };
+        lines.iter_mut().for_each(|lines| lines.extend(entries.clone()));
+        lines
+            .and_then(|lines| self.replace(disk, dir, name, &lines))
+            .inspect_err(|_| self.mark_pending(dir, name))
+    }
+
     /// Writes the file. The cached digest is dropped first, because the write may fail partway.
     fn replace(
         &self,

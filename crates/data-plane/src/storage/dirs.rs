@@ -9,10 +9,11 @@ use disk::Disk;
 use locks::{Mutex, MutexGuard, watch};
 use log::LogError;
 use log::dirs::{DirGuard, RunningMarker, log_dir};
-use model::{DirectoryId, Mutant, NodeId, TopicPartition};
+use log::trash::Trash;
+use model::{DirectoryId, Millis, Mutant, NodeId, TopicPartition};
 
 use crate::storage::checkpoints::Checkpoints;
-use crate::storage::disk_space::DiskSpace;
+use crate::storage::disk_space::{DiskSpace, LowDiskSpace};
 use crate::storage::failed_dirs::FailedDirs;
 use crate::storage::missing::{MissingReplicas, Replica};
 use crate::storage::pending_deletes::PendingDeletes;
@@ -56,6 +57,8 @@ pub struct LogDirs {
     /// Whether any of them is on a case-insensitive file system.
     pub ignores_case: bool,
     names: Mutex<()>,
+    /// Held while the trash is evicted and the free space is measured.
+    evicting: Mutex<()>,
     guard: Weak<DirGuard>,
     offline: watch::Sender<BTreeSet<DirectoryId>>,
     cordoned: watch::Sender<BTreeSet<DirectoryId>>,
@@ -63,14 +66,15 @@ pub struct LogDirs {
 
 impl LogDirs {
     /// Creates the directories of `node`, with `reserve` bytes reserved in each (`log.dir.reserve.bytes`).
-    pub fn new(options: DirOptions, node: NodeId, reserve: i64, seed: u64) -> Self {
+    pub fn new(options: DirOptions, node: NodeId, reserve: i64) -> Self {
         let DirOptions { all, absent, guard, disk, running, offline, cordoned } = options;
         let space = DiskSpace::new(node, all.iter().map(|(dir, _)| dir.clone()), reserve);
         space.measure(disk.as_ref());
         Self {
             failed: FailedDirs::new(running),
             missing: MissingReplicas::default(),
-            pending_deletes: PendingDeletes::new(seed),
+            pending_deletes: PendingDeletes::default(),
+            evicting: Mutex::default(),
             checkpoints: Checkpoints::default(),
             ignores_case: all.iter().any(|(dir, _)| log_dir::ignores_case(disk.as_ref(), dir)),
             names: Mutex::default(),
@@ -93,6 +97,55 @@ impl LogDirs {
         };
         self.failed.report(dir);
         Err(LogError::Io { action: "use", path: path.clone(), source: io::Error::other(reason) })
+    }
+
+    /// Deletes the paths whose deletion is due.
+    pub fn delete_due(&self, now: Millis) {
+        let paths: Vec<PathBuf> = self.all.iter().map(|(path, _)| path.clone()).collect();
+        self.pending_deletes.delete_due(now, self.disk.as_ref(), &paths);
+    }
+
+    /// Measures the free space, after evicting from `trash` where there is too little.
+    pub fn measure(&self, trash: &[Arc<Trash>]) {
+        let _evicting = self.evicting.lock().unwrap_or_else(PoisonError::into_inner);
+        self.evict(trash);
+        self.space.measure(self.disk.as_ref());
+    }
+
+    /// Checks that a producer may append in directory `dir`. A burst can use up the free space between two
+    /// measurements. It then waits for the eviction of the trash, and is not rejected.
+    pub fn check_append(&self, dir: usize, trash: &[Arc<Trash>]) -> Result<(), LowDiskSpace> {
+        self.space.check_append(dir).or_else(|_| {
+            let _evicting = self.evicting.lock().unwrap_or_else(PoisonError::into_inner);
+            if self.evict(trash) {
+                self.space.measure(self.disk.as_ref());
+            }
+            self.space.check_append(dir)
+        })
+    }
+
+    /// Frees space in the directories that have too little because of their trash. Returns whether there were any.
+    fn evict(&self, trash: &[Arc<Trash>]) -> bool {
+        let mut is_any_short = false;
+        for (dir, trash) in trash.iter().enumerate().filter(|(dir, _)| !self.failed.contains(*dir)) {
+            let shortage = || self.space.trash_shortage(self.disk.as_ref(), dir);
+            if !trash.has(|entry| !entry.is_held) || shortage() == 0 {
+                continue;
+            }
+            is_any_short = true;
+            // They are deleted anyway, and may be hard links of the segments in the trash.
+            self.delete_due(Millis::new(u64::MAX));
+            let evicted = trash.evict(shortage());
+            if let Some(newest) = evicted.iter().max_by_key(|it| it.time) {
+                tracing::warn!(
+                    dir = %self.all[dir].0.display(), entries = evicted.len(),
+                    bytes = evicted.iter().map(|it| it.bytes).sum::<u64>(), newest = %newest.partition,
+                    "erased the oldest trash entries before they expired, because free space is below \
+                     log.trash.min.free.bytes; add disk space to retain them longer"
+                );
+            }
+        }
+        is_any_short
     }
 
     /// Serializes the naming of logs if case is ignored. Otherwise `Orders-0` and `orders-0` could both find the

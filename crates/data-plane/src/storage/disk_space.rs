@@ -24,6 +24,9 @@ pub const INTERVAL: Duration = Duration::from_secs(1);
 const RESERVE_DIVISOR: i64 = 20;
 /// Upper limit of the default reserve: enough for internal writes until an operator intervenes.
 const RESERVE_MAX: i64 = 1 << 30;
+/// The default of `log.trash.min.free.bytes` is the disk size divided by this, up to a limit.
+const TRASH_FREE_DIVISOR: i64 = 10;
+const TRASH_FREE_MAX: i64 = 4 << 30;
 /// The value of `cordoned.log.dirs` that stands for all directories.
 const ALL_DIRS: &str = "*";
 /// Hysteresis: a level is left when free space exceeds its threshold by the reserve divided by this.
@@ -63,6 +66,8 @@ pub struct DiskSpace {
     dirs: Vec<DirSpace>,
     /// The configured reserve, or -1 for the default.
     reserve: AtomicI64,
+    /// `log.trash.min.free.bytes`, or -1 for the default.
+    trash_min_free: AtomicI64,
 }
 
 struct DirSpace {
@@ -84,12 +89,33 @@ impl DiskSpace {
             level: AtomicU8::new(SpaceLevel::Enough as u8),
             cordoned: AtomicBool::new(false),
         };
-        Self { node, dirs: dirs.map(space).collect(), reserve: AtomicI64::new(reserve) }
+        Self {
+            node,
+            dirs: dirs.map(space).collect(),
+            reserve: AtomicI64::new(reserve),
+            trash_min_free: AtomicI64::new(-1),
+        }
     }
 
     /// Applies a new `log.dir.reserve.bytes`.
     pub fn set_reserve(&self, bytes: i64) {
         self.reserve.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Applies a new `log.trash.min.free.bytes`.
+    pub fn set_trash_min_free(&self, bytes: i64) {
+        self.trash_min_free.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Measures the bytes that the trash of directory `dir` must give up.
+    pub fn trash_shortage(&self, disk: &dyn Disk, dir: usize) -> u64 {
+        let dir = &self.dirs[dir];
+        let min_free = match self.trash_min_free.load(Ordering::Relaxed) {
+            ..0 => (dir.total.load(Ordering::Relaxed) / TRASH_FREE_DIVISOR).min(TRASH_FREE_MAX),
+            configured => configured,
+        };
+        let min_free = min_free.max(self.reserve_of(dir).saturating_mul(2)).unsigned_abs();
+        disk.free_bytes(&dir.path).map_or(0, |free| min_free.saturating_sub(free))
     }
 
     /// Applies a new `cordoned.log.dirs`.

@@ -15,7 +15,9 @@ use log::checkpoint::{
     self, CLEANER_OFFSET, CheckpointOffsets, HIGH_WATERMARK, PER_LOG_CHECKPOINTS, RECOVERY_POINT,
 };
 use log::dirs::log_dir::{self, DirName};
-use log::{Log, LogConfig, LogError, RecoveryParams, RecoveryReport, set_aside};
+use log::trash::logs::ClosedLog;
+use log::trash::{Disposal, LogTrash, Trash};
+use log::{Log, LogConfig, LogError, RecoveryParams, RecoveryReport};
 use model::{Mutant, Offset, TopicPartition};
 use wire::inventory::{Coverage, Inventory};
 
@@ -61,6 +63,8 @@ pub struct LoadOptions {
     pub disk: Arc<dyn Disk>,
     /// The log directories.
     pub dirs: Vec<PathBuf>,
+    /// The trash of each.
+    pub trash: Vec<Arc<Trash>>,
     /// The log options to use until the metadata arrives.
     pub options: LogConfig,
     /// Whether the last shutdown was clean.
@@ -155,8 +159,8 @@ pub fn open_all(load_options: &LoadOptions) -> Result<LoadedLogs, DataPlaneError
     }
     for (partition, to, path) in moving {
         let retired = match loaded.get(&partition) {
-            Some(LoadedLog { log: Ok(_), .. }) => remove_obsolete(load_options, &path),
-            _ => moved::retain_future(disk, &path),
+            Some(LoadedLog { log: Ok(_), .. }) => load_options.trash[to].remove_obsolete(&path),
+            _ => moved::retain_future(&load_options.trash[to], &partition, &path),
         };
         if let Err(error) = retired {
             loaded.retain(|_, loaded| loaded.dir != to);
@@ -281,14 +285,13 @@ fn collect(
         Err(error) if error.is_exhausted() => return Err(DataPlaneError::OutOfDescriptors(dir.to_owned())),
         read => read.unwrap_or_default(),
     };
-    let sets_aside = set_aside::is_enabled(disk, &load_options.dirs);
     // A link whose target is inaccessible may still be a partition's directory.
     for entry in entries.into_iter().filter(|entry| entry.is_dir || entry.is_link) {
         let path = dir.join(&entry.name);
         let partition = match DirName::parse(&entry.name) {
             DirName::Current(partition) => partition,
             DirName::Delete => {
-                remove_obsolete(load_options, &path).map_err(failed)?;
+                load_options.trash[index].remove_obsolete(&path).map_err(failed)?;
                 continue;
             }
             DirName::Future(partition) => {
@@ -300,15 +303,15 @@ fn collect(
                 tracing::warn!(path = %path.display(), "ignoring a directory that does not belong to a partition");
                 continue;
             }
-            DirName::Stray | DirName::Metadata | DirName::Other => continue,
+            DirName::Stray | DirName::Trash | DirName::Metadata | DirName::Other => continue,
         };
         if let Some(other) = paths.insert(partition.clone(), path.clone()) {
-            let Some(current) = moved::recover(disk, &other, &path, &load_options.dirs).map_err(failed)?
-            else {
+            let Some(replaced) = moved::replaced(disk, &other, &path).map_err(failed)? else {
                 duplicates.extend([other, path]);
                 continue;
             };
-            if current == other {
+            remove_replaced(load_options, &partition, replaced).map_err(failed)?;
+            if replaced == path {
                 paths.insert(partition, other);
                 continue;
             }
@@ -321,7 +324,6 @@ fn collect(
             start_offset: at(start),
             first_dirty: at(&cleaned),
             high_watermark: if load_options.lost_power { Offset::ZERO } else { at(high_watermarks) },
-            sets_aside,
         };
         let (is_link, high_watermark) = (entry.is_link, at(high_watermarks));
         jobs.push(LoadJob { dir: index, path, is_link, opening, high_watermark, partition });
@@ -329,13 +331,16 @@ fn collect(
     Ok(())
 }
 
-/// Removes a deleted log, or the future log of an interrupted move.
-fn remove_obsolete(load_options: &LoadOptions, path: &Path) -> std::io::Result<()> {
-    let (disk, dirs) = (load_options.disk.as_ref(), &load_options.dirs);
-    if set_aside::is_enabled(disk, dirs) {
-        log_dir::set_aside(disk, path, dirs)?;
-    }
-    log_dir::remove(disk, path, dirs)
+/// Removes the old log of a completed move. It is renamed first, because a partial deletion could remove its marker.
+fn remove_replaced(
+    load_options: &LoadOptions,
+    partition: &TopicPartition,
+    path: &Path,
+) -> std::io::Result<()> {
+    let LoadOptions { disk, dirs, trash, .. } = load_options;
+    let dir = dirs.iter().position(|dir| path.parent() == Some(dir)).expect("a log is in a log directory");
+    let retired = trash[dir].dispose_log(partition, ClosedLog::Dir(path.to_owned()), &Disposal::Routine)?;
+    retired.map_or(Ok(()), |it| it.remove(disk.as_ref(), dirs))
 }
 
 /// Opens a log. A broken link takes only this partition offline, because the log directory itself is intact.
@@ -345,8 +350,11 @@ fn open_log(load_options: &LoadOptions, job: &LoadJob) -> Result<(Log, Option<Re
         let had_records = job.high_watermark.max(job.opening.recovery_point) > Offset::ZERO;
         log_dir::check_link(disk, &job.path, had_records)?;
     }
-    let opened =
-        Log::open(load_options.disk.clone(), job.path.clone(), load_options.options.clone(), job.opening);
+    let (options, trash) = (
+        load_options.options.clone(),
+        LogTrash::new(load_options.trash[job.dir].clone(), job.partition.clone()),
+    );
+    let opened = Log::open_with(load_options.disk.clone(), job.path.clone(), options, job.opening, trash);
     opened.map_err(|error| match &error {
         LogError::Io { source, .. } if source.kind() == std::io::ErrorKind::NotFound => {
             log_dir::check_linked_files(disk, &job.path).err().unwrap_or(error)

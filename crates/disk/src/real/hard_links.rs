@@ -15,10 +15,8 @@ use std::sync::PoisonError;
 use locks::Mutex;
 
 use super::{retry_on_emfile, sync_error};
+use crate::copy::COPY_SUFFIX;
 use crate::os;
-
-/// The suffix of an unfinished copy. A log removes such files when it is opened.
-const COPY_SUFFIX: &str = ".copy.deleted";
 
 /// The path of an open file that had other hard links when it was opened; `None` once it has none.
 pub(super) struct SharedFile(Mutex<Option<PathBuf>>);

@@ -1,4 +1,4 @@
-//! The directory of one log: its name, its creation and its removal.
+//! The directory of one log: its name and its creation.
 //!
 //! An operator may have moved the directory to another disk and left a symbolic link, which is followed as in
 //! Kafka. Renaming it to `-delete` or `-stray` renames only the link. Deleting it deletes the log's files in
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use disk::Disk;
 use disk::descriptors::is_exhausted;
-use model::{METADATA_TOPIC, PartitionIndex, TopicName, TopicPartition};
+use model::{DirectoryId, METADATA_TOPIC, PartitionIndex, TopicName, TopicPartition};
 
 use crate::dirs::identity::META_PROPERTIES;
 use crate::error::LogError;
@@ -23,6 +23,18 @@ use crate::{epochs, partition_metadata, transactions};
 pub const MOVED_AWAY: &str = "moved-away";
 /// The file in which a log stores the end of its compacted range.
 pub(crate) const COMPACTED_END_FILE: &str = "kastle-compacted-end";
+/// The file in which a log stores the leader epoch of its last restore in place.
+pub(crate) const RESTORED_FILE: &str = "kastle-restored";
+/// The file that describes a trash entry.
+pub(crate) const TRASH_ENTRY_FILE: &str = "kastle-trash-entry";
+/// The topic in the name of a trash directory.
+const TRASH_TOPIC: &str = "__kastle_trash";
+/// The lowest partition in that name. No real topic has that many.
+const TRASH_PARTITION_MIN: u32 = 1 << 30;
+/// The topic in the name of the trash directory into which a rollback moves the directories that Kafka would reject.
+pub const SET_ASIDE_TOPIC: &str = "__kastle_set_aside";
+/// The file name limit of common file systems.
+const NAME_BYTES_MAX: usize = 255;
 /// The number of digits of the offset that starts the name of a segment or snapshot file.
 const OFFSET_DIGITS: usize = 20;
 /// The number of hexadecimal digits in the name of a future log.
@@ -39,6 +51,8 @@ pub enum DirName {
     Delete,
     /// `TOPIC-PARTITION.ID-stray`: a log that is not assigned to the broker.
     Stray,
+    /// A [trash](crate::trash) directory, which Kafka may have renamed to a stray log.
+    Trash,
     /// The metadata log.
     Metadata,
     /// Anything else, such as `lost+found`.
@@ -48,6 +62,13 @@ pub enum DirName {
 impl DirName {
     /// Parses a directory name.
     pub fn parse(name: &str) -> Self {
+        let is_trash = |it: TopicPartition| match it.topic.as_str() {
+            TRASH_TOPIC => it.partition.get().unsigned_abs() >= TRASH_PARTITION_MIN,
+            topic => topic == SET_ASIDE_TOPIC,
+        };
+        if partition_of(name).is_some_and(is_trash) {
+            return Self::Trash;
+        }
         if let Some(partition) = parse_partition(name) {
             let is_metadata = partition.topic.as_str() == METADATA_TOPIC;
             return if is_metadata { Self::Metadata } else { Self::Current(partition) };
@@ -64,6 +85,23 @@ impl DirName {
             _ => Self::Other,
         }
     }
+}
+
+/// Returns the partition in the name of a log, which may have suffixes after a dot.
+pub fn partition_of(name: &str) -> Option<TopicPartition> {
+    let stems = name.rmatch_indices('.').map(|(at, _)| &name[..at]);
+    std::iter::once(name).chain(stems).find_map(parse_partition)
+}
+
+/// Returns `TOPIC-PARTITION.ID` with `suffix`, as Kafka names a log that is out of service. A long topic is truncated.
+pub(crate) fn unique_name(partition: &TopicPartition, id: u128, suffix: &str) -> String {
+    let (topic, tail) = (partition.topic.as_str(), format!("-{}.{id:032x}{suffix}", partition.partition));
+    format!("{}{tail}", &topic[..topic.len().min(NAME_BYTES_MAX - tail.len())])
+}
+
+/// Returns the name of the trash directory in the log directory with this ID. Kafka rejects the same name in two.
+pub(crate) fn trash_name(id: DirectoryId) -> String {
+    format!("{TRASH_TOPIC}-{}", TRASH_PARTITION_MIN | crc32c::crc32c(id.to_string().as_bytes()) >> 2)
 }
 
 fn parse_partition(name: &str) -> Option<TopicPartition> {
@@ -136,31 +174,14 @@ pub fn check_linked_files(disk: &dyn Disk, dir: &Path) -> Result<(), LogError> {
     Ok(())
 }
 
-/// Deletes the log in `dir`, which is in one of the node's `log_dirs`. The target of a link is not touched if it
-/// is inaccessible, or if it is also the directory of a log that is not being deleted.
-pub fn remove(disk: &dyn Disk, dir: &Path, log_dirs: &[PathBuf]) -> io::Result<()> {
-    if let Some(target) = link_target(disk, dir).filter(|target| !is_in_use(disk, target, log_dirs)) {
-        for entry in disk.list(&target)?.iter().filter(|entry| !entry.is_dir && is_log_file(&entry.name)) {
-            disk.remove_file(&target.join(&entry.name))?;
-        }
-    }
-    disk.remove_dir_all(dir)
-}
-
-/// [Sets aside](crate::set_aside) the segments that [`remove`] would delete.
-pub fn set_aside(disk: &dyn Disk, dir: &Path, log_dirs: &[PathBuf]) -> io::Result<()> {
-    let is_shared = link_target(disk, dir).is_some_and(|target| is_in_use(disk, &target, log_dirs));
-    if is_shared || disk.resolve(dir).is_err() { Ok(()) } else { crate::set_aside::move_segments(disk, dir) }
-}
-
 /// Returns the target of `path`, if it is a symbolic link with an accessible target.
-fn link_target(disk: &dyn Disk, path: &Path) -> Option<PathBuf> {
+pub(crate) fn link_target(disk: &dyn Disk, path: &Path) -> Option<PathBuf> {
     let own = disk.resolve(path.parent()?).ok()?.join(path.file_name()?);
     disk.resolve(path).ok().filter(|target| *target != own)
 }
 
 /// Whether `target` holds a log that must stay. Also true if a log directory cannot be listed.
-fn is_in_use(disk: &dyn Disk, target: &Path, log_dirs: &[PathBuf]) -> bool {
+pub(crate) fn is_in_use(disk: &dyn Disk, target: &Path, log_dirs: &[PathBuf]) -> bool {
     let stays =
         |name: &str| matches!(DirName::parse(name), DirName::Current(_) | DirName::Stray | DirName::Metadata);
     log_dirs.iter().any(|dir| {
@@ -171,7 +192,7 @@ fn is_in_use(disk: &dyn Disk, target: &Path, log_dirs: &[PathBuf]) -> bool {
 }
 
 /// Whether a log creates a file with this name.
-fn is_log_file(name: &str) -> bool {
+pub(crate) fn is_log_file(name: &str) -> bool {
     let stem = name.split('.').next().unwrap_or_default();
     let fixed = [
         partition_metadata::FILE_NAME,
@@ -179,6 +200,8 @@ fn is_log_file(name: &str) -> bool {
         transactions::CHECKSUMS_FILE,
         MOVED_AWAY,
         COMPACTED_END_FILE,
+        RESTORED_FILE,
+        TRASH_ENTRY_FILE,
     ];
     (stem.len() == OFFSET_DIGITS && stem.bytes().all(|byte| byte.is_ascii_digit()))
         || fixed.contains(&name.strip_suffix(".tmp").unwrap_or(name))
@@ -192,8 +215,9 @@ mod tests {
 
     use disk::{Disk, RealDisk};
 
-    use super::{DirName, check_link, check_linked_files, create, remove};
+    use super::{DirName, check_link, check_linked_files, create};
     use crate::LogError;
+    use crate::trash::remove;
 
     const ID: &str = "0123456789abcdef0123456789abcdef";
     const SEGMENT: &str = "00000000000000000000.log";
@@ -277,7 +301,7 @@ mod tests {
         let (deleted, current) = (dirs[0].join(format!("t-0.{ID}-delete")), dirs[0].join("t-0"));
         let link_and_remove = |target: &Path| {
             symlink(target, &deleted).expect("a new link");
-            remove(&RealDisk, &deleted, &dirs).expect("no fault");
+            remove::Retired::for_test(&deleted).remove(&RealDisk, &dirs).expect("no fault");
         };
         symlink(&disk2, &current).expect("a new link");
         link_and_remove(&disk2);

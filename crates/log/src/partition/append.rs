@@ -18,6 +18,8 @@ use crate::partition::{AppendError, Log};
 use crate::producers::{AppendOrigin, TxnVerification};
 use crate::recent_writes::RecentWrites;
 use crate::segment::{BatchCursor, LogSegment};
+use crate::trash::Disposal;
+use crate::trash::remove::{self, Clearance};
 
 /// Index space reserved for the entries of one more append and the final entry that is added at a roll.
 const INDEX_HEADROOM_BYTES: usize = 24;
@@ -204,7 +206,7 @@ impl Log {
             is_duplicate: false,
         };
         self.write(&mut [IoSlice::new(&bytes[..len])], &headers, now)?;
-        self.advance_start_offset(start)?;
+        self.advance_start_offset(start, &Disposal::Routine)?;
         self.check_invariants();
         Ok(Some(appended))
     }
@@ -378,8 +380,9 @@ impl Log {
     pub(super) fn roll(&mut self, base: Offset) -> Result<(), LogError> {
         if self.active_segment().size == 0 {
             // The active segment is empty, so the new one replaces it.
+            let clearance = Clearance::for_empty(self.active_segment());
             self.poison_on_error(
-                |log| log.active_segment().remove_files(log.disk.as_ref(), &log.dir),
+                |log| remove::segment(log.disk.as_ref(), &log.dir, log.active_segment(), &clearance),
                 "remove a segment of",
             )?;
         } else {

@@ -13,9 +13,8 @@ use crate::error::LogError;
 use crate::partition::Log;
 use crate::partition::open::SNAPSHOT_BYTES_MAX;
 use crate::partition::read::FileSlice;
-use crate::partition::truncate::SNAPSHOT_SUFFIX;
 use crate::producers::ProducerStateManager;
-use crate::segment::{BatchCursor, FileBatch, file_name};
+use crate::segment::{BatchCursor, FileBatch, SNAPSHOT_SUFFIX, file_name};
 use crate::transactions::AbortedTxn;
 
 /// A file with the log start offset and the CRC of the batch before it. It is only a hint, so it is not synced.

@@ -24,6 +24,7 @@ use crate::cleaner::{
 use crate::error::LogError;
 use crate::partition::Log;
 use crate::segment::{BatchCursor, CLEANED_SUFFIX, SEGMENT_SUFFIXES, SWAP_SUFFIX, file_name};
+use crate::trash::{Disposal, remove};
 
 impl Log {
     /// Returns the cleanable range.
@@ -144,7 +145,7 @@ impl Log {
             match pass.step() {
                 Ok(CleanerStep::Progress(_)) => {}
                 Ok(CleanerStep::Swap(cleaned)) => {
-                    if self.begin_swap(&cleaned)? {
+                    if self.begin_swap(&cleaned, &Disposal::Routine)? {
                         let synced = cleaned.sync_dir();
                         self.finish_swap(*cleaned, synced)?;
                     }
@@ -179,7 +180,7 @@ impl Log {
 
     /// Starts to swap in a cleaned segment. Returns false if retention or truncation has changed the segments
     /// that it replaces. Otherwise the caller must call [`CleanedSegment::sync_dir`] and then [`Log::finish_swap`].
-    pub fn begin_swap(&mut self, cleaned: &CleanedSegment) -> Result<bool, LogError> {
+    pub fn begin_swap(&mut self, cleaned: &CleanedSegment, disposal: &Disposal) -> Result<bool, LogError> {
         self.prepare_write()?;
         let Some(range) = self.replaced_range(cleaned) else { return Ok(false) };
         if cleaned.has_legacy {
@@ -188,8 +189,12 @@ impl Log {
         // Persist the epochs first, because removed batches can no longer be used to recover them. A lagging
         // replica would otherwise have to truncate to the start of the log.
         self.write_epochs()?;
-        let base = cleaned.segment.base_offset;
-        self.swapping = Some(base);
+        let (base, end) = (cleaned.segment.base_offset, self.segments[range.end].base_offset);
+        let uncommitted = disposal.reason().and_then(|_| self.uncommitted_across(end));
+        let removed = self.removed(base.max(self.start_offset).min(end), end, uncommitted);
+        let cleared = self.trash.clear_compacted(&removed, &self.segments[range], disposal);
+        let clearance = cleared.map_err(LogError::io("move segments to the trash from", &self.dir))?;
+        self.swapping = Some((base, clearance));
         self.poison_on_error(|log| log.rename_all(base, CLEANED_SUFFIX, SWAP_SUFFIX), "swap a segment of")?;
         Ok(true)
     }
@@ -202,18 +207,18 @@ impl Log {
             }
             return Err(error);
         }
-        let range =
-            self.replaced_range(&cleaned).filter(|_| self.swapping == Some(cleaned.segment.base_offset));
+        let is_begun = self.swapping.as_ref().is_some_and(|(base, _)| *base == cleaned.segment.base_offset);
+        let range = self.replaced_range(&cleaned).filter(|_| is_begun);
         let Some(range) = range else {
             self.abandon_swap()?;
             return Ok(false);
         };
         self.prepare_write()?;
-        self.swapping = None;
+        let (_, clearance) = self.swapping.take().expect("the swap has begun");
         self.dir_unsynced = true;
         for index in range.clone() {
             let deleted = self.poison_on_error(
-                |log| log.segments[index].rename_to_deleted(log.disk.as_ref(), &log.dir),
+                |log| remove::retire_segment(log.disk.as_ref(), &log.dir, &log.segments[index], &clearance),
                 "rename a segment of",
             )?;
             self.deleted_files.extend(deleted);
@@ -229,7 +234,7 @@ impl Log {
 
     /// Removes the `.swap` files of a pending swap, so that recovery cannot complete it after a truncation.
     pub(super) fn abandon_swap(&mut self) -> Result<(), LogError> {
-        let Some(base) = self.swapping.take() else { return Ok(()) };
+        let Some((base, _)) = self.swapping.take() else { return Ok(()) };
         self.poison_on_error(
             |log| {
                 SEGMENT_SUFFIXES.into_iter().try_for_each(|suffix| {

@@ -14,6 +14,7 @@ use crate::checkpoint::LOG_START;
 use crate::epochs::{self, EpochCheckpointError, LeaderEpochCache};
 use crate::error::LogError;
 use crate::partition::Log;
+use crate::partition::truncate::truncated;
 use crate::segment::{BatchCursor, ScanError};
 
 const MISMATCH: &str = "the checkpoint does not match the batches";
@@ -52,7 +53,7 @@ impl Log {
             return Ok(());
         }
         if let Some(end) = truncate_to {
-            self.truncate(end, self.sets_aside || self.may_be_overlooked())?;
+            self.truncate(end, &truncated(self.may_be_overlooked() || self.trash.is_migrating()))?;
         }
         self.assumed_epoch =
             LeaderEpoch::from_wire(epoch.get() - 1).filter(|_| self.start_offset < self.end_offset);
@@ -82,7 +83,7 @@ impl Log {
         if boundary.is_none_or(|boundary| self.epochs_match_at(boundary).unwrap_or(true)) {
             return cached.or_else(|| Some((epoch, self.end_of_records_without_epoch()?)));
         }
-        let _ = self.rebuild_epochs(MISMATCH);
+        let _ = self.rebuild_epochs(Some(MISMATCH));
         let rebuilt = self.epochs.end_offset_for(epoch, self.end_offset);
         rebuilt.or_else(|| Some((epoch, self.end_of_records_without_epoch()?)))
     }
@@ -139,9 +140,9 @@ impl Log {
         match load_error {
             // A log that was never synced has no checkpoint yet.
             Some(EpochCheckpointError::Missing) if scanned_from <= self.segments[0].base_offset => Ok(()),
-            Some(load_error) => self.rebuild_epochs(&load_error.to_string()),
+            Some(load_error) => self.rebuild_epochs(Some(&load_error.to_string())),
             None if self.epochs_match_active_segment(last)? => Ok(()),
-            None => self.rebuild_epochs(MISMATCH),
+            None => self.rebuild_epochs(Some(MISMATCH)),
         }
     }
 
@@ -209,7 +210,7 @@ impl Log {
 
     /// Returns the header of the batch that contains or follows `offset`. `None` if there is none or it is
     /// corrupt.
-    fn batch_at(&mut self, offset: Offset) -> Result<Option<BatchHeader>, LogError> {
+    pub(super) fn batch_at(&mut self, offset: Offset) -> Result<Option<BatchHeader>, LogError> {
         if offset >= self.end_offset {
             return Ok(None);
         }
@@ -224,8 +225,8 @@ impl Log {
         Ok(None)
     }
 
-    /// Rebuilds the cache from the batches. `reason` describes the problem with the checkpoint.
-    fn rebuild_epochs(&mut self, reason: &str) -> Result<(), LogError> {
+    /// Rebuilds the cache from the batches. `reason` describes the problem with the checkpoint, if it has one.
+    pub(super) fn rebuild_epochs(&mut self, reason: Option<&str>) -> Result<(), LogError> {
         self.epochs_verified = true;
         let Some(mut epochs) = self.scan_epochs()? else { return Ok(()) };
         epochs.truncate_from_start(self.start_offset);
@@ -236,7 +237,8 @@ impl Log {
         }
         self.epochs = epochs;
         let path = self.dir.join(epochs::FILE_NAME);
-        self.repairs.push(format!("{}: {reason}; rebuilt it from the batches", path.display()));
+        self.repairs
+            .extend(reason.map(|it| format!("{}: {it}; rebuilt it from the batches", path.display())));
         Ok(())
     }
 

@@ -9,24 +9,28 @@
 //! compaction, it may be due to compaction or to a power loss: a follower fetches again from there, and a
 //! leader keeps what it has. Anywhere else records were lost, and the log is truncated at the gap.
 //!
-//! During a migration from Kafka, all records that are removed here are [set aside](crate::set_aside) first.
+//! What is removed here goes to the [trash](crate::trash), except for a torn write. During a migration, that does too.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use disk::{DirEntry, Disk, OpenMode};
-use model::{LeaderEpoch, Mutant, Offset, TopicId};
+use model::{LeaderEpoch, Mutant, Offset, TopicId, TrashCause};
 use records::batch::{BatchError, BatchRef};
 
 use crate::epochs::LeaderEpochCache;
 use crate::partition::read::FileSlice;
-use crate::partition::truncate::SNAPSHOT_SUFFIX;
 use crate::partition::{Log, LogConfig, LogError, temp_files};
 use crate::partition_metadata;
 use crate::producers::{PendingVerifications, ProducerStateManager};
-use crate::segment::{BatchCursor, FileBatch, LOG_SUFFIX, LogSegment, file_name, parse_name};
+use crate::segment::{
+    BatchCursor, FileBatch, LOG_SUFFIX, LogSegment, SNAPSHOT_SUFFIX, file_name, parse_name,
+};
 use crate::transactions::{self, TransactionIndex};
+use crate::trash::remove::{self, Clearance};
+use crate::trash::{Disposal, LogTrash, Reason};
 
 /// The checkpointed state that a log is opened with.
 #[derive(Clone, Copy, Debug, Default)]
@@ -41,8 +45,6 @@ pub struct RecoveryParams {
     pub first_dirty: Offset,
     /// From `replication-offset-checkpoint`. A write below it was complete.
     pub high_watermark: Offset,
-    /// Whether removed records are [set aside](crate::set_aside) instead of deleted.
-    pub sets_aside: bool,
 }
 
 /// Describes a truncation during recovery.
@@ -104,17 +106,28 @@ impl Log {
         self.topic_id_unwritten = true;
     }
 
-    /// Opens the log in `dir`.
+    /// Opens the log in `dir` without a trash.
     pub fn open(
         disk: Arc<dyn Disk>,
         dir: PathBuf,
         config: LogConfig,
-        mut params: RecoveryParams,
+        params: RecoveryParams,
     ) -> Result<(Self, Option<RecoveryReport>), LogError> {
-        let entries = temp_files::clean_up(disk.as_ref(), &dir, params.sets_aside)?;
+        Self::open_with(disk, dir, config, params, LogTrash::default())
+    }
+
+    /// Opens the log in `dir`.
+    pub fn open_with(
+        disk: Arc<dyn Disk>,
+        dir: PathBuf,
+        config: LogConfig,
+        mut params: RecoveryParams,
+        trash: LogTrash,
+    ) -> Result<(Self, Option<RecoveryReport>), LogError> {
+        let entries = temp_files::clean_up(disk.as_ref(), &dir, &trash)?;
         let topic_id = partition_metadata::read(disk.as_ref(), &dir, &entries)?;
         let mut log = Self::empty(disk, dir, config, topic_id);
-        log.sets_aside = params.sets_aside;
+        log.trash = trash;
         params.first_dirty = params.first_dirty.max(log.read_compacted_end(&entries)?);
         let epochs_error = log.load_epochs()?;
         // Trust the first epoch only after a clean shutdown. Before a crash, a full disk may have prevented
@@ -181,7 +194,7 @@ impl Log {
             suspect_gap_start: None,
             assumed_epoch: None,
             followed_epoch: LeaderEpoch::new(0),
-            sets_aside: false,
+            trash: LogTrash::default(),
             was_overlooked: false,
             unclean_epoch: Default::default(),
             repairs: Vec::new(),
@@ -193,7 +206,7 @@ impl Log {
         (self.start_offset, self.end_offset, self.recovery_point) = (start, start, start);
     }
 
-    fn load_segment(&self, base: Offset) -> Result<LogSegment, LogError> {
+    pub(super) fn load_segment(&self, base: Offset) -> Result<LogSegment, LogError> {
         let path = self.dir.join(file_name(base, LOG_SUFFIX));
         let len = self.disk.file_len(&path).map_err(LogError::io("stat", &path))?;
         let size = u32::try_from(len).ok().filter(|&size| size <= i32::MAX as u32);
@@ -403,10 +416,8 @@ impl Log {
 
     /// Truncates the end of segment `index` that the next segment overlaps.
     fn truncate_overlap(&mut self, index: usize, corruption: &SegmentCorruption) -> Result<(), LogError> {
-        if self.sets_aside {
-            self.set_aside_tail(index, corruption.position)?;
-        }
-        self.truncate_segment(index, corruption.position)?;
+        let clearance = self.clear_corruption(index..index + 1, corruption, false)?;
+        self.truncate_segment(index, corruption.position, &clearance)?;
         let path = self.segments[index].path(&self.dir);
         let (path, position, reason) = (path.display(), corruption.position, &corruption.reason);
         self.repairs.push(format!(
@@ -415,9 +426,24 @@ impl Log {
         Ok(())
     }
 
+    /// Clears `segments` for removal from the corruption on.
+    fn clear_corruption(
+        &self,
+        segments: Range<usize>,
+        corruption: &SegmentCorruption,
+        may_be_committed: bool,
+    ) -> Result<Clearance, LogError> {
+        let disposal = match may_be_committed || self.trash.is_migrating() {
+            true => Disposal::Trash(Reason::new(TrashCause::Recovery, &corruption.reason)),
+            false => Disposal::Routine,
+        };
+        let start = self.end_offset.max(self.segments[segments.start].base_offset);
+        self.clear_end(segments, Some(corruption.position), start, &disposal)
+    }
+
     /// Truncates and syncs one segment. Later records may go to another file, whose sync would not cover this
     /// one.
-    fn truncate_segment(&mut self, index: usize, position: u32) -> Result<(), LogError> {
+    fn truncate_segment(&mut self, index: usize, position: u32, _: &Clearance) -> Result<(), LogError> {
         let path = self.segments[index].path(&self.dir);
         let file = self.segment_file(index)?;
         file.truncate(u64::from(position))
@@ -433,23 +459,23 @@ impl Log {
         index: usize,
         corruption: SegmentCorruption,
     ) -> Result<RecoveryReport, LogError> {
+        // Intact batches may follow the corruption, and this may be their only copy.
+        let clearance =
+            self.clear_corruption(index..self.segments.len(), &corruption, !corruption.is_torn)?;
         let SegmentCorruption { position, reason, is_torn, overlap_epoch: _ } = corruption;
         let path = self.segments[index].path(&self.dir);
         let file = self.segment_file(index)?;
         let mut bytes = file.len().map_err(LogError::io("stat", &path))?.saturating_sub(u64::from(position));
-        // Intact batches may follow the corruption, and this may be their only copy.
-        if self.sets_aside || !is_torn {
-            self.set_aside_from(index, position)?;
-        }
         let removed = self.segments.split_off(index + 1);
         for later in removed.iter().rev() {
             bytes += u64::from(later.size);
-            later.remove_files(self.disk.as_ref(), &self.dir).map_err(LogError::io("remove", &path))?;
+            remove::segment(self.disk.as_ref(), &self.dir, later, &clearance)
+                .map_err(LogError::io("remove", &path))?;
         }
         if !removed.is_empty() {
             self.disk.sync_dir(&self.dir).map_err(LogError::io("sync", &self.dir))?;
         }
-        self.truncate_segment(index, position)?;
+        self.truncate_segment(index, position, &clearance)?;
         self.end_offset = self.end_offset.max(self.segments[index].base_offset);
         self.remove_snapshots(|snapshot, log_end| snapshot > log_end)?;
         Ok(RecoveryReport { path, position: u64::from(position), bytes, reason, is_torn })

@@ -5,7 +5,7 @@
 //! the replaced segments may already be gone. The exception is an interrupted segment split (KAFKA-6264):
 //! `.swap` files at or after the first `.cleaned` file are incomplete, and the original segments still exist.
 //!
-//! With `sets_aside`, files that hold records are [set aside](crate::set_aside) instead of deleted.
+//! During a migration, the files that hold records go to the [trash](crate::trash).
 
 use std::path::Path;
 
@@ -14,10 +14,10 @@ use model::Offset;
 
 use crate::error::LogError;
 use crate::segment::{BatchCursor, CLEANED_SUFFIX, DELETED_SUFFIX, LOG_SUFFIX, SWAP_SUFFIX};
-use crate::set_aside::{self, SetAsideReason};
+use crate::trash::{LogTrash, remove};
 
 /// Removes temporary files and completes interrupted swaps. Returns the resulting directory listing.
-pub(super) fn clean_up(disk: &dyn Disk, dir: &Path, sets_aside: bool) -> Result<Vec<DirEntry>, LogError> {
+pub(super) fn clean_up(disk: &dyn Disk, dir: &Path, trash: &LogTrash) -> Result<Vec<DirEntry>, LogError> {
     let names = disk.list(dir).map_err(LogError::io("list", dir))?;
     let is_temporary =
         |name: &str| [DELETED_SUFFIX, CLEANED_SUFFIX, SWAP_SUFFIX].iter().any(|it| name.ends_with(it));
@@ -29,19 +29,18 @@ pub(super) fn clean_up(disk: &dyn Disk, dir: &Path, sets_aside: bool) -> Result<
     // The `.cleaned` files go last. Without them, an incomplete swap would look complete after a crash.
     let incomplete: Vec<_> =
         with_suffix(&names, SWAP_SUFFIX).filter(|&(_, base)| !is_complete(base)).collect();
-    incomplete.iter().try_for_each(|(name, _)| remove(disk, dir, name, sets_aside))?;
+    remove_all(disk, dir, incomplete.iter().map(|(name, _)| *name), trash)?;
     if !incomplete.is_empty() {
         disk.sync_dir(dir).map_err(LogError::io("sync", dir))?;
     }
-    for (name, _) in with_suffix(&names, DELETED_SUFFIX).chain(with_suffix(&names, CLEANED_SUFFIX)) {
-        remove(disk, dir, name, sets_aside)?;
-    }
+    let leftovers = with_suffix(&names, DELETED_SUFFIX).chain(with_suffix(&names, CLEANED_SUFFIX));
+    remove_all(disk, dir, leftovers.map(|(name, _)| name), trash)?;
     let swaps: Vec<&str> = with_suffix(&names, SWAP_SUFFIX)
         .filter(|&(_, base)| is_complete(base))
         .map(|(name, _)| name)
         .collect();
     if !swaps.is_empty() {
-        complete_swaps(disk, dir, &names, &swaps, sets_aside)?;
+        complete_swaps(disk, dir, &names, &swaps, trash)?;
     }
     disk.list(dir).map_err(LogError::io("list", dir))
 }
@@ -52,7 +51,7 @@ fn complete_swaps(
     dir: &Path,
     names: &[DirEntry],
     swaps: &[&str],
-    sets_aside: bool,
+    trash: &LogTrash,
 ) -> Result<(), LogError> {
     let mut ranges = Vec::new();
     for name in swaps.iter().filter(|name| name.trim_end_matches(SWAP_SUFFIX).ends_with(LOG_SUFFIX)) {
@@ -60,6 +59,7 @@ fn complete_swaps(
         // Even an empty file replaces the segment of its name.
         ranges.push(base..end_offset_of(disk, &dir.join(name), base)?.max(base.next()));
     }
+    let mut replaced = Vec::new();
     for entry in names.iter().filter(|entry| !entry.is_dir) {
         let is_plain =
             ![DELETED_SUFFIX, CLEANED_SUFFIX, SWAP_SUFFIX].iter().any(|it| entry.name.ends_with(it));
@@ -70,9 +70,10 @@ fn complete_swaps(
             && parse_base_offset(&entry.name)
                 .is_some_and(|base| ranges.iter().any(|range| range.contains(&base)))
         {
-            remove(disk, dir, &entry.name, sets_aside)?;
+            replaced.push(entry.name.as_str());
         }
     }
+    remove_all(disk, dir, replaced.into_iter(), trash)?;
     for name in swaps {
         let path = dir.join(name);
         let to = dir.join(name.trim_end_matches(SWAP_SUFFIX));
@@ -104,69 +105,16 @@ fn parse_base_offset(name: &str) -> Option<Offset> {
     digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| digits.parse().ok().map(Offset::new)).flatten()
 }
 
-fn remove(disk: &dyn Disk, dir: &Path, name: &str, sets_aside: bool) -> Result<(), LogError> {
-    let path = &dir.join(name);
-    if sets_aside && set_aside::holds_records(name) {
-        return set_aside::move_file(disk, path, SetAsideReason::Obsolete)
-            .map_err(LogError::io("set aside", path));
-    }
-    disk.remove_file(path).map_err(LogError::io("remove", path))
-}
-
-#[cfg(test)]
-mod tests {
-    use std::path::Path;
-
-    use model::{LeaderEpoch, Offset};
-    use records::batch::{BatchBuilder, NewRecord};
-
-    use super::clean_up;
-    use disk::{Disk, MemDisk, OpenMode};
-
-    /// Creates the files, each with one record or N records for `NAME=N`, and checks which remain after
-    /// cleanup.
-    fn check(files: &str, expected: &str) {
-        let (disk, dir) = (MemDisk::new(), Path::new("/d"));
-        disk.create_dir_all(dir).expect("a new directory");
-        for file in files.split(' ') {
-            let (name, count) = file.split_once('=').unwrap_or((file, "1"));
-            let (base, suffix) = name.split_once('.').expect("a suffix");
-            let base: i64 = base.parse().expect("an offset");
-            let mut builder = BatchBuilder::new(Offset::new(base), LeaderEpoch::new(0));
-            (0..count.parse().expect("a count")).for_each(|_| builder.push(&NewRecord::default()));
-            let mut bytes = Vec::new();
-            builder.finish(&mut bytes).expect("no codec");
-            let path = dir.join(format!("{base:020}.{suffix}"));
-            let file = disk.open(&path, OpenMode::ReadWrite).expect("no fault");
-            file.write_at(&bytes, 0).expect("no fault");
-        }
-        let remaining = clean_up(&disk, dir, false).expect("no fault");
-        let short = |name: &str| {
-            let (base, suffix) = name.split_once('.').expect("a suffix");
-            format!("{}.{suffix}", base.parse::<i64>().expect("an offset"))
-        };
-        let remaining: Vec<String> = remaining.iter().map(|entry| short(&entry.name)).collect();
-        assert_eq!(remaining.join(" "), expected, "for {files}");
-    }
-
-    #[test]
-    fn deleted_and_cleaned_files_are_removed() {
-        check("0.log 5.log.deleted 5.index.deleted 7.log.cleaned", "0.log");
-        check("0.log 0.index 5.snapshot", "0.index 0.log 5.snapshot");
-    }
-
-    #[test]
-    fn swap_replaces_only_the_segments_in_its_range() {
-        check("0.log.swap=9 0.index.swap 0.log 4.log 4.index 9.log", "0.index 0.log 9.log");
-        check("0.log.swap=9 0.log.deleted 4.log.deleted 9.log", "0.log 9.log");
-        check("0.log.swap=9 4.snapshot 9.log", "0.log 4.snapshot 9.log");
-        check("0.index.swap 0.log 4.log", "0.index 0.log 4.log");
-        check("0.log.swap=4 0.log 4.log 9.log.swap 9.log", "0.log 4.log 9.log");
-    }
-
-    #[test]
-    fn interrupted_split_is_rolled_back() {
-        check("0.log 0.log.swap=3 3.log.cleaned 9.log", "0.log 9.log");
-        check("0.log 3.log.swap=3 3.log.cleaned 9.log", "0.log 9.log");
-    }
+fn remove_all<'a>(
+    disk: &dyn Disk,
+    dir: &Path,
+    names: impl Iterator<Item = &'a str>,
+    trash: &LogTrash,
+) -> Result<(), LogError> {
+    let names: Vec<String> = names.map(str::to_owned).collect();
+    let clearance =
+        trash.clear_leftovers(dir, &names).map_err(LogError::io("move files to the trash from", dir))?;
+    let mut paths = names.iter().map(|name| dir.join(name));
+    paths
+        .try_for_each(|path| remove::leftover(disk, &path, &clearance).map_err(LogError::io("remove", &path)))
 }

@@ -11,12 +11,11 @@ use crate::error::LogError;
 use crate::partition::append::LogAppendInfo;
 use crate::partition::open::SNAPSHOT_BYTES_MAX;
 use crate::partition::read::FileSlice;
-use crate::partition::truncate::SNAPSHOT_SUFFIX;
 use crate::partition::{AppendError, Log};
 use crate::producers::{
     CompletedTxn, ProducerError, ProducerStateManager, TransactionEnd, VerificationGuard, VerificationParams,
 };
-use crate::segment::{FileBatch, file_name};
+use crate::segment::{FileBatch, SNAPSHOT_SUFFIX, file_name};
 use crate::transactions::{
     AbortedTxn, CHECKSUMS_FILE, IndexChecksum, PersistResult, TransactionIndex, read_checksums,
     write_checksums,

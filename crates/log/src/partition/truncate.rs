@@ -1,29 +1,19 @@
-//! Removes records from a log: truncation at its end, and retention and DeleteRecords at its start.
+//! Truncates a log at its end.
 //!
 //! A truncation is synced before any record replaces the truncated ones, because later records may go to
 //! another file, and two files can reach the disk in any order. If a truncation runs out of file descriptors,
 //! the log directory does not fail; the next write completes the truncation first.
 
-use std::io;
-use std::time::Duration;
+use std::ops::Range;
 
 use model::recovery::is_leader_epoch_gap;
-use model::{LeaderEpoch, Mutant, Offset, Timestamp};
+use model::{LeaderEpoch, Mutant, Offset, TrashCause};
 
 use crate::error::LogError;
 use crate::partition::Log;
-use crate::segment::{LogSegment, file_name};
-use crate::set_aside::{self, SetAsideReason};
-
-/// The retention limits of a log.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RetentionLimits {
-    /// `retention.ms`: a segment is deleted when its newest record is older. Without timestamps, the file's
-    /// modification time is used.
-    pub age: Option<Duration>,
-    /// `retention.bytes`: the oldest segments are deleted as long as the rest is at least this large.
-    pub bytes: Option<u64>,
-}
+use crate::segment::LogSegment;
+use crate::trash::remove::{self, Clearance};
+use crate::trash::{Disposal, Reason};
 
 /// The steps of a truncation that need file descriptors. The in-memory state is already truncated, and each
 /// step can be repeated.
@@ -35,8 +25,13 @@ pub(super) enum PendingTruncation {
     Restart,
 }
 
-/// The suffix of a producer snapshot.
-pub(super) const SNAPSHOT_SUFFIX: &str = ".snapshot";
+/// Returns the disposal of truncated records, which go to the trash if they may be committed.
+pub(super) fn truncated(may_be_committed: bool) -> Disposal {
+    match may_be_committed {
+        true => Disposal::Trash(Reason::new(TrashCause::Truncated, "the leader lacks these records")),
+        false => Disposal::Routine,
+    }
+}
 
 impl Log {
     /// Truncates the log to `end`, or to the start of the batch that contains `end`. Removes no records if
@@ -45,21 +40,21 @@ impl Log {
     /// The recovery point may decrease. The caller must checkpoint it before the next append, or recovery
     /// would trust unsynced bytes after a crash.
     pub fn truncate_to(&mut self, end: Offset) -> Result<(), LogError> {
-        self.truncate(end, self.may_be_overlooked())
+        self.truncate(end, &truncated(self.may_be_overlooked()))
     }
 
     /// Truncates a follower's log to match its leader. Below its start offset, the log restarts at `end`. Records below
-    /// `high_watermark` were committed, and this may be their only copy, so they are [set aside](crate::set_aside).
+    /// `high_watermark` were committed, and this may be their only copy, so they go to the trash.
     pub fn truncate_follower(&mut self, end: Offset, high_watermark: Offset) -> Result<(), LogError> {
         if end < self.start_offset {
-            return self.truncate_fully(end, true);
+            return self.truncate_fully(end, &truncated(true));
         }
-        self.truncate(end, end < high_watermark || self.may_be_overlooked())
+        self.truncate(end, &truncated(end < high_watermark || self.may_be_overlooked()))
     }
 
-    /// Makes truncations [set aside](crate::set_aside) the records that they remove, because a leader may have been
+    /// Makes truncations move their records to the trash, because a leader may have been
     /// elected without regard to this log. That lasts until the replica is in the ISR.
-    pub fn set_aside_when_truncated(&mut self) {
+    pub fn mark_overlooked(&mut self) {
         self.was_overlooked = true;
     }
 
@@ -85,29 +80,27 @@ impl Log {
         self.epochs.epoch_for_offset(self.end_offset.plus(-1)).unwrap_or_default()
     }
 
-    /// Like [`Log::truncate_to`]. With `sets_aside`, the removed records are set aside first.
-    pub(super) fn truncate(&mut self, end: Offset, sets_aside: bool) -> Result<(), LogError> {
+    /// Like [`Log::truncate_to`]. The removed records get `disposal`.
+    pub(super) fn truncate(&mut self, end: Offset, disposal: &Disposal) -> Result<(), LogError> {
         self.prepare_write()?;
         self.assumed_epoch = None;
         if end >= self.end_offset {
             return self.remove_empty_epochs();
         }
         if end <= self.segments[0].base_offset {
-            return self.truncate_fully(end.max(self.start_offset), sets_aside);
+            return self.truncate_fully(end.max(self.start_offset), disposal);
         }
         self.abandon_swap()?;
         let index = self.segment_index(end);
         let (position, new_end) = self.find_truncation_point(index, end)?;
-        if sets_aside {
-            self.set_aside_from(index, position)?;
-        }
+        let clearance = self.clear_end(index..self.segments.len(), Some(position), new_end, disposal)?;
         let old_recovery_point = self.recovery_point;
         self.recovery_point = old_recovery_point.min(self.segments[index].base_offset);
         let removed = self.segments.split_off(index + 1);
         // Remove the newest segment first, so that a crash leaves no gap.
         for segment in removed.iter().rev() {
             self.poison_on_error(
-                |log| segment.remove_files(log.disk.as_ref(), &log.dir),
+                |log| remove::segment(log.disk.as_ref(), &log.dir, segment, &clearance),
                 "remove a segment of",
             )?;
         }
@@ -126,30 +119,17 @@ impl Log {
         self.finish_truncation()
     }
 
-    /// Sets aside segment `index` from `position` on, and the files of all later segments. The caller must
-    /// then remove those segments from the log.
-    pub(super) fn set_aside_from(&mut self, index: usize, position: u32) -> Result<(), LogError> {
-        // The copy comes first: it may run out of space, and the log is then unchanged.
-        self.set_aside_tail(index, position)?;
-        // Move the newest segment first, so that a crash leaves no gap.
-        for segment in self.segments[index + 1..].iter().rev().filter(|segment| segment.size > 0) {
-            let path = segment.path(&self.dir);
-            let moved = set_aside::move_file(self.disk.as_ref(), &path, SetAsideReason::Truncated);
-            self.poisoned |= moved.is_err();
-            moved.map_err(LogError::io("set aside", &path))?;
-        }
-        Ok(())
-    }
-
-    /// Sets aside a copy of segment `index` from `position` on.
-    pub(super) fn set_aside_tail(&self, index: usize, position: u32) -> Result<(), LogError> {
-        let path = self.segments[index].path(&self.dir);
-        match set_aside::copy_tail(self.disk.as_ref(), &path, u64::from(position), SetAsideReason::Truncated)
-        {
-            // An empty segment may have no file yet.
-            Err(error) if error.kind() == io::ErrorKind::NotFound && self.segments[index].size == 0 => Ok(()),
-            copied => copied.map_err(LogError::io("set aside the end of", &path)),
-        }
+    /// Clears `segments` for removal, the first one from `position` on, if given. Their records begin at `start`.
+    pub(super) fn clear_end(
+        &self,
+        segments: Range<usize>,
+        position: Option<u32>,
+        start: Offset,
+        disposal: &Disposal,
+    ) -> Result<Clearance, LogError> {
+        let removed = self.removed(start, self.end_offset.max(start), None);
+        let cleared = self.trash.clear_end(&removed, (&self.segments[segments], position), disposal);
+        cleared.map_err(LogError::io("move records to the trash from", &self.dir))
     }
 
     /// Makes a truncation durable. While file descriptors are exhausted, it stays pending and blocks writes.
@@ -191,7 +171,7 @@ impl Log {
     /// again.
     pub fn truncate_suspect_gap(&mut self) -> Result<(), LogError> {
         let Some(from) = self.suspect_gap_start.take() else { return Ok(()) };
-        self.truncate(from, self.sets_aside || self.was_overlooked)
+        self.truncate(from, &truncated(self.was_overlooked || self.trash.is_migrating()))
             .inspect_err(|_| self.suspect_gap_start = (from < self.end_offset).then_some(from))
     }
 
@@ -208,15 +188,17 @@ impl Log {
     /// Deletes all records and restarts the log at `start`. Used by a follower whose log end offset is below
     /// the leader's log start offset.
     pub fn truncate_fully_and_start_at(&mut self, start: Offset) -> Result<(), LogError> {
-        self.truncate_fully(start, self.may_be_overlooked())
+        self.truncate_fully(start, &truncated(self.may_be_overlooked()))
     }
 
-    fn truncate_fully(&mut self, start: Offset, sets_aside: bool) -> Result<(), LogError> {
+    /// Like [`Log::truncate_fully_and_start_at`]. The removed records get `disposal`.
+    pub fn truncate_fully(&mut self, start: Offset, disposal: &Disposal) -> Result<(), LogError> {
         self.prepare_write()?;
         self.abandon_swap()?;
         self.persist_topic_id()?;
-        if sets_aside && self.start_offset < self.end_offset {
-            self.set_aside_from(0, 0)?;
+        let mut clearance = self.clear_below_start()?;
+        if self.start_offset < self.end_offset {
+            clearance = self.clear_end(0..self.segments.len(), None, self.start_offset, disposal)?;
         }
         self.assumed_epoch = None;
         self.forget_last_deleted_batch();
@@ -230,7 +212,7 @@ impl Log {
         // Remove the newest segment first, so that a crash leaves no gap.
         for segment in old.iter().rev() {
             self.poison_on_error(
-                |log| segment.remove_files(log.disk.as_ref(), &log.dir),
+                |log| remove::segment(log.disk.as_ref(), &log.dir, segment, &clearance),
                 "remove a segment of",
             )?;
         }
@@ -250,122 +232,6 @@ impl Log {
         // A power loss must not restore the old segments below a gap.
         self.poison_on_error(|log| log.disk.sync_dir(&log.dir), "sync")?;
         self.recovery_point = self.end_offset;
-        Ok(())
-    }
-
-    /// Advances the log start offset, for DeleteRecords or to follow the leader.
-    pub fn advance_start_offset(&mut self, start: Offset) -> Result<(), LogError> {
-        if start <= self.start_offset {
-            if start > self.recorded_start_offset() {
-                self.epochs.truncate_from_start(start);
-            }
-            return Ok(());
-        }
-        if start > self.end_offset {
-            return Err(LogError::OutOfRange {
-                requested: start,
-                start: self.start_offset,
-                end: self.end_offset,
-            });
-        }
-        // After a failed segment deletion, deleting the next segment would leave a gap.
-        self.prepare_write()?;
-        self.start_offset = start;
-        self.epochs.truncate_from_start(start);
-        self.delete_leading_segments()
-    }
-
-    /// Deletes the segments that exceed `retention`, but none with records at or above `high_watermark`.
-    /// Returns the number of deleted segments.
-    pub fn delete_old_segments(
-        &mut self,
-        retention: &RetentionLimits,
-        now: Timestamp,
-        high_watermark: Offset,
-    ) -> Result<usize, LogError> {
-        self.prepare_write()?;
-        let start = self.start_after_retention(retention, now, high_watermark)?;
-        if start <= self.start_offset {
-            return Ok(0);
-        }
-        let mut before = self.segments.len();
-        if start == self.end_offset && self.active_segment().size > 0 {
-            // The roll may need the disk space of the closed segments.
-            self.advance_start_offset(self.active_segment().base_offset)?;
-            self.roll(self.end_offset)?;
-            before += 1;
-        }
-        self.advance_start_offset(start)?;
-        Ok(before - self.segments.len())
-    }
-
-    /// Returns the log start offset that [`Log::delete_old_segments`] would leave.
-    pub fn start_after_retention(
-        &mut self,
-        retention: &RetentionLimits,
-        now: Timestamp,
-        high_watermark: Offset,
-    ) -> Result<Offset, LogError> {
-        let mut start = self.start_offset;
-        let mut size = self.size_bytes();
-        for index in 0..self.segments.len() {
-            self.load_indexes(index)?;
-            let segment = &self.segments[index];
-            let end = self.segments.get(index + 1).map_or(self.end_offset, |next| next.base_offset);
-            if segment.size == 0 && index + 1 < self.segments.len() {
-                // Compaction emptied the segment. It is deleted together with the next one.
-                continue;
-            }
-            if segment.size == 0 || end > high_watermark {
-                break;
-            }
-            let too_large =
-                retention.bytes.is_some_and(|bytes| size.saturating_sub(u64::from(segment.size)) >= bytes);
-            if !too_large && !self.is_expired(index, retention, now)? {
-                break;
-            }
-            size -= u64::from(segment.size);
-            start = end;
-        }
-        Ok(start)
-    }
-
-    /// Deletes the segments below the log start offset, including the active one. This is needed on
-    /// followers, whose segment boundaries differ from the leader's.
-    pub fn delete_segments_below_start(&mut self) -> Result<usize, LogError> {
-        let is_all_deleted = self.start_offset == self.end_offset && self.active_segment().size > 0;
-        let is_next_deleted = self.segments.get(1).is_some_and(|next| next.base_offset <= self.start_offset);
-        if !is_all_deleted && !is_next_deleted {
-            return Ok(0);
-        }
-        self.prepare_write()?;
-        if is_all_deleted {
-            self.roll(self.end_offset)?;
-        }
-        let before = self.segments.len();
-        self.delete_leading_segments()?;
-        Ok(before - self.segments.len())
-    }
-
-    fn delete_leading_segments(&mut self) -> Result<(), LogError> {
-        self.abandon_swap()?;
-        while self.segments.len() > 1 && self.segments[1].base_offset <= self.start_offset {
-            let segment = self.segments.remove(0);
-            self.dir_unsynced = true;
-            let deleted = self.poison_on_error(
-                |log| segment.rename_to_deleted(log.disk.as_ref(), &log.dir),
-                "rename a segment of",
-            )?;
-            self.deleted_files.extend(deleted);
-            let snapshot = self.dir.join(file_name(segment.base_offset, SNAPSHOT_SUFFIX));
-            self.poison_on_error(
-                |log| if log.disk.exists(&snapshot)? { log.disk.remove_file(&snapshot) } else { Ok(()) },
-                "remove a snapshot of",
-            )?;
-        }
-        self.recovery_point = self.recovery_point.max(self.segments[0].base_offset.min(self.end_offset));
-        self.persist_epochs_unless_full()?;
-        self.check_invariants();
         Ok(())
     }
 
@@ -399,29 +265,5 @@ impl Log {
         }
         self.segments[index].max_timestamp = newest;
         Ok(())
-    }
-
-    fn is_expired(
-        &self,
-        index: usize,
-        retention: &RetentionLimits,
-        now: Timestamp,
-    ) -> Result<bool, LogError> {
-        let Some(age) = retention.age else { return Ok(false) };
-        let age_max = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
-        Ok(now.get().saturating_sub(self.largest_timestamp(index)?.get()) > age_max)
-    }
-
-    /// Returns the largest timestamp in a segment. If the records have none (-1), returns the file's
-    /// modification time, as Kafka does. The segment's indexes must be loaded.
-    pub(super) fn largest_timestamp(&self, index: usize) -> Result<Timestamp, LogError> {
-        let segment = &self.segments[index];
-        match segment.max_timestamp {
-            Some(newest) if newest.timestamp >= Timestamp::new(0) => Ok(newest.timestamp),
-            _ => {
-                let path = segment.path(&self.dir);
-                self.disk.modified(&path).map_err(LogError::io("stat", &path))
-            }
-        }
     }
 }

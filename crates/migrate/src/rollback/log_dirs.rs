@@ -2,19 +2,19 @@
 //!
 //! Kafka refuses to start on a subdirectory that is not named like a partition, and on two directories of one partition.
 //! Kafka before 3.6.2 does not know the suffix `-stray`. Such directories are moved into `__kastle_set_aside-N`, which
-//! Kafka loads as an empty log of a topic that does not exist. It does not look into the subdirectories of a log.
+//! Kafka loads as an empty log of a topic that does not exist. It does not look into the subdirectories of a log. Kastle
+//! lists the logs in it as trash entries.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use disk::Disk;
+use log::dirs::log_dir::{DirName, SET_ASIDE_TOPIC};
 use log::partition_metadata;
 use model::{METADATA_TOPIC, TopicId, Uuid};
 
-/// The topic in the name of the directories that hold what was set aside.
-const SET_ASIDE: &str = "__kastle_set_aside";
-/// Its topic ID. Kafka's own migration to KRaft fails on a log without one.
+/// The topic ID of the directories that hold what was set aside. Kafka's own migration to KRaft fails on a log without one.
 const SET_ASIDE_ID: TopicId = Uuid::from_bytes(*b"kastle-set-aside");
 /// The marker in a log whose copy in another log directory is about to replace it.
 pub(super) const MOVED_AWAY: &str = "moved-away";
@@ -50,7 +50,8 @@ impl Subdirectories {
             for entry in disk.list(dir)?.into_iter().filter(|entry| entry.is_dir) {
                 let path = dir.join(&entry.name);
                 match (parse(&entry.name), split_suffix(&entry.name).map(|(_, suffix)| suffix)) {
-                    (Some((METADATA_TOPIC | SET_ASIDE, _)), _) | (_, Some("delete")) => {}
+                    _ if DirName::parse(&entry.name) == DirName::Trash => {}
+                    (Some((METADATA_TOPIC, _)), _) | (_, Some("delete")) => {}
                     (_, Some("stray")) => found.strays.push(path),
                     (_, Some("future")) => found.futures.push(path),
                     (Some((topic, partition)), _) => {
@@ -126,7 +127,7 @@ pub(super) fn set_aside(disk: &dyn Disk, dirs: &[PathBuf], path: &Path) -> io::R
 fn set_aside_dir(disk: &dyn Disk, dirs: &[PathBuf], dir: &Path) -> io::Result<PathBuf> {
     let mut number = 0;
     loop {
-        let name = format!("{SET_ASIDE}-{number}");
+        let name = format!("{SET_ASIDE_TOPIC}-{number}");
         let mut is_taken = false;
         for other in dirs.iter().filter(|other| *other != dir) {
             is_taken |= disk.exists(&other.join(&name))?;

@@ -2680,10 +2680,12 @@ pub struct TrashEntry {
     pub is_contiguous: bool,
     /// In every version.
     pub is_remote: bool,
+    /// In every version.
+    pub is_cause_active: bool,
 }
 
 impl Wire for TrashEntry {
-    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <Uuid as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN;
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <Uuid as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN;
 
     fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         self.id.put(form, out)?;
@@ -2703,6 +2705,7 @@ impl Wire for TrashEntry {
         self.path.put(form, out)?;
         self.is_contiguous.put(form, out)?;
         self.is_remote.put(form, out)?;
+        self.is_cause_active.put(form, out)?;
         Tags::default().finish(form, out)
     }
 
@@ -2725,6 +2728,7 @@ impl Wire for TrashEntry {
             path: Wire::get(form, reader)?,
             is_contiguous: Wire::get(form, reader)?,
             is_remote: Wire::get(form, reader)?,
+            is_cause_active: Wire::get(form, reader)?,
         };
         reader.tags(form, |_, _| Ok(false))?;
         Ok(record)
@@ -2753,6 +2757,7 @@ impl Arbitrary for TrashEntry {
             path: Arbitrary::arbitrary(form, random),
             is_contiguous: Arbitrary::arbitrary(form, random),
             is_remote: Arbitrary::arbitrary(form, random),
+            is_cause_active: Arbitrary::arbitrary(form, random),
         }
     }
 }

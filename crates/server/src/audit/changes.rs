@@ -38,7 +38,7 @@ pub(super) struct AuditedChange {
 }
 
 impl AuditedChange {
-    fn new(resource: String, detail: impl Into<String>) -> Self {
+    pub(super) fn new(resource: String, detail: impl Into<String>) -> Self {
         Self { key: resource.clone(), resource, detail: detail.into() }
     }
 }

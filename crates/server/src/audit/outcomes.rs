@@ -147,7 +147,7 @@ impl ChangeOutcomes {
         Self { top_level: (top_level != 0).then_some(top_level), named: results.collect(), ..Self::default() }
     }
 
-    fn in_order(results: impl Iterator<Item = i16>) -> Self {
+    pub(super) fn in_order(results: impl Iterator<Item = i16>) -> Self {
         Self { in_order: results.collect(), ..Self::default() }
     }
 

@@ -8,6 +8,7 @@
 //! | read the audit log, authorizer, validate records | Describe and DescribeConfigs on the cluster |
 //! | recent log | DescribeConfigs on the cluster |
 //! | check a restart | Describe on the cluster |
+//! | list, restore, purge the trash | Describe on each topic; Read on the old topic and Create on the new one; Delete |
 //! | summary | none; it covers the topics with Describe, and lists reassignments with Describe on the cluster |
 //! | statistics | Describe on the cluster for the node's history, and otherwise on each topic and group |
 //!
@@ -21,6 +22,7 @@ mod recent_log;
 mod records;
 mod statistics;
 mod summary;
+mod trash;
 
 use std::sync::Arc;
 
@@ -97,6 +99,9 @@ async fn perform(
             let risk = Box::pin(restart_risk::check(context, is_visible)).await;
             response.restart = Some(RestartCheck { risk: risk.unwrap_or_default() });
             return Ok(());
+        }
+        operation::LIST_TRASH..=operation::PURGE_TRASH => {
+            return Box::pin(trash::handle(context, &ctx, request, response)).await;
         }
         operation::FACTS | operation::PROBE if is_node() => {}
         operation::LIST_LOG | operation::READ_LOG if !request.topic.is_empty() => {

@@ -26,7 +26,7 @@ fn check(input: &str, expected: &str) {
     };
     let request = DeleteTopicsRequest::default().with_topics(input.split_whitespace().map(state).collect());
     let (records, response) = {
-        let decision = decide(&cluster.view(), 6, &request);
+        let decision = decide(&cluster.view(), (6, "User:a"), &request);
         cluster.apply(decision)
     };
     let responses = response.responses.iter().map(|result| {
@@ -92,7 +92,7 @@ fn nothing_is_deleted_if_deletion_is_disabled() {
     cluster.settings.may_delete_topics = false;
     let request = DeleteTopicsRequest::default().with_topic_names(vec![topic("t")]);
     let codes = [3, 2].map(|version| {
-        let decision = decide(&cluster.view(), version, &request);
+        let decision = decide(&cluster.view(), (version, ""), &request);
         assert!(decision.records.is_empty());
         model::ErrorCode::from_code(decision.response.responses[0].error_code)
     });

@@ -126,8 +126,9 @@ fn swap(plane: &PlaneState, partition: &Partition, cleaned: CleanedSegment) -> R
     {
         let mut state = partition.write();
         let is_compacted = state.settings.topic.cleanup.compact;
+        let disposal = plane.trash.observe(partition.key.0, &state.settings).compaction;
         let result = match &mut state.log {
-            Some(log) if is_compacted => log.begin_swap(&cleaned),
+            Some(log) if is_compacted => log.begin_swap(&cleaned, &disposal),
             _ => Ok(false),
         };
         state.fail_if_poisoned();
@@ -193,12 +194,12 @@ fn handle_cleaning_error(partition: &Partition, cleaning: &CleanerPass, error: C
 }
 
 fn postpone(partition: &Partition, error: &dyn std::error::Error) -> PassOutcome {
-    tracing::warn!(partition = %partition.name, %error, "cannot compact a log for lack of file descriptors; retrying in a minute");
+    tracing::warn!(partition = %partition.name, %error, "cannot compact a log for lack of file descriptors or disk space; retrying in a minute");
     PassOutcome::OutOfResources
 }
 
 fn handle_log_error(partition: &Partition, error: &LogError) -> PassOutcome {
-    if error.is_exhausted() {
+    if error.is_exhausted() || (error.is_full() && partition.peek().log.is_some()) {
         return postpone(partition, error);
     }
     tracing::error!(partition = %partition.name, %error, "cannot compact a log");

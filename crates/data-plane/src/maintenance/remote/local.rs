@@ -5,6 +5,7 @@
 //! has just verified. `retention.*` applies to the whole log from its oldest end, so it deletes local
 //! segments, uploaded or not, only when all remote segments have expired.
 
+use log::trash::Disposal;
 use log::{ClosedSegment, LogError, RetentionLimits};
 use model::{Mutant, Offset, Timestamp};
 use tiering::{InactiveSegment, Manifest, RemoteRetention, UploadBacklog};
@@ -27,18 +28,18 @@ pub fn retain(state: &mut PartitionState, wall: Timestamp) -> Result<usize, LogE
         true => committed,
         false => manifest.end().unwrap_or(Offset::ZERO).min(unverified.unwrap_or(committed)).min(committed),
     };
-    log.advance_start_offset(manifest.start().min(committed))?;
+    log.advance_start_offset(manifest.start().min(committed), &Disposal::Routine)?;
     let mut count = 0;
     if deletes {
         let start = log.start_after_retention(&local, wall, uploaded)?;
         log.record_last_deleted_batch(start);
-        count += log.delete_old_segments(&local, wall, start)?;
+        count += log.delete_old_segments(&local, wall, start, &Disposal::Routine)?;
     }
     let is_remote_expired = manifest.end().is_none_or(|end| {
         manifest.start_after_retention(&total_retention, wall, local_only_bytes(log, manifest)) >= end
     });
     if deletes && is_remote_expired {
-        count += log.delete_old_segments(&total, wall, committed)?;
+        count += log.delete_old_segments(&total, wall, committed, &Disposal::Routine)?;
         let start = log.start_offset();
         if manifest.end().is_none_or(|end| end < start) && state.remote.start() < start {
             // Records were deleted before their upload. Advance the log start offset, so that no consumer

@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use log::AppendError;
 use log::checkpoint::{self, CLEANER_OFFSET};
+use log::trash::Disposal;
+use log::{AppendError, Log, LogError};
 use model::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex};
 use replica::{Divergence, EpochEnd, OutOfRangeAction};
 use wire::messages::fetch_response::PartitionData;
@@ -19,6 +20,8 @@ use crate::partitions::plane::PlaneState;
 use crate::partitions::traffic::TrafficCounter;
 use crate::replication::fetchers::request::FetchPosition;
 use crate::replication::fetchers::throttle;
+use crate::settings::TopicSettings;
+use crate::trash::is_purged_routinely;
 
 /// The follow-up work after a response.
 #[derive(Default)]
@@ -148,7 +151,7 @@ fn process_partition(
         state.is_unverified = false;
     }
     state.discarded_at = is_paused.then(|| plane.options.clock.now());
-    let start = state.log.as_ref().map(log::Log::start_offset);
+    let start = state.log.as_ref().map(Log::start_offset);
     let bytes = data.records.as_ref().map_or(0, |records| records.len());
     position.partition.traffic.add(TrafficCounter::ReplicationBytesIn, bytes);
     let result = match diverging(data) {
@@ -158,7 +161,7 @@ fn process_partition(
                 || checkpoint::read(plane.dirs.disk.as_ref(), dir, CLEANER_OFFSET).ok()?.remove(name);
             truncate(&mut state, theirs, cleaned_end)
         }
-        None => append(plane, &mut state, data),
+        None => append(plane, &position.partition, &mut state, data),
     };
     match result {
         Ok(()) => {}
@@ -186,7 +189,7 @@ fn process_partition(
         // Consumers that fetch from this follower may be waiting.
         position.partition.waiters.wake();
     }
-    let end = state.log.as_ref().map_or(Offset::ZERO, log::Log::end_offset);
+    let end = state.log.as_ref().map_or(Offset::ZERO, Log::end_offset);
     if diverging(data).is_some() && end == position.offset {
         // The truncation removed nothing. An immediate retry would get the same response, in a busy loop.
         return PartitionOutcome::StaleMetadata;
@@ -237,7 +240,12 @@ fn truncate(
     Ok(())
 }
 
-fn append(plane: &PlaneState, state: &mut PartitionState, data: &PartitionData) -> Result<(), AppendError> {
+fn append(
+    plane: &PlaneState,
+    partition: &Partition,
+    state: &mut PartitionState,
+    data: &PartitionData,
+) -> Result<(), AppendError> {
     let Some(log) = &mut state.log else { return Ok(()) };
     if let Some(records) =
         data.records.as_ref().filter(|records| !records.is_empty() && state.discarded_at.is_none())
@@ -253,9 +261,27 @@ fn append(plane: &PlaneState, state: &mut PartitionState, data: &PartitionData) 
         if state.settings.topic.remote.is_enabled {
             log.record_last_deleted_batch(start);
         }
-        log.advance_start_offset(start)?;
+        follow_start(plane, partition, (log, &state.settings), start)?;
     }
     Ok(())
+}
+
+/// Advances the log start offset to the leader's.
+fn follow_start(
+    plane: &PlaneState,
+    partition: &Partition,
+    (log, settings): (&mut Log, &TopicSettings),
+    start: Offset,
+) -> Result<(), LogError> {
+    if start <= log.start_offset() || is_purged_routinely(&partition.name) || settings.topic.remote.is_enabled
+    {
+        return log.advance_start_offset(start, &Disposal::Routine);
+    }
+    let (metadata, (topic, index)) = (plane.options.published.get(), partition.key);
+    let is_in_isr =
+        metadata.image.partition(topic, index).is_some_and(|it| it.isr.contains(&plane.options.node));
+    let (limits, disposal) = plane.trash.follower_rules(topic, settings, is_in_isr);
+    log.follow_start_offset(start, &limits, plane.options.clock.wall(), &disposal)
 }
 
 /// Moves a log whose end offset is out of range into the leader's range. Returns false if the partition must
@@ -272,6 +298,7 @@ pub(super) fn relocate(
         return true;
     }
     let (is_unverified, committed) = (state.is_unverified, state.replica.high_watermark());
+    let settings = state.settings.clone();
     let Some(log) = &mut state.log else { return false };
     let (start, end) = (log.start_offset(), log.end_offset());
     // A Kafka leader without epochs responds to an assumed epoch with OFFSET_OUT_OF_RANGE.
@@ -285,8 +312,11 @@ pub(super) fn relocate(
         OutOfRangeAction::RestartAt(at) => {
             let restarted = if at < start {
                 log.truncate_follower(at, committed)
-            } else {
+            } else if log.may_be_overlooked() {
                 log.truncate_fully_and_start_at(at)
+            } else {
+                follow_start(plane, &position.partition, (log, &settings), end.min(at))
+                    .and_then(|()| log.truncate_fully_and_start_at(at))
             };
             restarted.and_then(|()| match producers {
                 Some(producers) => log.restore_producer_state(&producers).map(drop),
@@ -299,6 +329,7 @@ pub(super) fn relocate(
         node = %plane.options.node, partition = %position.partition.name, %leader, %start, %end, earliest = %leader_range.start, latest = %leader_range.end,
         "the fetch offset is outside the leader's log"
     );
+    plane.schedule_deletes(&mut state);
     match result {
         Ok(()) => {
             state.is_unverified &= !matches!(relocation, OutOfRangeAction::RestartAt(_));

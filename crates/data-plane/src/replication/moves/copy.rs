@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use disk::descriptors::is_exhausted;
 use log::checkpoint::PER_LOG_CHECKPOINTS;
+use log::trash::Disposal;
+use log::trash::logs::ClosedLog;
 use log::{AppendError, Log, LogError, RecoveryParams};
 use model::Offset;
 use replica::{Divergence, EpochEnd, EpochValidation, LeaderInput};
@@ -19,7 +21,6 @@ use crate::partitions::partition::{Partition, PartitionKey, PartitionState};
 use crate::partitions::plane::PlaneState;
 use crate::storage::disk_space::{self, SpaceLevel};
 use crate::storage::moved::{FUTURE_SUFFIX, mark, retain_future};
-use crate::storage::pending_deletes::{self, DELETE_SUFFIX};
 
 /// Bytes copied per step.
 const PIECE_BYTES: usize = 1 << 20;
@@ -80,7 +81,7 @@ pub(super) async fn move_replica(plane: &Arc<PlaneState>, key: PartitionKey, to:
 /// Runs the move, and returns the source directory if it completed.
 async fn run_move(plane: &Arc<PlaneState>, partition: Arc<Partition>, to: usize) -> Option<usize> {
     let (key, name) = (partition.key, partition.name.clone());
-    let path = plane.dirs.all[to].0.join(plane.dirs.pending_deletes.name(&name, FUTURE_SUFFIX));
+    let path = plane.trash.dirs[to].unused_path(&name, FUTURE_SUFFIX);
     let mut copy = FutureLog { plane: plane.clone(), partition, to, path, log: None };
     loop {
         if !plane.moves.is_pending(key, to) {
@@ -161,6 +162,13 @@ impl FutureLog {
             if log.lacks_oldest_segments() {
                 return Err(MoveError::Incomplete);
             }
+            // A restore from the trash lowers the log start offset.
+            if copy.start_offset() > log.start_offset() {
+                drop(state);
+                copy.truncate_fully_and_start_at(Offset::ZERO)?;
+                self.log = Some(copy);
+                return Ok(MoveStep::Copied(0));
+            }
             let (start, truncate_at) = (log.start_offset(), divergence(log, &mut copy));
             let slice = match truncate_at {
                 Some(_) => None,
@@ -176,14 +184,14 @@ impl FutureLog {
             None if copy.end_offset() < start => copy.truncate_fully_and_start_at(start)?,
             None => {}
         }
-        copy.advance_start_offset(start.min(copy.end_offset()))?;
+        copy.advance_start_offset(start.min(copy.end_offset()), &Disposal::Routine)?;
         let bytes = slice.map(|slice| slice.read()).transpose()?.unwrap_or_default();
         if !bytes.is_empty() {
             copy.append_as_follower(&bytes, wall)?;
         }
         self.plane.moves.record_progress(self.partition.key, copy.end_offset(), copy.size_bytes());
-        for path in copy.take_deleted_files() {
-            self.plane.dirs.disk.remove_file(&path)?;
+        for retired in copy.take_deleted_files() {
+            retired.remove(self.plane.dirs.disk.as_ref(), &[])?;
         }
         if truncate_at.is_some() || !bytes.is_empty() {
             self.log = Some(copy);
@@ -219,6 +227,7 @@ impl FutureLog {
             ..RecoveryParams::default()
         };
         copy.inherit_last_deleted_batch(log);
+        log.restored_epoch()?.map_or(Ok(()), |epoch| copy.mark_restored(epoch))?;
         drop(copy);
         let names = plane.dirs.lock_names();
         if plane.dirs.ignores_case {
@@ -229,7 +238,8 @@ impl FutureLog {
             )?;
         }
         mark(disk.as_ref(), &old)?;
-        let path = pending_deletes::rename(disk.as_ref(), &self.path, &partition.name.to_string())?;
+        let path = self.path.with_file_name(partition.name.to_string());
+        disk.rename(&self.path, &path)?;
         drop(names);
         // The rename cannot be undone: the next startup treats the copy as the replica.
         let from = std::mem::replace(&mut state.dir, self.to);
@@ -239,8 +249,14 @@ impl FutureLog {
             state.fail();
             return Err(error.into());
         }
-        let open = || Log::open(disk.clone(), path.clone(), state.settings.log.clone(), opening);
+        let trash = plane.trash.for_log(self.to, &partition.name);
+        let open =
+            || Log::open_with(disk.clone(), path.clone(), state.settings.log.clone(), opening, trash.clone());
         let opened = self.retry_on_exhaustion(open, LogError::is_exhausted);
+        let replaced = state
+            .log
+            .take()
+            .map_or(ClosedLog::Dir(old.clone()), |it| ClosedLog::Open(Box::new(it), Offset::ZERO));
         match opened {
             Ok((mut new, None)) if new.end_offset() == opening.recovery_point => {
                 if let Some(epoch) = epoch {
@@ -263,12 +279,8 @@ impl FutureLog {
         drop(state);
         plane.run_actions(&partition, outcome);
         partition.waiters.wake();
-        match pending_deletes::rename(
-            disk.as_ref(),
-            &old,
-            &plane.dirs.pending_deletes.name(&partition.name, DELETE_SUFFIX),
-        ) {
-            Ok(deleted) => plane.dirs.pending_deletes.schedule(now.after(delay), deleted),
+        match plane.trash.dirs[from].dispose_log(&partition.name, replaced, &Disposal::Routine) {
+            Ok(retired) => plane.dirs.pending_deletes.schedule(now.after(delay), retired),
             // Its marker lets the next startup delete it.
             Err(error) => {
                 tracing::warn!(path = %old.display(), %error, "cannot rename the old log of a moved replica")
@@ -294,11 +306,11 @@ impl FutureLog {
 
     fn discard(self) {
         drop(self.log);
-        let disk = self.plane.dirs.disk.as_ref();
+        let (disk, trash) = (self.plane.dirs.disk.as_ref(), &self.plane.trash.dirs[self.to]);
         let has_source_failed = self.plane.dirs.failed.contains(self.partition.peek().dir);
         let removed = disk.exists(&self.path).and_then(|exists| match exists {
-            true if has_source_failed => retain_future(disk, &self.path),
-            true => disk.remove_dir_all(&self.path),
+            true if has_source_failed => retain_future(trash, &self.partition.name, &self.path),
+            true => trash.remove_obsolete(&self.path),
             false => Ok(()),
         });
         if let Err(error) = removed {

@@ -203,7 +203,7 @@ impl Appender<'_> {
         state.check_append(acks == Acks::All)?;
         let (rules, codec, dir) = (state.settings.rules(self.wall), state.settings.codec(), state.dir);
         drop(state);
-        self.plane.dirs.space.check_append(dir)?;
+        self.plane.dirs.check_append(dir, &self.plane.trash.dirs)?;
         Ok((rules, codec, dir))
     }
 

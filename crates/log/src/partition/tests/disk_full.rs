@@ -2,6 +2,7 @@
 //! stays usable.
 
 use super::*;
+use crate::trash::Disposal;
 
 /// The state of one randomized run.
 struct Trial {
@@ -47,17 +48,17 @@ impl Trial {
                 self.expect_ok_or_full(result);
             }
             14 => {
-                let result = self.log.advance_start_offset(offset);
+                let result = self.log.advance_start_offset(offset, &Disposal::Routine);
                 self.expect_ok_or_full(result);
             }
             15 => {
                 let small = RetentionLimits { bytes: Some(1_500), age: None };
-                let result = self.log.delete_old_segments(&small, Timestamp::new(0), end);
+                let result = self.log.delete_old_segments(&small, Timestamp::new(0), end, &Disposal::Routine);
                 self.expect_ok_or_full(result);
                 self.log
                     .take_deleted_files()
                     .iter()
-                    .for_each(|path| self.disk.remove_file(path).expect("it exists"));
+                    .for_each(|file| self.disk.remove_file(file.path()).expect("it exists"));
             }
             16..19 => {
                 let result = self.log.flush();

@@ -1,13 +1,11 @@
 //! Tests of what a quorum recovery needs from logs: their ends, and the records that followers truncate after it.
 
-use std::path::Path;
-
 use disk::{Disk, MemDisk, OpenMode};
 use model::recovery::PARTITION_EPOCH_GAP;
 use model::{LeaderEpoch, Offset};
 
 use super::{append, new_log};
-use crate::{LogEnd, set_aside};
+use crate::LogEnd;
 
 fn end(epoch: i32, offset: i64) -> LogEnd {
     LogEnd { epoch: Some(LeaderEpoch::new(epoch)), offset: Offset::new(offset) }
@@ -43,17 +41,16 @@ fn log_end_excludes_a_corrupt_batch_above_the_recovery_point() {
 }
 
 #[test]
-fn only_a_truncation_across_a_quorum_recovery_sets_records_aside() {
+fn only_a_truncation_across_a_quorum_recovery_moves_records_to_the_trash() {
     for (leader_epoch, files) in [(8, 0), (7 + PARTITION_EPOCH_GAP, 1)] {
         let disk = MemDisk::new();
-        let mut log = new_log(&disk, 1 << 20);
+        let (mut log, trash) = super::trash::log_with_trash(&disk, 1 << 20);
         (0..4).for_each(|_| append(&mut log, 3, 7).expect("appends"));
         log.become_follower(LeaderEpoch::new(leader_epoch), None).expect("follows");
         log.truncate_to(Offset::new(6)).expect("truncates");
         // The log has caught up with the recovery, so the next truncation is an ordinary one.
         append(&mut log, 3, leader_epoch).expect("appends");
         log.truncate_to(Offset::new(6)).expect("truncates");
-        let log_dir = log.dir().parent().unwrap_or(Path::new("/"));
-        assert_eq!(set_aside::list(&disk, log_dir).expect("lists").len(), files);
+        assert_eq!(trash.entries(|_| true).len(), files);
     }
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use super::*;
 use crate::producers::ProducerStateManager;
 use crate::segment::{LOG_SUFFIX, file_name};
+use crate::trash::Disposal;
 use disk::{OpenMode, PowerLossModel};
 
 const SUFFIXES: [&str; 2] = ["index", "timeindex"];
@@ -46,7 +47,8 @@ fn check_serves_all(context: &str, make: impl Fn() -> MemDisk) {
         assert_eq!(newest, Some(59), "{context}, clean: {is_clean}");
         let retention = RetentionLimits { bytes: None, age: Some(Duration::from_millis(100)) };
         assert_eq!(
-            log.delete_old_segments(&retention, Timestamp::new(100), Offset::new(60)).expect("no fault"),
+            log.delete_old_segments(&retention, Timestamp::new(100), Offset::new(60), &Disposal::Routine)
+                .expect("no fault"),
             0
         );
         append(&mut log, 2, 1).expect("the log accepts appends");
@@ -283,11 +285,12 @@ fn run_all_operations(log: &mut Log) {
         let _ = log.flush();
         let _ = log.truncate_to(Offset::new(log.end_offset().get() - 3));
         let _ = append(log, 2, round);
-        let _ = log.advance_start_offset(Offset::new(log.start_offset().get() + 4));
+        let _ = log.advance_start_offset(Offset::new(log.start_offset().get() + 4), &Disposal::Routine);
         let _ = log.delete_old_segments(
             &RetentionLimits { bytes: Some(300), age: None },
             Timestamp::new(0),
             log.end_offset(),
+            &Disposal::Routine,
         );
         let _ = log.find_max_timestamp();
         if round == 2 {

@@ -3,17 +3,15 @@
 //! Like DescribeLogDirs, they name partitions regardless of the ACLs on their topics.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::Path;
 use std::time::Duration;
 
 use data_plane::FaultKind;
-use disk::Disk;
-use log::dirs::log_dir::DirName;
-use log::set_aside::{self, SetAsideReason};
 use metadata::Image;
-use model::Offset;
-use record_schemas::diagnosis::{OpenTransaction, RecordFacts, ReplicaFault, RetainedLog, fault_kind};
+use model::{Offset, TrashCause};
+use record_schemas::diagnosis::{
+    OpenTransaction, RecordFacts, ReplicaFault, RetainedLog, TrashEntry, fault_kind,
+};
 
 use crate::context::NodeContext;
 
@@ -47,14 +45,14 @@ pub(super) fn collect(context: &NodeContext, image: &Image) -> RecordFacts {
         producer_id: open.producer.get(),
         start_offset: open.start.get(),
     });
-    // A directory that cannot be listed is reported as offline.
-    let disk = context.diagnosis.disk.as_ref();
-    let retained = context.config.log_dirs.iter().flat_map(|dir| retained(disk, dir).unwrap_or_default());
+    let mut trash = broker.data.unrequested_trash();
+    trash.sort_by_key(|entry| std::cmp::Reverse(entry.bytes));
+    trash.truncate(ENTRIES_MAX);
     RecordFacts {
         faults: faults.collect(),
-        retained: retained.collect(),
+        retained: trash.iter().filter_map(retained).collect(),
         transactions: transactions.take(ENTRIES_MAX).collect(),
-        trash: Vec::new(),
+        trash,
     }
 }
 
@@ -83,28 +81,12 @@ fn fault(image: &Image, fault: data_plane::ReplicaFault) -> ReplicaFault {
     }
 }
 
-fn retained(disk: &dyn Disk, log_dir: &Path) -> io::Result<Vec<RetainedLog>> {
-    let describe = |name: String, is_stray, bytes: u64| RetainedLog {
-        log_dir: absolute(log_dir),
-        name,
-        is_stray,
-        bytes: i64::try_from(bytes).unwrap_or(i64::MAX),
-    };
-    let strays =
-        disk.list(log_dir)?.into_iter().filter(|entry| DirName::parse(&entry.name) == DirName::Stray);
-    let strays = strays.take(ENTRIES_MAX).map(|entry| {
-        let dir = log_dir.join(&entry.name);
-        let segments = disk.list(&dir).unwrap_or_default().into_iter().filter(|it| it.name.ends_with(".log"));
-        let bytes = segments.filter_map(|it| disk.file_len(&dir.join(it.name)).ok()).sum();
-        describe(entry.name, true, bytes)
-    });
-    // An obsolete file has only records that were deleted, or that the log has too.
-    let files =
-        set_aside::list(disk, log_dir)?.into_iter().filter(|it| it.reason == SetAsideReason::Truncated);
-    let files = files.take(ENTRIES_MAX).map(|file| {
-        describe(file.path.file_name().unwrap_or_default().to_string_lossy().into_owned(), false, file.bytes)
-    });
-    Ok(strays.chain(files).collect())
+/// Describes an entry for the `doctor` of an earlier release, which knows only stray logs and truncations.
+fn retained(entry: &TrashEntry) -> Option<RetainedLog> {
+    let (log_dir, name) =
+        entry.path.rsplit_once('/').filter(|_| entry.cause != TrashCause::NodeConfigChanged.name())?;
+    let is_stray = entry.cause == TrashCause::Stray.name();
+    Some(RetainedLog { log_dir: log_dir.to_owned(), name: name.to_owned(), is_stray, bytes: entry.bytes })
 }
 
 /// Returns a path that is valid in any working directory, for the commands in a fix.

@@ -25,7 +25,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use log::dirs::log_dir::DirName;
 use log::dirs::{RunningMarker, clean_shutdown};
-use log::{partition_metadata, set_aside};
+use log::{partition_metadata, trash};
 use metadata::Image;
 use model::recovery::METADATA_OFFSET_GAP;
 use model::{Mutant, TopicId};
@@ -75,7 +75,7 @@ impl NodeStartup {
             self.wait_for_existing_quorum(partition).await?;
         }
         // A migration has checked the logs. A broker from ZooKeeper may have only logs of deleted topics.
-        if !self.config.roles.is_broker() || set_aside::is_enabled(disk, &self.config.all_dirs()) {
+        if !self.config.roles.is_broker() || trash::is_migrating(disk, &self.config.all_dirs()) {
             return Ok(None);
         }
         if is_empty && !partitions.is_empty() {
@@ -110,7 +110,7 @@ impl NodeStartup {
     fn is_metadata_log_outdated(&self) -> bool {
         let (disk, config) = (&self.options.disk, &self.config);
         // The epochs of ZooKeeper mode are not offsets.
-        if config.roles != Roles::Both || set_aside::is_enabled(disk.as_ref(), &config.all_dirs()) {
+        if config.roles != Roles::Both || trash::is_migrating(disk.as_ref(), &config.all_dirs()) {
             return false;
         }
         let stopped =

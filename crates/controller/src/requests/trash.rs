@@ -1,0 +1,276 @@
+//! Restores, purges and expires the contents of the trash.
+//!
+//! A broker authorizes the user and plans. It sends the result in a tagged field of a DeleteTopics request without topics,
+//! which changes nothing at a controller that does not know the field.
+//!
+//! Invariant: after a restore, the ISR has only replicas that hold the restored records.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use config::Overrides;
+use metadata::{ConfigResource, ResourceKind};
+use model::{ErrorCode, LeaderEpoch, NodeId, PartitionIndex, TopicId};
+use record_schemas::diagnosis::{RestorePlan, RestoredPartition, TRASH_TAG, TrashChange, TrashQuery};
+use record_schemas::metadata::{
+    ConfigRecord, DeletedTopic, MetadataRecord, PartitionChangeRecord, PartitionRecord, PartitionRestore,
+    TopicOrigin, TopicRecord, TrashPurge, deleted_state,
+};
+use wire::messages::create_topics_request::CreatableTopic;
+use wire::messages::delete_topics_response::DeletableTopicResult;
+use wire::messages::{CreateTopicsRequest, DeleteTopicsRequest, DeleteTopicsResponse, from_wire_uuid, topic};
+
+use crate::decision::{ApiError, Decision};
+use crate::partition_change::ids;
+use crate::requests::create_topics;
+use crate::topics::{PARTITIONS_PER_REQUEST_MAX, index};
+use crate::view::ControllerView;
+
+/// The time for which a purge or an erased topic stays in the image, so that the running brokers apply it.
+const NOTICE: Duration = Duration::from_secs(3_600);
+/// The same if the topic has remote objects, whose deletion may fail for a long time.
+const REMOTE_NOTICE: Duration = Duration::from_secs(7 * 24 * 3_600);
+/// The records of one run of [`expire`].
+const EXPIRATIONS_MAX: usize = 1_000;
+/// The replication factor of a new topic whose origin is unknown, if there are enough brokers.
+const REPLICATION_FACTOR: usize = 3;
+/// The configs of a new topic for restored records, under which nothing removes them again.
+const RETAINING_CONFIGS: [(&str, &str); 3] =
+    [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
+
+/// Whether `request` carries a restore or a purge.
+pub fn is_requested(request: &DeleteTopicsRequest) -> bool {
+    request.unknown_tagged_fields.contains_key(&TRASH_TAG)
+}
+
+/// Decides the restore or the purge. The response has one result.
+pub fn decide(view: &ControllerView<'_>, request: &DeleteTopicsRequest) -> Decision<DeleteTopicsResponse> {
+    let change =
+        request.unknown_tagged_fields.get(&TRASH_TAG).and_then(|it| TrashChange::from_bytes(it).ok());
+    let is_purge = change.as_ref().is_some_and(|it| it.purge.is_some());
+    let decided = match change {
+        Some(TrashChange { purge: Some(query), .. }) => Ok(purge(view, &query)),
+        Some(TrashChange { restore: Some(plan), .. }) if plan.is_in_place => restore_in_place(view, &plan),
+        Some(TrashChange { restore: Some(plan), .. }) => restore_topic(view, &plan),
+        _ => Err(ApiError::new(ErrorCode::InvalidRequest, "The request has neither a restore nor a purge.")),
+    };
+    let result = DeletableTopicResult::default().with_name(None).with_error_message(None);
+    let (records, result) = match decided {
+        Ok(records) => (records, result),
+        Err(error) => {
+            (Vec::new(), result.with_error_code(error.code.code()).with_error_message(error.error_message()))
+        }
+    };
+    let decision = Decision::new(records, DeleteTopicsResponse::default().with_responses(vec![result]));
+    if is_purge { decision.divisible() } else { decision }
+}
+
+/// Erases the deleted topics that have expired, and drops what all brokers have applied. The response tells whether more
+/// remain.
+pub fn expire(view: &ControllerView<'_>) -> Decision<bool> {
+    let is_older = |time: i64, age: Duration| {
+        u128::try_from(view.wall_clock.get().saturating_sub(time)).is_ok_and(|it| it >= age.as_millis())
+    };
+    let retention = || view.layers().number("log.trash.retention.ms").map_or(u64::MAX, i64::unsigned_abs);
+    let retention =
+        view.image.deleted_topics().next().map(|_| Duration::from_millis(retention())).unwrap_or_default();
+    let are_all_running = view.image.brokers().all(|broker| !broker.fenced);
+    let topics = view.image.deleted_topics().filter_map(|it| match it.is_restorable() {
+        true => is_older(it.time, retention).then(|| in_state(view, it, deleted_state::ERASED)),
+        false => (are_all_running
+            && is_older(it.time, if it.remote_folder.is_empty() { NOTICE } else { REMOTE_NOTICE }))
+        .then(|| in_state(view, it, deleted_state::FORGOTTEN)),
+    });
+    let purges = view.image.purges().filter(|it| are_all_running && is_older(it.time, NOTICE));
+    let purges = purges.map(|it| TrashPurge { is_done: true, ..it.clone() }.into());
+    let records: Vec<MetadataRecord> = topics.chain(purges).take(EXPIRATIONS_MAX).collect();
+    let has_more = records.len() == EXPIRATIONS_MAX;
+    Decision::new(records, has_more).divisible()
+}
+
+fn purge(view: &ControllerView<'_>, query: &TrashQuery) -> Vec<MetadataRecord> {
+    let time = view.image.purges().next_back().map_or(0, |last| last.time + 1).max(view.wall_clock.get());
+    let purge = TrashPurge { time, topic: query.topic.clone(), topic_id: query.topic_id, is_done: false };
+    let covered =
+        view.image.deleted_topics().filter(|it| !it.is_erased() && purge.covers(&it.name, it.topic_id));
+    let mut records: Vec<_> = covered.map(|it| in_state(view, it, deleted_state::ERASED)).collect();
+    // It comes last, so that a broker which has applied it creates no more entries for those topics.
+    records.push(purge.into());
+    records
+}
+
+fn in_state(view: &ControllerView<'_>, topic: &DeletedTopic, state: i8) -> MetadataRecord {
+    let remote_folder =
+        if state == deleted_state::ERASED { topic.remote_folder.clone() } else { String::new() };
+    let (name, time) = (topic.name.clone(), view.wall_clock.get());
+    DeletedTopic { topic_id: topic.topic_id, name, state, time, remote_folder, ..DeletedTopic::default() }
+        .into()
+}
+
+fn restore_in_place(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Vec<MetadataRecord>, ApiError> {
+    let change = |restored: &RestoredPartition| {
+        let partition = view.image.partition(plan.topic_id, PartitionIndex::new(restored.partition))?;
+        let can_lead =
+            |node: &NodeId| partition.directory(*node).is_some_and(|dir| view.can_lead(*node, dir));
+        let holders = restored.holders.iter().map(|it| NodeId::new(*it));
+        let isr: Vec<NodeId> = holders
+            .filter(|it| partition.leader.is_some() && partition.isr.contains(it) && can_lead(it))
+            .collect();
+        let cleared = |list: &[NodeId]| (!list.is_empty()).then(Vec::new);
+        Some(MetadataRecord::from(PartitionChangeRecord {
+            partition_id: restored.partition,
+            topic_id: plan.topic_id,
+            leader: isr.first()?.get(),
+            isr: Some(ids(&isr)),
+            eligible_leader_replicas: cleared(&partition.elr),
+            last_known_elr: cleared(&partition.last_known_elr),
+            restore: Some(partition_restore(restored, partition.leader_epoch.next(), -1)),
+            ..PartitionChangeRecord::default()
+        }))
+    };
+    let changed =
+        || ApiError::new(ErrorCode::LeaderNotAvailable, "A partition changed during the restore. Try again.");
+    plan.partitions.iter().map(|it| change(it).ok_or_else(changed)).collect()
+}
+
+fn restore_topic(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Vec<MetadataRecord>, ApiError> {
+    let existing = view.image.topic(&plan.target).and_then(|it| it.origin.as_ref());
+    if existing.is_some_and(|it| (it.topic_id, it.is_deleted_topic) == (plan.topic_id, plan.is_deleted_topic))
+    {
+        // The broker has repeated its request after a failover.
+        return Ok(Vec::new());
+    }
+    let deleted = view.image.deleted_topic(plan.topic_id).filter(|it| it.is_restorable());
+    let continued = deleted.filter(|_| plan.is_deleted_topic);
+    if plan.is_deleted_topic && continued.is_none() {
+        let message = format!("Topic '{}' has just expired, or was purged or restored.", plan.topic);
+        return Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, message));
+    }
+    let topic_id = new_topic_id(view, &plan.target)?;
+    let origin = TopicOrigin {
+        topic: plan.topic.clone(),
+        topic_id: plan.topic_id,
+        is_deleted_topic: plan.is_deleted_topic,
+        remote_folder: continued.map(|it| it.remote_folder.clone()).unwrap_or_default(),
+    };
+    let mut records = vec![TopicRecord { name: plan.target.clone(), topic_id, origin: Some(origin) }.into()];
+    records.extend(configs(view, plan, continued).into_iter().map(|(name, value)| {
+        let (resource_type, resource_name) = (ResourceKind::TOPIC.0, plan.target.clone());
+        ConfigRecord { resource_type, resource_name, name, value: Some(value) }.into()
+    }));
+    // The former replicas and the last leader epoch of each partition.
+    let former: Vec<(Vec<i32>, i32)> = match (deleted, view.image.topic_by_id(plan.topic_id)) {
+        (Some(deleted), _) => {
+            deleted.partitions.iter().map(|it| (it.replicas.clone(), it.leader_epoch)).collect()
+        }
+        (None, live) => live
+            .iter()
+            .flat_map(|it| it.partitions())
+            .map(|(_, it)| (ids(&it.replicas), it.leader_epoch.get()))
+            .collect(),
+    };
+    let planned: BTreeMap<_, _> =
+        plan.partitions.iter().map(|it| (PartitionIndex::new(it.partition), it)).collect();
+    let count =
+        planned.keys().next_back().map_or(0, |last| last.get().unsigned_abs() as usize + 1).max(former.len());
+    if count > PARTITIONS_PER_REQUEST_MAX.max(former.len()) {
+        return Err(ApiError::new(ErrorCode::PolicyViolation, create_topics::CreateTopicError::TooMany));
+    }
+    let active: Vec<NodeId> =
+        view.usable_brokers().iter().filter(|it| !it.fenced).map(|it| it.node).collect();
+    for position in 0..count {
+        let restored = planned.get(&index(position)).copied().filter(|it| !it.holders.is_empty());
+        let mut record = new_partition(view, (former.get(position), restored), (&active, position))?;
+        (record.topic_id, record.partition_id) = (topic_id, index(position).get());
+        records.push(record.into());
+    }
+    records.extend(continued.map(|it| in_state(view, it, deleted_state::RESTORED)));
+    Ok(records)
+}
+
+/// Validates the name of a new topic as CreateTopics does, and returns an ID for it.
+fn new_topic_id(view: &ControllerView<'_>, name: &str) -> Result<TopicId, ApiError> {
+    let creatable =
+        CreatableTopic::default().with_name(topic(name)).with_num_partitions(1).with_replication_factor(1);
+    let request = CreateTopicsRequest::default().with_topics(vec![creatable]).with_validate_only(true);
+    let result = create_topics::decide(view, &request).response.topics.remove(0);
+    match ErrorCode::from_code(result.error_code) {
+        ErrorCode::None => Ok(from_wire_uuid(result.topic_id)),
+        code => Err(ApiError::new(code, result.error_message.unwrap_or_default())),
+    }
+}
+
+fn configs(view: &ControllerView<'_>, plan: &RestorePlan, continued: Option<&DeletedTopic>) -> Overrides {
+    if let Some(deleted) = continued {
+        return deleted.configs.iter().map(|it| (it.name.clone(), it.value.clone())).collect();
+    }
+    let live = view
+        .image
+        .topic_by_id(plan.topic_id)
+        .and_then(|it| view.image.configs(&ConfigResource::topic(it.name.as_str())));
+    let inherited = live
+        .into_iter()
+        .flatten()
+        .filter(|(key, _)| ["max.message.bytes", "min.insync.replicas"].contains(&key.as_str()));
+    let retaining = RETAINING_CONFIGS.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
+    inherited.map(|(key, value)| (key.clone(), value.clone())).chain(retaining).collect()
+}
+
+/// Assigns a partition to its `former` replicas as far as they are registered, and to the broker with its records. That
+/// one is the leader and the whole ISR. Other replicas are taken from `active`, starting at `position`.
+fn new_partition(
+    view: &ControllerView<'_>,
+    (former, restored): (Option<&(Vec<i32>, i32)>, Option<&RestoredPartition>),
+    (active, position): (&[NodeId], usize),
+) -> Result<PartitionRecord, ApiError> {
+    let is_registered = |node: &NodeId| view.image.broker(*node).is_some();
+    let source = restored.map(|it| NodeId::new(it.holders[0])).filter(is_registered);
+    let wanted = former.map_or(REPLICATION_FACTOR, |(replicas, _)| replicas.len()).max(1);
+    let mut replicas: Vec<NodeId> =
+        former.iter().flat_map(|(it, _)| it).map(|it| NodeId::new(*it)).filter(is_registered).collect();
+    let others = active.iter().cycle().skip(position % active.len().max(1)).take(active.len());
+    if let Some(source) = source.filter(|it| !replicas.contains(it)) {
+        replicas.insert(0, source);
+    }
+    replicas.extend(others.filter(|it| !replicas.contains(it)).collect::<Vec<_>>());
+    replicas.truncate(wanted);
+    let is_active = |node: &&NodeId| view.is_active(**node);
+    let isr: Vec<NodeId> = match source {
+        Some(source) => vec![source],
+        None if replicas.iter().any(|it| is_active(&it)) => {
+            replicas.iter().filter(is_active).copied().collect()
+        }
+        None => replicas.iter().copied().take(1).collect(),
+    };
+    if isr.is_empty() || restored.is_some() != source.is_some() {
+        return Err(ApiError::new(
+            ErrorCode::BrokerNotAvailable,
+            "A broker left the cluster during the restore. Try again.",
+        ));
+    }
+    let epoch =
+        LeaderEpoch::new(former.map_or(-1, |it| it.1).max(restored.map_or(-1, |it| it.leader_epoch)).max(0))
+            .next();
+    Ok(PartitionRecord {
+        leader: isr.iter().find(is_active).map_or(-1, |it| it.get()),
+        leader_epoch: epoch.get(),
+        partition_epoch: 0,
+        // A broker that returns may have more records, which it must not just truncate.
+        unclean_epoch: epoch.get(),
+        directories: replicas.iter().map(|node| view.default_dir(*node)).collect(),
+        restore: restored.map(|it| partition_restore(it, epoch, it.holders[0])),
+        replicas: ids(&replicas),
+        isr: ids(&isr),
+        ..PartitionRecord::default()
+    })
+}
+
+fn partition_restore(restored: &RestoredPartition, epoch: LeaderEpoch, broker_id: i32) -> PartitionRestore {
+    PartitionRestore {
+        leader_epoch: epoch.get(),
+        broker_id,
+        entry_id: restored.entry_id.clone(),
+        start_offset: restored.start_offset,
+        remote_start_offset: restored.remote_start_offset,
+    }
+}

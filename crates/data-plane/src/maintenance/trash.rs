@@ -1,0 +1,72 @@
+//! Erases the trash entries that expired or were purged, and syncs new ones.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use log::trash::Entry;
+use metadata::Image;
+
+use crate::partitions::plane::PlaneState;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The logs that are synced between two checks for purges and for the shutdown.
+const SYNCS_PER_ROUND: usize = 64;
+
+/// Runs until the node stops.
+pub async fn run(plane: Arc<PlaneState>) {
+    let mut delay = INTERVAL;
+    // Old metadata may have a shorter retention, and lacks the restores that are about to use an entry.
+    if !plane.wait_for_catch_up().await {
+        return;
+    }
+    while plane.stop.run_until_cancelled(tokio::time::sleep(delay)).await.is_some() {
+        let (versioned, is_creating) = {
+            let progress = plane.progress.borrow();
+            (progress.applied.clone(), !progress.creating.is_empty())
+        };
+        let trash = &plane.trash;
+        trash
+            .history
+            .expire(trash.change_window(&plane.options), |id| versioned.image.topic_by_id(id).is_some());
+        delay = INTERVAL;
+        if trash.history.is_dirty() || trash.dirs.iter().any(|dir| dir.has(|_| true)) {
+            let shared = plane.clone();
+            if plane.options.blocking.run(move || sweep(&shared, &versioned.image, !is_creating)).await {
+                delay = Duration::ZERO;
+            }
+        }
+    }
+}
+
+/// Writes the recent settings of the topics, if they changed. Blocks on the file system.
+pub fn write_history(plane: &PlaneState) {
+    if plane.trash.history.is_dirty() {
+        let dirs = plane.dirs.all.iter().enumerate().filter(|(dir, _)| !plane.dirs.failed.contains(*dir));
+        plane.trash.history.write(plane.dirs.disk.as_ref(), dirs.map(|(_, (path, _))| path));
+    }
+}
+
+/// Returns whether more logs have to be synced.
+fn sweep(plane: &PlaneState, image: &Image, may_expire: bool) -> bool {
+    write_history(plane);
+    let (now, mut has_more) = (plane.options.clock.wall(), false);
+    let is_expired =
+        |entry: &Entry| may_expire && plane.trash.context.expires_at(entry).is_some_and(|at| at <= now);
+    let is_purged = |entry: &Entry| {
+        let mut later = image.purges().rev().take_while(|purge| purge.time > entry.purge_stamp);
+        later.any(|purge| purge.covers(entry.partition.topic.as_str(), entry.topic_id.unwrap_or_default()))
+    };
+    for (dir, trash) in
+        plane.trash.dirs.iter().enumerate().filter(|(dir, _)| !plane.dirs.failed.contains(*dir))
+    {
+        for (reason, erased) in [("purged", trash.erase(is_purged)), ("expired", trash.erase(is_expired))] {
+            if !erased.is_empty() {
+                let (dir, bytes) =
+                    (plane.dirs.all[dir].0.display(), erased.iter().map(|it| it.bytes).sum::<u64>());
+                tracing::info!(%dir, entries = erased.len(), bytes, reason, "erased trash entries");
+            }
+        }
+        has_more |= trash.sync_next(SYNCS_PER_ROUND);
+    }
+    has_more
+}

@@ -1,0 +1,192 @@
+//! Remembers the laxest recent retention and compaction settings of each topic, wherever they were set.
+//!
+//! Each log directory has a copy in a file that Kafka ignores, so that a change in the node's config file is noticed too.
+//! The file may lag: the next start then finds the same change again.
+//!
+//! ```text
+//! TOPIC_ID 7,-1,-1,-1 604800000,-1,-1,-1 retention-changed    the current rules, and any earlier ones with the cause
+//! ```
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use disk::{Disk, read_file, write_atomically};
+use locks::{Mutex, MutexGuard};
+use log::RetentionLimits;
+use log::deletion_hold::DeletionKind;
+use log::trash::{Disposal, Reason};
+use model::{Millis, TopicId, TrashCause};
+use net::Clock;
+
+use crate::settings::TopicSettings;
+
+const FILE_NAME: &str = "kastle-deletion-settings";
+const FILE_BYTES_MAX: u64 = 256 << 20;
+
+/// The limit of each [`DeletionKind`], or `None` if that kind deletes nothing. A higher limit deletes less.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Rules([Option<u64>; 4]);
+
+/// The recent settings of one topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct TopicHistory {
+    current: Rules,
+    /// The laxest recent rules.
+    earlier: Rules,
+    /// The cause and the time of the last change that deletes more.
+    change: (TrashCause, Millis),
+    /// Whether `current` is from before the startup.
+    is_from_file: bool,
+}
+
+/// The recent changes of a topic's settings that make it delete more.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SettingsChange {
+    /// The earlier retention limits, and the reason for what only the current ones remove.
+    pub retention: Option<(RetentionLimits, Reason)>,
+    /// The disposal of the segments that compaction replaces.
+    pub compaction: Disposal,
+}
+
+/// The recent settings of all topics on this broker.
+pub struct SettingsHistory {
+    clock: Arc<dyn Clock>,
+    state: Mutex<HistoryState>,
+}
+
+struct HistoryState {
+    topics: BTreeMap<TopicId, TopicHistory>,
+    is_dirty: bool,
+}
+
+impl Rules {
+    fn of(settings: &TopicSettings) -> Self {
+        let millis = |it: Duration| u64::try_from(it.as_millis()).unwrap_or(u64::MAX);
+        let retention = settings.retention().unwrap_or_default();
+        let compaction = settings.compaction().filter(|_| !settings.holds(DeletionKind::Compaction));
+        Self([
+            retention.age.map(millis),
+            retention.bytes,
+            compaction.map(|it| millis(it.lag_min)),
+            compaction.map(|it| millis(it.tombstone_retention)),
+        ])
+    }
+
+    fn laxest(self, other: Self) -> Self {
+        Self(std::array::from_fn(|kind| self.0[kind].zip(other.0[kind]).map(|(one, other)| one.max(other))))
+    }
+
+    /// Describes the rules of retention, or those of compaction.
+    fn describe(self, is_retention: bool) -> String {
+        let rules =
+            DeletionKind::ALL.into_iter().zip(self.0).filter(|(kind, _)| kind.is_retention() == is_retention);
+        let limits: Vec<String> =
+            rules.filter_map(|(kind, it)| Some(format!("{}={}", kind.topic_key(), it?))).collect();
+        match (limits.is_empty(), is_retention) {
+            (false, _) => limits.join(" "),
+            (true, true) => "unlimited retention".to_owned(),
+            (true, false) => "no compaction".to_owned(),
+        }
+    }
+
+    fn encode(self) -> String {
+        self.0.map(|it| it.map_or_else(|| "-1".to_owned(), |limit| limit.to_string())).join(",")
+    }
+
+    fn decode(text: &str) -> Option<Self> {
+        text.split(',').map(|it| it.parse().ok()).collect::<Vec<_>>().try_into().ok().map(Self)
+    }
+}
+
+impl SettingsHistory {
+    /// Reads the first copy in the log directories. A change in it counts as new, since retention may not have run.
+    pub fn read(disk: &dyn Disk, dirs: &[PathBuf], clock: Arc<dyn Clock>) -> Self {
+        let bytes = dirs.iter().find_map(|dir| read_file(disk, &dir.join(FILE_NAME), FILE_BYTES_MAX).ok());
+        let parse = |line: &str| {
+            let [id, current, earlier, cause] = line.split(' ').collect::<Vec<_>>().try_into().ok()?;
+            let (current, earlier) = (Rules::decode(current)?, Rules::decode(earlier)?);
+            let change = (TrashCause::from_name(cause)?, clock.now());
+            Some((id.parse().ok()?, TopicHistory { current, earlier, change, is_from_file: true }))
+        };
+        let topics = String::from_utf8_lossy(&bytes.unwrap_or_default()).lines().filter_map(parse).collect();
+        Self { clock, state: Mutex::new(HistoryState { topics, is_dirty: false }) }
+    }
+
+    pub(super) fn observe(&self, topic: TopicId, settings: &TopicSettings) -> SettingsChange {
+        let (current, now, mut state) = (Rules::of(settings), self.clock.now(), self.lock());
+        let known = state.topics.get(&topic).copied();
+        let change = (TrashCause::RetentionChanged, now);
+        let mut history =
+            known.unwrap_or(TopicHistory { current, earlier: current, change, is_from_file: false });
+        if history.current.laxest(current) != current {
+            let is_static = history.is_from_file && !settings.is_retention_dynamic;
+            history.change = if is_static { (TrashCause::NodeConfigChanged, now) } else { change };
+        }
+        (history.current, history.earlier, history.is_from_file) =
+            (current, history.earlier.laxest(current), false);
+        state.is_dirty |= known.is_none_or(|it| it.current != current);
+        state.topics.insert(topic, history);
+        let reason = |cause, is_retention| {
+            let (new, old) = (current.describe(is_retention), history.earlier.describe(is_retention));
+            Reason::new(cause, format!("{new}, before: {old}"))
+        };
+        let [age, bytes, ..] = history.earlier.0;
+        let limits = RetentionLimits { age: age.map(Duration::from_millis), bytes };
+        SettingsChange {
+            retention: (history.earlier.0[..2] != current.0[..2])
+                .then(|| (limits, reason(history.change.0, true))),
+            compaction: match history.earlier.0[2..] == current.0[2..] {
+                true => Disposal::Routine,
+                false => Disposal::Trash(reason(TrashCause::CompactionChanged, false)),
+            },
+        }
+    }
+
+    /// Whether the retention limits that `detail` of a trash entry blames are those of `settings`.
+    pub fn is_in_effect(detail: &str, settings: &TopicSettings) -> bool {
+        detail.split_once(',').is_some_and(|(new, _)| new == Rules::of(settings).describe(true))
+    }
+
+    /// Forgets the changes that are older than `window`, and the topics that no longer exist.
+    pub fn expire(&self, window: Duration, exists: impl Fn(TopicId) -> bool) {
+        let (now, state) = (self.clock.now(), &mut *self.lock());
+        state.topics.retain(|id, history| {
+            let is_settled = history.earlier != history.current && now.since(history.change.1) >= window;
+            if is_settled {
+                history.earlier = history.current;
+            }
+            state.is_dirty |= is_settled;
+            exists(*id)
+        });
+    }
+
+    /// Whether the files are out of date.
+    pub fn is_dirty(&self) -> bool {
+        self.lock().is_dirty
+    }
+
+    /// Updates the files in `dirs`. After an error, they stay out of date.
+    pub fn write<'a>(&self, disk: &dyn Disk, dirs: impl Iterator<Item = &'a PathBuf>) {
+        let topics = {
+            let mut state = self.lock();
+            state.is_dirty = false;
+            state.topics.clone()
+        };
+        let line = |(id, it): (&TopicId, &TopicHistory)| {
+            format!("{id} {} {} {}\n", it.current.encode(), it.earlier.encode(), it.change.0)
+        };
+        let text: String = topics.iter().map(line).collect();
+        for dir in dirs {
+            if let Err(error) = write_atomically(disk, &dir.join(FILE_NAME), text.as_bytes()) {
+                tracing::debug!(dir = %dir.display(), %error, "cannot write {FILE_NAME}");
+                self.lock().is_dirty = true;
+            }
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HistoryState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

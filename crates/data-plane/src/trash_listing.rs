@@ -1,0 +1,104 @@
+//! Lists this broker's trash entries.
+
+use std::time::Duration;
+
+use log::trash::{Entry, Trash};
+use model::{LeaderEpoch, Offset, Timestamp};
+use record_schemas::diagnosis::{TrashEntry, TrashQuery};
+
+use crate::DataPlane;
+use crate::partitions::plane::PlaneState;
+use crate::trash::SettingsHistory;
+
+/// The interval at which a listing checks whether the logs of deleted topics have reached the trash.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+impl DataPlane {
+    /// Returns the entries that `query` selects, once its metadata is applied. The caller limits the time.
+    pub async fn trash_entries(&self, query: TrashQuery) -> Vec<TrashEntry> {
+        while self.plane.applied.borrow().get() < query.metadata_offset
+            || self.applier.lock().await.has_removals()
+        {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        let plane = self.plane.clone();
+        let list = move || {
+            let selects = |it: &Entry| {
+                query.selects_topic(it.partition.topic.as_str(), it.topic_id.unwrap_or_default())
+            };
+            let mut entries = list(&plane, selects);
+            entries.retain(|entry| query.selects(entry));
+            entries
+        };
+        self.plane.options.blocking.run(list).await
+    }
+
+    /// Returns the entries that no command caused. Blocks on the file system.
+    pub fn unrequested_trash(&self) -> Vec<TrashEntry> {
+        list(&self.plane, |entry| entry.reason.cause.is_unrequested())
+    }
+}
+
+fn list(plane: &PlaneState, is_selected: impl Fn(&Entry) -> bool) -> Vec<TrashEntry> {
+    let mut all = Vec::new();
+    for (dir, trash) in
+        plane.trash.dirs.iter().enumerate().filter(|(dir, _)| !plane.dirs.failed.contains(*dir))
+    {
+        for entries in
+            trash.existing_entries(&is_selected).chunk_by(|one, other| one.partition == other.partition)
+        {
+            // The entries of one partition mostly have one topic ID.
+            let mut contiguous = None;
+            for entry in entries {
+                if contiguous.as_ref().is_none_or(|(id, _)| *id != entry.topic_id) {
+                    contiguous = Some((entry.topic_id, contiguous_range(plane, (dir, trash), entry)));
+                }
+                let range = contiguous.as_ref().and_then(|(_, range)| *range);
+                let is_contiguous = entry.reason.cause.advances_start()
+                    && range.is_some_and(|(start, end)| start <= entry.start && entry.end <= end);
+                all.push(TrashEntry { is_contiguous, ..describe(plane, entry) });
+            }
+        }
+    }
+    all
+}
+
+/// Returns the offsets by which the trash extends the log of an entry's partition backwards.
+fn contiguous_range(
+    plane: &PlaneState,
+    (dir, trash): (usize, &Trash),
+    entry: &Entry,
+) -> Option<(Offset, Offset)> {
+    let partition = plane.partition((entry.topic_id?, entry.partition.partition))?;
+    let (base, start) = {
+        let state = partition.peek();
+        let log = state.log.as_ref().filter(|_| state.dir == dir)?;
+        (log.base_offsets().next()?, log.start_offset())
+    };
+    Some((trash.contiguous_start(&entry.partition, entry.topic_id?, base, start), start))
+}
+
+fn describe(plane: &PlaneState, entry: &Entry) -> TrashEntry {
+    let topic_id = entry.topic_id.unwrap_or_default();
+    let settings =
+        plane.partition((topic_id, entry.partition.partition)).map(|it| it.peek().settings.clone());
+    TrashEntry {
+        id: entry.id.clone(),
+        broker_id: plane.options.node.get(),
+        topic: entry.partition.topic.to_string(),
+        topic_id,
+        partition: entry.partition.partition.get(),
+        start_offset: entry.start.get(),
+        end_offset: entry.end.get(),
+        leader_epoch: entry.epoch.map_or(-1, LeaderEpoch::get),
+        bytes: i64::try_from(entry.bytes).unwrap_or(i64::MAX),
+        time: entry.time.get(),
+        expires_at: plane.trash.context.expires_at(entry).map_or(-1, Timestamp::get),
+        cause: entry.reason.cause.to_string(),
+        detail: entry.reason.detail.clone(),
+        principal: entry.reason.principal.clone(),
+        path: std::path::absolute(&entry.path).unwrap_or_default().to_string_lossy().into_owned(),
+        is_cause_active: settings.is_some_and(|it| SettingsHistory::is_in_effect(&entry.reason.detail, &it)),
+        ..TrashEntry::default()
+    }
+}

@@ -1,0 +1,136 @@
+//! The log's part of a restore from the [trash](crate::trash).
+
+use std::path::{Path, PathBuf};
+
+use disk::{read_file, write_atomically};
+use model::{LeaderEpoch, Offset, ProducerId, Timestamp, TopicId};
+
+use crate::dirs::log_dir::RESTORED_FILE;
+use crate::error::LogError;
+use crate::partition::{AppendError, Log};
+use crate::producers::TransactionEnd;
+use crate::trash::{LogTrash, Removed};
+
+/// The file holds one decimal number.
+const RESTORED_BYTES_MAX: u64 = 64;
+
+impl Log {
+    /// Sets the trash of a new log.
+    pub fn set_trash(&mut self, trash: LogTrash) {
+        self.trash = trash;
+    }
+
+    /// Lowers the log start offset towards `start`, as far as its first segment and the trash have the records. The caller
+    /// must checkpoint it, and then call [`Log::mark_restored`].
+    pub fn restore_start(&mut self, start: Offset) -> Result<(), LogError> {
+        self.prepare_write()?;
+        self.abandon_swap()?;
+        if start >= self.start_offset {
+            return Ok(());
+        }
+        let bases = self.trash.link_start((&self.dir, self.topic_id), start, self.segments[0].base_offset);
+        let bases = bases.map_err(LogError::io("restore segments in", &self.dir))?;
+        let segments =
+            bases.into_iter().map(|base| self.load_segment(base)).collect::<Result<Vec<_>, _>>()?;
+        self.segments.splice(..0, segments);
+        self.start_offset = start.max(self.segments[0].base_offset);
+        // A cleaner pass in progress does not know the restored records, and the next one must read them.
+        self.truncations += 1;
+        self.lowest_truncation = self.lowest_truncation.min(self.start_offset);
+        self.rebuild_epochs(None)?;
+        self.check_invariants();
+        self.write_epochs()
+    }
+
+    /// Returns the leader epoch of the last restore in place that this log has applied.
+    pub fn restored_epoch(&self) -> Result<Option<LeaderEpoch>, LogError> {
+        let path = self.dir.join(RESTORED_FILE);
+        match read_file(self.disk.as_ref(), &path, RESTORED_BYTES_MAX) {
+            Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).trim().parse().ok().map(LeaderEpoch::new)),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(LogError::io("read", &path)(error)),
+        }
+    }
+
+    /// Durably records that the restore of `epoch` is applied, so that it does not undo a later deletion.
+    pub fn mark_restored(&self, epoch: LeaderEpoch) -> Result<(), LogError> {
+        let path = self.dir.join(RESTORED_FILE);
+        write_atomically(self.disk.as_ref(), &path, format!("{epoch}\n").as_bytes())
+            .map_err(LogError::io("write", &path))
+    }
+
+    /// Closes a log that is about to be deleted, and returns its directory. Its first segment goes to the trash if that
+    /// has records of an entry.
+    pub(crate) fn abandon(self) -> PathBuf {
+        if let Err(error) = self.clear_below_start() {
+            tracing::warn!(%error, "cannot complete a trash entry from a log that is deleted");
+        }
+        self.dir
+    }
+
+    /// Truncates the copy of an entry after the batch that has the record before `end`.
+    pub(crate) fn truncate_copy_after(&mut self, end: Offset) -> Result<(), LogError> {
+        let last = self.batch_at(end.plus(-1))?.filter(|it| it.base_offset < end);
+        self.truncate_to(last.map_or(end, |it| it.next_offset()))
+    }
+
+    /// Ends the open transactions of a restored log, which no coordinator will. It aborts all but the committed ones.
+    pub(crate) fn end_transactions(
+        &mut self,
+        is_committed: impl Fn(ProducerId) -> bool,
+        epoch: LeaderEpoch,
+        now: Timestamp,
+    ) -> Result<(), LogError> {
+        let open: Vec<_> = self.producers.states().filter(|it| it.transaction_start.is_some()).collect();
+        for producer in &open {
+            let end = TransactionEnd {
+                producer: producer.id,
+                epoch: producer.epoch,
+                commit: is_committed(producer.id),
+                coordinator_epoch: producer.coordinator_epoch.max(0),
+                version: 0,
+                attempt: None,
+            };
+            self.append_marker(&end, epoch, now).map_err(|error| match error {
+                AppendError::Log(error) => error,
+                error => LogError::Corrupt { path: self.dir.clone(), reason: error.to_string() },
+            })?;
+        }
+        if open.is_empty() { Ok(()) } else { self.flush() }
+    }
+
+    /// Makes a restored log that of a new topic, and renames it to `path`.
+    pub(crate) fn become_replica(
+        &mut self,
+        path: &Path,
+        topic_id: TopicId,
+        trash: LogTrash,
+    ) -> Result<(), LogError> {
+        self.assign_topic_id(topic_id);
+        self.persist_topic_id()?;
+        self.disk.rename(&self.dir, path).map_err(LogError::io("rename", &self.dir))?;
+        (self.dir, self.trash) = (path.to_owned(), trash);
+        self.repairs.clear();
+        self.release();
+        Ok(())
+    }
+
+    /// Describes the records from `start` up to `end` for the trash.
+    pub(super) fn removed(
+        &self,
+        start: Offset,
+        end: Offset,
+        uncommitted: Option<Vec<ProducerId>>,
+    ) -> Removed<'_> {
+        let epoch = self.epochs.epoch_for_offset(end.plus(-1));
+        Removed { dir: &self.dir, topic_id: self.topic_id, offsets: start..end, epoch, uncommitted }
+    }
+
+    /// Returns the producers with an aborted or open transaction across `end`. A corrupt log must not prevent the
+    /// deletion, and gives `None`.
+    pub(super) fn uncommitted_across(&mut self, end: Offset) -> Option<Vec<ProducerId>> {
+        let aborted = self.aborted_between(end, end).ok()?.into_iter().map(|it| it.producer);
+        let open = self.producers.states().filter(|it| it.transaction_start.is_some_and(|start| start < end));
+        Some(aborted.chain(open.map(|it| it.id)).collect())
+    }
+}

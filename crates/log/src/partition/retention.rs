@@ -1,0 +1,222 @@
+//! Removes records from the start of a log, for retention and DeleteRecords.
+
+use std::time::Duration;
+
+use model::{Offset, Timestamp};
+
+use crate::error::LogError;
+use crate::partition::Log;
+use crate::segment::{SNAPSHOT_SUFFIX, file_name};
+use crate::trash::Disposal;
+use crate::trash::remove::{self, Clearance};
+
+/// A follower's clock may lag its leader's by this fraction of `retention.ms`.
+const CLOCK_TOLERANCE_DIVISOR: u32 = 16;
+
+/// The retention limits of a log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RetentionLimits {
+    /// `retention.ms`: a segment is deleted when its newest record is older. Without timestamps, the file's
+    /// modification time is used.
+    pub age: Option<Duration>,
+    /// `retention.bytes`: the oldest segments are deleted as long as the rest is at least this large.
+    pub bytes: Option<u64>,
+}
+
+impl Log {
+    /// Advances the log start offset, for DeleteRecords or to follow the leader.
+    pub fn advance_start_offset(&mut self, start: Offset, disposal: &Disposal) -> Result<(), LogError> {
+        if start <= self.start_offset {
+            if start > self.recorded_start_offset() {
+                self.epochs.truncate_from_start(start);
+            }
+            return Ok(());
+        }
+        if start > self.end_offset {
+            return Err(LogError::OutOfRange {
+                requested: start,
+                start: self.start_offset,
+                end: self.end_offset,
+            });
+        }
+        // After a failed segment deletion, deleting the next segment would leave a gap.
+        self.prepare_write()?;
+        if disposal.reason().is_some() {
+            let uncommitted = self.uncommitted_across(start);
+            let recorded =
+                self.trash.record_start(&self.removed(self.start_offset, start, uncommitted), disposal);
+            recorded.map_err(LogError::io("create a trash entry for", &self.dir))?;
+        }
+        self.start_offset = start;
+        self.epochs.truncate_from_start(start);
+        self.delete_leading_segments()
+    }
+
+    /// Deletes the segments that exceed `retention`, but none with records at or above `high_watermark`.
+    /// Returns the number of deleted segments.
+    pub fn delete_old_segments(
+        &mut self,
+        retention: &RetentionLimits,
+        now: Timestamp,
+        high_watermark: Offset,
+        disposal: &Disposal,
+    ) -> Result<usize, LogError> {
+        self.prepare_write()?;
+        let start = self.start_after_retention(retention, now, high_watermark)?;
+        if start <= self.start_offset {
+            return Ok(0);
+        }
+        let mut before = self.segments.len();
+        if start == self.end_offset && self.active_segment().size > 0 {
+            before += 1;
+        }
+        // The closed segments go first, because the roll may need their disk space.
+        self.advance_start_offset(start, disposal)?;
+        self.delete_segments_below_start()?;
+        Ok(before - self.segments.len())
+    }
+
+    /// Advances a follower's log start offset to that of its leader. The leader's reason is unknown, so the removal is
+    /// routine as far as `retention` explains it. The rest gets `disposal`.
+    pub fn follow_start_offset(
+        &mut self,
+        start: Offset,
+        retention: &RetentionLimits,
+        now: Timestamp,
+        disposal: &Disposal,
+    ) -> Result<(), LogError> {
+        // The leader has other segment boundaries, and its log may be a little longer.
+        let age = retention.age.map(|age| age - age / CLOCK_TOLERANCE_DIVISOR);
+        let (mut size, mut routine) = (self.size_bytes(), self.start_offset);
+        for index in self.segment_index(routine)..self.segments.len() {
+            if routine >= start {
+                break;
+            }
+            let end = self.segments.get(index + 1).map_or(self.end_offset, |next| next.base_offset);
+            let newest = match self.segments[index].size {
+                0 => None,
+                _ if end > start => self.batch_at(start.plus(-1))?.map(|it| it.max_timestamp),
+                _ => Some(self.load_indexes(index).and_then(|()| self.largest_timestamp(index))?),
+            };
+            let is_too_large = retention.bytes.is_some_and(|bytes| size >= bytes);
+            if !is_too_large
+                && newest.is_some_and(|newest| !age.is_some_and(|age| is_older(newest, now, age)))
+            {
+                break;
+            }
+            (size, routine) = (size - u64::from(self.segments[index].size), end.min(start));
+        }
+        self.advance_start_offset(routine, &Disposal::Routine)?;
+        self.advance_start_offset(start, disposal)
+    }
+
+    /// Returns the log start offset that [`Log::delete_old_segments`] would leave.
+    pub fn start_after_retention(
+        &mut self,
+        retention: &RetentionLimits,
+        now: Timestamp,
+        high_watermark: Offset,
+    ) -> Result<Offset, LogError> {
+        let mut start = self.start_offset;
+        let mut size = self.size_bytes();
+        for index in 0..self.segments.len() {
+            self.load_indexes(index)?;
+            let segment = &self.segments[index];
+            let end = self.segments.get(index + 1).map_or(self.end_offset, |next| next.base_offset);
+            if segment.size == 0 && index + 1 < self.segments.len() {
+                // Compaction emptied the segment. It is deleted together with the next one.
+                continue;
+            }
+            if segment.size == 0 || end > high_watermark {
+                break;
+            }
+            let too_large =
+                retention.bytes.is_some_and(|bytes| size.saturating_sub(u64::from(segment.size)) >= bytes);
+            if !too_large && !self.is_expired(index, retention, now)? {
+                break;
+            }
+            size -= u64::from(segment.size);
+            start = end;
+        }
+        Ok(start)
+    }
+
+    /// Deletes the segments below the log start offset, including the active one. This is needed on
+    /// followers, whose segment boundaries differ from the leader's.
+    pub fn delete_segments_below_start(&mut self) -> Result<usize, LogError> {
+        let is_all_deleted = self.start_offset == self.end_offset && self.active_segment().size > 0;
+        let is_next_deleted = self.segments.get(1).is_some_and(|next| next.base_offset <= self.start_offset);
+        if !is_all_deleted && !is_next_deleted {
+            return Ok(0);
+        }
+        self.prepare_write()?;
+        if is_all_deleted {
+            self.roll(self.end_offset)?;
+        }
+        let before = self.segments.len();
+        self.delete_leading_segments()?;
+        Ok(before - self.segments.len())
+    }
+
+    fn delete_leading_segments(&mut self) -> Result<(), LogError> {
+        self.abandon_swap()?;
+        let count = self.segment_index(self.start_offset);
+        let clearance = self.clear_first(count)?;
+        for _ in 0..count {
+            let segment = self.segments.remove(0);
+            self.dir_unsynced = true;
+            let deleted = self.poison_on_error(
+                |log| remove::retire_segment(log.disk.as_ref(), &log.dir, &segment, &clearance),
+                "rename a segment of",
+            )?;
+            self.deleted_files.extend(deleted);
+            let snapshot = self.dir.join(file_name(segment.base_offset, SNAPSHOT_SUFFIX));
+            self.poison_on_error(
+                |log| if log.disk.exists(&snapshot)? { log.disk.remove_file(&snapshot) } else { Ok(()) },
+                "remove a snapshot of",
+            )?;
+        }
+        self.recovery_point = self.recovery_point.max(self.segments[0].base_offset.min(self.end_offset));
+        self.persist_epochs_unless_full()?;
+        self.check_invariants();
+        Ok(())
+    }
+
+    /// Clears the segments with records below the log start offset for removal.
+    pub(super) fn clear_below_start(&self) -> Result<Clearance, LogError> {
+        self.clear_first(self.segments.partition_point(|segment| segment.base_offset < self.start_offset))
+    }
+
+    fn clear_first(&self, count: usize) -> Result<Clearance, LogError> {
+        let end = self.segments.get(count).map_or(self.end_offset, |next| next.base_offset);
+        let cleared = self.trash.clear_start((&self.dir, self.topic_id), &self.segments[..count], end);
+        cleared.map_err(LogError::io("move segments to the trash from", &self.dir))
+    }
+
+    fn is_expired(
+        &self,
+        index: usize,
+        retention: &RetentionLimits,
+        now: Timestamp,
+    ) -> Result<bool, LogError> {
+        let Some(age) = retention.age else { return Ok(false) };
+        Ok(is_older(self.largest_timestamp(index)?, now, age))
+    }
+
+    /// Returns the largest timestamp in a segment. If the records have none (-1), returns the file's
+    /// modification time, as Kafka does. The segment's indexes must be loaded.
+    pub(super) fn largest_timestamp(&self, index: usize) -> Result<Timestamp, LogError> {
+        let segment = &self.segments[index];
+        match segment.max_timestamp {
+            Some(newest) if newest.timestamp >= Timestamp::new(0) => Ok(newest.timestamp),
+            _ => {
+                let path = segment.path(&self.dir);
+                self.disk.modified(&path).map_err(LogError::io("stat", &path))
+            }
+        }
+    }
+}
+
+fn is_older(time: Timestamp, now: Timestamp, age: Duration) -> bool {
+    now.get().saturating_sub(time.get()) > i64::try_from(age.as_millis()).unwrap_or(i64::MAX)
+}

@@ -1,0 +1,203 @@
+//! A trash entry, and the text file in its directory that describes it.
+//!
+//! The file names its directory. It is therefore ignored in a log that an operator has renamed into service and back.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use disk::{Disk, OpenMode, read_file, write_atomically};
+use model::{
+    LeaderEpoch, Offset, PartitionIndex, ProducerId, Timestamp, TopicId, TopicName, TopicPartition,
+    TrashCause, escape_controls,
+};
+
+use crate::dirs::log_dir::TRASH_ENTRY_FILE;
+
+/// The disk space that the directory and the file of an entry take, roughly.
+pub(super) const OVERHEAD_BYTES: u64 = 8 << 10;
+const FILE_BYTES_MAX: u64 = 16 << 20;
+/// Ends the fields, so that a torn file is recognized.
+const LAST_LINE: &str = "complete\n";
+/// Follows them once all segments are durable.
+const SYNCED_LINE: &str = "synced\n";
+const UNKNOWN: &str = "unknown";
+
+/// The reason for which records go to the trash.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reason {
+    /// The cause.
+    pub cause: TrashCause,
+    /// A description, such as the old and the new value of a config.
+    pub detail: String,
+    /// The principal of the request, if it is known.
+    pub principal: String,
+    /// Whether this broker learns of the deletion late, so that the purges that it knows may apply to it.
+    pub may_precede_purges: bool,
+}
+
+/// The deleted records of one replica.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    /// Identifies the entry in the cluster.
+    pub id: String,
+    /// Its directory.
+    pub path: PathBuf,
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The topic's ID, if the log had one.
+    pub topic_id: Option<TopicId>,
+    /// The reason.
+    pub reason: Reason,
+    /// The time of the last deletion that it covers.
+    pub time: Timestamp,
+    /// Only a purge with a later time erases the entry. This is the time of the last purge that the broker knew, so
+    /// that the clocks of the broker and the controller need not agree.
+    pub purge_stamp: i64,
+    /// Whether it neither expires nor is evicted.
+    pub is_held: bool,
+    /// The offset of the first record. The first segment may start below it.
+    pub start: Offset,
+    /// The offset after the last record. If the entry advanced the log start offset, the last records may be in a
+    /// segment that a later entry or the log has.
+    pub end: Offset,
+    /// The leader epoch of the last record.
+    pub epoch: Option<LeaderEpoch>,
+    /// The size of its segments.
+    pub bytes: u64,
+    /// The high watermark of a whole log.
+    pub high_watermark: Offset,
+    /// The offset from which a restore validates the batches, and rebuilds indexes and leader epochs.
+    pub(super) recovery_point: Offset,
+    /// Whether all segments are durable.
+    pub(super) is_synced: bool,
+    /// The producers with an aborted or open transaction across `end`, if the log continued there. Any other
+    /// transaction across it is committed.
+    pub(super) uncommitted: Option<Vec<ProducerId>>,
+}
+
+impl Reason {
+    /// Creates a reason without a principal.
+    pub fn new(cause: TrashCause, detail: impl Into<String>) -> Self {
+        Self { cause, detail: detail.into(), principal: String::new(), may_precede_purges: false }
+    }
+}
+
+impl Entry {
+    pub(super) fn new(id: String, path: PathBuf, partition: TopicPartition, reason: Reason) -> Self {
+        Self {
+            id,
+            path,
+            partition,
+            topic_id: None,
+            reason,
+            time: Timestamp::new(0),
+            purge_stamp: 0,
+            is_held: true,
+            start: Offset::ZERO,
+            end: Offset::ZERO,
+            epoch: None,
+            bytes: 0,
+            high_watermark: Offset::ZERO,
+            recovery_point: Offset::ZERO,
+            is_synced: true,
+            uncommitted: None,
+        }
+    }
+
+    pub(super) fn key(&self) -> (TopicPartition, String) {
+        (self.partition.clone(), self.id.clone())
+    }
+
+    /// Durably replaces the file in `dir`, which is the entry's directory or becomes it.
+    pub(super) fn write(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+        write_atomically(disk, &dir.join(TRASH_ENTRY_FILE), self.to_text().as_bytes())
+    }
+
+    /// Like `write`, but leaves the sync to [`Self::mark_synced`].
+    pub(super) fn write_unsynced(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+        let file = disk.open(&dir.join(TRASH_ENTRY_FILE), OpenMode::ReadWrite)?;
+        file.truncate(0).and_then(|()| file.write_at(self.to_text().as_bytes(), 0))
+    }
+
+    /// Durably records that all segments are synced.
+    pub(super) fn mark_synced(&self, disk: &dyn Disk) -> io::Result<()> {
+        let file = disk.open(&self.path.join(TRASH_ENTRY_FILE), OpenMode::WriteExisting)?;
+        file.write_at(SYNCED_LINE.as_bytes(), file.len()?).and_then(|()| file.sync())
+    }
+
+    /// Reads the entry in `dir`. Returns `None` if the file is missing or malformed, or belongs to another directory.
+    pub(super) fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Self>> {
+        match read_file(disk, &dir.join(TRASH_ENTRY_FILE), FILE_BYTES_MAX) {
+            Ok(bytes) => Ok(Self::parse(&String::from_utf8_lossy(&bytes), dir)),
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData) => {
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn to_text(&self) -> String {
+        let list =
+            |ids: &Vec<ProducerId>| ids.iter().map(|it| it.get().to_string()).collect::<Vec<_>>().join(",");
+        let fields = [
+            ("directory", self.path.file_name().unwrap_or_default().to_string_lossy().into_owned()),
+            ("id", self.id.clone()),
+            ("topic", self.partition.topic.to_string()),
+            ("topic_id", self.topic_id.map(|it| it.to_string()).unwrap_or_default()),
+            ("partition", self.partition.partition.to_string()),
+            ("cause", self.reason.cause.to_string()),
+            ("detail", escape_controls(&self.reason.detail).to_string()),
+            ("principal", escape_controls(&self.reason.principal).to_string()),
+            ("time", self.time.get().to_string()),
+            ("purge_stamp", self.purge_stamp.to_string()),
+            ("held", self.is_held.to_string()),
+            ("start_offset", self.start.to_string()),
+            ("end_offset", self.end.to_string()),
+            ("leader_epoch", self.epoch.map_or(-1, LeaderEpoch::get).to_string()),
+            ("bytes", self.bytes.to_string()),
+            ("high_watermark", self.high_watermark.to_string()),
+            ("recovery_point", self.recovery_point.to_string()),
+            ("uncommitted_producers", self.uncommitted.as_ref().map_or_else(|| UNKNOWN.to_owned(), list)),
+        ];
+        let lines: String = fields.into_iter().map(|(key, value)| format!("{key}={value}\n")).collect();
+        lines + LAST_LINE + if self.is_synced { SYNCED_LINE } else { "" }
+    }
+
+    fn parse(text: &str, dir: &Path) -> Option<Self> {
+        let (lines, rest) = text.split_once(&format!("\n{LAST_LINE}"))?;
+        let fields: BTreeMap<&str, &str> = lines.lines().filter_map(|line| line.split_once('=')).collect();
+        let text = |key: &str| fields.get(key).copied();
+        let number = |key: &str| text(key)?.parse::<i64>().ok();
+        let offset = |key: &str| Offset::from_wire(number(key)?);
+        if dir.file_name()? != text("directory")? {
+            return None;
+        }
+        let ids =
+            |list: &str| list.split(',').filter_map(|it| it.parse().ok()).map(ProducerId::new).collect();
+        Some(Self {
+            id: text("id")?.to_owned(),
+            path: dir.to_owned(),
+            partition: TopicPartition {
+                topic: TopicName::new(text("topic")?).ok()?,
+                partition: PartitionIndex::from_wire(text("partition")?.parse().ok()?)?,
+            },
+            topic_id: text("topic_id")?.parse().ok(),
+            reason: Reason {
+                principal: text("principal")?.to_owned(),
+                ..Reason::new(TrashCause::from_name(text("cause")?)?, text("detail")?)
+            },
+            time: Timestamp::new(number("time")?),
+            purge_stamp: number("purge_stamp")?,
+            is_held: text("held")?.parse().ok()?,
+            start: offset("start_offset")?,
+            end: offset("end_offset")?,
+            epoch: LeaderEpoch::from_wire(text("leader_epoch")?.parse().ok()?),
+            bytes: text("bytes")?.parse().ok()?,
+            high_watermark: offset("high_watermark")?,
+            recovery_point: offset("recovery_point")?,
+            is_synced: rest.contains(SYNCED_LINE),
+            uncommitted: Some(text("uncommitted_producers")?).filter(|it| *it != UNKNOWN).map(ids),
+        })
+    }
+}

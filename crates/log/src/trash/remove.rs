@@ -1,0 +1,116 @@
+//! Removes segments and logs. No other code may, which `tests/tidy` checks.
+//!
+//! Each removal takes a [`Clearance`]. Only the trash issues one, for a cause, after it has preserved what that requires.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use disk::Disk;
+
+use super::{TEMPORARY_SUFFIX, temporary};
+use crate::dirs::log_dir::{self, DirName};
+use crate::segment::{DELETED_SUFFIX, LogSegment};
+
+/// The suffix of a log directory that is scheduled for deletion.
+pub(super) const DELETE_SUFFIX: &str = "-delete";
+
+/// The permission to remove segments.
+pub(crate) struct Clearance(pub(super) ());
+
+/// A file or directory that was cleared for removal and renamed. Reads in progress can finish before it is removed. If it
+/// is dropped instead, the next startup removes it.
+#[derive(Debug)]
+pub struct Retired {
+    pub(super) path: PathBuf,
+    pub(super) is_log: bool,
+}
+
+impl Clearance {
+    /// Clears a segment without records.
+    pub(crate) fn for_empty(segment: &LogSegment) -> Self {
+        assert_eq!(segment.size, 0, "a segment with records needs a cause for its removal");
+        Self(())
+    }
+}
+
+impl Retired {
+    #[cfg(test)]
+    pub(crate) fn for_test(log: &Path) -> Self {
+        Self { path: log.to_owned(), is_log: true }
+    }
+
+    /// Returns the path.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Removes it. It is in one of the node's `log_dirs`.
+    pub fn remove(&self, disk: &dyn Disk, log_dirs: &[PathBuf]) -> io::Result<()> {
+        // A file may have been removed or moved together with its log.
+        if self.is_log {
+            log(disk, &self.path, log_dirs)
+        } else {
+            ignore_missing(disk.remove_file(&self.path))
+        }
+    }
+}
+
+/// Renames the files of a segment to `.deleted`.
+pub(crate) fn retire_segment(
+    disk: &dyn Disk,
+    dir: &Path,
+    segment: &LogSegment,
+    _: &Clearance,
+) -> io::Result<Vec<Retired>> {
+    segment.close_file();
+    let mut retired = Vec::new();
+    for path in segment.paths(dir) {
+        let mut to = path.clone().into_os_string();
+        to.push(DELETED_SUFFIX);
+        match disk.rename(&path, Path::new(&to)) {
+            Ok(()) => retired.push(Retired { path: to.into(), is_log: false }),
+            missing => ignore_missing(missing)?,
+        }
+    }
+    Ok(retired)
+}
+
+/// Removes the files of a segment.
+pub(crate) fn segment(disk: &dyn Disk, dir: &Path, segment: &LogSegment, _: &Clearance) -> io::Result<()> {
+    segment.close_file();
+    segment.paths(dir).iter().try_for_each(|path| ignore_missing(disk.remove_file(path)))
+}
+
+/// Removes a file that a crash left behind.
+pub(crate) fn leftover(disk: &dyn Disk, path: &Path, _: &Clearance) -> io::Result<()> {
+    disk.remove_file(path)
+}
+
+/// Removes the directory of an entry. It is renamed first, so that a crash leaves no partial entry.
+pub(super) fn entry(disk: &dyn Disk, dir: &Path, log_dirs: &[PathBuf]) -> io::Result<()> {
+    let name = dir.file_name().unwrap_or_default().to_string_lossy();
+    let renamed = match name.rsplit_once('-') {
+        _ if name.ends_with(TEMPORARY_SUFFIX) => return ignore_missing(log(disk, dir, log_dirs)),
+        Some((stem, _)) if DirName::parse(&name) == DirName::Stray => {
+            dir.with_file_name(format!("{stem}{DELETE_SUFFIX}"))
+        }
+        _ => temporary(dir),
+    };
+    ignore_missing(disk.rename(dir, &renamed).and_then(|()| log(disk, &renamed, log_dirs)))
+}
+
+/// Removes the log in `dir`. Of a symbolic link's target, only the log's files are removed, and only if it is accessible
+/// and is not also the directory of a log that stays.
+pub(super) fn log(disk: &dyn Disk, dir: &Path, log_dirs: &[PathBuf]) -> io::Result<()> {
+    if let Some(target) = log_dir::link_target(disk, dir).filter(|it| !log_dir::is_in_use(disk, it, log_dirs))
+    {
+        for entry in disk.list(&target)?.iter().filter(|it| !it.is_dir && log_dir::is_log_file(&it.name)) {
+            disk.remove_file(&target.join(&entry.name))?;
+        }
+    }
+    disk.remove_dir_all(dir)
+}
+
+fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}

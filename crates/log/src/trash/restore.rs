@@ -1,0 +1,262 @@
+//! Brings the segments of entries back: as the log of a new topic, or in front of the log that they were removed from.
+//!
+//! A deleted topic's entry becomes the log. Any other entry stays in the trash until it expires, and the new log gets
+//! hard links. The log is completed in the trash and renamed last, so a restore that a crash interrupts starts again.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use disk::OpenMode;
+use model::{LeaderEpoch, Offset, TopicId, TopicPartition, TrashCause};
+
+use super::remove::{self, Clearance};
+use super::segments::link_segment;
+use super::{Entry, LogTrash, Trash, temporary};
+use crate::dirs::log_dir::{self, TRASH_ENTRY_FILE};
+use crate::error::LogError;
+use crate::log_end::LogEnd;
+use crate::options::LogConfig;
+use crate::partition::{Log, RecoveryParams};
+use crate::segment::{LOG_SUFFIX, SNAPSHOT_SUFFIX, file_name, parse_name};
+
+/// The log that an entry is restored as.
+pub struct NewLog<'a> {
+    /// The new partition.
+    pub partition: &'a TopicPartition,
+    /// The ID of its topic.
+    pub topic_id: TopicId,
+    /// Its config.
+    pub config: LogConfig,
+    /// Whether it continues a deleted topic.
+    pub continues_topic: bool,
+    /// The log start offset, if it is that of an earlier entry.
+    pub start: Offset,
+    /// The partition's first leader epoch, if this replica leads in it and so ends the open transactions.
+    pub leader_epoch: Option<LeaderEpoch>,
+}
+
+impl Trash {
+    /// Returns the lowest offset to which entries extend a log backwards that starts at `start`, in a segment at `base`.
+    pub fn contiguous_start(
+        &self,
+        partition: &TopicPartition,
+        topic_id: TopicId,
+        base: Offset,
+        start: Offset,
+    ) -> Offset {
+        let entries = self.start_entries(partition, Some(topic_id));
+        let lowest = chain_start(&entries, start);
+        let segments = self.segments_before(&entries, lowest, base).unwrap_or_default();
+        lowest.max(segments.first().map_or(base, |(base, _)| *base)).min(start)
+    }
+
+    /// Drops the records that the log has again from the entries that advanced its start offset.
+    pub fn forget_restored(
+        &self,
+        partition: &TopicPartition,
+        topic_id: TopicId,
+        restored: Range<Offset>,
+    ) -> io::Result<()> {
+        let Range { start, end } = restored;
+        for entry in self
+            .start_entries(partition, Some(topic_id))
+            .into_iter()
+            .filter(|it| start < it.end && it.end <= end)
+        {
+            let Some(entry) = self.lock().remove(&entry.key()) else { continue };
+            if entry.start >= start {
+                self.erase_taken(entry);
+                continue;
+            }
+            let entry = Entry { end: start, uncommitted: None, ..entry };
+            self.insert(entry.clone());
+            entry.write(self.disk(), &entry.path)?;
+        }
+        Ok(())
+    }
+
+    /// Restores `entry` as a log in this directory, and returns it with its high watermark. `live` is the directory of
+    /// the log from which the entry was removed, if that still exists. Call [`Trash::sync`] before the log is used.
+    pub fn restore(
+        self: &Arc<Self>,
+        entry: &Entry,
+        live: Option<&Path>,
+        new: &NewLog<'_>,
+    ) -> Result<(Log, Offset), LogError> {
+        let failed = |source| LogError::io("restore", &entry.path)(source);
+        let (disk, path) = (self.disk(), self.log_dir.join(new.partition.to_string()));
+        if disk.exists(&path).map_err(failed)? {
+            log_dir::check_case(disk, &path)?;
+            return Err(LogError::Exists(path));
+        }
+        if !new.continues_topic {
+            let dir = temporary(&self.home.join(format!("{:032x}", self.context.random())));
+            let restored = self.link_records(entry, live, new.start, &dir).map_err(failed);
+            let restored = restored.and_then(|()| self.complete(entry, &dir, &path, new));
+            return restored.inspect_err(|_| drop(remove::entry(disk, &dir, &[])));
+        }
+        let entry = self.lock().remove(&entry.key()).ok_or_else(|| failed(io::ErrorKind::NotFound.into()))?;
+        let restored =
+            self.complete(&entry, &entry.path, &path, new).inspect_err(|_| self.insert(entry.clone()))?;
+        // The file names another directory now, so it has no effect if it stays.
+        _ = remove::leftover(disk, &path.join(TRASH_ENTRY_FILE), &Clearance(()));
+        for earlier in self.start_entries(&entry.partition, entry.topic_id) {
+            let Some(earlier) = self.lock().remove(&earlier.key()) else { continue };
+            let renamed =
+                Entry { partition: new.partition.clone(), topic_id: Some(new.topic_id), ..earlier.clone() };
+            self.insert(if renamed.write(disk, &renamed.path).is_ok() { renamed } else { earlier });
+        }
+        Ok(restored)
+    }
+
+    /// Opens the log in `dir`, makes it that of the new partition, and renames it to `path`.
+    fn complete(
+        self: &Arc<Self>,
+        entry: &Entry,
+        dir: &Path,
+        path: &Path,
+        new: &NewLog<'_>,
+    ) -> Result<(Log, Offset), LogError> {
+        let is_part =
+            entry.reason.cause.advances_start() || entry.reason.cause == TrashCause::CompactionChanged;
+        let params = RecoveryParams {
+            // Closed segments have their indexes. Those of truncated ones describe another log.
+            recovery_point: if is_part { entry.end.plus(-1) } else { entry.recovery_point },
+            start_offset: new.start.min(entry.start),
+            first_dirty: if new.continues_topic { Offset::ZERO } else { Offset::new(i64::MAX) },
+            ..RecoveryParams::default()
+        };
+        // The records that recovery removes from a copy are still in the entry.
+        let trash = LogTrash::new(self.clone(), new.partition.clone());
+        let recovery_trash = if new.continues_topic { trash.clone() } else { LogTrash::default() };
+        let (mut log, _) = Log::open_with(
+            self.context.disk.clone(),
+            dir.to_owned(),
+            new.config.clone(),
+            params,
+            recovery_trash,
+        )?;
+        if is_part {
+            log.truncate_copy_after(entry.end)?;
+        }
+        if let Some(epoch) = new.leader_epoch {
+            let uncommitted = entry.uncommitted.as_ref().filter(|_| log.end_offset() >= entry.end);
+            log.end_transactions(
+                |id| uncommitted.is_some_and(|it| !it.contains(&id)),
+                epoch,
+                self.context.now(),
+            )?;
+        }
+        log.become_replica(path, new.topic_id, trash)?;
+        let high_watermark = entry.high_watermark.clamp(log.start_offset(), log.end_offset());
+        Ok((log, high_watermark))
+    }
+
+    /// Links the segments with the records from `start` to the end of `entry` into the new directory `to`.
+    fn link_records(&self, entry: &Entry, live: Option<&Path>, start: Offset, to: &Path) -> io::Result<()> {
+        let disk = self.disk();
+        self.create_home()?;
+        disk.create_dir_all(to)?;
+        let entries = match entry.reason.cause.advances_start() {
+            true => self.start_entries(&entry.partition, entry.topic_id),
+            false => vec![entry.clone()],
+        };
+        let mut segments = self.segments_of(&entries)?;
+        segments.split_off(&entry.end.max(entry.start.next()));
+        let first =
+            segments.range(..=start.min(entry.start)).next_back().map_or(Offset::ZERO, |(base, _)| *base);
+        let segments = segments.split_off(&first);
+        segments.iter().try_for_each(|(base, dir)| link_segment(disk, dir, *base, to))?;
+        let end =
+            segments.last_key_value().map(|(base, dir)| LogEnd::of_segment(disk, dir, *base)).transpose()?;
+        // The log may still append to its first segment, so that is copied.
+        if let Some(live) = live.filter(|_| entry.reason.cause.advances_start())
+            && let Some(base) = disk.list(live)?.iter().find_map(|it| parse_name(&it.name, LOG_SUFFIX))
+            && base < entry.end
+            && end.is_none_or(|end| end == base)
+        {
+            for name in [LOG_SUFFIX, SNAPSHOT_SUFFIX].map(|suffix| file_name(base, suffix)) {
+                if disk.exists(&live.join(&name))? {
+                    let len = disk.open(&live.join(&name), OpenMode::Read)?.len()?;
+                    disk::copy_range(disk, &live.join(&name), 0..len, &to.join(&name))?;
+                }
+            }
+        }
+        disk.sync_dir(to)
+    }
+
+    fn start_entries(&self, partition: &TopicPartition, topic_id: Option<TopicId>) -> Vec<Entry> {
+        let mut entries = self.entries_of(partition, topic_id);
+        entries.retain(|it| it.reason.cause.advances_start());
+        entries.sort_by_key(|it| it.time);
+        entries
+    }
+
+    /// Returns the directory of each segment in `entries`. Of two with the same base offset, the later one is chosen.
+    fn segments_of(&self, entries: &[Entry]) -> io::Result<BTreeMap<Offset, PathBuf>> {
+        let mut segments = BTreeMap::new();
+        for entry in entries {
+            let files = self.disk().list(&entry.path)?;
+            segments.extend(
+                files.iter().filter_map(|it| Some((parse_name(&it.name, LOG_SUFFIX)?, entry.path.clone()))),
+            );
+        }
+        Ok(segments)
+    }
+
+    /// Returns the segments that lead up to the one at `base` without a gap or an overlap, from the one with `start` on.
+    fn segments_before(
+        &self,
+        entries: &[Entry],
+        start: Offset,
+        mut base: Offset,
+    ) -> io::Result<Vec<(Offset, PathBuf)>> {
+        let mut found = Vec::new();
+        if base <= start {
+            return Ok(found);
+        }
+        for (earlier, dir) in self.segments_of(entries)?.into_iter().rev() {
+            if earlier >= base {
+                continue;
+            }
+            if base <= start || LogEnd::of_segment(self.disk(), &dir, earlier)? != base {
+                break;
+            }
+            found.push((earlier, dir));
+            base = earlier;
+        }
+        found.reverse();
+        Ok(found)
+    }
+}
+
+impl LogTrash {
+    /// Links the segments from the one with `start` up to `base` into the log's directory `dir`, as far as they are
+    /// contiguous. Returns their base offsets.
+    pub(crate) fn link_start(
+        &self,
+        (dir, topic_id): (&Path, Option<TopicId>),
+        start: Offset,
+        base: Offset,
+    ) -> io::Result<Vec<Offset>> {
+        let Some((trash, partition)) = &self.0 else { return Ok(Vec::new()) };
+        let segments = trash.segments_before(&trash.start_entries(partition, topic_id), start, base)?;
+        // The newest comes first, so that a crash leaves no gap.
+        for (base, from) in segments.iter().rev() {
+            link_segment(trash.disk(), from, *base, dir)?;
+            trash.disk().sync_dir(dir)?;
+        }
+        Ok(segments.into_iter().map(|(base, _)| base).collect())
+    }
+}
+
+/// Returns the start of the entries that lead up to `end` without a gap.
+fn chain_start(entries: &[Entry], mut end: Offset) -> Offset {
+    while let Some(earlier) = entries.iter().find(|it| it.start < end && end <= it.end) {
+        end = earlier.start;
+    }
+    end
+}

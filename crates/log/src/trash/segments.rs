@@ -1,0 +1,319 @@
+//! Preserves segments of an open log before it removes them.
+//!
+//! A log start offset can advance within a segment, so such an entry may have no files at first. Invariant: each segment
+//! with records of that entry is still in the log, or is in that entry or a later one.
+
+use std::io;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+
+use disk::{Disk, OpenMode};
+use model::{LeaderEpoch, Offset, ProducerId, TopicId, TopicPartition, TrashCause};
+
+use super::remove::Clearance;
+use super::{Entry, Reason, Trash, of_partition};
+use crate::salvage::find_intact_batch;
+use crate::segment::{LOG_SUFFIX, LogSegment, SEGMENT_SUFFIXES, SNAPSHOT_SUFFIX, file_name};
+
+/// The number of entries of one partition from which a new log start offset extends the last one.
+const ENTRIES_BEFORE_MERGING: usize = 16;
+/// An entry is extended for at most this fraction of the trash's retention, so that it still expires.
+const MERGES_PER_RETENTION: u32 = 24;
+/// The suffix of the bytes between a corruption and the next intact batch.
+const DAMAGED_SUFFIX: &str = ".log.damaged";
+
+/// The treatment of records that are removed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Disposal {
+    /// They are deleted: by settled retention or compaction, or because they were never committed or have another copy.
+    Routine,
+    /// They go to the trash.
+    Trash(Reason),
+}
+
+/// The trash as one log uses it. The default has no trash, which suits only a copy of a log.
+#[derive(Clone, Default)]
+pub struct LogTrash(pub(super) Option<(Arc<Trash>, TopicPartition)>);
+
+/// Records that a log is about to remove.
+pub(crate) struct Removed<'a> {
+    pub dir: &'a Path,
+    pub topic_id: Option<TopicId>,
+    pub offsets: Range<Offset>,
+    /// The leader epoch of the last one.
+    pub epoch: Option<LeaderEpoch>,
+    /// See [`Entry::uncommitted`].
+    pub uncommitted: Option<Vec<ProducerId>>,
+}
+
+impl Disposal {
+    /// Returns the reason, unless the removal is routine.
+    pub fn reason(&self) -> Option<&Reason> {
+        match self {
+            Self::Routine => None,
+            Self::Trash(reason) => Some(reason),
+        }
+    }
+}
+
+impl LogTrash {
+    /// Returns the trash for the log of `partition`.
+    pub fn new(trash: Arc<Trash>, partition: TopicPartition) -> Self {
+        Self(Some((trash, partition)))
+    }
+
+    /// Whether a migration can be rolled back, so that even routine removals by recovery go to the trash.
+    pub(crate) fn is_migrating(&self) -> bool {
+        self.0.as_ref().is_some_and(|(trash, _)| trash.context.is_migrating())
+    }
+
+    fn new_entry(&self, removed: &Removed<'_>, disposal: &Disposal) -> Option<(&Trash, Entry)> {
+        let (trash, partition) = self.0.as_ref()?;
+        let entry = trash.new_entry(partition, removed.topic_id, disposal.reason()?)?;
+        let (Range { start, end }, uncommitted) = (removed.offsets.clone(), removed.uncommitted.clone());
+        Some((trash, Entry { start, end, epoch: removed.epoch, uncommitted, ..entry }))
+    }
+
+    /// Records that the log start offset is about to pass these records.
+    pub(crate) fn record_start(&self, removed: &Removed<'_>, disposal: &Disposal) -> io::Result<()> {
+        let Some((trash, entry)) = self.new_entry(removed, disposal) else { return Ok(()) };
+        let earlier = trash.entries_of(&entry.partition, entry.topic_id);
+        let window = trash.context.retention() / MERGES_PER_RETENTION;
+        let period = |it: &Entry| u128::from(it.time.get().unsigned_abs()) / window.as_millis().max(1);
+        let continues = |it: &&Entry| {
+            (it.end, it.reason.cause, &it.reason.principal, it.purge_stamp, period(it))
+                == (
+                    entry.start,
+                    entry.reason.cause,
+                    &entry.reason.principal,
+                    entry.purge_stamp,
+                    period(&entry),
+                )
+        };
+        let last = earlier.iter().find(continues).filter(|_| earlier.len() >= ENTRIES_BEFORE_MERGING);
+        let is_extended = match last {
+            Some(last) => trash.extend(last, &entry, |_| Ok(0)),
+            None => Ok(false),
+        };
+        unless_full(is_extended.and_then(|is_extended| match is_extended {
+            true => Ok(()),
+            false => trash.create(entry, |_, _| Ok(())).map(|entry| log_entry(&entry)),
+        }))
+    }
+
+    /// Preserves those of the log's first `segments` that have records of an entry. The last one ends at `end`.
+    pub(crate) fn clear_start(
+        &self,
+        (dir, topic_id): (&Path, Option<TopicId>),
+        segments: &[LogSegment],
+        end: Offset,
+    ) -> io::Result<Clearance> {
+        let Some((trash, partition)) = self.0.as_ref().filter(|_| !segments.is_empty()) else {
+            return Ok(Clearance(()));
+        };
+        let mut entries = trash.entries_of(partition, topic_id);
+        entries.retain(|it| it.reason.cause.advances_start());
+        let ends = segments.iter().skip(1).map(|it| it.base_offset).chain([end]);
+        let with_entry = segments.iter().zip(ends).filter_map(|(segment, end)| {
+            let overlapping = entries.iter().filter(|it| it.start < end && segment.base_offset < it.end);
+            Some((overlapping.max_by_key(|it| (it.time, it.end))?, segment))
+        });
+        for group in with_entry.collect::<Vec<_>>().chunk_by(|one, other| one.0.id == other.0.id) {
+            let segments = group.iter().map(|(_, segment)| *segment);
+            let link = |to: &Path| link_segments(trash.disk(), dir, segments, to);
+            unless_full(trash.extend(group[0].0, group[0].0, link).map(drop))?;
+        }
+        Ok(Clearance(()))
+    }
+
+    /// Preserves `segments` before compaction replaces them. Those that an earlier pass wrote are routine.
+    pub(crate) fn clear_compacted(
+        &self,
+        removed: &Removed<'_>,
+        segments: &[LogSegment],
+        disposal: &Disposal,
+    ) -> io::Result<Clearance> {
+        let Some((trash, entry)) = self.new_entry(removed, disposal) else { return Ok(Clearance(())) };
+        let earlier = trash.entries_of(&entry.partition, entry.topic_id).into_iter();
+        let last = earlier.filter(|it| it.reason.cause == entry.reason.cause).max_by_key(|it| it.end);
+        let link = |from: Offset, to: &Path| {
+            link_segments(trash.disk(), removed.dir, segments.iter().filter(|it| it.base_offset >= from), to)
+        };
+        let is_preserved = match &last {
+            Some(last) if last.end >= entry.end => Ok(true),
+            Some(last) if segments.iter().any(|it| it.base_offset == last.end) => {
+                trash.extend(last, &entry, |to| link(last.end, to))
+            }
+            _ => Ok(false),
+        };
+        // The cleaner retries when there is space.
+        if !is_preserved? {
+            log_entry(
+                &trash.create(entry, |to, entry| link(Offset::ZERO, to).map(|bytes| entry.bytes = bytes))?,
+            );
+        }
+        Ok(Clearance(()))
+    }
+
+    /// Preserves the first of `segments` from `position` on, and the others. After a corruption, the entry starts with
+    /// the next intact batch. Without space for it, the log stays as it is.
+    pub(crate) fn clear_end(
+        &self,
+        removed: &Removed<'_>,
+        (segments, position): (&[LogSegment], Option<u32>),
+        disposal: &Disposal,
+    ) -> io::Result<Clearance> {
+        let Some((trash, entry)) = self.new_entry(removed, disposal) else { return Ok(Clearance(())) };
+        let disk = trash.disk();
+        let entry = trash.create(entry, |to, entry| {
+            let path = segments[0].path(removed.dir);
+            if let Some(position) = position.filter(|_| disk.exists(&path).unwrap_or(true)) {
+                let file = disk.open(&path, OpenMode::Read)?;
+                let (position, len) = (u64::from(position), file.len()?);
+                let intact = match entry.reason.cause {
+                    TrashCause::Recovery => {
+                        find_intact_batch(file.as_ref(), position, entry.start)?.unwrap_or(len)
+                    }
+                    _ => position,
+                };
+                for (range, suffix) in [(position..intact, DAMAGED_SUFFIX), (intact..len, LOG_SUFFIX)] {
+                    entry.bytes +=
+                        disk::copy_range(disk, &path, range, &to.join(file_name(entry.start, suffix)))?;
+                }
+            }
+            let whole = segments.iter().skip(position.is_some().into());
+            entry.bytes += link_segments(disk, removed.dir, whole, to)?;
+            if entry.reason.cause == TrashCause::Recovery {
+                trash.measure_end(to, entry, Offset::new(i64::MAX));
+            }
+            Ok(())
+        })?;
+        match entry.bytes {
+            // A preallocated segment ends in zeros.
+            0 => drop(trash.erase(|it| it.id == entry.id)),
+            _ => log_entry(&entry),
+        }
+        Ok(Clearance(()))
+    }
+
+    /// Clears the files with these `names` that a crash left in `dir`. During a migration, they are preserved.
+    pub(crate) fn clear_leftovers(&self, dir: &Path, names: &[String]) -> io::Result<Clearance> {
+        if let Some((trash, partition)) = self.0.as_ref().filter(|_| !names.is_empty() && self.is_migrating())
+        {
+            trash.preserve_files(partition, dir, names, &Reason::new(TrashCause::Obsolete, ""))?;
+        }
+        Ok(Clearance(()))
+    }
+}
+
+impl Trash {
+    /// Extends `entry` to the end and the time of `later`. `add` adds files, and returns their size. Returns false if
+    /// the entry was erased meanwhile.
+    fn extend(
+        &self,
+        entry: &Entry,
+        later: &Entry,
+        add: impl FnOnce(&Path) -> io::Result<u64>,
+    ) -> io::Result<bool> {
+        let mut entries = self.lock();
+        let Some(entry) =
+            of_partition(&entries, &entry.partition, entry.topic_id).find(|it| it.id == entry.id)
+        else {
+            return Ok(false);
+        };
+        if !self.disk().exists(&entry.path)? {
+            return Ok(false);
+        }
+        let (bytes, uncommitted) = (entry.bytes + add(&entry.path)?, later.uncommitted.clone());
+        let extended = Entry {
+            bytes,
+            uncommitted,
+            end: later.end,
+            epoch: later.epoch,
+            time: later.time,
+            ..entry.clone()
+        };
+        extended.write(self.disk(), &extended.path)?;
+        entries.insert(extended.key(), extended);
+        Ok(true)
+    }
+
+    /// Creates an entry of those files among `names` in `dir` that hold records, under any temporary name.
+    pub(super) fn preserve_files(
+        &self,
+        partition: &TopicPartition,
+        dir: &Path,
+        names: &[String],
+        reason: &Reason,
+    ) -> io::Result<()> {
+        let holds_records = |name: &&String| {
+            name.find('.').is_some_and(|dot| name[dot..].starts_with(LOG_SUFFIX))
+                && self.disk().file_len(&dir.join(name)).is_ok_and(|len| len > 0)
+        };
+        let names: Vec<&String> = names.iter().filter(holds_records).collect();
+        let Some(entry) = self.new_entry(partition, None, reason).filter(|_| !names.is_empty()) else {
+            return Ok(());
+        };
+        let entry = self.create(entry, |to, entry| {
+            names.iter().try_for_each(|name| self.disk().link(&dir.join(name), &to.join(name)))?;
+            self.measure(to, entry);
+            Ok(())
+        })?;
+        log_entry(&entry);
+        Ok(())
+    }
+}
+
+/// Links the files of `segments` into `to`, and returns the size of the segments that were not there yet.
+fn link_segments<'a>(
+    disk: &dyn Disk,
+    dir: &Path,
+    segments: impl Iterator<Item = &'a LogSegment>,
+    to: &Path,
+) -> io::Result<u64> {
+    let mut bytes = 0;
+    for segment in segments.filter(|it| it.size > 0) {
+        if !disk.exists(&segment.path(to))? {
+            bytes += u64::from(segment.size);
+        }
+        link_segment(disk, dir, segment.base_offset, to)?;
+    }
+    Ok(bytes)
+}
+
+/// Links the files of one segment, and the producer snapshot at its start, into `to`. The `.log` file comes last, so
+/// that it never lacks its transaction index.
+pub(super) fn link_segment(disk: &dyn Disk, dir: &Path, base: Offset, to: &Path) -> io::Result<()> {
+    for suffix in SEGMENT_SUFFIXES.into_iter().chain([SNAPSHOT_SUFFIX]).rev() {
+        let name = file_name(base, suffix);
+        if disk.exists(&dir.join(&name))? {
+            disk.link(&dir.join(&name), &to.join(&name))?;
+        }
+    }
+    Ok(())
+}
+
+/// Ignores a full disk. It would evict the entry anyway, and must not prevent a deletion that frees space.
+fn unless_full(result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(error) if disk::is_full(&error) => {
+            tracing::warn!(%error, "deleted records bypass the trash, because the disk is full");
+            Ok(())
+        }
+        result => result,
+    }
+}
+
+pub(super) fn log_entry(entry: &Entry) {
+    let Entry { partition, start, end, bytes, path, .. } = entry;
+    let (cause, detail, path) = (entry.reason.cause, &entry.reason.detail, path.display());
+    if cause.is_unrequested() || cause == TrashCause::Obsolete {
+        tracing::warn!(
+            %partition, %cause, detail, %start, %end, bytes, %path,
+            "moved records to the trash, which may have their only copy; see `kastle trash list`"
+        );
+    } else if cause != TrashCause::TopicDeleted {
+        tracing::info!(%partition, %cause, detail, %start, %end, "moved records to the trash");
+    }
+}

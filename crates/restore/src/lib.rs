@@ -1,0 +1,107 @@
+//! Plans a restore from the trash entries of all brokers: which copy each partition starts from, and where it goes.
+//!
+//! A plan never guesses. It fails if the entries are ambiguous, or if it would serve less than an unreachable broker has.
+
+mod records;
+#[cfg(test)]
+mod tests;
+mod topic;
+
+use metadata::Image;
+use model::ErrorCode;
+use record_schemas::diagnosis::{RestoredPartition, TrashEntry};
+pub use records::plan_records;
+pub use topic::plan_topic;
+
+/// The number of items that a message names.
+const NAMED_MAX: usize = 10;
+
+/// The reason why there is no plan.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RestoreError {
+    /// No deleted topic matches.
+    #[error(
+        "The trash has no deleted topic '{0}'. It may have expired or been purged, or it is already restored. `kastle trash list` shows what remains."
+    )]
+    NoTopic(String),
+    /// No entry matches.
+    #[error("The trash has no matching records of topic '{0}'. `kastle trash list` shows what it has.")]
+    NoEntry(String),
+    /// The entries are those of a deleted topic.
+    #[error(
+        "Topic '{0}' was deleted. `kastle topics restore {0}` brings it back with its configs and committed offsets."
+    )]
+    WholeTopic(String),
+    /// Several topics had the name.
+    #[error(
+        "The trash has several topics named '{0}'. Choose one with --topic-id: {1}. `kastle trash list {0}` shows their sizes and times."
+    )]
+    SeveralTopics(String, String),
+    /// The entries cannot form one log.
+    #[error("The trash has records of topic '{0}' with different causes. Choose one with --cause: {1}.")]
+    SeveralCauses(String, String),
+    /// The name of the new topic is in use.
+    #[error("Topic '{0}' already exists. Choose another name with --as.")]
+    Exists(String),
+    /// No broker has a copy of some partitions.
+    #[error(
+        "No broker has a copy of these partitions of '{0}': {1}. With --allow-missing, they start empty."
+    )]
+    Missing(String, String),
+    /// Retention would remove the records again.
+    #[error(
+        "Retention would remove the records of '{0}' again, because broker {1} still has {2}. Correct that setting first, or restore them into a new topic with --as."
+    )]
+    StillInEffect(String, i32, String),
+    /// Some brokers could not apply the restore.
+    #[error("These brokers run an earlier release: {0}. Finish the upgrade first.")]
+    Outdated(String),
+}
+
+impl RestoreError {
+    /// Returns the error code for the client.
+    pub fn code(&self) -> ErrorCode {
+        match self {
+            Self::NoTopic(_) | Self::NoEntry(_) => ErrorCode::UnknownTopicOrPartition,
+            Self::WholeTopic(_) | Self::SeveralTopics(..) | Self::SeveralCauses(..) => {
+                ErrorCode::InvalidRequest
+            }
+            Self::Exists(_) => ErrorCode::TopicAlreadyExists,
+            Self::Missing(..) | Self::StillInEffect(..) => ErrorCode::PolicyViolation,
+            Self::Outdated(_) => ErrorCode::UnsupportedVersion,
+        }
+    }
+}
+
+/// Returns `name` if no topic has it.
+fn unused_name(image: &Image, name: &str) -> Result<String, RestoreError> {
+    if image.topic(name).is_some() { Err(RestoreError::Exists(name.to_owned())) } else { Ok(name.to_owned()) }
+}
+
+fn check_upgraded(outdated: &[i32]) -> Result<(), RestoreError> {
+    if outdated.is_empty() { Ok(()) } else { Err(RestoreError::Outdated(some_of(outdated))) }
+}
+
+/// Returns the plan for a partition that starts from `entry`.
+fn from_entry(entry: &TrashEntry) -> RestoredPartition {
+    RestoredPartition {
+        partition: entry.partition,
+        holders: vec![entry.broker_id],
+        is_available: true,
+        entry_id: entry.id.clone(),
+        start_offset: entry.start_offset,
+        remote_start_offset: -1,
+        end_offset: entry.end_offset,
+        leader_epoch: entry.leader_epoch,
+        bytes: entry.bytes,
+    }
+}
+
+/// Lists the first few items.
+fn some_of(items: &[impl ToString]) -> String {
+    let named: Vec<String> = items.iter().take(NAMED_MAX).map(ToString::to_string).collect();
+    match items.len().saturating_sub(NAMED_MAX) {
+        0 => named.join(", "),
+        rest => format!("{} and {rest} more", named.join(", ")),
+    }
+}

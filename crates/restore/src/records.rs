@@ -1,0 +1,163 @@
+//! Plans the restore of records that were removed from a topic: in place where they extend the log of a replica in the
+//! ISR, and otherwise into a new topic.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use metadata::{Image, PartitionRegistration};
+use model::{NodeId, PartitionIndex, TrashCause};
+use record_schemas::diagnosis::{RestorePlan, RestoredPartition, TrashEntry, TrashListing, TrashQuery};
+
+use crate::{RestoreError, check_upgraded, from_entry, some_of, unused_name};
+
+/// The default name of the new topic ends with this.
+const TARGET_SUFFIX: &str = "-restored";
+
+/// Plans the restore of the entries that `query` selects. `listing` has all entries with its topic's name.
+pub fn plan_records(
+    image: &Image,
+    listing: &TrashListing,
+    query: &TrashQuery,
+) -> Result<RestorePlan, RestoreError> {
+    check_upgraded(&listing.outdated)?;
+    let selected = select(image, listing, query)?;
+    let (topic, topic_id) = (selected[0].topic.clone(), selected[0].topic_id);
+    let related =
+        by_partition(listing.entries.iter().filter(|it| it.topic_id == topic_id && advances_start(it)));
+    let related = |index: &i32| related.get(index).map_or(&[][..], Vec::as_slice);
+    let selected = by_partition(selected.into_iter());
+    let mut plan = RestorePlan { topic, topic_id, ..RestorePlan::default() };
+    if !listing.unreachable.is_empty() {
+        let brokers = some_of(&listing.unreachable);
+        plan.warnings.push(format!("These brokers are unreachable, and may have more records: {brokers}."));
+    }
+    let mut left_out = Vec::new();
+    for (index, entries) in selected.iter().filter(|_| query.target.is_empty()) {
+        let registration = image.partition(topic_id, PartitionIndex::new(*index));
+        let restored = registration.and_then(|it| in_place(it, entries, related(index)));
+        let is_covered =
+            |entry: &&TrashEntry| restored.as_ref().is_some_and(|it| entry.end_offset > it.start_offset);
+        left_out.extend((!entries.iter().all(is_covered)).then_some(*index));
+        plan.partitions.extend(restored);
+    }
+    if !plan.partitions.is_empty() {
+        if let Some(active) = selected.values().flatten().find(|it| it.is_cause_active) {
+            let setting = active.detail.split(',').next().unwrap_or_default().to_owned();
+            return Err(RestoreError::StillInEffect(plan.topic, active.broker_id, setting));
+        }
+        plan.warnings.extend((!left_out.is_empty()).then(|| {
+            format!(
+                "These partitions have records in the trash that do not fit in front of their logs: {}. Run the command \
+                 again to restore those into a new topic.",
+                some_of(&left_out)
+            )
+        }));
+        return Ok(RestorePlan { target: plan.topic.clone(), is_in_place: true, ..plan });
+    }
+    let default = format!("{}{TARGET_SUFFIX}", plan.topic);
+    plan.target = unused_name(image, if query.target.is_empty() { &default } else { &query.target })?;
+    let mut others = Vec::new();
+    for (index, entries) in &selected {
+        let candidates: Vec<RestoredPartition> =
+            entries.iter().map(|it| with_earlier(it, related(index))).collect();
+        let best = candidates.iter().max_by_key(|it| (it.end_offset - it.start_offset, it.leader_epoch));
+        let Some(best) = best.cloned() else { continue };
+        // Truncated records may be of several histories, which have the same offsets.
+        let is_covered = |it: &RestoredPartition| {
+            best.start_offset <= it.start_offset
+                && it.end_offset <= best.end_offset
+                && (it.leader_epoch == best.leader_epoch
+                    || it.end_offset < best.end_offset && it.leader_epoch < best.leader_epoch)
+        };
+        others.extend(candidates.iter().filter(|it| !is_covered(it)).map(|it| it.entry_id.clone()));
+        plan.partitions.push(best);
+    }
+    plan.warnings.extend((!others.is_empty()).then(|| {
+        format!(
+            "These entries may have other records. Restore each with --entry and --as: {}.",
+            some_of(&others)
+        )
+    }));
+    Ok(plan)
+}
+
+/// Returns the selected entries. They have records, one topic ID and one kind of cause.
+fn select<'a>(
+    image: &Image,
+    listing: &'a TrashListing,
+    query: &TrashQuery,
+) -> Result<Vec<&'a TrashEntry>, RestoreError> {
+    let is_selected =
+        |it: &&TrashEntry| query.selects(it) && !it.is_remote && it.start_offset < it.end_offset;
+    let (whole, mut entries): (Vec<_>, Vec<_>) =
+        listing.entries.iter().filter(is_selected).partition(|entry| {
+            entry.cause == TrashCause::TopicDeleted.name()
+                && query.entry_id.is_empty()
+                && image.deleted_topic(entry.topic_id).is_some_and(|it| it.is_restorable())
+        });
+    // These are copies of records that a topic is believed to have, and matter only if there is nothing else.
+    let is_copy = |it: &&TrashEntry| {
+        [TrashCause::Replaced, TrashCause::Obsolete].iter().any(|cause| cause.name() == it.cause)
+    };
+    if !entries.iter().all(is_copy) {
+        entries.retain(|it| !is_copy(it));
+    }
+    let name = query.topic.clone();
+    if entries.is_empty() {
+        return Err(if whole.is_empty() {
+            RestoreError::NoEntry(name)
+        } else {
+            RestoreError::WholeTopic(name)
+        });
+    }
+    let ids: Vec<_> = entries.iter().map(|it| it.topic_id).collect::<BTreeSet<_>>().into_iter().collect();
+    if ids.len() > 1 {
+        return Err(RestoreError::SeveralTopics(name, some_of(&ids)));
+    }
+    let causes: Vec<_> = entries.iter().map(|it| &it.cause).collect::<BTreeSet<_>>().into_iter().collect();
+    if causes.len() > 1 && !entries.iter().all(|it| advances_start(it)) {
+        return Err(RestoreError::SeveralCauses(name, some_of(&causes)));
+    }
+    Ok(entries)
+}
+
+/// Plans to extend the logs back to the oldest of the `selected` entries. `all` are those of any selection.
+fn in_place(
+    partition: &PartitionRegistration,
+    selected: &[&TrashEntry],
+    all: &[&TrashEntry],
+) -> Option<RestoredPartition> {
+    let is_usable =
+        |it: &&&TrashEntry| it.is_contiguous && partition.isr.contains(&NodeId::new(it.broker_id));
+    let oldest = selected.iter().filter(is_usable).min_by_key(|it| it.start_offset)?;
+    let start = oldest.start_offset;
+    let holders = all.iter().filter(is_usable).filter(|it| it.start_offset <= start).map(|it| it.broker_id);
+    let mut holders: Vec<i32> = holders.collect::<BTreeSet<_>>().into_iter().collect();
+    holders.sort_by_key(|node| partition.leader.is_none_or(|leader| leader.get() != *node));
+    let leader = *holders.first()?;
+    let own =
+        || all.iter().filter(move |it| it.broker_id == leader && it.is_contiguous && it.end_offset > start);
+    let (end_offset, bytes) = (own().map(|it| it.end_offset).max()?, own().map(|it| it.bytes).sum());
+    Some(RestoredPartition { holders, end_offset, bytes, entry_id: String::new(), ..from_entry(oldest) })
+}
+
+/// Returns the plan for a new log of `entry`, and of the entries of its broker that lead up to it.
+fn with_earlier(entry: &TrashEntry, all: &[&TrashEntry]) -> RestoredPartition {
+    let mut plan = from_entry(entry);
+    let precedes = |it: &TrashEntry, start| {
+        it.broker_id == entry.broker_id && it.start_offset < start && it.end_offset == start
+    };
+    while let Some(earlier) = all.iter().find(|it| advances_start(entry) && precedes(it, plan.start_offset)) {
+        (plan.start_offset, plan.bytes) = (earlier.start_offset, plan.bytes + earlier.bytes);
+    }
+    plan
+}
+
+fn advances_start(entry: &TrashEntry) -> bool {
+    !entry.is_remote && TrashCause::from_name(&entry.cause).is_some_and(TrashCause::advances_start)
+}
+
+fn by_partition<'a>(entries: impl Iterator<Item = &'a TrashEntry>) -> BTreeMap<i32, Vec<&'a TrashEntry>> {
+    let mut all: BTreeMap<i32, Vec<_>> = BTreeMap::new();
+    entries.for_each(|entry| all.entry(entry.partition).or_default().push(entry));
+    all
+}

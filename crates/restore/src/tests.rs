@@ -1,0 +1,139 @@
+//! Tests for the plans, on three brokers with topic `t`.
+
+use metadata::{Image, MetadataDelta};
+use model::{Offset, Uuid};
+use record_schemas::diagnosis::{RestorePlan, TrashEntry, TrashListing, TrashQuery};
+use record_schemas::metadata::{
+    MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicDeletion, TopicRecord,
+};
+
+use crate::{RestoreError, plan_records, plan_topic};
+
+/// Creates `t` with the ISR 1, 2 and the leader 2, once for each ID. Each but a live last one is deleted.
+fn image(ids: &[u128], is_live: bool) -> Image {
+    let mut image = Image::default();
+    for &id in ids {
+        let topic_id = Uuid::from_u128(id);
+        let (replicas, isr) = (vec![1, 2, 3], vec![1, 2]);
+        let partition =
+            PartitionRecord { topic_id, partition_id: 0, replicas, isr, leader: 2, ..Default::default() };
+        let mut records: Vec<MetadataRecord> =
+            vec![TopicRecord { name: "t".to_owned(), topic_id, origin: None }.into(), partition.into()];
+        if !is_live || Some(&id) != ids.last() {
+            records.push(RemoveTopicRecord { topic_id, deletion: Some(TopicDeletion::default()) }.into());
+        }
+        records
+            .iter()
+            .for_each(|it| image.replay(Offset::ZERO, it, &mut MetadataDelta::default()).expect("valid"));
+    }
+    image
+}
+
+/// Parses entries given as `BROKER CAUSE START END EPOCH`, with the optional words `contiguous`, `active` and `other`.
+fn listing(entries: &str, unreachable: &[i32]) -> TrashListing {
+    let entry = |(position, line): (usize, &str)| {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        TrashEntry {
+            id: format!("e{position}"),
+            broker_id: words[0].parse().expect("a number"),
+            topic: "t".to_owned(),
+            topic_id: Uuid::from_u128(if words.contains(&"other") { 8 } else { 7 }),
+            cause: words[1].to_owned(),
+            start_offset: words[2].parse().expect("a number"),
+            end_offset: words[3].parse().expect("a number"),
+            leader_epoch: words[4].parse().expect("a number"),
+            time: i64::try_from(position).expect("a few entries"),
+            is_contiguous: words.contains(&"contiguous"),
+            is_cause_active: words.contains(&"active"),
+            ..TrashEntry::default()
+        }
+    };
+    let entries = entries.split(';').filter(|it| !it.is_empty()).enumerate().map(entry).collect();
+    TrashListing { entries, unreachable: unreachable.to_vec(), ..TrashListing::default() }
+}
+
+fn query() -> TrashQuery {
+    TrashQuery { topic: "t".to_owned(), ..TrashQuery::default() }
+}
+
+fn describe(plan: Result<RestorePlan, RestoreError>) -> String {
+    let plan = match plan {
+        Ok(plan) => plan,
+        Err(error) => return format!("{error:?}").split('(').next().unwrap_or_default().to_owned(),
+    };
+    let [it] = &plan.partitions[..] else { panic!("{plan:?}") };
+    format!(
+        "{} {:?} {}..{}{}",
+        plan.target,
+        it.holders,
+        it.start_offset,
+        it.end_offset,
+        "!".repeat(plan.warnings.len())
+    )
+}
+
+#[test]
+fn a_deleted_topic_starts_from_its_best_copy_or_waits_for_it() {
+    let check = |entries, unreachable: &[i32], allows_missing, expected| {
+        let query = TrashQuery { allows_missing, ..query() };
+        assert_eq!(
+            describe(plan_topic(&image(&[7], false), &listing(entries, unreachable), &query)),
+            expected
+        );
+    };
+    check(
+        "1 topic-deleted 0 8 2;2 topic-deleted 0 9 2;3 topic-deleted 0 12 1",
+        &[],
+        false,
+        "t [2, 1, 3] 0..9",
+    );
+    check("2 topic-deleted 0 9 2;3 topic-deleted 0 5 1", &[1], false, "t [2, 3] 0..9");
+    check("1 topic-deleted 9 9 -1;3 topic-deleted 0 5 1", &[], false, "t [1, 3] 9..9");
+    check("3 topic-deleted 0 5 1", &[2], false, "t [2] -1..-1!");
+    check("3 topic-deleted 0 5 1", &[2], true, "t [3] 0..5!");
+    check("3 topic-deleted 0 5 1", &[], false, "t [3] 0..5!");
+    check("", &[3], true, "t [3] -1..-1!");
+    check("1 truncated 3 5 1", &[], false, "Missing");
+    check("", &[], true, "t [] 0..0!");
+}
+
+#[test]
+fn a_name_with_several_topics_selects_the_only_one_with_records() {
+    let check = |image: &Image, entries, target: &str, expected| {
+        let query = TrashQuery { target: target.to_owned(), ..query() };
+        assert_eq!(describe(plan_topic(image, &listing(entries, &[]), &query)), expected);
+    };
+    check(&image(&[7, 8], false), "1 topic-deleted 0 9 0;1 topic-deleted 0 0 -1 other", "", "t [1] 0..9");
+    check(&image(&[7, 8], false), "1 topic-deleted 0 9 0;1 topic-deleted 0 1 0 other", "", "SeveralTopics");
+    check(&image(&[7, 8], true), "1 topic-deleted 0 9 0", "", "Exists");
+    check(&image(&[7, 8], true), "1 topic-deleted 0 9 0", "u", "u [1] 0..9");
+    check(&image(&[7], true), "", "", "NoTopic");
+}
+
+#[test]
+fn records_return_in_place_only_on_the_isr_members_that_have_all_of_them() {
+    let check = |entries, query: TrashQuery, expected| {
+        assert_eq!(describe(plan_records(&image(&[7], true), &listing(entries, &[]), &query)), expected);
+    };
+    let all = "1 followed-leader 0 9 0 contiguous;2 records-deleted 0 4 0 contiguous;2 records-deleted 4 9 0 contiguous";
+    check(all, query(), "t [2, 1] 0..9");
+    check(all, TrashQuery { since: 2, ..query() }, "t [2, 1] 4..9");
+    check(all, TrashQuery { target: "u".to_owned(), entry_id: "e2".to_owned(), ..query() }, "u [2] 0..9");
+    check("1 followed-leader 0 9 0 contiguous;2 records-deleted 4 9 0 contiguous", query(), "t [1] 0..9");
+    check("2 records-deleted 0 2 0;2 records-deleted 4 9 0 contiguous", query(), "t [2] 4..9!");
+    check("3 followed-leader 0 9 0 contiguous", query(), "t-restored [3] 0..9");
+    check("2 retention-changed 0 9 0 contiguous active", query(), "StillInEffect");
+}
+
+#[test]
+fn other_records_go_to_a_new_topic_unless_the_entries_are_ambiguous() {
+    let check = |is_live, entries, expected| {
+        assert_eq!(describe(plan_records(&image(&[7], is_live), &listing(entries, &[]), &query())), expected);
+    };
+    check(true, "1 truncated 5 8 1;2 truncated 5 9 1;3 replaced 0 9 1", "t-restored [2] 5..9");
+    check(true, "1 truncated 5 9 1;2 truncated 6 8 3", "t-restored [1] 5..9!");
+    check(true, "1 truncated 5 9 1;2 records-deleted 0 3 1 contiguous", "SeveralCauses");
+    check(true, "1 stray 0 9 1;2 stray 0 9 1 other", "SeveralTopics");
+    check(false, "1 topic-deleted 0 9 1", "WholeTopic");
+    check(true, "1 stray 0 0 -1", "NoEntry");
+}
