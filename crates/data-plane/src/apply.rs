@@ -19,7 +19,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use cluster_link::{MetadataUpdate, VersionedImage};
-use log::trash::logs::ClosedLog;
+use log::ClosedLog;
 use metadata::{ConfigResource, Image, MetadataDelta, ResourceKind, Topic};
 use model::{Offset, PartitionIndex, TopicId, TopicName, TopicPartition, is_internal_topic};
 use replica::{PartitionAssignment, RoleTransition};

@@ -278,7 +278,7 @@ fn partition_roles_follow_the_metadata() {
 }
 
 #[test]
-fn a_deleted_topics_directories_are_renamed_at_once_and_removed_later() {
+fn a_deleted_topics_directories_go_to_the_trash_at_once_and_expire_later() {
     run(async {
         let disk = disk();
         let mut harness = Harness::open(&disk, true).await;
@@ -292,17 +292,20 @@ fn a_deleted_topics_directories_are_renamed_at_once_and_removed_later() {
         assert_eq!((names(&disk, "/a"), names(&disk, "/b")), (vec!["t-0".into()], vec!["t-1".into()]));
         harness.apply_records(vec![RemoveTopicRecord { topic_id: TOPIC, deletion: None }.into()]).await;
         assert!(harness.roles().is_empty());
-        for name in names(&disk, "/a").into_iter().chain(names(&disk, "/b")) {
-            assert!(name.starts_with("t-") && name.ends_with("-delete"), "{name}");
-        }
-        let again = Uuid::from_u128(78);
-        harness.apply_records(vec![topic(again, "t"), partition(again, 0, &[1], 1)]).await;
-        tokio::time::sleep(Duration::from_secs(62)).await;
-        assert_eq!(
-            names(&disk, "/a").len() + names(&disk, "/b").len(),
-            1,
-            "only the new topic's directory remains"
-        );
+        let trashed = |dir| names(&disk, &format!("{dir}/{}", names(&disk, dir)[0])).len();
+        let (again, name, value) =
+            (Uuid::from_u128(78), "log.trash.retention.ms".to_owned(), Some("60000".to_owned()));
+        let retention = record_schemas::metadata::ConfigRecord {
+            resource_type: 4,
+            resource_name: String::new(),
+            name,
+            value,
+        };
+        harness.apply_records(vec![topic(again, "t"), partition(again, 0, &[1], 1), retention.into()]).await;
+        tokio::time::sleep(Duration::from_secs(50)).await;
+        assert_eq!(["/a", "/b"].map(trashed), [1, 1]);
+        tokio::time::sleep(Duration::from_secs(12)).await;
+        assert_eq!((["/a", "/b"].map(trashed), harness.roles().len()), ([0, 0], 1));
         assert!(harness.data.stop().await);
     });
 }
@@ -532,7 +535,7 @@ fn an_unmounted_directory_fails_and_is_not_recreated() {
 
 fn load_options(disk: &MemDisk, was_clean: bool) -> crate::LoadOptions {
     let (disk, dirs): (Arc<dyn Disk>, Vec<_>) = (Arc::new(disk.clone()), vec!["/a".into(), "/b".into()]);
-    let context = log::trash::TrashContext::new(disk.clone(), dirs.clone(), model::Timestamp::default, 0);
+    let context = log::trash::TrashContext::new(disk.clone(), dirs.clone(), Timestamp::default, 0);
     let trash = dirs.iter().map(|dir| log::trash::Trash::open(context.clone(), dir, TOPIC)).collect();
     let options = log::LogConfig::default();
     crate::LoadOptions { disk, dirs, trash, options, was_clean, lost_power: false, threads: 1 }

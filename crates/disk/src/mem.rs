@@ -260,6 +260,9 @@ impl Disk for MemDisk {
         let number = state.begin_change();
         state.set(&old_dir, old_name, None, number);
         state.set(&new_dir, new_name, Some(node), number);
+        if !Arc::ptr_eq(&old_dir, &new_dir) {
+            state.moves.push((number, [old_dir, new_dir]));
+        }
         Ok(())
     }
 
@@ -524,6 +527,21 @@ mod tests {
         disk.rename(old, new).and_then(|()| disk.sync_dir(Path::new("/"))).expect("no fault");
         disk.crash(Crash::Power);
         assert_eq!(disk.files(), [("/e/f".into(), 3)]);
+    }
+
+    #[test]
+    fn rename_between_directories_is_atomic() {
+        for (synced, expected) in [("/", FILE), (DIR, "/e/f"), ("/e", "/e/f")] {
+            let disk = disk_with(b"abc").deep_copy();
+            disk.create_dir_all(Path::new("/e"))
+                .and_then(|()| disk.sync_dir(Path::new("/e")))
+                .expect("no fault");
+            disk.rename(Path::new(FILE), Path::new("/e/f"))
+                .and_then(|()| disk.sync_dir(Path::new(synced)))
+                .expect("no fault");
+            disk.crash(Crash::Power);
+            assert_eq!(disk.files(), [(expected.into(), 3)]);
+        }
     }
 
     #[test]

@@ -53,6 +53,8 @@ struct DirChange {
 pub struct MemDiskState {
     root: DirRef,
     next_change: u64,
+    /// The renames between two directories that are not durable yet, each with the number of its changes.
+    pub moves: Vec<(u64, [DirRef; 2])>,
     /// The total size of all files that have a directory entry.
     pub used: u64,
     /// The held locks, each with the id of its holder.
@@ -253,7 +255,19 @@ impl MemDiskState {
             let Some(FsNode::Dir(dir)) = next else { break };
             current = dir;
         }
+        self.commit_moves(0);
         Ok(())
+    }
+
+    /// Makes the renames between directories durable whose number is below `end`, or that are durable in one of the two.
+    fn commit_moves(&mut self, end: u64) {
+        let is_due = |(number, dirs): &(u64, [DirRef; 2])| {
+            *number < end || dirs.iter().any(|dir| locked(dir).changes.iter().all(|it| it.number != *number))
+        };
+        while let Some(at) = self.moves.iter().rposition(is_due) {
+            let (number, dirs) = self.moves.remove(at);
+            dirs.iter().for_each(|dir| locked(dir).commit(|change| change.number <= number));
+        }
     }
 
     /// Returns every file, sorted by path.
@@ -266,6 +280,14 @@ impl MemDiskState {
     /// Applies a power loss and returns what was lost.
     pub fn lose_power(&mut self, model: &mut dyn PowerLossModel) -> PowerLossStats {
         let mut loss = PowerLossStats::default();
+        if !self.moves.is_empty() {
+            let surviving = model.surviving_dir_changes(self.moves.len());
+            self.commit_moves(self.moves.get(surviving).map_or(u64::MAX, |(number, _)| *number));
+            for (number, dirs) in std::mem::take(&mut self.moves) {
+                dirs.iter().for_each(|dir| locked(dir).changes.retain(|change| change.number < number));
+                loss.names_lost += 1;
+            }
+        }
         restore(&self.root, model, &mut loss);
         let files = self.files();
         for (_, file) in &files {

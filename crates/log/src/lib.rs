@@ -28,7 +28,7 @@ pub use local_host::LocalHost;
 pub use log_end::LogEnd;
 pub use options::LogConfig;
 pub use partition::{
-    AppendError, ClosedSegment, CompletedSync, FileSlice, LeaderAppendRules, Log, LogAppendInfo,
+    AppendError, ClosedLog, ClosedSegment, CompletedSync, FileSlice, LeaderAppendRules, Log, LogAppendInfo,
     LogPrefetcher, PendingSync, RecoveryParams, RecoveryReport, RetentionLimits, SegmentData,
     TimestampAndOffset, ValidatedBatch,
 };

@@ -27,6 +27,7 @@ mod retention;
 mod temp_files;
 mod transactions;
 mod truncate;
+mod whole;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -43,6 +44,7 @@ pub use read::{FileSlice, TimestampAndOffset};
 use records::batch::{BatchError, ValidationError};
 pub use retention::RetentionLimits;
 use truncate::PendingTruncation;
+pub use whole::ClosedLog;
 
 use crate::epochs::LeaderEpochCache;
 use crate::error::LogError;

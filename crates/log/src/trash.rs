@@ -8,14 +8,14 @@
 //! Kafka does not start next to a directory that it does not know. It loads `__kastle_trash-N` as an empty log of an
 //! unknown topic, and does not look into its subdirectories.
 //!
-//! A whole log is renamed into the trash ([`logs`]). Single segments get a hard link there before the log removes them
-//! ([`segments`]), so only the part of a segment is ever copied. [`remove`] is the only module that removes segments.
+//! A whole log is renamed into the trash (`logs`). Single segments get a hard link there before the log removes them
+//! (`segments`), so only the part of a segment is ever copied. [`remove`] is the only module that removes segments.
 //!
 //! Invariant: an entry is durable before a log removes the segments that it preserves.
 
 mod entry;
 mod load;
-pub mod logs;
+mod logs;
 pub mod remove;
 mod restore;
 mod segments;
@@ -49,7 +49,7 @@ const TOPIC_CHARS_MAX: usize = 200;
 
 /// The settings and the clock that the trash of all log directories of a broker share.
 pub struct TrashContext {
-    disk: Arc<dyn Disk>,
+    pub(crate) disk: Arc<dyn Disk>,
     log_dirs: Vec<PathBuf>,
     clock: Box<dyn Fn() -> Timestamp + Send + Sync>,
     retention_ms: AtomicU64,
@@ -60,7 +60,7 @@ pub struct TrashContext {
 
 /// The trash of one log directory.
 pub struct Trash {
-    context: Arc<TrashContext>,
+    pub(crate) context: Arc<TrashContext>,
     log_dir: PathBuf,
     home: PathBuf,
     /// By partition and ID. Whoever changes the files of an entry holds the lock, or has taken the entry out.
@@ -117,7 +117,7 @@ impl TrashContext {
         is_migrating(self.disk.as_ref(), &self.log_dirs)
     }
 
-    fn now(&self) -> Timestamp {
+    pub(crate) fn now(&self) -> Timestamp {
         (self.clock)()
     }
 
@@ -197,7 +197,7 @@ impl Trash {
     }
 
     /// Returns an entry without records or files, or `None` if the trash is off.
-    fn new_entry(
+    pub(crate) fn new_entry(
         &self,
         partition: &TopicPartition,
         topic_id: Option<TopicId>,

@@ -274,3 +274,6 @@ fn partition_restore(restored: &RestoredPartition, epoch: LeaderEpoch, broker_id
         remote_start_offset: restored.remote_start_offset,
     }
 }
+
+#[cfg(test)]
+mod tests;

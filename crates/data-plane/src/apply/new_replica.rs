@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use log::ClosedLog;
 use log::trash::NewLog;
-use log::trash::logs::ClosedLog;
 use log::{Log, LogError};
 use metadata::Image;
 use model::{Offset, TopicId, TopicPartition};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use log::ClosedLog;
 use log::Log;
-use log::trash::logs::ClosedLog;
 use log::trash::{Disposal, Reason};
 use metadata::Image;
 use model::recovery::is_leader_epoch_gap;

@@ -125,6 +125,10 @@ fn leader_changes_and_small_topics_overtake_a_large_topic() {
     });
 }
 
+fn trashed(harness: &Harness) -> usize {
+    harness.data.plane.trash.dirs.iter().map(|trash| trash.entries(|_| true).len()).sum()
+}
+
 #[test]
 fn a_deleted_topic_is_out_of_service_at_once_and_renamed_by_the_stop_at_the_latest() {
     run(async {
@@ -137,9 +141,9 @@ fn a_deleted_topic_is_out_of_service_at_once_and_renamed_by_the_stop_at_the_late
         ]);
         harness.step().await;
         assert_eq!(harness.roles(), ["t-0 follows 2 in 1"]);
-        assert_eq!(logs(&disk, |name| name.ends_with("-delete")), ROUND_LOGS_MAX);
+        assert_eq!(trashed(&harness), ROUND_LOGS_MAX);
         assert!(harness.data.stop().await);
-        assert_eq!(logs(&disk, |name| name.ends_with("-delete")), PARTITIONS);
+        assert_eq!(trashed(&harness), PARTITIONS);
     });
 }
 
@@ -176,8 +180,8 @@ fn a_topic_that_is_recreated_during_its_creation_or_deletion_gets_empty_logs() {
                 harness.roles().iter().filter(|part| part.ends_with("leads 0")).count(),
                 PARTITIONS + 1
             );
-            assert_eq!(logs(&disk, |name| name.ends_with("-delete")), old);
-            assert_eq!(logs(&disk, |name| !name.ends_with("-delete")), PARTITIONS + 1);
+            assert_eq!(trashed(&harness), old);
+            assert_eq!(logs(&disk, |name| !name.starts_with("__kastle_trash")), PARTITIONS + 1);
             assert!(harness.data.plane.progress.borrow().creating.is_empty());
         }
     });

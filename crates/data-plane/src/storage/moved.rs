@@ -7,8 +7,8 @@ use std::io;
 use std::path::Path;
 
 use disk::Disk;
+use log::ClosedLog;
 use log::dirs::log_dir::MOVED_AWAY;
-use log::trash::logs::ClosedLog;
 use log::trash::{Disposal, Reason, Trash};
 use model::{TopicPartition, TrashCause};
 

@@ -11,11 +11,11 @@ use std::sync::{Arc, PoisonError};
 
 use disk::Disk;
 use locks::Mutex;
+use log::ClosedLog;
 use log::checkpoint::{
     self, CLEANER_OFFSET, CheckpointOffsets, HIGH_WATERMARK, PER_LOG_CHECKPOINTS, RECOVERY_POINT,
 };
 use log::dirs::log_dir::{self, DirName};
-use log::trash::logs::ClosedLog;
 use log::trash::{Disposal, LogTrash, Trash};
 use log::{Log, LogConfig, LogError, RecoveryParams, RecoveryReport};
 use model::{Mutant, Offset, TopicPartition};

@@ -1,6 +1,6 @@
 //! The log's part of a restore from the [trash](crate::trash).
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use disk::{read_file, write_atomically};
 use model::{LeaderEpoch, Offset, ProducerId, Timestamp, TopicId};
@@ -59,23 +59,14 @@ impl Log {
             .map_err(LogError::io("write", &path))
     }
 
-    /// Closes a log that is about to be deleted, and returns its directory. Its first segment goes to the trash if that
-    /// has records of an entry.
-    pub(crate) fn abandon(self) -> PathBuf {
-        if let Err(error) = self.clear_below_start() {
-            tracing::warn!(%error, "cannot complete a trash entry from a log that is deleted");
-        }
-        self.dir
-    }
-
     /// Truncates the copy of an entry after the batch that has the record before `end`.
-    pub(crate) fn truncate_copy_after(&mut self, end: Offset) -> Result<(), LogError> {
+    pub(super) fn truncate_copy_after(&mut self, end: Offset) -> Result<(), LogError> {
         let last = self.batch_at(end.plus(-1))?.filter(|it| it.base_offset < end);
         self.truncate_to(last.map_or(end, |it| it.next_offset()))
     }
 
     /// Ends the open transactions of a restored log, which no coordinator will. It aborts all but the committed ones.
-    pub(crate) fn end_transactions(
+    pub(super) fn end_transactions(
         &mut self,
         is_committed: impl Fn(ProducerId) -> bool,
         epoch: LeaderEpoch,
@@ -100,7 +91,7 @@ impl Log {
     }
 
     /// Makes a restored log that of a new topic, and renames it to `path`.
-    pub(crate) fn become_replica(
+    pub(super) fn become_replica(
         &mut self,
         path: &Path,
         topic_id: TopicId,

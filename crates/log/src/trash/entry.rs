@@ -68,12 +68,12 @@ pub struct Entry {
     /// The high watermark of a whole log.
     pub high_watermark: Offset,
     /// The offset from which a restore validates the batches, and rebuilds indexes and leader epochs.
-    pub(super) recovery_point: Offset,
+    pub(crate) recovery_point: Offset,
     /// Whether all segments are durable.
     pub(super) is_synced: bool,
     /// The producers with an aborted or open transaction across `end`, if the log continued there. Any other
     /// transaction across it is committed.
-    pub(super) uncommitted: Option<Vec<ProducerId>>,
+    pub(crate) uncommitted: Option<Vec<ProducerId>>,
 }
 
 impl Reason {

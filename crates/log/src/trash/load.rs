@@ -117,7 +117,7 @@ impl Trash {
     }
 
     /// Derives the topic ID, the offsets and the size of an entry from the files in `dir`, as far as they can be read.
-    pub(super) fn measure(&self, dir: &Path, entry: &mut Entry) {
+    pub(crate) fn measure(&self, dir: &Path, entry: &mut Entry) {
         let disk = self.disk();
         let files = disk.list(dir).unwrap_or_default();
         let segments = files.iter().filter(|it| it.name.contains(LOG_SUFFIX));

@@ -7,71 +7,39 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use disk::OpenMode;
-use model::{Offset, TopicPartition, TrashCause};
+use model::{TopicPartition, TrashCause};
 
 use super::remove::{self, DELETE_SUFFIX, Retired};
-use super::{Disposal, Entry, Reason, Trash, segments};
+use super::{Entry, Reason, Trash, segments};
 use crate::dirs::log_dir;
-use crate::partition::Log;
 
 /// The suffix of a log that Kafka leaves alone.
 const STRAY_SUFFIX: &str = "-stray";
 
-/// A log that is out of service.
-pub enum ClosedLog {
-    /// A log that was open, and its high watermark.
-    Open(Box<Log>, Offset),
-    /// The directory of a log that is not open.
-    Dir(PathBuf),
-}
-
 impl Trash {
-    /// Frees the name of a log in this directory. Unless it goes to the trash, the caller removes it later.
-    pub fn dispose_log(
-        &self,
-        partition: &TopicPartition,
-        log: ClosedLog,
-        disposal: &Disposal,
-    ) -> io::Result<Option<Retired>> {
-        let entry = disposal.reason().and_then(|reason| self.new_entry(partition, None, reason));
-        let Some(mut entry) = entry else {
-            let dir = match log {
-                ClosedLog::Open(log, _) => log.abandon(),
-                ClosedLog::Dir(dir) => dir,
-            };
-            let path = self.unused_path(partition, DELETE_SUFFIX);
-            self.disk().rename(&dir, &path)?;
-            return Ok(Some(Retired { path, is_log: true }));
-        };
-        let dir = match log {
-            ClosedLog::Open(log, high_watermark) => {
-                (entry.topic_id, entry.bytes, entry.high_watermark) =
-                    (log.topic_id(), log.size_bytes(), high_watermark);
-                (entry.start, entry.end) = (log.start_offset(), log.verified_end_offset());
-                entry.epoch = log.epoch_at(entry.end.plus(-1));
-                entry.recovery_point = log.recovery_point();
-                log.dir().to_owned()
-            }
-            ClosedLog::Dir(dir) => {
-                self.measure(&dir, &mut entry);
-                dir
-            }
-        };
+    /// Renames the log in `dir` for its deletion.
+    pub(crate) fn retire_log(&self, partition: &TopicPartition, dir: &Path) -> io::Result<Retired> {
+        let path = self.unused_path(partition, DELETE_SUFFIX);
+        self.disk().rename(dir, &path).map(|()| Retired { path, is_log: true })
+    }
+
+    /// Renames the log in `dir` into the trash.
+    pub(crate) fn add_log(&self, dir: &Path, mut entry: Entry) -> io::Result<()> {
         // A relative link would point elsewhere from the trash directory, and a full disk has no space for that.
         if entry.reason.cause == TrashCause::Stray
-            || log_dir::link_target(self.disk(), &dir).is_some()
-            || self.disk().resolve(&dir).is_err()
+            || log_dir::link_target(self.disk(), dir).is_some()
+            || self.disk().resolve(dir).is_err()
             || self.create_home().is_err()
         {
-            entry.path = self.unused_path(partition, STRAY_SUFFIX);
+            entry.path = self.unused_path(&entry.partition, STRAY_SUFFIX);
         }
-        // Without the file, the next startup holds the entry as a stray log.
         entry.is_synced = false;
-        _ = entry.write_unsynced(self.disk(), &dir);
-        self.disk().rename(&dir, &entry.path)?;
+        // Without the file, the next startup holds the entry as a stray log.
+        _ = entry.write_unsynced(self.disk(), dir);
+        self.disk().rename(dir, &entry.path)?;
         segments::log_entry(&entry);
         self.insert(entry);
-        Ok(None)
+        Ok(())
     }
 
     /// Removes a log that was scheduled for deletion before the startup, or the copy of an interrupted move. While a

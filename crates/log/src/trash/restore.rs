@@ -7,10 +7,9 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use disk::OpenMode;
-use model::{LeaderEpoch, Offset, TopicId, TopicPartition, TrashCause};
+use model::{LeaderEpoch, Offset, TopicId, TopicPartition};
 
 use super::remove::{self, Clearance};
 use super::segments::link_segment;
@@ -19,7 +18,6 @@ use crate::dirs::log_dir::{self, TRASH_ENTRY_FILE};
 use crate::error::LogError;
 use crate::log_end::LogEnd;
 use crate::options::LogConfig;
-use crate::partition::{Log, RecoveryParams};
 use crate::segment::{LOG_SUFFIX, SNAPSHOT_SUFFIX, file_name, parse_name};
 
 /// The log that an entry is restored as.
@@ -78,14 +76,14 @@ impl Trash {
         Ok(())
     }
 
-    /// Restores `entry` as a log in this directory, and returns it with its high watermark. `live` is the directory of
-    /// the log from which the entry was removed, if that still exists. Call [`Trash::sync`] before the log is used.
-    pub fn restore(
-        self: &Arc<Self>,
-        entry: &Entry,
-        live: Option<&Path>,
+    /// Prepares the files of the new log that `entry` is restored as, and passes their directory to `complete`, which
+    /// renames it. `live` is the directory of the log from which the entry was removed, if that still exists.
+    pub(crate) fn restore_with<T>(
+        &self,
+        (entry, live): (&Entry, Option<&Path>),
         new: &NewLog<'_>,
-    ) -> Result<(Log, Offset), LogError> {
+        complete: impl FnOnce(&Entry, &Path, &Path) -> Result<T, LogError>,
+    ) -> Result<T, LogError> {
         let failed = |source| LogError::io("restore", &entry.path)(source);
         let (disk, path) = (self.disk(), self.log_dir.join(new.partition.to_string()));
         if disk.exists(&path).map_err(failed)? {
@@ -95,12 +93,11 @@ impl Trash {
         if !new.continues_topic {
             let dir = temporary(&self.home.join(format!("{:032x}", self.context.random())));
             let restored = self.link_records(entry, live, new.start, &dir).map_err(failed);
-            let restored = restored.and_then(|()| self.complete(entry, &dir, &path, new));
+            let restored = restored.and_then(|()| complete(entry, &dir, &path));
             return restored.inspect_err(|_| drop(remove::entry(disk, &dir, &[])));
         }
         let entry = self.lock().remove(&entry.key()).ok_or_else(|| failed(io::ErrorKind::NotFound.into()))?;
-        let restored =
-            self.complete(&entry, &entry.path, &path, new).inspect_err(|_| self.insert(entry.clone()))?;
+        let restored = complete(&entry, &entry.path, &path).inspect_err(|_| self.insert(entry.clone()))?;
         // The file names another directory now, so it has no effect if it stays.
         _ = remove::leftover(disk, &path.join(TRASH_ENTRY_FILE), &Clearance(()));
         for earlier in self.start_entries(&entry.partition, entry.topic_id) {
@@ -110,49 +107,6 @@ impl Trash {
             self.insert(if renamed.write(disk, &renamed.path).is_ok() { renamed } else { earlier });
         }
         Ok(restored)
-    }
-
-    /// Opens the log in `dir`, makes it that of the new partition, and renames it to `path`.
-    fn complete(
-        self: &Arc<Self>,
-        entry: &Entry,
-        dir: &Path,
-        path: &Path,
-        new: &NewLog<'_>,
-    ) -> Result<(Log, Offset), LogError> {
-        let is_part =
-            entry.reason.cause.advances_start() || entry.reason.cause == TrashCause::CompactionChanged;
-        let params = RecoveryParams {
-            // Closed segments have their indexes. Those of truncated ones describe another log.
-            recovery_point: if is_part { entry.end.plus(-1) } else { entry.recovery_point },
-            start_offset: new.start.min(entry.start),
-            first_dirty: if new.continues_topic { Offset::ZERO } else { Offset::new(i64::MAX) },
-            ..RecoveryParams::default()
-        };
-        // The records that recovery removes from a copy are still in the entry.
-        let trash = LogTrash::new(self.clone(), new.partition.clone());
-        let recovery_trash = if new.continues_topic { trash.clone() } else { LogTrash::default() };
-        let (mut log, _) = Log::open_with(
-            self.context.disk.clone(),
-            dir.to_owned(),
-            new.config.clone(),
-            params,
-            recovery_trash,
-        )?;
-        if is_part {
-            log.truncate_copy_after(entry.end)?;
-        }
-        if let Some(epoch) = new.leader_epoch {
-            let uncommitted = entry.uncommitted.as_ref().filter(|_| log.end_offset() >= entry.end);
-            log.end_transactions(
-                |id| uncommitted.is_some_and(|it| !it.contains(&id)),
-                epoch,
-                self.context.now(),
-            )?;
-        }
-        log.become_replica(path, new.topic_id, trash)?;
-        let high_watermark = entry.high_watermark.clamp(log.start_offset(), log.end_offset());
-        Ok((log, high_watermark))
     }
 
     /// Links the segments with the records from `start` to the end of `entry` into the new directory `to`.

@@ -75,7 +75,7 @@ fn tagged_fields_of_a_newer_writer_are_skipped() {
 /// Whether the last byte is known to be the count of tagged fields.
 fn tags_are_empty(record: &MetadataRecord) -> bool {
     use MetadataRecord as R;
-    matches!(record, R::Topic(_) | R::FenceBroker(_) | R::RemoveTopic(_) | R::NoOp(_) | R::EndTransaction(_))
+    matches!(record, R::FenceBroker(_) | R::UnfenceBroker(_) | R::Config(_) | R::EndTransaction(_))
 }
 
 /// Checks the error from decoding `bytes`.

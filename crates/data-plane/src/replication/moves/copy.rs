@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use disk::descriptors::is_exhausted;
+use log::ClosedLog;
 use log::checkpoint::PER_LOG_CHECKPOINTS;
 use log::trash::Disposal;
-use log::trash::logs::ClosedLog;
 use log::{AppendError, Log, LogError, RecoveryParams};
 use model::Offset;
 use replica::{Divergence, EpochEnd, EpochValidation, LeaderInput};

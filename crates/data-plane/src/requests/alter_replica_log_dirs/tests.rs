@@ -219,10 +219,11 @@ fn a_future_log_is_retained_if_its_original_is_missing() {
         assert_eq!(request_move(&harness, "/b", "t", 0).await, ErrorCode::None);
         tokio::time::sleep(Duration::from_secs(1)).await;
         assert!(harness.data.stop().await);
-        let future = names(&disk, "/b").remove(0);
         disk.remove_dir_all(Path::new("/a/t-0")).expect("it exists");
         Harness::open(&disk, true).await;
-        assert_eq!(names(&disk, "/b"), [future.replace("-future", "-stray")]);
+        assert!(
+            matches!(&names(&disk, "/b")[..], [name] if name.starts_with("t-0.") && name.ends_with("-stray"))
+        );
     });
 }
 

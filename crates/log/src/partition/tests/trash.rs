@@ -12,11 +12,11 @@ use model::{
 use records::batch::{BatchBuilder, BatchProducer, NewRecord};
 
 use super::{DIR, append, assert_contains, new_log, options, topic_id};
+use crate::ClosedLog;
 use crate::error::LogError;
 use crate::partition::{Log, RecoveryParams, RetentionLimits};
 use crate::producers::TransactionEnd;
 use crate::segment::file_name;
-use crate::trash::logs::ClosedLog;
 use crate::trash::{self, Disposal, Entry, LogTrash, MIGRATION_JOURNAL, NewLog, Reason, Trash, TrashContext};
 
 const LOG_DIR: &str = "/data";

@@ -1,0 +1,144 @@
+//! Tests for restores, purges and expiry.
+
+use std::time::Duration;
+
+use model::{ErrorCode, PartitionIndex};
+use record_schemas::diagnosis::{RestorePlan, RestoredPartition, TRASH_TAG, TrashChange, TrashQuery};
+use record_schemas::metadata::deleted_state::{ERASED, RESTORABLE, RESTORED};
+use wire::messages::{DeleteTopicsRequest, topic};
+
+use super::{decide, expire};
+use crate::requests::delete_topics;
+use crate::testing::{TestCluster, assert_lines, cluster, epochs, ids, topic_id};
+
+const CLUSTER: &str = "
+    broker 1
+    broker 2
+    broker 3 fenced
+    t-0 replicas=1,2,3 isr=1,2 leader=1 elr=3
+    t-1 replicas=3 isr=3 leader=-1
+    config topic t retention.ms=5
+";
+
+fn delete(cluster: &mut TestCluster) -> ErrorCode {
+    let request = DeleteTopicsRequest::default().with_topic_names(vec![topic("t")]);
+    let decision = delete_topics::decide(&cluster.view(), (5, "User:a"), &request);
+    ErrorCode::from_code(cluster.apply(decision).1.responses[0].error_code)
+}
+
+/// Returns the records without those of the deleted topics, or the error.
+fn change(cluster: &mut TestCluster, change: &TrashChange) -> String {
+    let request =
+        DeleteTopicsRequest::default().with_unknown_tagged_field(TRASH_TAG, change.to_bytes().into());
+    let decision = decide(&cluster.view(), &request);
+    let (records, response) = cluster.apply(decision);
+    match ErrorCode::from_code(response.responses[0].error_code) {
+        ErrorCode::None => {
+            records.lines().filter(|it| !it.starts_with("NoOp")).collect::<Vec<_>>().join("\n")
+        }
+        code => code.to_string(),
+    }
+}
+
+/// Plans to restore `t` as `target`, with the given holders for each partition.
+fn plan(target: &str, holders: &[&str]) -> RestorePlan {
+    let partition = |(partition, holders): (i32, &&str)| RestoredPartition {
+        partition,
+        holders: ids(holders),
+        leader_epoch: 7,
+        ..Default::default()
+    };
+    let partitions = (0..).zip(holders).map(partition).collect();
+    RestorePlan {
+        topic: "t".to_owned(),
+        topic_id: topic_id("t"),
+        target: target.to_owned(),
+        partitions,
+        ..Default::default()
+    }
+}
+
+fn restore(cluster: &mut TestCluster, plan: RestorePlan) -> String {
+    change(cluster, &TrashChange { restore: Some(plan), purge: None })
+}
+
+fn state(cluster: &TestCluster) -> Option<i8> {
+    cluster.image.deleted_topic(topic_id("t")).map(|it| it.state)
+}
+
+fn expire_after(cluster: &mut TestCluster, hours: u64) {
+    cluster.now = cluster.now.after(Duration::from_secs(hours * 3_600));
+    let decision = expire(&cluster.view());
+    cluster.apply(decision);
+}
+
+#[test]
+fn a_deleted_topic_returns_once_with_its_configs_and_only_its_best_copy_in_the_isr() {
+    let mut cluster = cluster(CLUSTER);
+    assert_eq!((delete(&mut cluster), state(&cluster)), (ErrorCode::None, Some(RESTORABLE)));
+    let whole = |target| RestorePlan { is_deleted_topic: true, ..plan(target, &["2,1", "3"]) };
+    assert_eq!(restore(&mut cluster, whole("a b")), ErrorCode::InvalidTopicException.to_string());
+    assert_lines(
+        &restore(&mut cluster, whole("u")),
+        "+topic u
+         config 2 'u' retention.ms =5
+         +u-0 replicas=1,2,3 isr=2 leader=2
+         +u-1 replicas=3 isr=3 leader=-1",
+    );
+    assert_eq!((epochs(&cluster, "u", 0), state(&cluster)), ((8, 0), Some(RESTORED)));
+    assert_eq!(restore(&mut cluster, whole("u")), "", "a repeated request succeeds");
+    assert_eq!(restore(&mut cluster, whole("v")), ErrorCode::UnknownTopicOrPartition.to_string());
+}
+
+#[test]
+fn a_new_topic_for_records_retains_them_and_includes_the_broker_that_has_them() {
+    assert_lines(
+        &restore(
+            &mut cluster(CLUSTER),
+            RestorePlan { partitions: plan("", &["1", "2"]).partitions.split_off(1), ..plan("u", &[]) },
+        ),
+        "+topic u
+         config 2 'u' cleanup.policy =delete
+         config 2 'u' retention.bytes =-1
+         config 2 'u' retention.ms =-1
+         +u-0 replicas=1,2,3 isr=1,2 leader=1
+         +u-1 replicas=2 isr=2 leader=2",
+    );
+}
+
+#[test]
+fn a_restore_in_place_leaves_only_the_holders_eligible_to_lead() {
+    let mut cluster = cluster(CLUSTER);
+    let in_place = |holders| RestorePlan { is_in_place: true, ..plan("t", &[holders]) };
+    assert_eq!(restore(&mut cluster, in_place("3")), ErrorCode::LeaderNotAvailable.to_string());
+    assert_eq!(restore(&mut cluster, in_place("3,2")), "t-0 leader=2 isr=2 elr=");
+    let partition = cluster.image.partition(topic_id("t"), PartitionIndex::new(0)).expect("it exists");
+    assert_eq!(partition.restore.as_ref().map(|it| it.leader_epoch), Some(partition.leader_epoch.get()));
+}
+
+#[test]
+fn an_expired_or_purged_topic_is_remembered_while_a_broker_is_fenced() {
+    for (spec, is_purged, is_remembered) in
+        [(CLUSTER, true, true), (CLUSTER, false, true), (&CLUSTER.replace(" fenced", ""), true, false)]
+    {
+        let mut cluster = cluster(spec);
+        delete(&mut cluster);
+        expire_after(&mut cluster, 23);
+        assert_eq!(state(&cluster), Some(RESTORABLE));
+        if is_purged {
+            change(&mut cluster, &TrashChange { restore: None, purge: Some(TrashQuery::default()) });
+        } else {
+            expire_after(&mut cluster, 1);
+        }
+        assert_eq!(state(&cluster), Some(ERASED));
+        expire_after(&mut cluster, 1_000);
+        assert_eq!(state(&cluster).is_some(), is_remembered);
+        assert_eq!(cluster.image.purges().count(), usize::from(is_purged && is_remembered));
+    }
+}
+
+#[test]
+fn a_protected_topic_is_not_deleted() {
+    let mut cluster = cluster(&format!("{CLUSTER}config topic t deletion.protection.enable=TRUE"));
+    assert_eq!((delete(&mut cluster), cluster.image.topic_count()), (ErrorCode::PolicyViolation, 1));
+}

@@ -1,0 +1,109 @@
+//! Moves whole logs into and out of the [trash](crate::trash).
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use model::{Offset, TopicPartition, TrashCause};
+
+use crate::error::LogError;
+use crate::partition::{Log, RecoveryParams};
+use crate::trash::remove::Retired;
+use crate::trash::{Disposal, Entry, LogTrash, NewLog, Trash};
+
+/// A log that is out of service.
+pub enum ClosedLog {
+    /// A log that was open, and its high watermark.
+    Open(Box<Log>, Offset),
+    /// The directory of a log that is not open.
+    Dir(PathBuf),
+}
+
+impl Trash {
+    /// Frees the name of a log in this directory. Unless it goes to the trash, the caller removes it later.
+    pub fn dispose_log(
+        &self,
+        partition: &TopicPartition,
+        log: ClosedLog,
+        disposal: &Disposal,
+    ) -> io::Result<Option<Retired>> {
+        let mut entry = disposal.reason().and_then(|reason| self.new_entry(partition, None, reason));
+        let dir = match (log, &mut entry) {
+            (ClosedLog::Open(log, high_watermark), Some(entry)) => {
+                (entry.topic_id, entry.bytes, entry.high_watermark) =
+                    (log.topic_id, log.size_bytes(), high_watermark);
+                (entry.start, entry.end) = (log.start_offset, log.verified_end_offset());
+                (entry.epoch, entry.recovery_point) = (log.epoch_at(entry.end.plus(-1)), log.recovery_point);
+                log.dir
+            }
+            (ClosedLog::Open(log, _), None) => {
+                if let Err(error) = log.clear_below_start() {
+                    tracing::warn!(%error, "cannot complete a trash entry from a log that is deleted");
+                }
+                log.dir
+            }
+            (ClosedLog::Dir(dir), entry) => {
+                entry.iter_mut().for_each(|entry| self.measure(&dir, entry));
+                dir
+            }
+        };
+        match entry {
+            Some(entry) => self.add_log(&dir, entry).map(|()| None),
+            None => self.retire_log(partition, &dir).map(Some),
+        }
+    }
+
+    /// Restores `entry` as a log in this directory, and returns it with its high watermark. `live` is the directory of
+    /// the log from which the entry was removed, if that still exists. Call [`Trash::sync`] before the log is used.
+    pub fn restore(
+        self: &Arc<Self>,
+        entry: &Entry,
+        live: Option<&Path>,
+        new: &NewLog<'_>,
+    ) -> Result<(Log, Offset), LogError> {
+        self.restore_with((entry, live), new, |entry, dir, path| self.complete(entry, dir, path, new))
+    }
+
+    /// Opens the log in `dir`, makes it that of the new partition, and renames it to `path`.
+    fn complete(
+        self: &Arc<Self>,
+        entry: &Entry,
+        dir: &Path,
+        path: &Path,
+        new: &NewLog<'_>,
+    ) -> Result<(Log, Offset), LogError> {
+        let is_part =
+            entry.reason.cause.advances_start() || entry.reason.cause == TrashCause::CompactionChanged;
+        let params = RecoveryParams {
+            // Closed segments have their indexes. Those of truncated ones describe another log.
+            recovery_point: if is_part { entry.end.plus(-1) } else { entry.recovery_point },
+            start_offset: new.start.min(entry.start),
+            first_dirty: if new.continues_topic { Offset::ZERO } else { Offset::new(i64::MAX) },
+            ..RecoveryParams::default()
+        };
+        // The records that recovery removes from a copy are still in the entry.
+        let trash = LogTrash::new(self.clone(), new.partition.clone());
+        let recovery_trash = if new.continues_topic { trash.clone() } else { LogTrash::default() };
+        let (mut log, _) = Log::open_with(
+            self.context.disk.clone(),
+            dir.to_owned(),
+            new.config.clone(),
+            params,
+            recovery_trash,
+        )?;
+        if is_part {
+            log.truncate_copy_after(entry.end)?;
+        }
+        if let Some(epoch) = new.leader_epoch {
+            let uncommitted = entry.uncommitted.as_ref().filter(|_| log.end_offset() >= entry.end);
+            log.end_transactions(
+                |id| uncommitted.is_some_and(|it| !it.contains(&id)),
+                epoch,
+                self.context.now(),
+            )?;
+        }
+        log.become_replica(path, new.topic_id, trash)?;
+        let high_watermark = entry.high_watermark.clamp(log.start_offset(), log.end_offset());
+        Ok((log, high_watermark))
+    }
+}
