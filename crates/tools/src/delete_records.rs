@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{ArgGroup, Args, Subcommand};
 use model::{ErrorCode, NodeId, TopicPartition, is_internal_topic};
@@ -135,7 +134,7 @@ async fn delete(
         )));
     }
     let before_time =
-        arguments.before_time.or(arguments.older_than.map(|age| now().saturating_sub(age).max(0)));
+        arguments.before_time.or(arguments.older_than.map(|age| time::now().saturating_sub(age).max(0)));
     let mut deletions = plan(&mut cluster, &requested, before_time).await?;
     let affected: Vec<_> = deletions.iter().filter(|(_, it)| it.length() > 0).collect();
     if affected.is_empty() {
@@ -284,14 +283,9 @@ fn report(deletions: &Deletions, arguments: &Arguments) -> CommandResult {
     Err(response_error(&format!("{ACTION} of {}", summary(failed().map(|(name, _)| name))), code, message))
 }
 
-fn now() -> i64 {
-    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX)
-}
-
 /// Rejects the future, which a mistyped year would be.
 fn parse_time(text: &str) -> Result<i64, String> {
-    let time = Some(time::cutoff(text)?).filter(|time| *time <= now());
+    let time = Some(time::cutoff(text)?).filter(|time| *time <= time::now());
     time.ok_or_else(|| "the time is in the future; use --all to delete all records".to_owned())
 }
 

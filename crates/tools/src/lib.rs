@@ -50,6 +50,7 @@ pub mod time;
 pub mod tokens;
 pub mod topics;
 pub mod transactions;
+pub mod trash;
 pub mod units;
 pub mod users;
 pub mod voters;

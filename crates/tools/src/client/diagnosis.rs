@@ -67,6 +67,22 @@ impl ClusterClient {
         Ok(expect_response!(ApiVersions, self.send(Destination::Any, request).await?))
     }
 
+    /// Sends a diagnostic request that takes long or changes something. It is not sent to a second node, because the
+    /// first one may have executed it.
+    pub async fn diagnose_once(
+        &mut self,
+        request: &DiagnosisRequest,
+        timeout: Duration,
+    ) -> CommandResult<DiagnosisReply> {
+        self.await_startup().await?;
+        let address = self.connect_to_first(Destination::Any).await.map_err(|error| self.failure(error))?;
+        let mut node = self.for_node(address.clone()).with_request_timeout(timeout);
+        node.connections.extend(self.connections.remove_entry(&address));
+        let reply = node.diagnose(request).await;
+        self.connections.append(&mut node.connections);
+        reply
+    }
+
     /// Sends a diagnostic request. The caller checks the error code of the response.
     pub async fn diagnose(&mut self, request: &DiagnosisRequest) -> CommandResult<DiagnosisReply> {
         let request =

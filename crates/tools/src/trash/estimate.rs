@@ -1,0 +1,325 @@
+//! Estimates the records and bytes that a deletion or a config change removes, and whether the trash keeps them.
+//!
+//! An estimate never fails and takes a few seconds at most, so it cannot block the change. Records are counted as
+//! offsets, which is an upper bound: transaction markers have offsets too, compaction leaves gaps, and retention removes
+//! only whole segments. Bytes are those of one replica, and assume records of equal size.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+use model::TopicPartition;
+use serde_json::{Value, json};
+
+use crate::client::ClusterClient;
+use crate::configs::TOPIC_SOURCE;
+use crate::groups::offsets::{EARLIEST, LATEST};
+use crate::trash::survey::{ByPartition, Configs, Survey};
+use crate::{size, time};
+
+const TRASH_KEY: &str = "log.trash.retention.ms";
+const BROKER_KEYS: [&str; 4] = [TRASH_KEY, "process.roles", "log.retention.minutes", "log.retention.hours"];
+const TOPIC_KEYS: [&str; 4] = ["retention.ms", "retention.bytes", "cleanup.policy", "remote.storage.enable"];
+
+const NO_OFFSETS: &str = "Some partitions are not counted: their leader is unavailable, or access is denied.";
+const NO_SIZES: &str = "The size is unknown: a leader is unavailable, or Describe on the cluster is denied.";
+const NO_CONFIGS: &str = "Some topics are not counted: their configs cannot be described.";
+const COMPACTED: &str = "A compacted topic has fewer records than offsets.";
+const COMPACTS: &str = "Compaction keeps the latest record of each key, so the exact number is unknown.";
+const TIERED: &str = "The size excludes remote storage.";
+
+/// A change that removes records.
+#[derive(Clone, Copy, Debug)]
+pub enum Removal<'a> {
+    /// The deletion of topics.
+    Topics(&'a [String]),
+    /// The deletion of the records before each offset. -1 is the end of the partition.
+    Records(&'a BTreeMap<TopicPartition, i64>),
+    /// New values of configs, where `None` resets a key. Only retention and the cleanup policy are considered.
+    Configs(ConfigTarget<'a>, &'a [(String, Option<String>)]),
+}
+
+/// The resource whose configs change.
+#[derive(Clone, Copy, Debug)]
+pub enum ConfigTarget<'a> {
+    /// One topic.
+    Topic(&'a str),
+    /// One broker.
+    Broker(i32),
+    /// The defaults of all brokers.
+    Cluster,
+}
+
+/// The records that a change removes. It displays as `up to 1000 records (about 1.5 MB)`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Estimate {
+    /// An upper bound for the partitions that could be counted.
+    pub records: u64,
+    /// Whether all partitions could be counted.
+    pub is_complete: bool,
+    /// The approximate size of `records` on one replica, if it is known.
+    pub bytes: Option<u64>,
+    /// Sentences that say what is unknown or imprecise, and why.
+    pub notes: BTreeSet<&'static str>,
+    /// The time for which the trash keeps the records.
+    pub trash: TrashRetention,
+}
+
+/// The time for which the trash keeps records. It displays as a sentence about "them".
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum TrashRetention {
+    /// The shortest time of all brokers.
+    For(Duration),
+    /// The trash is off, the cluster has none, or the deletion bypasses it.
+    Never,
+    /// The brokers' configs cannot be described.
+    #[default]
+    Unknown,
+}
+
+/// The part of a topic's partitions that a change removes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Limits {
+    /// The offset of each partition is given, or it is the end.
+    is_by_offset: bool,
+    age_ms: Option<i64>,
+    bytes: Option<u64>,
+    starts_compaction: bool,
+}
+
+/// Estimates what `removal` removes. Call it before the change.
+pub async fn estimate(cluster: &mut ClusterClient, removal: Removal<'_>) -> Estimate {
+    let topics = match removal {
+        Removal::Topics(names) => Some(names.to_vec()),
+        Removal::Records(offsets) => Some(crate::partition_selection::topics_of(offsets.keys())),
+        Removal::Configs(ConfigTarget::Topic(name), _) => Some(vec![name.to_owned()]),
+        Removal::Configs(..) => None,
+    };
+    let Some(mut survey) = Survey::start(cluster, topics.as_deref()).await else {
+        return Estimate { notes: [NO_OFFSETS].into(), ..Estimate::default() };
+    };
+    let brokers = survey.broker_configs(&BROKER_KEYS).await;
+    let mut estimate = Estimate {
+        is_complete: true,
+        bytes: Some(0),
+        trash: trash_retention(&brokers),
+        ..Estimate::default()
+    };
+    let mut broker = None;
+    match removal {
+        Removal::Records(offsets) => {
+            survey.partitions.retain(|name, _| offsets.contains_key(name));
+            // Kafka Streams deletes these records as a matter of routine.
+            if offsets.keys().any(|name| name.topic.as_str().ends_with("-repartition")) {
+                estimate.trash = TrashRetention::Never;
+            }
+        }
+        Removal::Configs(ConfigTarget::Broker(id), _) => {
+            survey.partitions.retain(|_, (_, replicas)| replicas.contains(&id));
+            broker = Some(id);
+        }
+        _ => {}
+    }
+    if survey.has_hidden_topics {
+        estimate.omit(NO_OFFSETS);
+    }
+    let configs = survey.topic_configs(broker, &TOPIC_KEYS).await;
+    let mut affected = ByPartition::new();
+    for name in survey.partitions.keys() {
+        let configs = configs.get(name.topic.as_str());
+        let limits = match removal {
+            Removal::Configs(target, changes) => {
+                configs.and_then(|configs| new_limits(configs, brokers.first(), target, changes))
+            }
+            _ => Some(Limits { is_by_offset: true, ..Limits::default() }),
+        };
+        match limits {
+            None => estimate.omit(NO_CONFIGS),
+            Some(limits) if limits == Limits::default() => {}
+            Some(limits) => {
+                let has =
+                    |key, word| configs.and_then(|it| value(it, key)).is_some_and(|it| it.contains(word));
+                estimate.notes.extend(has("cleanup.policy", "compact").then_some(COMPACTED));
+                estimate.notes.extend(has("remote.storage.enable", "true").then_some(TIERED));
+                estimate.notes.extend(limits.starts_compaction.then_some(COMPACTS));
+                affected.insert(name.clone(), limits);
+            }
+        }
+    }
+    estimate.count(&mut survey, &affected, removal).await;
+    estimate
+}
+
+impl Estimate {
+    /// Whether the change is known to remove nothing at present.
+    pub fn is_nothing(&self) -> bool {
+        self.is_complete && self.records == 0
+    }
+
+    /// Returns the sentences for a confirmation: the amount, its limitations, and whether the trash keeps it.
+    pub fn describe(&self) -> String {
+        let notes = self.notes.iter().filter(|_| !self.is_nothing()).map(|note| format!(" {note}"));
+        match self.is_nothing() {
+            true => "This removes no records at present.".to_owned(),
+            false => format!("This removes {self}.{} {}", notes.collect::<String>(), self.trash),
+        }
+    }
+
+    /// Returns the JSON of the commands. `trashRetentionMs` is 0 without a trash, and null if it is unknown.
+    pub fn to_json(&self) -> Value {
+        let retention_ms = match self.trash {
+            TrashRetention::For(time) => u64::try_from(time.as_millis()).ok(),
+            TrashRetention::Never => Some(0),
+            TrashRetention::Unknown => None,
+        };
+        json!({
+            "records": self.records, "isComplete": self.is_complete, "bytes": self.bytes, "notes": self.notes,
+            "trashRetentionMs": retention_ms,
+        })
+    }
+
+    fn omit(&mut self, note: &'static str) {
+        self.is_complete = false;
+        self.notes.insert(note);
+    }
+
+    async fn count(&mut self, survey: &mut Survey, affected: &ByPartition<Limits>, removal: Removal<'_>) {
+        let all = |timestamp: i64| affected.keys().map(|name| (name.clone(), timestamp)).collect();
+        let (earliest, latest, now): (ByPartition<_>, ByPartition<_>, _) =
+            (all(EARLIEST), all(LATEST), time::now());
+        let cutoffs =
+            affected.iter().filter_map(|(name, it)| Some((name.clone(), (now - it.age_ms?).max(0))));
+        let cutoffs: ByPartition<_> = cutoffs.collect();
+        let (starts, ends) = (survey.offsets(&earliest).await, survey.offsets(&latest).await);
+        let (recent, sizes) = (survey.offsets(&cutoffs).await, survey.sizes(&latest).await);
+        for (name, limits) in affected {
+            let size = sizes.get(name).copied();
+            let cut = match removal {
+                Removal::Records(offsets) => offsets.get(name),
+                _ if limits.is_by_offset || limits.starts_compaction => Some(&-1),
+                _ if limits.age_ms.is_some() => recent.get(name),
+                _ => starts.get(name),
+            };
+            let (Some(&start), Some(&end), Some(&cut)) = (starts.get(name), ends.get(name), cut) else {
+                self.omit(NO_OFFSETS);
+                continue;
+            };
+            let total = end.saturating_sub(start).max(0).unsigned_abs();
+            let mut records =
+                if cut < 0 { total } else { total.min((cut - start.max(0)).max(0).unsigned_abs()) };
+            match (limits.bytes, size) {
+                (Some(limit), Some(size)) => {
+                    records = records.max(scale(total, size.saturating_sub(limit), size))
+                }
+                (Some(_), None) => self.omit(NO_SIZES),
+                (None, _) => {}
+            }
+            self.records = self.records.saturating_add(records);
+            if records > 0 {
+                self.bytes =
+                    self.bytes.zip(size).map(|(sum, size)| sum.saturating_add(scale(size, records, total)));
+                self.notes.extend(size.is_none().then_some(NO_SIZES));
+            }
+        }
+    }
+}
+
+impl fmt::Display for Estimate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let noun = if self.records == 1 { "record" } else { "records" };
+        let size = self.bytes.map_or_else(String::new, |bytes| format!(" (about {})", size::text(bytes)));
+        match (self.is_complete, self.records) {
+            (true, 0) => f.write_str("no records"),
+            (false, 0) => f.write_str("an unknown number of records"),
+            (true, records) => write!(f, "up to {records} {noun}{size}"),
+            (false, records) => write!(f, "up to {records} {noun}{size} and an unknown number of others"),
+        }
+    }
+}
+
+impl fmt::Display for TrashRetention {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::For(time) => {
+                write!(
+                    f,
+                    "The trash keeps them for {}, unless disk space runs low.",
+                    time::format_duration(*time)
+                )
+            }
+            Self::Never => f.write_str("No trash keeps them, so this cannot be undone."),
+            Self::Unknown => f.write_str("It is unknown whether a trash keeps them."),
+        }
+    }
+}
+
+fn trash_retention(brokers: &[Configs]) -> TrashRetention {
+    let millis = |configs: &Configs| value(configs, TRASH_KEY).and_then(|it| it.parse().ok()).unwrap_or(0);
+    let uses_zookeeper = |configs: &Configs| value(configs, "process.roles").is_none_or(str::is_empty);
+    match brokers.iter().map(millis).min() {
+        Some(0) => TrashRetention::Never,
+        Some(millis) if !brokers.iter().any(uses_zookeeper) => {
+            TrashRetention::For(Duration::from_millis(millis))
+        }
+        _ => TrashRetention::Unknown,
+    }
+}
+
+/// Returns the limits of a topic that are stricter after `changes`, or `None` if a value is unknown.
+fn new_limits(
+    configs: &Configs,
+    broker: Option<&Configs>,
+    target: ConfigTarget<'_>,
+    changes: &[(String, Option<String>)],
+) -> Option<Limits> {
+    let (source, prefix) = match target {
+        ConfigTarget::Topic(_) => (TOPIC_SOURCE, ""),
+        ConfigTarget::Broker(_) => (2, "log."),
+        ConfigTarget::Cluster => (3, "log."),
+    };
+    let after = |key: &str| {
+        let config = configs.iter().find(|it| it.name.as_str() == key)?;
+        // A lower source takes precedence.
+        match changes.iter().find(|(name, _)| name.strip_prefix(prefix) == Some(key)) {
+            Some((_, Some(new))) if config.config_source >= source => Some(new.trim().to_owned()),
+            Some((_, None)) if config.config_source == source => {
+                let mut defaults = config.synonyms.iter().filter(|it| it.source > source);
+                match defaults.find(|it| it.name.ends_with(key)) {
+                    Some(default) => default.value.as_deref().map(str::to_owned),
+                    None => static_retention_ms(broker?)
+                        .filter(|_| key == "retention.ms")
+                        .map(|it| it.to_string()),
+                }
+            }
+            _ => config.value.as_deref().map(str::to_owned),
+        }
+    };
+    let (old_policy, new_policy) = (value(configs, "cleanup.policy")?, after("cleanup.policy")?);
+    // A negative limit is none.
+    let stricter = |key: &str| {
+        let (old, new) = (value(configs, key)?.parse::<i64>().ok()?, after(key)?.parse::<i64>().ok()?);
+        let is_stricter = !old_policy.contains("delete") || old < 0 || new < old;
+        Some((new_policy.contains("delete") && new >= 0 && is_stricter).then_some(new))
+    };
+    Some(Limits {
+        is_by_offset: false,
+        age_ms: stricter("retention.ms")?,
+        bytes: stricter("retention.bytes")?.map(i64::unsigned_abs),
+        starts_compaction: new_policy.contains("compact") && !old_policy.contains("compact"),
+    })
+}
+
+/// Returns the retention time of a broker without `log.retention.ms`.
+fn static_retention_ms(broker: &Configs) -> Option<i64> {
+    let millis = |key, unit: i64| Some(value(broker, key)?.parse::<i64>().ok()?.saturating_mul(unit));
+    millis("log.retention.minutes", 60_000).or_else(|| millis("log.retention.hours", 3_600_000))
+}
+
+fn value<'a>(configs: &'a Configs, key: &str) -> Option<&'a str> {
+    configs.iter().find(|it| it.name.as_str() == key)?.value.as_deref()
+}
+
+/// Returns the share `part / whole` of `amount`, rounded up.
+fn scale(amount: u64, part: u64, whole: u64) -> u64 {
+    u64::try_from((u128::from(amount) * u128::from(part)).div_ceil(whole.max(1).into())).unwrap_or(u64::MAX)
+}
