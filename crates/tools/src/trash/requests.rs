@@ -97,7 +97,9 @@ async fn send(
     match ErrorCode::from_code(response.error_code) {
         ErrorCode::None => Ok(response),
         // An earlier release only says that it does not know the operation.
-        ErrorCode::UnsupportedVersion if response.error_message.contains("operation") => Err(no_trash()),
+        ErrorCode::UnsupportedVersion if response.error_message.contains("has no operation") => {
+            Err(no_trash())
+        }
         code => Err(TrashError::Rejected { code, message: response.error_message }),
     }
 }
