@@ -63,6 +63,9 @@ enum Command {
     /// Delete records from topics.
     #[command(subcommand)]
     Records(tools::delete_records::Command),
+    /// List, restore and purge deleted topics and records.
+    #[command(subcommand)]
+    Trash(tools::trash::Command),
     /// Inspect transactions and abort hanging ones.
     #[command(subcommand)]
     Transactions(transactions::Command),
@@ -181,6 +184,7 @@ fn main() -> ExitCode {
         Command::Brokers(command) => brokers::run(command),
         Command::Configs(command) => tools::configs::run(command),
         Command::Records(command) => tools::delete_records::run(command),
+        Command::Trash(command) => tools::trash::run(command),
         Command::Reassign(command) => tools::reassign::command::run(command),
         Command::Leaders(command) => tools::leaders::run(command),
         Command::LogDirs(command) => tools::log_dirs::run(command),

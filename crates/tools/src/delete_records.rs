@@ -24,6 +24,7 @@ use crate::groups::selection::NamedPartition;
 use crate::partition_selection::{PartitionArguments, check_existing, file, summary, topics_of};
 use crate::progress::Progress;
 use crate::reassign::layout;
+use crate::trash::{Estimate, Removal, is_purged_routinely, notes};
 use crate::{configs, output, time, units};
 
 const ACTION: &str = "delete records";
@@ -137,19 +138,27 @@ async fn delete(
         arguments.before_time.or(arguments.older_than.map(|age| time::now().saturating_sub(age).max(0)));
     let mut deletions = plan(&mut cluster, &requested, before_time).await?;
     let affected: Vec<_> = deletions.iter().filter(|(_, it)| it.length() > 0).collect();
+    let mut estimate = None;
     if affected.is_empty() {
         print_note("there are no such records; nothing to delete");
     } else {
+        let offsets: Offsets = affected.iter().map(|(name, it)| ((*name).clone(), it.offset)).collect();
+        estimate = notes::preview(&mut cluster, arguments.change, Removal::Records(&offsets)).await;
         let records: i64 = affected.iter().map(|(_, it)| it.length()).sum();
-        let names = summary(affected.iter().map(|(name, _)| *name));
         arguments
             .change
-            .confirm(&format!("Delete up to {records} records of {names}? This cannot be undone."))?;
+            .confirm(&format!("Delete up to {records} records of {}?", summary(offsets.keys())))?;
     }
-    if !arguments.change.dry_run {
-        apply(&mut cluster, &mut deletions).await?;
+    if arguments.change.dry_run {
+        return report(&deletions, estimate.as_ref(), arguments);
     }
-    report(&deletions, arguments)
+    apply(&mut cluster, &mut deletions).await?;
+    let outcome = report(&deletions, estimate.as_ref(), arguments);
+    let mut topics =
+        topics_of(deletions.iter().filter(|(_, it)| it.length() > 0 && it.error.is_none()).map(|it| it.0));
+    topics.retain(|name| !is_purged_routinely(name));
+    notes::print_undo(&mut cluster, "kastle trash restore", &topics).await;
+    outcome
 }
 
 /// Rejects the topics whose leaders would reject the deletion.
@@ -258,7 +267,7 @@ async fn apply(cluster: &mut ClusterClient, deletions: &mut Deletions) -> Comman
     }
 }
 
-fn report(deletions: &Deletions, arguments: &Arguments) -> CommandResult {
+fn report(deletions: &Deletions, estimate: Option<&Estimate>, arguments: &Arguments) -> CommandResult {
     if arguments.target.json {
         let partitions = deletions.iter().map(|(name, it)| {
             json!({
@@ -266,7 +275,8 @@ fn report(deletions: &Deletions, arguments: &Arguments) -> CommandResult {
                 "newStart": it.new_start(), "end": it.end, "error": it.error.map(ErrorCode::name),
             })
         });
-        output::json(&arguments.change.mark(json!({ "partitions": partitions.collect::<Value>() })))?;
+        let result = json!({ "partitions": partitions.collect::<Value>() });
+        output::json(&arguments.change.mark(notes::with_estimate(result, estimate)))?;
     } else {
         let rows = deletions.iter().map(|(name, it)| {
             let new_start =

@@ -121,7 +121,7 @@ pub fn run(Command::Elect(arguments): Command) -> CommandResult {
             .collect();
         if kind == ElectionType::Unclean && elections.values().any(|it| it.to.is_ok()) {
             print_note(
-                "warning: an unclean election loses the records that the new leader lacks, and cannot be undone",
+                "warning: an unclean election loses the records that the new leader lacks; only a broker that returns with them can move them to the trash",
             );
             arguments
                 .change

@@ -83,8 +83,17 @@ pub fn milliseconds(number: i64) -> Result<i64, String> {
 
 /// Formats a timestamp in UTC, with milliseconds. One outside of [`YEARS`] is printed as a number.
 pub fn text(timestamp: i64) -> String {
+    text_with(timestamp, SecondsFormat::Millis)
+}
+
+/// Like [`text`], without the milliseconds.
+pub fn seconds_text(timestamp: i64) -> String {
+    text_with(timestamp, SecondsFormat::Secs)
+}
+
+fn text_with(timestamp: i64, format: SecondsFormat) -> String {
     match DateTime::from_timestamp_millis(timestamp).filter(|time| YEARS.contains(&time.year())) {
-        Some(time) => time.to_rfc3339_opts(SecondsFormat::Millis, true),
+        Some(time) => time.to_rfc3339_opts(format, true),
         None => timestamp.to_string(),
     }
 }

@@ -1,4 +1,4 @@
-//! `kastle topics`: creates, describes, alters and deletes topics.
+//! `kastle topics`: creates, describes, alters, deletes and restores topics.
 
 mod alter;
 mod assignment;
@@ -13,7 +13,7 @@ mod replicate;
 use clap::Subcommand;
 
 use crate::failure::{CommandResult, Failure};
-use crate::units;
+use crate::{trash, units};
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -29,8 +29,10 @@ pub enum Command {
     Alter(alter::Arguments),
     /// Change the replication factor of topics.
     Replicate(replicate::Arguments),
-    /// Delete topics.
+    /// Delete topics. They stay in the trash for a while, unless --purge is given.
     Delete(delete::Arguments),
+    /// Restore a deleted topic from the trash, with its records, configs and committed offsets.
+    Restore(trash::restore::TopicArguments),
 }
 
 pub fn run(command: Command) -> CommandResult {
@@ -42,6 +44,7 @@ pub fn run(command: Command) -> CommandResult {
         Command::Alter(arguments) => alter::run(&arguments),
         Command::Replicate(arguments) => replicate::run(&arguments),
         Command::Delete(arguments) => delete::run(&arguments),
+        Command::Restore(arguments) => trash::restore::run_topic(&arguments),
     }
 }
 

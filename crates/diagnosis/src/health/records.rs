@@ -5,7 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use record_schemas::diagnosis::{OpenTransaction, ReplicaFault, RetainedLog, fault_kind};
+use model::TrashCause;
+use record_schemas::diagnosis::{OpenTransaction, ReplicaFault, RetainedLog, TrashEntry, fault_kind};
 
 use crate::health::observation::{ClusterObservation, CommitBeyondEnd, NodeObservation};
 use crate::health::report::{Check, HealthReport};
@@ -53,7 +54,11 @@ pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
         check_offline(node, report);
         check_faults(cluster, node, report);
         check_held(node, report);
-        check_retained(node.id, &records.retained, report);
+        // A node that has a trash repeats its entries in `retained`.
+        match records.trash.is_empty() {
+            true => check_retained(node.id, &records.retained, report),
+            false => check_trash(node.id, &records.trash, report),
+        }
     }
     if let Some(hanging) = report.input(Check::Records, None, &cluster.hanging_transactions) {
         check_hanging(hanging, report);
@@ -181,6 +186,47 @@ fn intact_replica(cluster: &ClusterObservation, id: i32, fault: &ReplicaFault) -
     others.filter(|it| fault.isr.contains(&it.id)).find(is_intact).map(|it| it.id)
 }
 
+fn check_trash(id: i32, entries: &[TrashEntry], report: &mut HealthReport) {
+    let mut by_cause: BTreeMap<&str, Vec<&TrashEntry>> = BTreeMap::new();
+    entries.iter().for_each(|entry| by_cause.entry(&entry.cause).or_default().push(entry));
+    for (cause, entries) in by_cause {
+        let (code, origin) = match TrashCause::from_name(cause) {
+            Some(TrashCause::Stray) => ("stray-logs", "stray logs"),
+            Some(TrashCause::NodeConfigChanged) => {
+                ("config-file-removed-records", "records that a change of its config file removed")
+            }
+            Some(TrashCause::Recovery) => ("records-set-aside", "records that recovery removed"),
+            Some(TrashCause::Truncated) => ("records-set-aside", "truncated records"),
+            _ => ("records-set-aside", "records"),
+        };
+        let name = |it: &&TrashEntry| format!("{}-{} ({})", it.topic, it.partition, text::size(it.bytes));
+        let names: Vec<String> = entries.iter().map(name).collect();
+        let message = format!("broker {id} has {origin} in its trash: {}", text::some_of(&names));
+        let is_one_topic = entries.iter().all(|it| it.topic == entries[0].topic);
+        let (topic, cause) = (
+            if is_one_topic { text::quoted(&entries[0].topic) } else { "TOPIC".to_owned() },
+            text::quoted(cause),
+        );
+        let restore = match code {
+            "config-file-removed-records" => format!(
+                "If the change was a mistake, correct the file, restart the broker, and run `kastle trash restore {topic}`"
+            ),
+            _ => format!(
+                "If the topic lacks them, `kastle trash restore {topic} --cause {cause}` restores them into a new topic"
+            ),
+        };
+        let end = match entries.iter().map(|it| it.expires_at).filter(|time| *time >= 0).min() {
+            Some(time) => format!("They expire from {} on", text::time(time)),
+            None => "They do not expire: this report ends once their directories are archived outside the log directories".to_owned(),
+        };
+        let fix = format!(
+            "they may be the only copy. `kastle trash list --cause {cause} --entries` shows them. {restore}. {end}"
+        );
+        report.warn((Check::Records, code), &[id], message, &fix);
+    }
+}
+
+/// Reports the stray logs and set-aside files of an earlier release.
 fn check_retained(id: i32, retained: &[RetainedLog], report: &mut HealthReport) {
     let mut by_dir: BTreeMap<(&str, bool), Vec<String>> = BTreeMap::new();
     for log in retained {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use record_schemas::diagnosis::{
     ConsoleFacts, DirectorySpace, ListenerCertificate, NodeFacts, QuorumFacts, RecordFacts, ReplicaFault,
-    fault_kind,
+    RetainedLog, TrashEntry, fault_kind,
 };
 
 use super::*;
@@ -254,6 +254,30 @@ fn each_fault_of_a_replica_is_a_problem_unless_the_release_reports_none() {
         check(|it| add_fault(&mut it.nodes[1], kind, &[1, 2]), expected);
     }
     check(|it| facts(it).records = None, "?records[2]");
+}
+
+#[test]
+fn trash_entries_are_reported_once_and_earlier_releases_as_before() {
+    let plant = |causes: &'static [&'static str]| {
+        move |cluster: &mut ClusterObservation| {
+            let entry = |cause: &&str| TrashEntry {
+                topic: "orders".to_owned(),
+                cause: (*cause).to_owned(),
+                ..TrashEntry::default()
+            };
+            let retained = vec![RetainedLog { is_stray: true, ..RetainedLog::default() }];
+            let trash = causes.iter().map(entry).collect();
+            facts(cluster).records = Some(RecordFacts { retained, trash, ..RecordFacts::default() });
+        }
+    };
+    check(plant(&["stray", "stray"]), "stray-logs[2]");
+    check(plant(&["recovery"]), "records-set-aside[2]");
+    check(plant(&["node-config-changed"]), "config-file-removed-records[2]");
+    assert!(
+        fix(plant(&["truncated"]), "records-set-aside")
+            .contains("`kastle trash restore orders --cause truncated`")
+    );
+    assert!(!fix(plant(&[]), "stray-logs").contains("trash"));
 }
 
 #[test]

@@ -61,6 +61,9 @@ fn restrict_record(stored: &mut PageRecord, reader: &LogReader<'_>) -> Option<Vi
     };
     if visibility == Visibility::Visible {
         secrets::redact(&mut record);
+        if let MetadataRecord::Topic(topic) = &mut record {
+            topic.origin.take_if(|it| !(reader.permits)(Operation::Describe, Resource::topic(&it.topic)));
+        }
         stored.value.clear();
         record.to_value_in(version, &mut stored.value).ok()?;
     }

@@ -68,6 +68,10 @@ pub(super) fn explain(record: &MetadataRecord, change: &Change, facts: &BatchFac
 }
 
 fn partition(record: &PartitionChangeRecord, change: &Change, facts: &BatchFacts) -> Option<Cause> {
+    if record.restore.is_some() {
+        let text = "a client restored records from the trash; replicas without them copy the log again";
+        return Some(cause("records-restored", text));
+    }
     let mut found = match ChangeCause::from_code(record.cause) {
         Some(ChangeCause::LeaderRequest) => leader_request(record, change),
         Some(stored) => describe(stored, record.cause_broker),

@@ -133,7 +133,11 @@ impl TrackedState {
                         .or_insert(TrackedFields { is_complete: true, values: Vec::new() });
                 }
                 let topic = Update::new(Resource::new(ResourceKind::Topic, &record.name), UpdateKind::Create);
-                Some(topic.with("id", update::value(record.topic_id)))
+                let origin = record
+                    .origin
+                    .as_ref()
+                    .map(|it| update::value(format_args!("{} ({})", it.topic, it.topic_id)));
+                Some(topic.with("id", update::value(record.topic_id)).with_some("restored-from", origin))
             }
             R::RemoveTopic(record) => return self.remove_topic(record.topic_id, later),
             R::Partition(record) => {

@@ -347,3 +347,24 @@ fn a_page_has_no_secrets_and_only_the_resources_that_the_reader_may_describe() {
     assert_eq!(offsets(restricted(None, &|_, _| false)), (vec![3, 4, 5, 7], 4));
     assert_eq!(offsets(restricted(Some(ORDERS), &|_, _| true)), (vec![0, 1], 0));
 }
+
+#[test]
+fn a_restore_names_its_origin_and_is_no_unclean_election() {
+    let origin = Some(TopicOrigin { topic: "old".to_owned(), topic_id: ORDERS, ..Default::default() });
+    let id = Uuid::from_u128(101);
+    let topic = TopicRecord { name: "new".to_owned(), topic_id: id, origin };
+    check(
+        &after_creation(&[topic.into()]),
+        &[&format!("topic new: created: id {id}; restored-from old ({ORDERS})")],
+    );
+    let restore = Some(PartitionRestore {
+        leader_epoch: 1,
+        start_offset: 5,
+        remote_start_offset: -1,
+        ..Default::default()
+    });
+    let record = PartitionChangeRecord { restore, leader_recovery_state: 0, ..change(2, &[2], None) };
+    let expected = "partition orders-0: leader 1 -> 2; isr 1,2,3 -> 2; restored none -> from offset 5 in leader epoch 1 \
+                    (a client restored records from the trash; replicas without them copy the log again)";
+    check(&after_creation(&[record.into()]), &[expected]);
+}

@@ -8,7 +8,7 @@ use record_schemas::control::ControlRecord;
 use record_schemas::metadata::{
     AccessControlEntryRecord, BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord,
     DelegationTokenRecord, FeatureLevelRecord, MetadataRecord, MetadataVersion, PartitionChangeRecord,
-    PartitionRecord, RegisterBrokerRecord, RegisterControllerRecord,
+    PartitionRecord, PartitionRestore, RegisterBrokerRecord, RegisterControllerRecord,
 };
 
 use crate::history::event::{FieldValue, Resource, ResourceKind};
@@ -48,7 +48,7 @@ impl Update {
         self
     }
 
-    fn with_some(self, name: &'static str, value: Option<FieldValue>) -> Self {
+    pub(super) fn with_some(self, name: &'static str, value: Option<FieldValue>) -> Self {
         match value {
             Some(value) => self.with(name, value),
             None => self,
@@ -123,6 +123,7 @@ pub(super) fn create_partition(topic: &str, record: &PartitionRecord) -> Update 
         .with("removing", sorted(&record.removing_replicas))
         .with("recovering", recovering(record.leader_recovery_state))
         .with("directories", list(&record.directories))
+        .with_some("restored", record.restore.as_ref().map(restored))
 }
 
 pub(super) fn change_partition(topic: &str, record: &PartitionChangeRecord) -> Update {
@@ -136,6 +137,7 @@ pub(super) fn change_partition(topic: &str, record: &PartitionChangeRecord) -> U
         .with_some("removing", record.removing_replicas.as_deref().map(sorted))
         .with_some("recovering", (recovery >= 0).then(|| recovering(recovery)))
         .with_some("directories", record.directories.as_ref().map(list))
+        .with_some("restored", record.restore.as_ref().map(restored))
 }
 
 /// Describes an ACL: `allow User:alice Read on Topic orders from *`.
@@ -254,6 +256,14 @@ fn endpoint(listener: &str, host: &str, port: u16) -> String {
 
 fn leader(id: i32) -> FieldValue {
     if id < 0 { FieldValue::Absent } else { value(id) }
+}
+
+fn restored(restore: &PartitionRestore) -> FieldValue {
+    let epoch = restore.leader_epoch;
+    match [restore.remote_start_offset, restore.start_offset].into_iter().find(|offset| *offset >= 0) {
+        Some(offset) => value(format_args!("from offset {offset} in leader epoch {epoch}")),
+        None => value(format_args!("in leader epoch {epoch}")),
+    }
 }
 
 fn recovering(state: i8) -> FieldValue {

@@ -23,6 +23,7 @@ use crate::configs::requests::{APPEND, DELETE, SET, SUBTRACT, describe_each};
 use crate::configs::show;
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::output;
+use crate::trash::{self, ConfigTarget, Estimate, Removal};
 
 const ACTION: &str = "change configs";
 
@@ -86,6 +87,8 @@ struct ResourceChange {
     node: Option<ClusterClient>,
     before: Vec<DescribeConfigsResourceResult>,
     edits: Vec<Edit>,
+    /// The records that the edits remove, in a dry run or before a prompt.
+    estimate: Option<Estimate>,
 }
 
 pub fn run_set(arguments: &SetArguments) -> CommandResult {
@@ -158,6 +161,9 @@ fn run(entities: Entities, mut edits: Vec<Edit>, options: &ChangeOptions) -> Com
             change.edits = if edits.is_empty() { change.all_deletions() } else { edits.clone() };
             change.check_keys(options.force)?;
             change.send(&mut cluster, true).await?;
+            if options.change.dry_run || options.change.will_prompt() {
+                change.preview(&mut cluster).await;
+            }
             changes.push(change);
         }
         if let Some(question) = changes.iter().find_map(|it| it.question(edits.is_empty())) {
@@ -189,8 +195,14 @@ impl ResourceChange {
         name: &str,
         force: bool,
     ) -> CommandResult<Self> {
-        let mut change =
-            Self { kind, name: name.to_owned(), node: None, before: Vec::new(), edits: Vec::new() };
+        let mut change = Self {
+            kind,
+            name: name.to_owned(),
+            node: None,
+            before: Vec::new(),
+            edits: Vec::new(),
+            estimate: None,
+        };
         if let Some(id) = name.parse().ok().filter(|_| kind.is_per_node()) {
             let nodes = ClusterNodes::fetch(cluster).await?;
             if kind == EntityType::Broker && nodes.get(id).map_or(force, |node| node.is_fenced) {
@@ -257,6 +269,24 @@ impl ResourceChange {
             }
         }
         Ok(())
+    }
+
+    /// Prints the records that a shorter retention or another cleanup policy removes.
+    async fn preview(&mut self, cluster: &mut ClusterClient) {
+        let target = match (self.kind, self.name.parse()) {
+            (EntityType::Topic, _) => ConfigTarget::Topic(&self.name),
+            (EntityType::Broker, Ok(id)) => ConfigTarget::Broker(id),
+            (EntityType::BrokerDefaults, _) => ConfigTarget::Cluster,
+            _ => return,
+        };
+        let edits = self.edits.iter().filter(|it| trash::is_estimated(&it.key));
+        if edits.clone().any(|it| it.can_delete_records(self.value_before(&it.key))) {
+            let changes: Vec<_> =
+                edits.map(|it| (it.key.clone(), it.result(self.value_before(&it.key)))).collect();
+            let estimate = Box::pin(trash::estimate(cluster, Removal::Configs(target, &changes))).await;
+            print_note(format_args!("{}: {}", self.kind.label(&self.name), estimate.describe()));
+            self.estimate = Some(estimate);
+        }
     }
 
     fn question(&self, removes_all: bool) -> Option<String> {
@@ -360,7 +390,8 @@ impl ResourceChange {
                 print_line(line)?;
             }
         }
-        Ok(json!({ "type": self.kind.name(), "name": self.name, "configs": changes }))
+        let result = json!({ "type": self.kind.name(), "name": self.name, "configs": changes });
+        Ok(trash::notes::with_estimate(result, self.estimate.as_ref()))
     }
 }
 

@@ -13,6 +13,7 @@ use crate::configs;
 use crate::failure::{CommandResult, Failure};
 use crate::topics::assignment::ReplicaAssignment;
 use crate::topics::{TIMEOUT_MS, split_config};
+use crate::trash::{self, ConfigTarget, Removal, notes};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -63,40 +64,54 @@ async fn alter(
     arguments: &Arguments,
 ) -> CommandResult {
     let (name, change) = (&arguments.name, arguments.change);
-    if change.will_prompt() {
+    let mut estimate = None;
+    if change.will_prompt() || change.dry_run {
         send(&mut cluster, configs.clone(), arguments, true).await?;
-        let risks = risks(&mut cluster, &configs, arguments).await;
+        let (risks, is_estimated) = risks(&mut cluster, &configs, arguments).await;
+        if is_estimated {
+            let new = |it: &AlterableConfig| (it.name.to_string(), it.value.as_deref().map(str::to_owned));
+            let changes: Vec<_> = configs.iter().map(new).collect();
+            estimate =
+                notes::preview(&mut cluster, change, Removal::Configs(ConfigTarget::Topic(name), &changes))
+                    .await;
+        }
         if !risks.is_empty() {
             change.confirm(&format!("{}. Alter topic {name}?", risks.join(". ")))?;
         }
     }
-    send(&mut cluster, configs, arguments, change.dry_run).await?;
-    let json = arguments.target.json.then(|| serde_json::json!({"altered": name}));
+    if !change.dry_run {
+        send(&mut cluster, configs, arguments, false).await?;
+    }
+    let json = arguments
+        .target
+        .json
+        .then(|| notes::with_estimate(serde_json::json!({"altered": name}), estimate.as_ref()));
     change.print_result(&format!("{} {name}", change.verb("altered", "would alter")), json)
 }
 
-/// Describes the changes that cannot be undone.
+/// Describes the risky changes, and says whether an estimate covers one of them.
 async fn risks(
     cluster: &mut ClusterClient,
     changes: &[AlterableConfig],
     arguments: &Arguments,
-) -> Vec<String> {
+) -> (Vec<String>, bool) {
     // Without permission to read the old values, every such change counts as a risk.
     let old = configs::describe(cluster, Destination::Any, (configs::TOPIC, &arguments.name), None).await;
     let old = old.unwrap_or_default();
-    let mut risks = Vec::new();
+    let (mut risks, mut is_estimated) = (Vec::new(), false);
     for change in changes {
         let old = old.iter().find(|it| it.name == change.name).and_then(|it| it.value.as_deref());
         let new = change.value.as_deref();
         if may_delete_records(&change.name, old, new) {
             let (key, old, new) = (&change.name, old.unwrap_or("its value"), new.unwrap_or("the default"));
             risks.push(format!("Changing {key} from {old} to {new} can delete records"));
+            is_estimated |= trash::is_estimated(key);
         }
     }
     if arguments.partitions.is_some() {
         risks.push("New partitions change the partition of each key, and cannot be removed".to_owned());
     }
-    risks
+    (risks, is_estimated)
 }
 
 /// `new` is `None` for a return to the default.

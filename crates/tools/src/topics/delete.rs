@@ -1,18 +1,20 @@
 //! `kastle topics delete NAME...`.
 
 use clap::Args;
-use model::{ErrorCode, OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC};
+use model::{ErrorCode, OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC, TopicId};
+use record_schemas::diagnosis::TrashQuery;
 use serde_json::json;
 use wire::messages::delete_topics_request::DeleteTopicState;
-use wire::messages::{DeleteTopicsRequest, topic};
+use wire::messages::{DeleteTopicsRequest, from_wire_uuid, topic};
 
 use crate::change::{ChangeArguments, describe_names};
 use crate::client::{
     ClusterClient, ConnectionArguments, Destination, expect_response, response_error, run_with_client,
 };
-use crate::failure::{CommandResult, print_line, print_note, record_failure};
+use crate::failure::{CommandResult, Failure, print_line, print_note, record_failure};
 use crate::output;
 use crate::topics::TIMEOUT_MS;
+use crate::trash::{self, Estimate, Removal, TrashError, TrashRetention, notes};
 
 /// The internal topics, and the state that is lost with each.
 const INTERNAL_TOPICS: [(&str, &str); 3] = [
@@ -21,8 +23,8 @@ const INTERNAL_TOPICS: [(&str, &str); 3] = [
     (SHARE_GROUPS_TOPIC, "the state of all share groups"),
 ];
 
-/// The result for one topic: its name, error code and error message.
-type TopicResult = (String, i16, Option<String>);
+/// The result for one topic: its name, ID, error code and error message.
+type TopicResult = (String, TopicId, i16, Option<String>);
 
 #[derive(Args)]
 pub struct Arguments {
@@ -32,6 +34,9 @@ pub struct Arguments {
     /// Ignore topics that do not exist.
     #[arg(long)]
     if_exists: bool,
+    /// Erase the records at once instead of moving them to the trash. This cannot be undone.
+    #[arg(long)]
+    purge: bool,
     #[command(flatten)]
     change: ChangeArguments,
     #[command(flatten)]
@@ -45,6 +50,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
 async fn delete(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let (names, change) = (&arguments.names, arguments.change);
     let controller = cluster.controller().await?;
+    let estimate = preview(&mut cluster, arguments).await;
     confirm(names, change)?;
     let results = match change.dry_run {
         true => look_up(&mut cluster, names).await?,
@@ -52,9 +58,17 @@ async fn delete(mut cluster: ClusterClient, arguments: &Arguments) -> CommandRes
     };
     let mut outcome = Ok(());
     let mut deleted = Vec::new();
-    for (name, code, message) in results {
+    for (name, id, code, message) in results {
         match ErrorCode::from_code(code) {
-            ErrorCode::None => deleted.push(name),
+            ErrorCode::None => {
+                if arguments.purge
+                    && !change.dry_run
+                    && let Err(failure) = purge(&mut cluster, &name, id).await
+                {
+                    record_failure(&mut outcome, failure);
+                }
+                deleted.push(name);
+            }
             ErrorCode::UnknownTopicOrPartition if arguments.if_exists => {}
             code => record_failure(
                 &mut outcome,
@@ -63,14 +77,48 @@ async fn delete(mut cluster: ClusterClient, arguments: &Arguments) -> CommandRes
         }
     }
     if arguments.target.json {
-        output::json(&change.mark(json!({"deleted": deleted})))?;
+        output::json(&change.mark(notes::with_estimate(json!({"deleted": deleted}), estimate.as_ref())))?;
     } else {
-        for name in deleted {
+        for name in &deleted {
             print_line(format_args!("{} {name}", change.verb("deleted", "would delete")))?;
         }
     }
+    if !change.dry_run && !arguments.purge {
+        notes::print_undo(&mut cluster, "kastle topics restore", &deleted).await;
+    }
     change.note_dry_run();
     outcome
+}
+
+async fn preview(cluster: &mut ClusterClient, arguments: &Arguments) -> Option<Estimate> {
+    if !arguments.change.dry_run && !arguments.change.will_prompt() {
+        return None;
+    }
+    let mut estimate = Box::pin(trash::estimate(cluster, Removal::Topics(&arguments.names))).await;
+    if arguments.purge {
+        estimate.trash = TrashRetention::Never;
+    }
+    print_note(estimate.describe());
+    Some(estimate)
+}
+
+/// Erases the topic that was just deleted, but no earlier topic of the same name.
+async fn purge(cluster: &mut ClusterClient, name: &str, topic_id: TopicId) -> CommandResult {
+    let action = format!("purge {name} after its deletion");
+    if topic_id.is_zero() {
+        return Err(Failure::rejected(format!(
+            "cannot {action}: its ID is unknown; see `kastle trash list {name}`"
+        )));
+    }
+    match trash::purge(cluster, TrashQuery { topic: name.to_owned(), topic_id, ..TrashQuery::default() })
+        .await
+    {
+        Ok(listing) => notes::print_pending_purge(&listing),
+        // The trash is off.
+        Err(TrashError::Rejected { code: ErrorCode::UnknownTopicOrPartition, .. }) => {}
+        Err(error) => return Err(error.into_failure(&action)),
+    }
+    Ok(())
 }
 
 fn confirm(names: &[String], change: ChangeArguments) -> CommandResult {
@@ -81,7 +129,7 @@ fn confirm(names: &[String], change: ChangeArguments) -> CommandResult {
             continue;
         };
         print_note(format_args!("warning: {name} is an internal topic that stores {state}"));
-        change.confirm_by_typing("Deleting it cannot be undone.", name)?;
+        change.confirm_by_typing("Its clients lose that state at once.", name)?;
     }
     if ordinary.is_empty() {
         return Ok(());
@@ -94,7 +142,7 @@ async fn look_up(cluster: &mut ClusterClient, names: &[String]) -> CommandResult
     let topics = cluster.metadata(Some(names), false).await?.topics.into_iter();
     let results = topics.map(|it| {
         let code = if it.error_code == ErrorCode::LeaderNotAvailable.code() { 0 } else { it.error_code };
-        (it.name.map(|name| name.to_string()).unwrap_or_default(), code, None)
+        (it.name.map(|name| name.to_string()).unwrap_or_default(), from_wire_uuid(it.topic_id), code, None)
     });
     Ok(results.collect())
 }
@@ -116,7 +164,12 @@ async fn send(
     let response = expect_response!(DeleteTopics, cluster.send(controller, request).await?);
     let results = response.responses.into_iter().map(|it| {
         let message = it.error_message.map(|message| message.to_string());
-        (it.name.map(|name| name.to_string()).unwrap_or_default(), it.error_code, message)
+        (
+            it.name.map(|name| name.to_string()).unwrap_or_default(),
+            from_wire_uuid(it.topic_id),
+            it.error_code,
+            message,
+        )
     });
     Ok(results.collect())
 }

@@ -12,10 +12,8 @@ use model::TopicPartition;
 use serde_json::{Value, json};
 
 use crate::client::ClusterClient;
-use crate::configs::TOPIC_SOURCE;
-use crate::groups::offsets::{EARLIEST, LATEST};
-use crate::trash::survey::{ByPartition, Configs, Survey};
-use crate::{size, time};
+use crate::trash::survey::{ByPartition, Configs, EARLIEST, LATEST, Survey};
+use crate::{output, size, time};
 
 const TRASH_KEY: &str = "log.trash.retention.ms";
 const BROKER_KEYS: [&str; 4] = [TRASH_KEY, "process.roles", "log.retention.minutes", "log.retention.hours"];
@@ -91,7 +89,9 @@ struct Limits {
 pub async fn estimate(cluster: &mut ClusterClient, removal: Removal<'_>) -> Estimate {
     let topics = match removal {
         Removal::Topics(names) => Some(names.to_vec()),
-        Removal::Records(offsets) => Some(crate::partition_selection::topics_of(offsets.keys())),
+        Removal::Records(offsets) => {
+            Some(offsets.keys().map(|it| it.topic.to_string()).collect::<BTreeSet<_>>().into_iter().collect())
+        }
         Removal::Configs(ConfigTarget::Topic(name), _) => Some(vec![name.to_owned()]),
         Removal::Configs(..) => None,
     };
@@ -109,8 +109,7 @@ pub async fn estimate(cluster: &mut ClusterClient, removal: Removal<'_>) -> Esti
     match removal {
         Removal::Records(offsets) => {
             survey.partitions.retain(|name, _| offsets.contains_key(name));
-            // Kafka Streams deletes these records as a matter of routine.
-            if offsets.keys().any(|name| name.topic.as_str().ends_with("-repartition")) {
+            if offsets.keys().any(|name| is_purged_routinely(name.topic.as_str())) {
                 estimate.trash = TrashRetention::Never;
             }
         }
@@ -148,6 +147,22 @@ pub async fn estimate(cluster: &mut ClusterClient, removal: Removal<'_>) -> Esti
     }
     estimate.count(&mut survey, &affected, removal).await;
     estimate
+}
+
+/// Returns the time for which the cluster's trash keeps records.
+pub async fn retention(cluster: &mut ClusterClient) -> TrashRetention {
+    let Some(mut survey) = Survey::start(cluster, Some(&[])).await else { return TrashRetention::Unknown };
+    trash_retention(&survey.broker_configs(&BROKER_KEYS).await)
+}
+
+/// Whether [`Removal::Configs`] considers a key of a topic or a broker.
+pub fn is_estimated(key: &str) -> bool {
+    matches!(key.strip_prefix("log.").unwrap_or(key), "retention.ms" | "retention.bytes" | "cleanup.policy")
+}
+
+/// Whether DeleteRecords bypasses the trash for a topic, because Kafka Streams purges it as a matter of routine.
+pub fn is_purged_routinely(topic: &str) -> bool {
+    topic.ends_with("-repartition")
 }
 
 impl Estimate {
@@ -226,13 +241,13 @@ impl Estimate {
 
 impl fmt::Display for Estimate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let noun = if self.records == 1 { "record" } else { "records" };
+        let records = output::count(self.records, "record");
         let size = self.bytes.map_or_else(String::new, |bytes| format!(" (about {})", size::text(bytes)));
         match (self.is_complete, self.records) {
             (true, 0) => f.write_str("no records"),
             (false, 0) => f.write_str("an unknown number of records"),
-            (true, records) => write!(f, "up to {records} {noun}{size}"),
-            (false, records) => write!(f, "up to {records} {noun}{size} and an unknown number of others"),
+            (true, _) => write!(f, "up to {records}{size}"),
+            (false, _) => write!(f, "up to {records}{size} and an unknown number of others"),
         }
     }
 }
@@ -272,14 +287,14 @@ fn new_limits(
     target: ConfigTarget<'_>,
     changes: &[(String, Option<String>)],
 ) -> Option<Limits> {
+    // The sources are those of DescribeConfigs, where a lower one takes precedence.
     let (source, prefix) = match target {
-        ConfigTarget::Topic(_) => (TOPIC_SOURCE, ""),
+        ConfigTarget::Topic(_) => (1, ""),
         ConfigTarget::Broker(_) => (2, "log."),
         ConfigTarget::Cluster => (3, "log."),
     };
     let after = |key: &str| {
         let config = configs.iter().find(|it| it.name.as_str() == key)?;
-        // A lower source takes precedence.
         match changes.iter().find(|(name, _)| name.strip_prefix(prefix) == Some(key)) {
             Some((_, Some(new))) if config.config_source >= source => Some(new.trim().to_owned()),
             Some((_, None)) if config.config_source == source => {

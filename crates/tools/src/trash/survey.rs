@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use model::{ErrorCode, TopicPartition};
+use model::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use wire::messages::describe_configs_request::DescribeConfigsResource;
 use wire::messages::describe_configs_response::DescribeConfigsResourceResult;
 use wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
@@ -18,9 +18,13 @@ use wire::messages::{
 };
 
 use crate::client::{ClusterClient, Destination, within};
-use crate::configs::{BROKER, TOPIC};
-use crate::reassign::layout;
 
+/// The ListOffsets timestamps that select the start and the end of the log.
+pub const EARLIEST: i64 = -2;
+pub const LATEST: i64 = -1;
+/// The resource types in DescribeConfigs.
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
 /// The longest wait for one response. A broker that is frozen must not delay the change for long.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Bounds the size of a DescribeConfigs response.
@@ -51,7 +55,7 @@ impl Survey {
         for topic in &metadata.topics {
             survey.has_hidden_topics |= topic.error_code == ErrorCode::TopicAuthorizationFailed.code();
             for it in &topic.partitions {
-                let name = layout::name(topic.name.as_ref()?, it.partition_index).ok()?;
+                let name = name(topic.name.as_ref()?, it.partition_index)?;
                 let replicas = it.replica_nodes.iter().map(|node| node.0).collect();
                 survey.partitions.insert(name, (it.leader_id.0, replicas));
             }
@@ -98,7 +102,7 @@ impl Survey {
             let ResponseKind::ListOffsets(response) = response else { continue };
             for topic in &response.topics {
                 for it in topic.partitions.iter().filter(|it| it.error_code == 0) {
-                    found.extend(layout::name(&topic.name, it.partition_index).map(|name| (name, it.offset)));
+                    found.extend(name(&topic.name, it.partition_index).map(|name| (name, it.offset)));
                 }
             }
         }
@@ -119,7 +123,13 @@ impl Survey {
         let mut found = BTreeMap::new();
         for response in self.send(requests).await {
             let ResponseKind::DescribeLogDirs(response) = response else { continue };
-            found.extend(layout::sizes(&response.results).unwrap_or_default());
+            for topic in response.results.iter().flat_map(|dir| &dir.topics) {
+                for it in topic.partitions.iter().filter(|it| !it.is_future_key) {
+                    found.extend(
+                        name(&topic.name, it.partition_index).zip(u64::try_from(it.partition_size).ok()),
+                    );
+                }
+            }
         }
         found
     }
@@ -150,6 +160,10 @@ impl Survey {
         }
         responses
     }
+}
+
+fn name(topic: &str, index: i32) -> Option<TopicPartition> {
+    Some(TopicPartition { topic: TopicName::new(topic).ok()?, partition: PartitionIndex::new(index) })
 }
 
 fn describe(kind: i8, names: &[String], keys: &[&str]) -> RequestKind {

@@ -1,0 +1,167 @@
+//! `kastle topics restore NAME` and `kastle trash restore TOPIC`.
+//!
+//! A restore removes nothing, so it asks for no confirmation.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use clap::Args;
+use model::TopicId;
+use record_schemas::diagnosis::{RestorePlan, RestoredPartition, TrashQuery};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use crate::change::ChangeArguments;
+use crate::client::{ClusterClient, ConnectionArguments, RETRY_BACKOFF, run_with_client};
+use crate::failure::{CommandResult, print_note};
+use crate::progress::Progress;
+use crate::trash::requests;
+use crate::trash::selection::{EntryFilter, parse_name, parse_topic_id};
+use crate::trash::survey::{ByPartition, EARLIEST, LATEST, Survey};
+use crate::{output, size};
+
+/// The longest wait for the leaders to serve the records, which lets the next command of a script read them.
+const SERVING_TIMEOUT: Duration = Duration::from_secs(15);
+
+#[derive(Args)]
+pub struct TopicArguments {
+    /// Name of the deleted topic.
+    #[arg(value_parser = parse_name)]
+    name: String,
+    /// Restore it under this name, for example because the old one is in use again.
+    #[arg(long = "as", value_name = "NEW", value_parser = parse_name)]
+    new_name: Option<String>,
+    /// Select the topic with this ID, if several had the name. `kastle trash list` shows the IDs.
+    #[arg(long, value_name = "ID", value_parser = parse_topic_id, allow_hyphen_values = true)]
+    topic_id: Option<TopicId>,
+    /// Restore the topic even if no broker has a copy of some partitions. They start empty.
+    #[arg(long)]
+    allow_missing: bool,
+    #[command(flatten)]
+    change: ChangeArguments,
+    #[command(flatten)]
+    target: ConnectionArguments,
+}
+
+#[derive(Args)]
+pub struct RecordsArguments {
+    /// Topic whose records to restore.
+    #[arg(value_parser = parse_name)]
+    topic: String,
+    /// Restore the records into this new topic. If they cannot return in place, the default is TOPIC-restored.
+    #[arg(long = "as", value_name = "NEW", value_parser = parse_name)]
+    new_name: Option<String>,
+    #[command(flatten)]
+    filter: EntryFilter,
+    #[command(flatten)]
+    change: ChangeArguments,
+    #[command(flatten)]
+    target: ConnectionArguments,
+}
+
+pub fn run_topic(arguments: &TopicArguments) -> CommandResult {
+    let query = TrashQuery {
+        topic: arguments.name.clone(),
+        topic_id: arguments.topic_id.unwrap_or_default(),
+        target: arguments.new_name.clone().unwrap_or_default(),
+        allows_missing: arguments.allow_missing,
+        is_dry_run: arguments.change.dry_run,
+        ..TrashQuery::default()
+    };
+    run_with_client(&arguments.target, async |mut cluster| {
+        let plan = requests::restore_topic(&mut cluster, query).await;
+        let plan = plan.map_err(|error| error.into_failure(&format!("restore {}", arguments.name)))?;
+        report(&mut cluster, &plan, arguments.change, arguments.target.json).await
+    })
+}
+
+pub fn run_records(arguments: &RecordsArguments) -> CommandResult {
+    let query = TrashQuery {
+        target: arguments.new_name.clone().unwrap_or_default(),
+        is_dry_run: arguments.change.dry_run,
+        ..arguments.filter.query(&arguments.topic)
+    };
+    run_with_client(&arguments.target, async |mut cluster| {
+        let plan = requests::restore_records(&mut cluster, query).await;
+        let plan =
+            plan.map_err(|error| error.into_failure(&format!("restore records of {}", arguments.topic)))?;
+        report(&mut cluster, &plan, arguments.change, arguments.target.json).await
+    })
+}
+
+async fn report(
+    cluster: &mut ClusterClient,
+    plan: &RestorePlan,
+    change: ChangeArguments,
+    json: bool,
+) -> CommandResult {
+    for warning in &plan.warnings {
+        print_note(format_args!("warning: {warning}"));
+    }
+    let (topic, target) = (&plan.topic, &plan.target);
+    if !change.dry_run && !await_serving(cluster, plan).await {
+        print_note(format_args!(
+            "some partitions do not serve the records yet; see `kastle topics describe {target}`"
+        ));
+    }
+    let sum = |field: fn(&RestoredPartition) -> i64| {
+        plan.partitions.iter().map(|it| u64::try_from(field(it)).unwrap_or(0)).fold(0, u64::saturating_add)
+    };
+    let (records, bytes) = (sum(|it| it.end_offset.saturating_sub(start(it))), sum(|it| it.bytes));
+    let amount = format!("{} ({})", output::count(records, "record"), size::text(bytes));
+    let verb = change.verb("restored", "would restore");
+    let line = match (plan.is_deleted_topic, plan.is_in_place) {
+        (true, _) if topic == target => format!("{verb} {topic} with {amount}"),
+        (true, _) => format!("{verb} {topic} as {target} with {amount}"),
+        (false, true) => format!("{verb} {amount} of {topic} in place"),
+        (false, false) => format!("{verb} {amount} of {topic} into the new topic {target}"),
+    };
+    change.print_result(&line, json.then(|| to_json(plan, records, bytes)))
+}
+
+/// Waits until each available partition serves the restored offsets. Returns `false` after the timeout.
+async fn await_serving(cluster: &mut ClusterClient, plan: &RestorePlan) -> bool {
+    let (deadline, _spinner) =
+        (Instant::now() + SERVING_TIMEOUT, Progress::spinner("waiting for the leaders"));
+    while Instant::now() < deadline {
+        if let Some(mut survey) = Survey::start(cluster, Some(std::slice::from_ref(&plan.target))).await {
+            let all = |time| survey.partitions.keys().map(|name| (name.clone(), time)).collect();
+            let (earliest, latest): (ByPartition<_>, ByPartition<_>) = (all(EARLIEST), all(LATEST));
+            let (starts, ends) = (survey.offsets(&earliest).await, survey.offsets(&latest).await);
+            let served = starts
+                .iter()
+                .filter_map(|(name, start)| Some((name.partition.get(), (*start, *ends.get(name)?))));
+            let served: BTreeMap<_, _> = served.collect();
+            let is_served = |it: &RestoredPartition| {
+                let is_whole = |&(first, end): &(i64, i64)| {
+                    end >= it.end_offset && (!plan.is_in_place || first <= start(it))
+                };
+                !it.is_available || served.get(&it.partition).is_some_and(is_whole)
+            };
+            if plan.partitions.iter().all(is_served) {
+                return true;
+            }
+        }
+        tokio::time::sleep(RETRY_BACKOFF).await;
+    }
+    false
+}
+
+/// Returns the first restored offset, which may be in remote storage.
+fn start(partition: &RestoredPartition) -> i64 {
+    if partition.remote_start_offset >= 0 { partition.remote_start_offset } else { partition.start_offset }
+}
+
+fn to_json(plan: &RestorePlan, records: u64, bytes: u64) -> Value {
+    let partitions = plan.partitions.iter().map(|it| {
+        let known = |value: i64| Some(value).filter(|value| *value >= 0);
+        json!({
+            "partition": it.partition, "brokers": it.holders, "isAvailable": it.is_available, "start": known(start(it)),
+            "end": known(it.end_offset), "bytes": known(it.bytes),
+        })
+    });
+    json!({
+        "restored": plan.target, "topic": plan.topic, "topicId": plan.topic_id.to_string(), "isInPlace": plan.is_in_place,
+        "records": records, "bytes": bytes, "partitions": partitions.collect::<Value>(), "warnings": plan.warnings,
+    })
+}

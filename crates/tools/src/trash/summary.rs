@@ -1,0 +1,169 @@
+//! Groups the trash entries of all replicas by topic and cause, so that one mistake is one row.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::{TopicId, TrashCause};
+use record_schemas::diagnosis::{TrashEntry, TrashListing};
+
+/// The entries of one topic ID that have one cause.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TrashGroup {
+    /// The topic's name.
+    pub topic: String,
+    /// The topic's ID.
+    pub topic_id: TopicId,
+    /// The name of the cause. A follower's entry has that of the leader's entry with the same records.
+    pub cause: String,
+    /// The number of partitions.
+    pub partitions: usize,
+    /// The brokers that have an entry.
+    pub brokers: BTreeSet<i32>,
+    /// The number of offsets, in which a record with several copies counts once.
+    pub records: u64,
+    /// The size of all copies.
+    pub bytes: u64,
+    /// The time of the latest entry.
+    pub time: i64,
+    /// The time at which the first entry expires, or `None` if all stay until they are purged.
+    pub expires_at: Option<i64>,
+    /// The latest principal that is known, or empty.
+    pub principal: String,
+    /// The latest description of the cause, or empty.
+    pub detail: String,
+}
+
+type Offsets = Vec<(i32, i64, i64)>;
+
+/// Returns the groups, oldest first. A deleted topic has one even without entries.
+pub fn summarize(listing: &TrashListing) -> Vec<TrashGroup> {
+    let is_follower = |entry: &TrashEntry| entry.cause == TrashCause::FollowedLeader.name();
+    let mut entries: Vec<&TrashEntry> = listing.entries.iter().collect();
+    // The last principal and detail win.
+    entries.sort_by_key(|entry| (!is_follower(entry), entry.time));
+    let mut of_leaders: BTreeMap<_, Vec<&TrashEntry>> = BTreeMap::new();
+    for entry in entries.iter().filter(|entry| !is_follower(entry)) {
+        if TrashCause::from_name(&entry.cause).is_some_and(TrashCause::advances_start) {
+            of_leaders.entry((entry.topic_id, entry.partition)).or_default().push(entry);
+        }
+    }
+    let mut groups: BTreeMap<(&str, TopicId, &str), (TrashGroup, Offsets)> = BTreeMap::new();
+    for entry in entries {
+        let overlaps =
+            |it: &&&TrashEntry| it.start_offset < entry.end_offset && entry.start_offset < it.end_offset;
+        let candidates = of_leaders.get(&(entry.topic_id, entry.partition)).filter(|_| is_follower(entry));
+        let cause = &candidates.and_then(|it| it.iter().find(overlaps)).unwrap_or(&entry).cause;
+        let (group, offsets) = groups.entry((&entry.topic, entry.topic_id, cause)).or_default();
+        group.brokers.extend(Some(entry.broker_id).filter(|id| *id >= 0));
+        group.bytes = group.bytes.saturating_add(u64::try_from(entry.bytes).unwrap_or(0));
+        group.add(entry.time, entry.expires_at, &entry.principal, &entry.detail);
+        offsets.push((entry.partition, entry.start_offset, entry.end_offset));
+    }
+    for topic in &listing.deleted_topics {
+        let (group, _) =
+            groups.entry((&topic.topic, topic.topic_id, TrashCause::TopicDeleted.name())).or_default();
+        group.partitions = usize::try_from(topic.partitions).unwrap_or(0);
+        group.add(topic.time, topic.expires_at, &topic.principal, "");
+    }
+    let groups = groups.into_iter().map(|((topic, topic_id, cause), (group, offsets))| {
+        let (partitions, records) = count(offsets);
+        let (topic, cause, partitions) =
+            (topic.to_owned(), cause.to_owned(), partitions.max(group.partitions));
+        TrashGroup { topic, topic_id, cause, partitions, records, ..group }
+    });
+    let mut groups: Vec<TrashGroup> = groups.collect();
+    groups.sort_by_key(|group| group.time);
+    groups
+}
+
+impl TrashGroup {
+    fn add(&mut self, time: i64, expires_at: i64, principal: &str, detail: &str) {
+        self.time = self.time.max(time);
+        self.expires_at = self.expires_at.into_iter().chain(Some(expires_at).filter(|it| *it >= 0)).min();
+        for (field, value) in [(&mut self.principal, principal), (&mut self.detail, detail)] {
+            if !value.is_empty() {
+                value.clone_into(field);
+            }
+        }
+    }
+}
+
+/// Returns the number of partitions, and of distinct offsets in the ranges.
+fn count(mut offsets: Offsets) -> (usize, u64) {
+    offsets.sort_unstable();
+    let (mut partitions, mut records) = (0, 0_u64);
+    for ranges in offsets.chunk_by(|one, other| one.0 == other.0) {
+        let mut counted = 0;
+        for &(_, start, end) in ranges {
+            records = records.saturating_add(end.saturating_sub(start.max(counted)).max(0).unsigned_abs());
+            counted = counted.max(end);
+        }
+        partitions += 1;
+    }
+    (partitions, records)
+}
+
+#[cfg(test)]
+mod tests {
+    use model::Uuid;
+    use record_schemas::diagnosis::{RestorableTopic, TrashEntry, TrashListing};
+
+    use super::summarize;
+
+    fn entry(
+        broker_id: i32,
+        partition: i32,
+        (start_offset, end_offset): (i64, i64),
+        cause: &str,
+    ) -> TrashEntry {
+        let (topic, cause, detail) = ("t".to_owned(), cause.to_owned(), format!("by {cause}"));
+        let entry = TrashEntry { bytes: 10, expires_at: -1, ..TrashEntry::default() };
+        TrashEntry { broker_id, topic, partition, start_offset, end_offset, cause, detail, ..entry }
+    }
+
+    #[track_caller]
+    fn check(entries: Vec<TrashEntry>, deleted_topics: Vec<RestorableTopic>, expected: &[&str]) {
+        let groups = summarize(&TrashListing { entries, deleted_topics, ..TrashListing::default() });
+        let lines = groups.iter().map(|it| {
+            let (cause, brokers, expiry) = (&it.cause, &it.brokers, it.expires_at);
+            format!(
+                "{cause} p={} {brokers:?} r={} b={} {expiry:?} {}",
+                it.partitions, it.records, it.bytes, it.detail
+            )
+        });
+        assert_eq!(lines.collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn replicas_count_once_and_followers_have_the_leaders_cause_for_the_same_records() {
+        let entries = vec![
+            entry(1, 0, (0, 10), "retention-changed"),
+            TrashEntry { time: 1, expires_at: 7, ..entry(2, 0, (0, 6), "followed-leader") },
+            TrashEntry { time: 1, expires_at: 8, ..entry(2, 0, (6, 10), "followed-leader") },
+            entry(1, 1, (5, 8), "retention-changed"),
+            entry(3, 0, (10, 12), "followed-leader"),
+        ];
+        let expected = [
+            "followed-leader p=1 {3} r=2 b=10 None by followed-leader",
+            "retention-changed p=2 {1, 2} r=13 b=40 Some(7) by retention-changed",
+        ];
+        check(entries, Vec::new(), &expected);
+    }
+
+    #[test]
+    fn each_deleted_topic_is_one_group_also_without_entries() {
+        let entries =
+            (0..10_000).flat_map(|index| [1, 2, 3].map(|id| entry(id, index, (0, 2), "topic-deleted")));
+        let topic = |id, partitions| RestorableTopic {
+            topic: "t".to_owned(),
+            topic_id: Uuid::from_u128(id),
+            partitions,
+            expires_at: 9,
+            ..RestorableTopic::default()
+        };
+        let expected = [
+            "topic-deleted p=10000 {1, 2, 3} r=20000 b=300000 Some(9) by topic-deleted",
+            "topic-deleted p=4 {} r=0 b=0 Some(9) ",
+        ];
+        check(entries.collect(), vec![topic(0, 10_000), topic(5, 4)], &expected);
+    }
+}
