@@ -4,3 +4,4 @@ mod monitoring;
 mod records;
 mod short;
 mod threads;
+mod trash;

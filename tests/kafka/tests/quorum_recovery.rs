@@ -165,7 +165,7 @@ fn running_controllers_prevent_a_recovery_and_old_voters_rejoin_after_one() -> R
     }
     assert!(shell.run_command("kastle quorum add 2")?.ends_with("voters: 1,2\n"));
     await_output(&mut shell, "kastle cluster check && echo healthy", "healthy")?;
-    await_output(&mut shell, "grep -l only-on-lost data2/orders-0.*.set-aside", "truncated-1.set-aside\n")?;
+    await_output(&mut shell, "grep -rl only-on-lost data2/__kastle_trash-*", ".log\n")?;
     shell.run_command("test -d data3/__cluster_metadata.before-recovery.1")?;
     Ok(())
 }

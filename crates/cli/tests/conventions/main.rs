@@ -12,6 +12,7 @@ mod readme;
 #[allow(dead_code, reason = "the security tests use the rest")]
 #[path = "../security/support.rs"]
 mod support;
+mod trash;
 
 use std::time::{Duration, Instant};
 

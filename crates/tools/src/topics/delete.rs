@@ -12,9 +12,9 @@ use crate::client::{
     ClusterClient, ConnectionArguments, Destination, expect_response, response_error, run_with_client,
 };
 use crate::failure::{CommandResult, Failure, print_line, print_note, record_failure};
-use crate::output;
 use crate::topics::TIMEOUT_MS;
 use crate::trash::{self, Estimate, Removal, TrashError, TrashRetention, notes};
+use crate::{configs, output};
 
 /// The internal topics, and the state that is lost with each.
 const INTERNAL_TOPICS: [(&str, &str); 3] = [
@@ -22,6 +22,8 @@ const INTERNAL_TOPICS: [(&str, &str); 3] = [
     (TRANSACTIONS_TOPIC, "the state of all transactions"),
     (SHARE_GROUPS_TOPIC, "the state of all share groups"),
 ];
+
+const PROTECTION: &str = "deletion.protection.enable";
 
 /// The result for one topic: its name, ID, error code and error message.
 type TopicResult = (String, TopicId, i16, Option<String>);
@@ -140,9 +142,16 @@ fn confirm(names: &[String], change: ChangeArguments) -> CommandResult {
 /// Predicts the results from the metadata, because DeleteTopics cannot only validate.
 async fn look_up(cluster: &mut ClusterClient, names: &[String]) -> CommandResult<Vec<TopicResult>> {
     let topics = cluster.metadata(Some(names), false).await?.topics.into_iter();
+    // A deletion does not require the permission to describe configs.
+    let protections = configs::topic_values(cluster, names, PROTECTION).await.unwrap_or_default();
     let results = topics.map(|it| {
+        let (name, id) =
+            (it.name.map(|name| name.to_string()).unwrap_or_default(), from_wire_uuid(it.topic_id));
+        if matches!(protections.get(&name), Some(Ok(value)) if value.eq_ignore_ascii_case("true")) {
+            return (name, id, ErrorCode::PolicyViolation.code(), Some(format!("It has {PROTECTION}=true")));
+        }
         let code = if it.error_code == ErrorCode::LeaderNotAvailable.code() { 0 } else { it.error_code };
-        (it.name.map(|name| name.to_string()).unwrap_or_default(), from_wire_uuid(it.topic_id), code, None)
+        (name, id, code, None)
     });
     Ok(results.collect())
 }

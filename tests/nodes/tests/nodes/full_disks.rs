@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use disk::Disk;
 use model::ErrorCode;
-use wire::messages::{Bytes, ResponseKind};
+use wire::messages::{Bytes, DeleteTopicsRequest, ResponseKind, topic};
 
 use crate::support::content::read_committed;
 use crate::support::groups::TestGroup;
@@ -14,7 +14,7 @@ use crate::support::records::{
     batch, configure, create, create_on, delete_records, fetch, leader, offset_at, produce, produce_request,
     wait_for_isr,
 };
-use crate::support::{Client, Cluster, run};
+use crate::support::{Client, Cluster, run, trash};
 
 /// The value of `log.dir.reserve.bytes` in these tests.
 const RESERVE: u64 = 200_000;
@@ -100,6 +100,47 @@ fn produce_stops_at_the_reserve_and_everything_else_continues() {
         assert_eq!(produce_with_retries(&client, "t").await, count, "rejected batches are not in the log");
         cluster.stop_all().await;
     });
+}
+
+#[test]
+fn no_write_is_rejected_before_the_trash_is_empty() {
+    // A slow producer leaves time for background work, and a fast one does not.
+    for pause in [Duration::from_millis(500), Duration::from_millis(1)] {
+        run(async {
+            let cluster = Cluster::start_configured(1, 1, WITH_RESERVE).await;
+            let client = cluster.client(1).await;
+            create(&client, "t", 1, 1, &SMALL).await;
+            set_free_space(&cluster, 1, 2_000_000).await;
+            for name in ["a", "b", "c", "d"] {
+                create(&client, name, 1, 1, &SMALL).await;
+                leader(&client, name).await;
+                for _ in 0..30 {
+                    produce(&client, name, -1, large("x")).await.expect("the disk has space");
+                }
+                let delete = DeleteTopicsRequest::default().with_topic_names(vec![topic(name)]);
+                client.send(5, delete.with_timeout_ms(10_000)).await;
+                tokio::time::sleep(Duration::from_secs(2)).await;
+            }
+            let (mut accepted, mut states) = (0, Vec::new());
+            loop {
+                let mut topics: Vec<String> =
+                    trash::entries(&client).await.into_iter().map(|it| it.topic).collect();
+                topics.sort();
+                states.push(topics.concat());
+                if let Err(code) = produce(&client, "t", -1, large("y")).await {
+                    assert_eq!(code, ErrorCode::KafkaStorageError);
+                    break;
+                }
+                accepted += 1;
+                tokio::time::sleep(pause).await;
+            }
+            states.dedup();
+            assert_eq!((states[0].as_str(), states[states.len() - 1].as_str()), ("abcd", ""), "{pause:?}");
+            assert!(states.iter().all(|it| "abcd".ends_with(it)), "the oldest go first: {states:?}");
+            assert!(accepted > 150, "{pause:?}: only {accepted} batches of 10 KB fit in 1.8 MB");
+            cluster.stop_all().await;
+        });
+    }
 }
 
 #[test]

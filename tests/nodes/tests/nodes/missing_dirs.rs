@@ -8,7 +8,7 @@ use disk::{Disk, MemDisk};
 use crate::support::records::{
     batch, configure, create_on, fetch, leader, leader_and_isr, produce, reassign, wait_for_isr,
 };
-use crate::support::{Cluster, format_dir, run};
+use crate::support::{Cluster, format_dir, run, trash};
 
 /// The metadata log is in `/data`, and the partitions are created in `/b`.
 const BOTH: &str = "log.dirs=/data,/b\ncordoned.log.dirs=/data";
@@ -147,9 +147,7 @@ fn records_that_only_a_returning_directory_has_are_set_aside() {
         wait_for_isr(&cluster.client(1).await, "t", "3 [2, 3]").await;
         restart(&mut cluster, 2, BOTH).await;
         wait_for_isr(&cluster.client(1).await, "t", "3 [2, 3]").await;
-        let files = log::set_aside::list(cluster.disk(2), Path::new("/b")).expect("no fault");
-        let sizes: Vec<u64> = files.iter().map(|file| file.bytes).collect();
-        assert_eq!(sizes, [batch(&["only here"], None).len() as u64]);
+        assert_eq!(trash::describe(&cluster.client(1).await).await, ["2 truncated 1..2"]);
         cluster.stop_all().await;
     });
 }
@@ -169,9 +167,7 @@ fn committed_records_are_set_aside_when_a_snapshot_of_a_running_broker_leads() {
         wait_for_isr(&cluster.client(1).await, "t", "2 [2]").await;
         boot(&mut cluster, 3, BOTH).await;
         wait_for_isr(&cluster.client(1).await, "t", "2 [2, 3]").await;
-        let files = log::set_aside::list(cluster.disk(3), Path::new("/b")).expect("no fault");
-        let sizes: Vec<u64> = files.iter().map(|file| file.bytes).collect();
-        assert_eq!(sizes, [batch(&["later"], None).len() as u64]);
+        assert_eq!(trash::describe(&cluster.client(1).await).await, ["3 truncated 1..2"]);
         cluster.stop_all().await;
     });
 }

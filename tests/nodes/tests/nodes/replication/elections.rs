@@ -207,7 +207,7 @@ fn replica_that_missed_an_unclean_election_sets_its_records_aside() {
             delete_records(&cluster.client(3).await, "t", leader_start, 5_000).await;
             start(&mut cluster, &[2]).await;
             wait_for_isr(&cluster.client(1).await, "t", "3 [2, 3]").await;
-            assert!(has_copy(&cluster, 2, ".set-aside", "only here"), "{leader_start}");
+            assert!(has_copy(&cluster, 2, "__kastle_trash-", "only here"), "{leader_start}");
         });
     }
 }

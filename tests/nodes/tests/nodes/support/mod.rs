@@ -6,6 +6,7 @@ pub mod mounted;
 pub mod panics;
 pub mod records;
 pub mod transactions;
+pub mod trash;
 
 use std::collections::BTreeMap;
 use std::path::Path;
