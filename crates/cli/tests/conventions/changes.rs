@@ -104,6 +104,8 @@ fn destructive_commands_ask_on_a_terminal() {
         let text = check(on_terminal(&site, command, "\n"), 1, "canceled: nothing was changed");
         assert!(text.contains(&format!("Cluster: localhost:{}", site.ports[1])), "{text}");
     }
+    check(on_terminal(&site, "topics delete t", "n\n"), 1, "up to 2 records (about ");
+    check(on_terminal(&site, "trash purge --all", "y\n"), 1, "canceled: nothing was changed");
     check(on_terminal(&site, "topics delete __consumer_offsets", "y\n"), 1, "offsets of all groups");
     check(on_terminal(&site, "topics delete t --dry-run", "n\n"), 0, "would delete t");
     assert_eq!(state(&site), before);

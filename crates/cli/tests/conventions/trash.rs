@@ -24,6 +24,43 @@ fn the_page_shows_the_actual_output() {
 }
 
 #[test]
+fn a_dry_run_counts_only_what_the_change_removes() {
+    let site = TestSite::new();
+    site.configure(&[], "log.retention.hours=1");
+    site.succeed(FORMAT);
+    let _node = site.start("error");
+    site.succeed("topics create old -c retention.ms=-1");
+    site.succeed("topics create new");
+    site.succeed("topics create table -c cleanup.policy=compact");
+    for (arguments, count) in [("old --timestamp 1600000000000", 3), ("old", 4), ("new", 20), ("table", 100)]
+    {
+        check(run(&mut site.command(&format!("produce {arguments} -k :")), &"k:v\n".repeat(count)), 0, "");
+    }
+    for (command, expected) in [
+        ("topics delete old new", "up to 27 records"),
+        ("records delete new --before-offset 5", "up to 5 records"),
+        ("topics alter old --set retention.ms=1d", "up to 3 records"),
+        ("topics alter old --unset retention.ms", "up to 3 records"),
+        ("topics alter new --set retention.ms=30m", "no records at present"),
+        ("configs set --broker-defaults log.retention.ms=0", "up to 20 records"),
+        ("configs set --broker 1 log.retention.bytes=0", "up to 27 records"),
+        ("configs set --topic table retention.bytes=0", "no records at present"),
+        ("configs set --topic table retention.bytes=0 --append cleanup.policy=delete", "up to 100 records"),
+        (
+            "configs set --entity-type topics --entity-name new --add-config cleanup.policy=compact",
+            "is unknown",
+        ),
+    ] {
+        check(kastle(&site, &format!("{command} --dry-run")), 0, expected);
+    }
+    check(
+        kastle(&site, "topics delete new --dry-run --json"),
+        0,
+        r#""records":20,"trashRetentionMs":86400000"#,
+    );
+}
+
+#[test]
 fn an_empty_name_or_id_never_selects_the_whole_trash() {
     let site = TestSite::new();
     for command in ["trash purge ", "trash restore ", "topics restore ", "trash restore t --entry "] {

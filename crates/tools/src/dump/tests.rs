@@ -104,7 +104,10 @@ fn the_json_of_metadata_records_is_stable() {
     };
     check(metadata_batch(NoOpRecord::default()), r#"{"data":"NoOpRecord","kind":"NoOp","offset":7,"#);
     let topic = TopicRecord { name: "t".to_owned(), topic_id: model::Uuid::from_u128(1), origin: None };
-    check(metadata_batch(topic), r#"{"name":"t","topic_id":"AAAAAAAAAAAAAAAAAAAAAQ"},"kind":"TopicRecord""#);
+    check(
+        metadata_batch(topic),
+        r#"{"name":"t","origin":null,"topic_id":"AAAAAAAAAAAAAAAAAAAAAQ"},"kind":"TopicRecord""#,
+    );
     for (value, expected) in [(1024.0, "1024.0"), (f64::INFINITY, "\"inf\""), (f64::NAN, "\"NaN\"")] {
         let entity = vec![EntityData { entity_type: "user".to_owned(), entity_name: None }];
         let quota =

@@ -72,6 +72,12 @@ async fn delete(mut cluster: ClusterClient, arguments: &Arguments) -> CommandRes
                 deleted.push(name);
             }
             ErrorCode::UnknownTopicOrPartition if arguments.if_exists => {}
+            ErrorCode::PolicyViolation if message.as_deref().is_some_and(|it| it.contains(PROTECTION)) => {
+                let text = format!(
+                    "cannot delete {name}: it is protected (POLICY_VIOLATION); if you mean to delete it, run `kastle configs unset --topic {name} {PROTECTION}`"
+                );
+                record_failure(&mut outcome, Failure::rejected(text));
+            }
             code => record_failure(
                 &mut outcome,
                 response_error(&format!("delete {name}"), code, message.as_deref()),
@@ -148,7 +154,7 @@ async fn look_up(cluster: &mut ClusterClient, names: &[String]) -> CommandResult
         let (name, id) =
             (it.name.map(|name| name.to_string()).unwrap_or_default(), from_wire_uuid(it.topic_id));
         if matches!(protections.get(&name), Some(Ok(value)) if value.eq_ignore_ascii_case("true")) {
-            return (name, id, ErrorCode::PolicyViolation.code(), Some(format!("It has {PROTECTION}=true")));
+            return (name, id, ErrorCode::PolicyViolation.code(), Some(PROTECTION.to_owned()));
         }
         let code = if it.error_code == ErrorCode::LeaderNotAvailable.code() { 0 } else { it.error_code };
         (name, id, code, None)

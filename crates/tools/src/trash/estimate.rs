@@ -16,12 +16,14 @@ use crate::trash::survey::{ByPartition, Configs, EARLIEST, LATEST, Survey};
 use crate::{output, size, time};
 
 const TRASH_KEY: &str = "log.trash.retention.ms";
-const BROKER_KEYS: [&str; 4] = [TRASH_KEY, "process.roles", "log.retention.minutes", "log.retention.hours"];
+const BROKER_KEYS: [&str; 5] =
+    [TRASH_KEY, "authorizer.class.name", "process.roles", "log.retention.minutes", "log.retention.hours"];
 const TOPIC_KEYS: [&str; 4] = ["retention.ms", "retention.bytes", "cleanup.policy", "remote.storage.enable"];
 
 const NO_OFFSETS: &str = "Some partitions are not counted: their leader is unavailable, or access is denied.";
 const NO_SIZES: &str = "The size is unknown: a leader is unavailable, or Describe on the cluster is denied.";
 const NO_CONFIGS: &str = "Some topics are not counted: their configs cannot be described.";
+const DESCRIBABLE: &str = "Only the topics that this principal may describe are counted.";
 const COMPACTED: &str = "A compacted topic has fewer records than offsets.";
 const COMPACTS: &str = "Compaction keeps the latest record of each key, so the exact number is unknown.";
 const TIERED: &str = "The size excludes remote storage.";
@@ -119,32 +121,14 @@ pub async fn estimate(cluster: &mut ClusterClient, removal: Removal<'_>) -> Esti
         }
         _ => {}
     }
+    let is_open =
+        brokers.first().is_some_and(|it| value(it, "authorizer.class.name").is_none_or(str::is_empty));
+    estimate.notes.extend((topics.is_none() && !is_open).then_some(DESCRIBABLE));
     if survey.has_hidden_topics {
         estimate.omit(NO_OFFSETS);
     }
     let configs = survey.topic_configs(broker, &TOPIC_KEYS).await;
-    let mut affected = ByPartition::new();
-    for name in survey.partitions.keys() {
-        let configs = configs.get(name.topic.as_str());
-        let limits = match removal {
-            Removal::Configs(target, changes) => {
-                configs.and_then(|configs| new_limits(configs, brokers.first(), target, changes))
-            }
-            _ => Some(Limits { is_by_offset: true, ..Limits::default() }),
-        };
-        match limits {
-            None => estimate.omit(NO_CONFIGS),
-            Some(limits) if limits == Limits::default() => {}
-            Some(limits) => {
-                let has =
-                    |key, word| configs.and_then(|it| value(it, key)).is_some_and(|it| it.contains(word));
-                estimate.notes.extend(has("cleanup.policy", "compact").then_some(COMPACTED));
-                estimate.notes.extend(has("remote.storage.enable", "true").then_some(TIERED));
-                estimate.notes.extend(limits.starts_compaction.then_some(COMPACTS));
-                affected.insert(name.clone(), limits);
-            }
-        }
-    }
+    let affected = estimate.select(&survey, &configs, brokers.first(), removal);
     estimate.count(&mut survey, &affected, removal).await;
     estimate
 }
@@ -173,10 +157,11 @@ impl Estimate {
 
     /// Returns the sentences for a confirmation: the amount, its limitations, and whether the trash keeps it.
     pub fn describe(&self) -> String {
-        let notes = self.notes.iter().filter(|_| !self.is_nothing()).map(|note| format!(" {note}"));
+        let notes = self.notes.iter().filter(|note| !self.is_nothing() || **note == DESCRIBABLE);
+        let notes = notes.fold(String::new(), |all, note| all + " " + note);
         match self.is_nothing() {
-            true => "This removes no records at present.".to_owned(),
-            false => format!("This removes {self}.{} {}", notes.collect::<String>(), self.trash),
+            true => format!("This removes no records at present.{notes}"),
+            false => format!("This removes {self}.{notes} {}", self.trash),
         }
     }
 
@@ -196,6 +181,39 @@ impl Estimate {
     fn omit(&mut self, note: &'static str) {
         self.is_complete = false;
         self.notes.insert(note);
+    }
+
+    /// Returns the partitions that `removal` affects, and notes what their configs make imprecise.
+    fn select(
+        &mut self,
+        survey: &Survey,
+        configs: &BTreeMap<String, Configs>,
+        broker: Option<&Configs>,
+        removal: Removal<'_>,
+    ) -> ByPartition<Limits> {
+        let mut affected = ByPartition::new();
+        for name in survey.partitions.keys() {
+            let configs = configs.get(name.topic.as_str());
+            let limits = match removal {
+                Removal::Configs(target, changes) => {
+                    configs.and_then(|configs| new_limits(configs, broker, target, changes))
+                }
+                _ => Some(Limits { is_by_offset: true, ..Limits::default() }),
+            };
+            match limits {
+                None => self.omit(NO_CONFIGS),
+                Some(limits) if limits == Limits::default() => {}
+                Some(limits) => {
+                    let has =
+                        |key, word| configs.and_then(|it| value(it, key)).is_some_and(|it| it.contains(word));
+                    self.notes.extend(has("cleanup.policy", "compact").then_some(COMPACTED));
+                    self.notes.extend(has("remote.storage.enable", "true").then_some(TIERED));
+                    self.notes.extend(limits.starts_compaction.then_some(COMPACTS));
+                    affected.insert(name.clone(), limits);
+                }
+            }
+        }
+        affected
     }
 
     async fn count(&mut self, survey: &mut Survey, affected: &ByPartition<Limits>, removal: Removal<'_>) {
