@@ -42,7 +42,7 @@ fn a_dry_run_counts_only_what_the_change_removes() {
         ("topics alter old --set retention.ms=1d", "up to 3 records"),
         ("topics alter old --unset retention.ms", "up to 3 records"),
         ("topics alter new --set retention.ms=30m", "no records at present"),
-        ("configs set --broker-defaults log.retention.ms=0", "up to 20 records"),
+        ("configs set --broker-defaults log.retention.ms=1", "up to 20 records"),
         ("configs set --broker 1 log.retention.bytes=0", "up to 27 records"),
         ("configs set --topic table retention.bytes=0", "no records at present"),
         ("configs set --topic table retention.bytes=0 --append cleanup.policy=delete", "up to 100 records"),
