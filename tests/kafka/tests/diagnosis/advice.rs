@@ -277,16 +277,28 @@ fn corrupt_replicas_are_copied_again_and_their_logs_archived() -> Result<()> {
     operator.run("leaders elect orders")?;
     operator.await_records("orders", 10)?;
 
-    let archive = tempfile::tempdir()?;
-    let follow =
-        |fix: String| operator.follow(&fix.replace("ARCHIVE_DIR", &archive.path().to_string_lossy()));
-    fs::write(
-        operator.cluster.data_dir(2).join(format!("orders-0.{SEGMENT}.truncated-1.set-aside")),
-        "records",
+    operator.follow(
+        &operator
+            .await_fix("stray-logs", "orders-0")?
+            .replace("stray` restores", "stray --dry-run` restores"),
     )?;
-    follow(operator.await_fix("stray-logs", "orders-0")?)?;
-    follow(operator.await_fix("records-set-aside", "orders-0")?)?;
-    assert_eq!((find(archive.path(), "log")?.len(), find(archive.path(), "set-aside")?.len()), (1, 1));
+
+    // An earlier release left this file.
+    operator.cluster.node(2).stop()?;
+    let data = operator.cluster.data_dir(2);
+    fs::copy(
+        data.join("orders-0").join(SEGMENT),
+        data.join(format!("orders-0.{SEGMENT}.truncated-1.set-aside")),
+    )?;
+    operator.cluster.spawn_all()?;
+    operator.follow(&operator.await_fix("records-set-aside", "orders-0")?)?;
+    operator.await_records("orders-restored", 10)?;
+
+    let archive = tempfile::tempdir()?;
+    let listing: Value = serde_json::from_str(&operator.run("trash list --entries --json")?)?;
+    for path in items(&listing, "entries").filter_map(|it| it["path"].as_str()) {
+        shell(&format!("mv '{path}' '{}'", archive.path().display()))?;
+    }
     operator.await_only(&[])
 }
 
