@@ -45,6 +45,7 @@ fn a_purge_erases_only_its_topic_and_reaches_a_broker_that_returns() -> Result<(
     operator.run("records delete cut --all")?;
     operator.await_entries("before", &[1, 2, 3])?;
     operator.check("trash purge --all --dry-run", 0, "would erase 92 records")?;
+    ensure!(!operator.run("trash list --cause records-deleted")?.contains("topic-deleted"));
     operator.check("trash purge", 2, "TOPIC")?;
     operator.check("topics delete twice --purge --dry-run", 0, "cannot be undone")?;
     operator.run("topics delete twice --purge")?;

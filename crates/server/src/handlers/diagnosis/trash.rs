@@ -214,7 +214,11 @@ impl Cluster<'_> {
         let layers =
             Layers::new(None, image.configs(&ConfigResource::all_brokers()), &self.context.config.file);
         let retention = layers.number("log.trash.retention.ms").unwrap_or(i64::MAX);
-        let is_selected = |it: &RestorableTopic| query.since <= it.time && query.entry_id.is_empty();
+        let is_selected = |it: &RestorableTopic| {
+            query.since <= it.time
+                && query.entry_id.is_empty()
+                && ["", model::TrashCause::TopicDeleted.name()].contains(&&*query.cause)
+        };
         let topics = restorable(image, query)
             .map(|it| RestorableTopic { expires_at: it.time.saturating_add(retention), ..it });
         listing.deleted_topics = topics.filter(is_selected).collect();
