@@ -28,7 +28,6 @@ impl Operator {
     fn start(more: &[&str]) -> Result<Self> {
         let settings = [
             "log.retention.check.interval.ms=200",
-            "log.initial.task.delay.ms=0",
             "log.cleaner.backoff.ms=200",
             "offsets.topic.num.partitions=1",
             "transaction.state.log.num.partitions=1",

@@ -108,7 +108,9 @@ async fn report(
         plan.partitions.iter().map(|it| u64::try_from(field(it)).unwrap_or(0)).fold(0, u64::saturating_add)
     };
     let (records, bytes) = (sum(|it| it.end_offset.saturating_sub(start(it))), sum(|it| it.bytes));
-    let amount = format!("{} ({})", output::count(records, "record"), size::text(bytes));
+    // Records that stayed in a segment of the live log have no size of their own.
+    let size = if bytes > 0 { format!(" ({})", size::text(bytes)) } else { String::new() };
+    let amount = output::count(records, "record") + &size;
     let verb = change.verb("restored", "would restore");
     let line = match (plan.is_deleted_topic, plan.is_in_place) {
         (true, _) if topic == target => format!("{verb} {topic} with {amount}"),

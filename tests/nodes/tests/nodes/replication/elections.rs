@@ -288,6 +288,8 @@ fn reassignment_completes_when_its_target_is_elected_uncleanly() {
         let mut cluster = Cluster::start_with(1, 3).await;
         let client = cluster.client(1).await;
         create_on(&client, "t", &[2], &[]).await;
+        wait_for_isr(&cluster.client(2).await, "t", "2 [2]").await;
+        write(&cluster, 2, "only here").await;
         cluster.stop(2).await;
         reassign(&client, "t", &[3]).await;
         assert_eq!(elect_unclean(&client).await, [ErrorCode::None]);
