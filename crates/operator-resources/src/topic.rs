@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, ValidationRule,
 };
-use kube::{CustomResource, CustomResourceExt};
+use kube::{CustomResource, CustomResourceExt, ResourceExt};
 use model::{METADATA_TOPIC, TopicName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -23,6 +23,9 @@ use crate::entity::{Entity, EntityStatus, Problem, Scope, immutable};
 
 pub use changes::{ConfigPlan, DesiredTopic};
 pub use replicas::{ReplicaPlan, plan_replicas};
+
+/// While this annotation is `true`, the operator neither creates nor changes the topic.
+pub const PAUSED_ANNOTATION: &str = "kastle.io/paused";
 
 /// The desired state of a topic. An existing topic with this name is adopted.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -64,11 +67,12 @@ pub struct KastleTopicSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 32_767))]
     pub replicas: Option<i32>,
-    /// Topic config keys. Other keys are reset to the cluster's defaults, except those in `status.adoptedConfig`.
+    /// Topic config keys. Other keys are reset to the cluster's defaults, except `deletion.protection.enable` and those
+    /// in `status.adoptedConfig`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub config: BTreeMap<String, ConfigValue>,
     /// `Delete` deletes the topic and its records when this resource is deleted, unless another resource names the
-    /// same topic.
+    /// same topic. `kastle topics restore` undoes that while the topic is in the trash.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
 }
@@ -125,6 +129,11 @@ impl KastleTopic {
         definition
     }
 
+    /// Whether it has [`PAUSED_ANNOTATION`].
+    pub fn is_paused(&self) -> bool {
+        self.annotations().get(PAUSED_ANNOTATION).is_some_and(|value| value == "true")
+    }
+
     fn name_field(&self) -> &'static str {
         if self.spec.topic_name.is_some() { "spec.topicName" } else { "metadata.name" }
     }
@@ -163,6 +172,10 @@ impl Entity for KastleTopic {
     }
 
     fn desired(&self, _: &Kastle) -> Result<DesiredTopic, Problem> {
+        if self.is_paused() {
+            let message = format!("the topic is not reconciled; remove the annotation {PAUSED_ANNOTATION}");
+            return Err(Problem::in_progress("Paused", message));
+        }
         let name = TopicName::new(self.kafka_name())
             .map_err(|error| Problem::invalid(self.name_field(), &format!("{error}; choose another name")))?;
         let mut config = BTreeMap::new();

@@ -1,7 +1,7 @@
 //! Compares a topic's configs with its spec.
 //!
-//! The spec is the complete list of a topic's configs, with two exceptions: the keys that an adopted topic already had,
-//! and the throttles that reassignment tools set.
+//! The spec is the complete list of a topic's configs, with three exceptions: the keys that an adopted topic already had,
+//! the throttles that reassignment tools set, and the protection from deletion, which only an explicit `false` ends.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,11 @@ use model::{TopicId, TopicName};
 
 use super::TopicDetails;
 
-const THROTTLES: [&str; 2] =
-    ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
+const NEVER_RESET: [&str; 3] = [
+    "leader.replication.throttled.replicas",
+    "follower.replication.throttled.replicas",
+    "deletion.protection.enable",
+];
 
 /// A validated spec.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +58,7 @@ impl DesiredTopic {
             }
         }
         for key in
-            actual.keys().filter(|key| !self.config.contains_key(*key) && !THROTTLES.contains(&key.as_str()))
+            actual.keys().filter(|key| !self.config.contains_key(*key) && !NEVER_RESET.contains(&key.as_str()))
         {
             if is_adoption || status.adopted_config.contains(key) {
                 plan.adopted.push(key.clone());
@@ -115,6 +118,13 @@ mod tests {
     fn another_spelling_of_a_value_and_a_throttle_are_not_drift() {
         let actual = "min.cleanable.dirty.ratio=0.5 preallocate=true leader.replication.throttled.replicas=*";
         check("min.cleanable.dirty.ratio=0.50 preallocate=TRUE", actual, Some(""), "|");
+    }
+
+    #[test]
+    fn only_an_explicit_value_ends_the_protection_from_deletion() {
+        let (on, off) = ("deletion.protection.enable=true", "deletion.protection.enable=false");
+        check("", on, Some(""), "|");
+        check(off, on, Some(""), &format!("{off}|"));
     }
 
     #[test]

@@ -12,7 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource;
 use operator_resources::Kastle;
 use operator_resources::entity::{Entity, FINALIZER};
-use operator_resources::topic::KastleTopic;
+use operator_resources::topic::{KastleTopic, PAUSED_ANNOTATION};
 use operator_resources::user::{KastleUser, ROTATE_ANNOTATION, StoredSecret};
 use serde::de::DeserializeOwned;
 
@@ -180,7 +180,7 @@ impl Stored for KastleTopic {
     }
 
     fn has_same_inputs(old: &Self, new: &Self) -> bool {
-        same_revision(&old.metadata, &new.metadata)
+        same_revision(&old.metadata, &new.metadata) && old.is_paused() == new.is_paused()
     }
 
     fn readers(_: &Store, entry: &Self) -> Vec<WorkerKey> {
@@ -255,8 +255,10 @@ fn same_revision(old: &ObjectMeta, new: &ObjectMeta) -> bool {
 
 /// Drops the metadata that no pass reads, which is most of a resource.
 fn trim(metadata: &mut ObjectMeta) {
-    let rotation = metadata.annotations.take().and_then(|mut all| all.remove_entry(ROTATE_ANNOTATION));
-    metadata.annotations = rotation.map(|entry| [entry].into());
+    metadata.annotations = metadata.annotations.take().and_then(|mut all| {
+        all.retain(|name, _| [ROTATE_ANNOTATION, PAUSED_ANNOTATION].contains(&name.as_str()));
+        (!all.is_empty()).then_some(all)
+    });
     (metadata.managed_fields, metadata.labels, metadata.owner_references) = (None, None, None);
 }
 

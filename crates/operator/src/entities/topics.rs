@@ -51,10 +51,28 @@ impl Reconciled for KastleTopic {
         let ids: Vec<TopicId> = batch.iter().filter_map(own_id).collect();
         let outcomes = target.admin.delete_topics(&ids).await?;
         for item in batch {
-            item.record(own_id(item).and_then(|id| outcomes.get(&id)), || "deleted the topic".to_owned());
+            let Some(id) = own_id(item) else { continue };
+            let (name, outcome) = (item.entity.kafka_name().to_owned(), outcomes.get(&id));
+            if outcome.and_then(|it| it.as_ref().err()?.code()) == Some(ErrorCode::PolicyViolation) {
+                item.fail(Problem::error("DeletionProtected", protection_message(&name)));
+            }
+            item.record(outcome, || {
+                format!(
+                    "deleted the topic; to undo that while it is in the trash, run `kastle topics restore {name} \
+                     --topic-id {id}`, and then apply the resource again"
+                )
+            });
         }
         Ok(())
     }
+}
+
+/// The config of a deleted resource is no longer applied, so the spec cannot end the protection.
+fn protection_message(name: &str) -> String {
+    format!(
+        "cannot delete the topic {name}: deletion.protection.enable is true; set spec.deletionPolicy to Retain to \
+         remove only the resource. The deletion continues as soon as the topic's config is false"
+    )
 }
 
 fn name_of(item: &Item<KastleTopic>) -> Option<TopicName> {
@@ -73,13 +91,15 @@ async fn create(admin: &Admin, topics: &Topics, batch: &mut Batch) -> Result<(),
     let missing: Vec<NewTopic> = missing.collect();
     let outcomes = admin.create_topics(&missing).await?;
     for (item, desired) in batch {
-        let is_recreated = item.status.details.topic_id.is_some();
-        let change = if is_recreated {
-            "created the topic again, because it was missing"
-        } else {
-            "created the topic"
-        };
-        item.record(outcomes.get(&desired.name), || change.to_owned());
+        let old_id = item.status.details.topic_id.clone();
+        item.record(outcomes.get(&desired.name), || match old_id {
+            Some(id) => format!(
+                "created the topic again, because it was missing; `kastle trash list {}` shows whether the old \
+                 topic, with the ID {id}, can be restored",
+                desired.name
+            ),
+            None => "created the topic".to_owned(),
+        });
         if let Some(Ok(created)) = outcomes.get(&desired.name) {
             item.status.details = TopicDetails {
                 topic_name: Some(desired.name.to_string()),

@@ -3,6 +3,7 @@
 //! It is one test, because starting the cluster takes most of its time.
 
 mod clients;
+mod trash;
 
 use anyhow::{Context, Result, ensure};
 use kastle_tests_kubernetes::{Kubernetes, Namespace};
@@ -29,6 +30,8 @@ fn topics_and_users_follow_their_resources() -> Result<()> {
     setup.check_clients()?;
     setup.check_changes_and_drift()?;
     setup.check_adoption()?;
+    setup.check_restore()?;
+    setup.check_protection()?;
     setup.check_deletion()
 }
 
@@ -186,7 +189,7 @@ impl Setup {
 
     fn check_deletion(&self) -> Result<()> {
         self.tenant.kubectl(&["delete", "kt/shop.orders", "kt/scratch", "ku/shop.app", "--timeout=10m"])?;
-        self.wait_output("topics list", &["shop.orders"], &["shop.Scratch_1"])?;
+        self.wait_output("topics list", &["shop.orders", "shop.ledger"], &["shop.Scratch_1"])?;
         for list in ["users list", "acls list", "quotas list"] {
             self.wait_output(list, &[], &["shop.app"])?;
         }

@@ -28,8 +28,9 @@ impl Client {
         run_with_input(self.kcat().args(["-P", "-t", topic]), value).map(drop)
     }
 
+    /// Returns a line with the partition, the offset and the value of each record.
     pub fn consume(&self, topic: &str) -> Result<String> {
-        run(self.kcat().args(["-C", "-e", "-t", topic]))
+        run(self.kcat().args(["-C", "-e", "-f", "%p %o %s\\n", "-t", topic]))
     }
 
     pub fn list(&self) -> Result<String> {
