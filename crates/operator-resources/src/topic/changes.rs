@@ -57,8 +57,9 @@ impl DesiredTopic {
                 }
             }
         }
-        for key in
-            actual.keys().filter(|key| !self.config.contains_key(*key) && !NEVER_RESET.contains(&key.as_str()))
+        for key in actual
+            .keys()
+            .filter(|key| !self.config.contains_key(*key) && !NEVER_RESET.contains(&key.as_str()))
         {
             if is_adoption || status.adopted_config.contains(key) {
                 plan.adopted.push(key.clone());

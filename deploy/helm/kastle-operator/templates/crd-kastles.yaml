@@ -85,8 +85,15 @@ spec:
                 default:
                   renewBeforeDays: 30
                   validityDays: 365
-                description: The lifetime of the certificates that the operator issues.
+                description: The certificates that the operator issues.
                 properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: >-
+                      Annotations for the Secrets `NAME-cluster-ca` and `NAME-clients-ca`, which have
+                      private keys, and `NAME-ca`.
+                    type: object
                   renewBeforeDays:
                     default: 30
                     description: Days before its expiry at which a certificate is renewed.
@@ -122,8 +129,8 @@ spec:
               image:
                 description: >-
                   The nodes' image. A change starts a rolling upgrade. Without it, a new cluster
-                  gets the operator's default image, and an existing cluster keeps the image that
-                  it has.
+                  gets the operator's default image, and an existing cluster keeps the last image
+                  with which all its nodes were ready.
                 maxLength: 512
                 minLength: 1
                 nullable: true
@@ -141,8 +148,8 @@ spec:
                   tls: false
                   type: Internal
                 description: >-
-                  The listeners for clients. Nodes have their own listeners, which always use
-                  mTLS.
+                  The listeners for clients. Nodes have their own listeners, on which they always
+                  use mTLS.
                 items:
                   description: A listener for clients.
                   properties:
@@ -420,6 +427,8 @@ spec:
                                         type: object
                                       weight:
                                         format: int32
+                                        maximum: 2147483647
+                                        minimum: -2147483648
                                         type: integer
                                     required:
                                     - preference
@@ -541,6 +550,8 @@ spec:
                                         type: object
                                       weight:
                                         format: int32
+                                        maximum: 2147483647
+                                        minimum: -2147483648
                                         type: integer
                                     required:
                                     - podAffinityTerm
@@ -687,6 +698,8 @@ spec:
                                         type: object
                                       weight:
                                         format: int32
+                                        maximum: 2147483647
+                                        minimum: -2147483648
                                         type: integer
                                     required:
                                     - podAffinityTerm
@@ -1006,9 +1019,13 @@ spec:
                                 type: array
                               maxSkew:
                                 format: int32
+                                maximum: 2147483647
+                                minimum: -2147483648
                                 type: integer
                               minDomains:
                                 format: int32
+                                maximum: 2147483647
+                                minimum: -2147483648
                                 type: integer
                               nodeAffinityPolicy:
                                 type: string
@@ -1083,11 +1100,16 @@ spec:
                         volumes: 1
                       description: The persistent volumes of each node.
                       properties:
+                        annotations:
+                          additionalProperties:
+                            type: string
+                          description: Annotations for the PersistentVolumeClaims. A change restarts nothing.
+                          type: object
                         size:
                           default: 10Gi
                           description: >-
-                            The size of each volume. It can grow if the storage class allows expansion, and
-                            cannot shrink.
+                            The size of each volume. It can grow if the storage class allows expansion.
+                            Existing volumes cannot shrink.
                           maxLength: 20
                           type: string
                           x-kubernetes-validations:
@@ -1095,12 +1117,10 @@ spec:
                             rule: >-
                               self.matches('^[0-9]+([.][0-9]+)?[MGTP]i?$') &&
                               quantity(self).isGreaterThan(quantity('0'))
-                          - message: "volumes cannot shrink: add a pool with smaller volumes, and remove this one"
-                            rule: "!isQuantity(self) || !quantity(self).isLessThan(quantity(oldSelf))"
                         storageClassName:
                           description: >-
                             The storage class; by default, that of the Kubernetes cluster. It cannot be
-                            changed.
+                            changed once a volume exists.
                           maxLength: 253
                           nullable: true
                           type: string
@@ -1108,20 +1128,12 @@ spec:
                           default: 1
                           description: >-
                             The number of volumes, each with one log directory. The first also stores the
-                            metadata log. It cannot decrease.
+                            metadata log. Existing volumes cannot be removed.
                           format: int64
                           maximum: 32.0
                           minimum: 1.0
                           type: integer
-                          x-kubernetes-validations:
-                          - message: "volumes cannot be removed: add a pool with fewer volumes, and remove this one"
-                            rule: self >= oldSelf
                       type: object
-                      x-kubernetes-validations:
-                      - message: "storageClassName cannot be changed: add a pool with the new class, and remove this one"
-                        rule: >-
-                          has(self.storageClassName) == has(oldSelf.storageClassName) &&
-                          (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
                   required:
                   - name
                   type: object
@@ -1217,9 +1229,6 @@ spec:
                 - message: set either location or claimName
                   rule: has(self.location) != has(self.claimName)
             type: object
-            x-kubernetes-validations:
-            - message: "without the same tieredStorage, uploaded records cannot be read: to move them, set stopped to true first"
-              rule: "self.stopped || !has(oldSelf.tieredStorage) || has(self.tieredStorage) && (has(oldSelf.tieredStorage.location) ? has(self.tieredStorage.location) && self.tieredStorage.location == oldSelf.tieredStorage.location : has(self.tieredStorage.claimName) && self.tieredStorage.claimName == oldSelf.tieredStorage.claimName)"
           status:
             description: The observed state of a cluster.
             nullable: true
@@ -1283,6 +1292,8 @@ spec:
                           id:
                             description: The node ID.
                             format: int32
+                            maximum: 2147483647
+                            minimum: -2147483648
                             type: integer
                         required:
                         - address
@@ -1308,6 +1319,8 @@ spec:
                     id:
                       description: The node ID.
                       format: int32
+                      maximum: 2147483647
+                      minimum: -2147483648
                       type: integer
                     pool:
                       description: The node's pool.
@@ -1367,11 +1380,15 @@ spec:
                   nextNode:
                     description: The ID of the node that is changed next.
                     format: int32
+                    maximum: 2147483647
+                    minimum: -2147483648
                     nullable: true
                     type: integer
                   remaining:
                     description: The number of nodes that still have to be changed.
                     format: int32
+                    maximum: 2147483647
+                    minimum: -2147483648
                     type: integer
                 required:
                 - remaining

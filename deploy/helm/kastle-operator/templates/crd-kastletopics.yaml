@@ -65,12 +65,12 @@ spec:
                 additionalProperties:
                   x-kubernetes-preserve-unknown-fields: true
                 description: >-
-                  Topic config keys. Other keys are reset to the cluster's defaults, except those
-                  in `status.adoptedConfig`.
+                  Topic config keys. Other keys are reset to the cluster's defaults, except
+                  `deletion.protection.enable` and those in `status.adoptedConfig`.
                 type: object
               deletionPolicy:
                 default: Retain
-                description: "`Delete` deletes the topic and its records when this resource is deleted."
+                description: "`Delete` deletes the topic and its records when this resource is deleted, unless another resource names the same topic. `kastle topics restore` undoes that while the topic is in the trash."
                 enum:
                 - Retain
                 - Delete
@@ -170,11 +170,15 @@ spec:
               partitions:
                 description: The number of partitions.
                 format: int32
+                maximum: 2147483647
+                minimum: -2147483648
                 nullable: true
                 type: integer
               replicas:
                 description: The lowest replication factor of any partition.
                 format: int32
+                maximum: 2147483647
+                minimum: -2147483648
                 nullable: true
                 type: integer
               topicId:

@@ -157,6 +157,24 @@ spec:
                 nullable: true
                 pattern: ^/[-a-zA-Z0-9._/]*$
                 type: string
+              passwordSecret:
+                description: "For `SCRAM`: an existing Secret in this namespace with the password, instead of a generated one. It must not be the Secret that the operator writes."
+                nullable: true
+                properties:
+                  key:
+                    default: password
+                    description: The key with the password.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  name:
+                    description: The Secret's name.
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                    type: string
+                required:
+                - name
+                type: object
               quotas:
                 description: The user's quotas on each broker. Without one, the cluster's default applies.
                 nullable: true
@@ -280,7 +298,7 @@ spec:
                 nullable: true
                 type: string
               secretVersion:
-                description: Identifies the version of the Secret whose credential is in effect.
+                description: An opaque value that identifies the credential in effect.
                 nullable: true
                 type: string
             type: object
