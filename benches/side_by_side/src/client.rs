@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use model::{ErrorCode, ProducerEpoch, ProducerId};
+use record_schemas::diagnosis::{DiagnosisRequest, DiagnosisResponse, TAG, TrashQuery};
 use records::batch::BatchProducer;
 use wire::api::ApiKey;
 use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -15,7 +16,7 @@ use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, Al
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use wire::messages::metadata_request::MetadataRequestTopic;
 use wire::messages::{
-    BrokerId, CreateTopicsRequest, DeleteTopicsRequest, DescribeQuorumRequest,
+    BrokerId, CreateTopicsRequest, DeleteTopicsRequest, DescribeClusterRequest, DescribeQuorumRequest,
     IncrementalAlterConfigsRequest, InitProducerIdRequest, ListOffsetsRequest, MetadataRequest,
     MetadataResponse, RequestKind, ResponseKind, text, topic,
 };
@@ -30,6 +31,7 @@ const METADATA: i16 = 12;
 const CREATE_TOPICS: i16 = 7;
 const DELETE_TOPICS: i16 = 5;
 const DESCRIBE_QUORUM: i16 = 2;
+const DESCRIBE_CLUSTER: i16 = 0;
 const LIST_OFFSETS: i16 = 5;
 const ALTER_CONFIGS: i16 = 1;
 const INIT_PRODUCER_ID: i16 = 4;
@@ -122,6 +124,24 @@ impl ControlClient {
         };
         let failed = response.responses.iter().find(|topic| topic.error_code != 0);
         failed.map_or(Ok(()), |topic| bail!("{name} was not deleted: error {}", topic.error_code))
+    }
+
+    /// Sends an operation of the trash. Returns `None` if the server has no trash.
+    pub fn trash(&mut self, operation: i8, query: TrashQuery) -> Result<Option<DiagnosisResponse>> {
+        let request =
+            DiagnosisRequest { node_id: -1, trash: Some(query), ..DiagnosisRequest::new(operation) };
+        let request =
+            DescribeClusterRequest::default().with_unknown_tagged_field(TAG, request.to_bytes().into());
+        let ResponseKind::DescribeCluster(response) = self.call(DESCRIBE_CLUSTER, request)? else {
+            bail!("unexpected response to DescribeCluster");
+        };
+        let Some(bytes) = response.unknown_tagged_fields.get(&TAG) else { return Ok(None) };
+        let response = DiagnosisResponse::from_bytes(bytes)?;
+        match ErrorCode::from_code(response.error_code) {
+            ErrorCode::None => Ok(Some(response)),
+            ErrorCode::UnsupportedVersion => Ok(None),
+            code => bail!("the trash operation failed: {} ({})", response.error_message, code.name()),
+        }
     }
 
     /// Sets one config of a topic.

@@ -19,6 +19,7 @@ mod security;
 mod shutdown;
 mod sparse;
 mod transactions;
+mod trash;
 mod warm_up;
 mod workload;
 
@@ -152,6 +153,7 @@ pub fn select(names: &[String], huge: bool) -> Vec<Scenario> {
     all.extend(catch_up::scenarios());
     all.extend(memory::scenarios());
     all.extend(create::scenarios());
+    all.extend(trash::scenarios());
     all.extend(restart::scenarios());
     all.extend(failover::scenarios());
     all.extend(shutdown::scenarios());

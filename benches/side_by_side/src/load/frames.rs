@@ -82,6 +82,13 @@ impl EncodedBatch {
         Self::finish(&builder)
     }
 
+    /// Builds a batch of one record with this value.
+    pub fn single(value: &[u8]) -> Result<Self> {
+        let mut builder = BatchBuilder::new(Offset::ZERO, LeaderEpoch::new(-1));
+        builder.push(&NewRecord { timestamp: now()?, value: Some(value), ..NewRecord::default() });
+        Self::finish(&builder)
+    }
+
     fn finish(builder: &BatchBuilder) -> Result<Self> {
         let mut bytes = Vec::new();
         builder.finish(&mut bytes)?;

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use model::{ProducerEpoch, ProducerId};
 use needs::ports::free_port;
+use record_schemas::diagnosis::{TrashQuery, operation};
 use records::batch::BatchProducer;
 use rustix::process::Signal;
 
@@ -322,19 +323,21 @@ impl<'a> BenchCluster<'a> {
         Ok(ports)
     }
 
-    /// Deletes a topic and waits until its files are removed.
+    /// Deletes a topic, purges the trash, and waits until its files are removed.
     pub fn delete_topic(&mut self, name: &str) -> Result<()> {
         if self.kind == ServerKind::Floor {
             return self.reset_floor();
         }
-        self.client()?.delete(name)?;
+        let mut client = self.client()?;
+        client.delete(name)?;
+        client.trash(operation::PURGE_TRASH, TrashQuery::default())?;
         let start_time = Instant::now();
         let belongs_to_topic =
             |file: &str| file.starts_with(&format!("{name}-")) || file.starts_with(&format!("{name}."));
         for node in &self.nodes {
             while fs::read_dir(&node.data)?
                 .filter_map(|entry| entry.ok()?.file_name().into_string().ok())
-                .any(|file| belongs_to_topic(&file))
+                .any(|file| belongs_to_topic(&file) || is_used_trash(&node.data, &file))
             {
                 ensure!(
                     start_time.elapsed() < DELETE_TIMEOUT,
@@ -389,6 +392,12 @@ impl<'a> BenchCluster<'a> {
     fn processes(&self) -> impl Iterator<Item = &ServerProcess> {
         self.nodes.iter().filter_map(|node| node.process.as_ref())
     }
+}
+
+/// Whether the directory `name` in a log directory is the trash, and has an entry.
+fn is_used_trash(data: &Path, name: &str) -> bool {
+    name.starts_with("__kastle_trash-")
+        && fs::read_dir(data.join(name)).into_iter().flatten().flatten().any(|entry| entry.path().is_dir())
 }
 
 /// Waits until the node at `port` serves the partitions that it leads. The metadata can name a leader before
