@@ -9,6 +9,7 @@ export const SECTIONS = [
   { path: "/groups", label: "Groups", icon: "groups" },
   { path: "/transactions", label: "Transactions", icon: "transactions" },
   { path: "/access", label: "Access", icon: "access" },
+  { path: "/trash", label: "Trash", icon: "trash" },
   { path: "/history", label: "History", icon: "history" },
   { path: "/logs", label: "Logs", icon: "activity" },
 ];
@@ -25,6 +26,7 @@ export const ROUTES = [
   { path: "/group", section: "/groups", load: async () => (await import("./pages/groups.js")).GroupPage },
   { path: "/transactions", section: "/transactions", load: async () => (await import("./pages/transactions.js")).TransactionsPage },
   { path: "/access", section: "/access", load: async () => (await import("./pages/access.js")).AccessPage },
+  { path: "/trash", section: "/trash", load: async () => (await import("./pages/trash.js")).TrashPage },
   { path: "/history", section: "/history", load: async () => (await import("./pages/history.js")).HistoryPage },
   { path: "/logs", section: "/logs", load: async () => (await import("./pages/logs.js")).LogsPage },
 ];

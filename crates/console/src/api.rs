@@ -8,6 +8,7 @@ mod records;
 mod session;
 mod topics;
 mod transactions;
+mod trash;
 
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
@@ -23,6 +24,7 @@ pub(crate) fn router(console: Console) -> Router {
         .merge(groups::routes())
         .merge(transactions::routes())
         .merge(access::routes())
+        .merge(trash::routes())
         .merge(history::routes())
         // The guards have already limited the body.
         .layer(DefaultBodyLimit::disable())

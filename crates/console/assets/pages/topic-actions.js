@@ -2,12 +2,18 @@
 
 import { html, api, navigate, toast, useApi, useState, format } from "../ui.js";
 import { Confirm, Dialog, ErrorNotice, KeyValues, Loading, Notice, Notices, Text, TextField } from "../ui.js";
-import { hasPolicy, recordCount } from "./topic-common.js";
+import { hasPolicy, tabHref } from "./topic-common.js";
+import { RemovalNotice } from "./trash-actions.js";
 
 /**
- * @typedef {{ topic: import("./topic-common.js").TopicDetails, onChange: () => void, onClose: () => void }} ActionProps
- * @typedef {{ id: string, records: number, before_offsets: Record<string, string>, notices: import("./topic-common.js").Notice[] }} PurgePlan
+ * @typedef {{ topic: import("./topic-common.js").TopicDetails, onChange: () => void, onPurged: (selection: import("./trash-actions.js").Selection) => void,
+ *   onClose: () => void }} ActionProps
+ * @typedef {import("./trash-actions.js").Removal} Removal
+ * @typedef {{ id: string, records: number, before_offsets: Record<string, string>, removal: Removal, notices: import("./topic-common.js").Notice[] }} PurgePlan
  */
+
+/** The amount by which a broker's clock may be behind that of the console's node. */
+const CLOCK_SKEW_MS = 1000;
 
 /** @param {ActionProps} props */
 export function AddPartitions({ topic, onChange, onClose }) {
@@ -28,7 +34,7 @@ export function AddPartitions({ topic, onChange, onClose }) {
 }
 
 /** @param {ActionProps} props */
-export function PurgeRecords({ topic, onChange, onClose }) {
+export function PurgeRecords({ topic, onChange, onPurged, onClose }) {
   const [partitions, setPartitions] = useState("");
   const isPossible = topic.cleanup_policy === null || hasPolicy(topic, "delete");
   // The plan is never refreshed: the user confirms these offsets, and later records stay.
@@ -48,7 +54,8 @@ export function PurgeRecords({ topic, onChange, onClose }) {
   async function purge() {
     if (!plan) return false;
     try {
-      await api.post("topic/purge", { id: plan.id, before_offsets: plan.before_offsets }, { name: topic.name });
+      const { time } = await api.post("topic/purge", { id: plan.id, before_offsets: plan.before_offsets }, { name: topic.name });
+      if (plan.removal.trash_retention_ms !== 0) onPurged({ topic: topic.name, topic_id: plan.id, cause: "records-deleted", since: time - CLOCK_SKEW_MS });
     } finally {
       // Some partitions may be purged although others failed.
       onChange();
@@ -69,29 +76,35 @@ function PurgeSummary({ plan }) {
   const partitions = format.plural(Object.keys(plan.before_offsets).length, "partition");
   return html`<${Notices} notices=${plan.notices} />
     ${plan.records
-      ? html`<${Notice} tone="warn" title=${`Deletes up to ${format.plural(plan.records, "record")} in ${partitions}`}>
-          This cannot be undone. Groups that have not read them will skip them. Records that are produced from now on stay, as do the topic and its configs.
-        <//>`
+      ? html`<p>Deletes up to ${format.plural(plan.records, "record")} in ${partitions}. Groups that have not read them will skip them. Records that are produced from now on stay, as do the topic and its configs.</p>
+        <${RemovalNotice} removal=${plan.removal} />`
       : html`<${Notice} tone="info">There are no records to delete.<//>`}`;
 }
 
 /** @param {ActionProps} props */
 export function DeleteTopic({ topic, onClose }) {
+  /** @type {import("../api.js").Resource<Removal>} */
+  const removal = useApi(topic.is_protected ? null : "topic/deletion", { name: topic.name });
+  if (topic.is_protected) {
+    return html`<${Dialog} title=${`Delete ${topic.name}`} onClose=${onClose}>
+      <${Notice} tone="info" title="This topic is protected from deletion">
+        Brokers reject its deletion while deletion.protection.enable is true in its <a href=${tabHref(topic.name, "configs")} onClick=${onClose}>configs</a>.
+      <//>
+    <//>`;
+  }
   async function remove() {
     await api.delete("topic", { name: topic.name, id: topic.id });
     toast(`Deleted the topic ${topic.name}`);
-    navigate("/topics");
+    navigate("/topics", removal.data?.trash_retention_ms === 0 ? {} : { deleted: topic.name, deleted_id: topic.id });
   }
   const more = (topic.group_count ?? 0) - topic.groups.length;
   const groups = topic.groups.map((group) => group.id).join(", ") + (more > 0 ? ` and ${format.count(more)} more` : "");
-  const items = [
-    ["Records", recordCount(topic, format.count)],
-    ["Size", format.bytes(topic.size_bytes)],
-    ...(groups ? [["Groups", html`<${Text} value=${groups} />`]] : []),
-  ];
   return html`<${Confirm} title=${`Delete ${topic.name}`} name=${topic.name} submitLabel="Delete topic" onSubmit=${remove} onClose=${onClose}>
-    <p>This deletes the topic with all its records${topic.is_tiered && ", also in remote storage"}, its configs and its committed offsets. It cannot be undone.</p>
-    <${KeyValues} items=${items} />
+    <p>This deletes the topic with all its records${topic.is_tiered && ", also in remote storage"}, its configs and its committed offsets.</p>
+    <div aria-live="polite">
+      ${removal.data ? html`<${RemovalNotice} removal=${removal.data} />` : removal.error ? html`<${ErrorNotice} error=${removal.error} />` : html`<${Loading} />`}
+    </div>
+    ${groups && html`<${KeyValues} items=${[["Groups", html`<${Text} value=${groups} />`]]} />`}
     ${!!topic.records_in_per_second && html`<${Notice} tone="warn" title="Producers are writing to this topic">
       They will fail, or create the topic again if auto.create.topics.enable is set.
     <//>`}

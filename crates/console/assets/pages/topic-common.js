@@ -20,6 +20,7 @@ import { html, href, format, Badge } from "../ui.js";
  * @property {string | null} retention_bytes
  * @property {number | null} min_insync_replicas
  * @property {boolean | null} is_tiered
+ * @property {boolean | null} is_protected
  * @property {number | null} records_in_per_second
  * @property {number | null} bytes_in_per_second
  * @property {number | null} bytes_out_per_second

@@ -2,6 +2,7 @@
 
 import { html, api, toast, useApi, useState, Badge, Button, Card, Checkbox, Confirm, Denied, Dialog, KeyValues, Load, LocalTable, Notice, Select, Text, TextField } from "../ui.js";
 import { missing, readable } from "./topic-common.js";
+import { RemovalNotice } from "./trash-actions.js";
 
 /**
  * @typedef {import("./topic-common.js").TopicDetails} TopicDetails
@@ -14,6 +15,7 @@ import { missing, readable } from "./topic-common.js";
  * @property {string} documentation
  * @property {string[]} choices
  * @typedef {{ name: string, before: string | null, after: string | null, warning: string | null }} Change
+ * @typedef {import("./trash-actions.js").Removal | null} Removal
  */
 
 const SOURCES = { topic: "Topic", broker: "Broker", cluster: "Cluster", broker_file: "Broker's file", default: "Default" };
@@ -59,8 +61,8 @@ function Value({ name, value }) {
 /** @param {{ name: string, id: string, config: Config, isReset: boolean, onChange: () => void, onClose: () => void }} props */
 function EditConfig({ name, id, config, isReset, onChange, onClose }) {
   const [value, setValue] = useState(config.value ?? "");
-  const [risky, setRisky] = useState(/** @type {Change | null} */ (null));
-  /** @param {{ validate_only?: boolean, confirm?: boolean }} options @returns {Promise<{ changes: Change[] }>} */
+  const [risky, setRisky] = useState(/** @type {Change & { removal: Removal } | null} */ (null));
+  /** @param {{ validate_only?: boolean, confirm?: boolean }} options @returns {Promise<{ changes: Change[], removal: Removal }>} */
   const send = (options) => api.patch("topic/configs", { id, ...(isReset ? { reset: [config.name] } : { set: { [config.name]: value } }), ...options }, { name });
   async function apply(/** @type {boolean} */ confirm) {
     await send({ confirm });
@@ -68,9 +70,10 @@ function EditConfig({ name, id, config, isReset, onChange, onClose }) {
     onChange();
   }
   async function validate() {
-    const change = (await send({ validate_only: true })).changes.find((change) => change.warning);
+    const { changes, removal } = await send({ validate_only: true });
+    const change = changes.find((change) => change.warning);
     if (!change) return apply(false);
-    setRisky(change);
+    setRisky({ ...change, removal });
     return false;
   }
   /** @param {string | null} before @param {string | null} after */
@@ -81,6 +84,7 @@ function EditConfig({ name, id, config, isReset, onChange, onClose }) {
   if (risky) {
     return html`<${Confirm} title=${`Change ${config.name} of ${name}`} name=${name} submitLabel="Change config" onSubmit=${() => apply(true)} onClose=${onClose}>
       <${Notice} tone="warn" title="This change can delete records">${risky.warning}<//>
+      ${risky.removal && html`<${RemovalNotice} removal=${risky.removal} />`}
       ${comparison(risky.before, risky.after)}
     <//>`;
   }

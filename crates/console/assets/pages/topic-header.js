@@ -3,6 +3,7 @@
 import { html, href, useApi, useState, Badge, Button, ErrorNotice, PageHeader, Tabs } from "../ui.js";
 import { AddPartitions, DeleteTopic, PurgeRecords } from "./topic-actions.js";
 import { Health, hasPolicy, missing, refreshMs, tabHref } from "./topic-common.js";
+import { RestoreOffer } from "./trash-actions.js";
 
 /** @typedef {import("./topic-common.js").TopicDetails} TopicDetails */
 
@@ -28,6 +29,7 @@ export function TopicHeader({ name, tab, onChange, children }) {
 export function LoadedTopicHeader({ name, tab, resource, onChange, children }) {
   // A dialog keeps the topic that it was opened for, so it never acts on a new topic of the same name.
   const [dialog, setDialog] = useState(/** @type {{ kind: keyof typeof DIALOGS, topic: TopicDetails } | null} */ (null));
+  const [purged, setPurged] = useState(/** @type {import("./trash-actions.js").Selection | null} */ (null));
   const topic = resource.data;
   const changed = () => {
     resource.reload();
@@ -42,7 +44,12 @@ export function LoadedTopicHeader({ name, tab, resource, onChange, children }) {
   const badges = topic && html`<${Health} topic=${topic} />
     ${topic.is_internal && html`<${Badge}>internal<//>`}
     ${hasPolicy(topic, "compact") && html`<${Badge} tone="info">compact<//>`}
-    ${topic.is_tiered && html`<${Badge} tone="info">tiered<//>`}`;
+    ${topic.is_tiered && html`<${Badge} tone="info">tiered<//>`}
+    ${topic.is_protected && html`<${Badge} icon="lock" title="deletion.protection.enable=true">protected<//>`}`;
+  const restored = () => {
+    setPurged(null);
+    changed();
+  };
   const tabs = [
     { id: "overview", label: "Overview" },
     { id: "records", label: "Records" },
@@ -53,12 +60,14 @@ export function LoadedTopicHeader({ name, tab, resource, onChange, children }) {
   return html`<${PageHeader} title=${name} copy crumbs=${[{ label: "Topics", href: href("/topics") }]} badges=${badges}>
       ${children}
       <${Button} icon="history" href=${href("/history", { topic: name })}>History<//>
+      <${Button} href=${href("/trash", { topic: name })}>Trash<//>
       ${action("grow", "Add partitions", "alter")}
       ${topic &&
       html`<div class="row topic-destructive" role="group" aria-label="Destructive actions">
         ${action("purge", "Purge records", "delete", "danger")} ${action("delete", "Delete topic", "delete", "danger")}
       </div>`}
     <//>
+    ${purged && html`<${RestoreOffer} key=${purged.since} selection=${purged} onRestored=${restored} />`}
     <${Tabs} label="Topic" current=${tab} tabs=${tabs.map((it) => ({ ...it, href: tabHref(name, it.id) }))} />
-    ${dialog && html`<${DIALOGS[dialog.kind]} topic=${dialog.topic} onChange=${changed} onClose=${() => setDialog(null)} />`}`;
+    ${dialog && html`<${DIALOGS[dialog.kind]} topic=${dialog.topic} onChange=${changed} onPurged=${setPurged} onClose=${() => setDialog(null)} />`}`;
 }

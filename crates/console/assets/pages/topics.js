@@ -4,6 +4,7 @@ import { html, useApi, useQuery, useState, useTableQuery, href, format } from ".
 import { Badge, Button, Card, Checkbox, Empty, Load, Notices, PageHeader, Pager, SearchBox, Stat, Stats, Table, Text, Toolbar } from "../ui.js";
 import { Health, PAGE_SIZE, hasPolicy, pageParams, recordCount, refreshMs, retention, tabHref } from "./topic-common.js";
 import { CreateTopic } from "./topic-create.js";
+import { RestoreOffer } from "./trash-actions.js";
 
 export { TopicPage } from "./topic.js";
 
@@ -43,6 +44,11 @@ export function TopicsPage() {
   const list = useApi("topics", params, { refreshMs: refreshList });
   // The topics with problems are the interesting ones.
   const onSort = (/** @type {import("../ui.js").Sort} */ sort) => table.onSort(sort.key === "health" && table.sort.key !== "health" ? { ...sort, descending: true } : sort);
+  const deleted = query.deleted && query.deleted_id && { topic: query.deleted, topic_id: query.deleted_id, cause: "topic-deleted" };
+  const restored = () => {
+    setQuery({ deleted: null, deleted_id: null });
+    list.reload();
+  };
 
   const content = (/** @type {TopicList} */ data) => html`<div class="stack">
     <${Notices} notices=${data.notices} />
@@ -60,6 +66,7 @@ export function TopicsPage() {
   return html`<${PageHeader} title="Topics">
       <${Button} kind="primary" icon="plus" needs="change" onClick=${() => setCreating(true)}>Create topic<//>
     <//>
+    ${deleted && html`<${RestoreOffer} selection=${deleted} onRestored=${restored} />`}
     <${Load} resource=${list}>${content}<//>
     ${isCreating && html`<${CreateTopic} onClose=${() => setCreating(false)} />`}`;
 }

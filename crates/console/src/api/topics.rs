@@ -12,6 +12,7 @@ mod logs;
 mod metadata;
 mod partitions;
 mod purge;
+mod removal;
 mod requests;
 mod summary;
 
@@ -20,11 +21,14 @@ use axum::routing::get;
 
 use crate::state::Console;
 
+pub(crate) use self::metadata::await_topic;
+
 pub(crate) fn routes() -> Router<Console> {
     Router::new()
         .route("/api/v1/topics", get(list::list).post(create::create))
         .route("/api/v1/topics/defaults", get(create::defaults))
         .route("/api/v1/topic", get(details::describe).delete(delete::delete))
+        .route("/api/v1/topic/deletion", get(delete::plan))
         .route("/api/v1/topic/traffic", get(details::traffic))
         .route("/api/v1/topic/tiering", get(details::tiering))
         .route("/api/v1/topic/partitions", get(partitions::list).post(partitions::grow))

@@ -13,7 +13,7 @@ const PROXIED: &str = "X-Forwarded-For: 192.0.2.7";
 const MONITOR: &str = "Authorization: Basic bW9uaXRvcjpzZWNyZXQ=";
 
 /// The routes that need no capability, because they show only the kind of data that the metrics have.
-const ALWAYS_AVAILABLE: [&str; 14] = [
+const ALWAYS_AVAILABLE: [&str; 15] = [
     "GET /api/v1/broker",
     "GET /api/v1/broker/restart",
     "GET /api/v1/group",
@@ -23,6 +23,7 @@ const ALWAYS_AVAILABLE: [&str; 14] = [
     "GET /api/v1/overview/activity",
     "GET /api/v1/overview/traffic",
     "GET /api/v1/topic",
+    "GET /api/v1/topic/deletion",
     "GET /api/v1/topic/partitions",
     "GET /api/v1/topic/purge",
     "GET /api/v1/topic/traffic",

@@ -16,6 +16,7 @@ mod schema_registry;
 mod sessions;
 mod topics;
 mod transactions;
+mod trash;
 
 use anyhow::Result;
 use kastle_console_tests::{browser, open, secured};

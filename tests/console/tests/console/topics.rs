@@ -7,7 +7,7 @@ use kastle_console_tests::{Api, Mode, RESTRICTED, TestCluster, eventually, open,
 use serde_json::{Value, json};
 
 /// Creates a topic, produces `records` to its partition 0, and returns its id.
-fn create(cluster: &TestCluster, request: &Value, records: usize) -> Result<String> {
+pub fn create(cluster: &TestCluster, request: &Value, records: usize) -> Result<String> {
     let (api, name) = (cluster.api()?, request["name"].as_str().context("no name")?);
     // The controller rejects the replication factor until all brokers have registered.
     eventually(|| {
@@ -23,14 +23,14 @@ fn create(cluster: &TestCluster, request: &Value, records: usize) -> Result<Stri
     Ok(id)
 }
 
-fn produce(cluster: &TestCluster, name: &str, records: usize) -> Result<()> {
+pub fn produce(cluster: &TestCluster, name: &str, records: usize) -> Result<()> {
     let input = "key:a record\n".repeat(records);
     let command = ["produce", name, "--partition", "0", "--key-separator", ":"];
     cluster.kastle_with_input(&command, input.as_bytes()).map(drop)
 }
 
 /// Waits until the response has the `expected` values at their JSON pointers, and returns it.
-fn expect(api: &Api, path: &str, expected: &Value) -> Result<Value> {
+pub fn expect(api: &Api, path: &str, expected: &Value) -> Result<Value> {
     eventually(|| {
         let response = api.get(path)?;
         for (pointer, value) in expected.as_object().context("not an object")? {
@@ -54,7 +54,7 @@ fn send(api: &Api, request: &str, body: &Value) -> Result<(u16, String)> {
 }
 
 /// Requires a response with this status that contains `text`.
-fn check(api: &Api, request: &str, body: Value, (status, text): (u16, &str)) -> Result<()> {
+pub fn check(api: &Api, request: &str, body: Value, (status, text): (u16, &str)) -> Result<()> {
     let response = send(api, request, &body)?;
     ensure!(response.0 == status && response.1.contains(text), "{request} {body}: {response:?}");
     Ok(())
@@ -109,7 +109,7 @@ fn the_list_is_sorted_over_all_pages() -> Result<()> {
 #[test]
 fn no_read_creates_a_topic() -> Result<()> {
     let api = open().api()?;
-    for route in ["", "/traffic", "/tiering", "/partitions", "/configs", "/purge"] {
+    for route in ["", "/traffic", "/tiering", "/partitions", "/configs", "/purge", "/deletion"] {
         check(
             &api,
             &format!("GET topic{route}?name=topics-never-created"),

@@ -14,16 +14,22 @@ use config::{Kind, Layers, Overrides, Scope, Source, Valid};
 use serde::{Deserialize, Serialize};
 use tools::client::Destination;
 use tools::configs::{TOPIC, TOPIC_SOURCE, can_delete_records, change};
+use tools::trash::{ConfigTarget, Removal};
 use wire::messages::describe_configs_request::DescribeConfigsResource;
 use wire::messages::describe_configs_response::DescribeConfigsResourceResult;
 use wire::messages::incremental_alter_configs_request::AlterConfigsResource;
 use wire::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest, ResponseKind, text};
 
 use crate::api::topics::metadata::{Topic, TopicQuery};
+use crate::api::topics::removal::RemovalEstimate;
 use crate::api::topics::requests::{await_applied, check, unexpected};
+use crate::api::topics::summary::PROTECTION_KEY;
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::policy::Capability;
+
+/// The keys whose effect on the records can be estimated.
+const ESTIMATED_KEYS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
 
 /// The new value of each key, or `None` to reset it.
 type Edits = BTreeMap<String, Option<String>>;
@@ -63,6 +69,8 @@ pub(super) struct AlterRequest {
 #[derive(Serialize)]
 pub(super) struct Altered {
     changes: Vec<Change>,
+    /// Only for a validated change of [`ESTIMATED_KEYS`] that has a warning.
+    removal: Option<RemovalEstimate>,
 }
 
 /// The effective values around a change. They are `None` if they are unknown.
@@ -97,7 +105,13 @@ pub(super) async fn alter(
     // An invalid or denied change is reported as such, rather than as unconfirmed.
     send(&caller, &name, &edits, request.validate_only || unconfirmed.is_some(), &action).await?;
     if request.validate_only {
-        return Ok(Json(Altered { changes }));
+        let mut removal = None;
+        if changes.iter().any(|it| it.warning.is_some() && ESTIMATED_KEYS.contains(&it.name.as_str())) {
+            let edits: Vec<_> = edits.into_iter().collect();
+            let change = Removal::Configs(ConfigTarget::Topic(&name), &edits);
+            removal = Some(RemovalEstimate::new(&caller, change).await);
+        }
+        return Ok(Json(Altered { changes, removal }));
     }
     if let Some(warning) = unconfirmed {
         let message = format!("cannot {action} without \"confirm\": true. {warning}");
@@ -106,7 +120,7 @@ pub(super) async fn alter(
     if can_describe {
         await_applied(&caller, describe_request(&name).into(), &|response| shows(response, &edits)).await;
     }
-    Ok(Json(Altered { changes }))
+    Ok(Json(Altered { changes, removal: None }))
 }
 
 /// Converts a duration or size, such as `7d`, to the number that the brokers expect.
@@ -259,6 +273,9 @@ async fn describe(caller: &Caller, name: &str) -> ApiResult<Vec<Config>> {
     });
     let defaults = inherited(&on_brokers.collect());
     let mut configs: Vec<Config> = result.configs.iter().map(|it| Config::new(it, &defaults)).collect();
+    if configs.iter().all(|it| it.name != PROTECTION_KEY) {
+        configs.push(Config::unprotected());
+    }
     configs.sort_by_cached_key(|it| (it.source != "topic", it.name.clone()));
     Ok(configs)
 }
@@ -276,11 +293,26 @@ impl Config {
         Self {
             name: name.to_owned(),
             value: config.value.as_deref().filter(|_| !config.is_sensitive).map(str::to_owned),
-            default_value: defaults.iter().find(|it| it.name == name).and_then(|it| it.value.clone()),
+            default_value: match name {
+                PROTECTION_KEY => Self::unprotected().value,
+                _ => defaults.iter().find(|it| it.name == name).and_then(|it| it.value.clone()),
+            },
             source: source.map_or("default", |(_, name)| name),
             is_sensitive: config.is_sensitive,
             documentation: config.documentation.as_deref().unwrap_or_default().to_owned(),
             choices: choices(name),
+        }
+    }
+
+    fn unprotected() -> Self {
+        Self {
+            name: PROTECTION_KEY.to_owned(),
+            value: Some("false".to_owned()),
+            default_value: Some("false".to_owned()),
+            source: "default",
+            is_sensitive: false,
+            documentation: "Reject the deletion of the topic.".to_owned(),
+            choices: choices(PROTECTION_KEY),
         }
     }
 }

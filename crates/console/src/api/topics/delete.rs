@@ -1,13 +1,17 @@
 //! Deletes a topic by its id, so that a new topic of the same name is never deleted in its place.
 
+use std::slice;
+
 use auth::Operation;
 use axum::Json;
 use axum::extract::Query;
 use serde::{Deserialize, Serialize};
+use tools::trash::Removal;
 use wire::messages::delete_topics_request::DeleteTopicState;
 use wire::messages::{DeleteTopicsRequest, ResponseKind};
 
-use crate::api::topics::metadata::{Topic, await_metadata, reject_internal};
+use crate::api::topics::metadata::{Topic, TopicQuery, await_metadata, reject_internal};
+use crate::api::topics::removal::RemovalEstimate;
 use crate::api::topics::requests::{CHANGE_TIMEOUT_MS, check, send_to_controller, unexpected};
 use crate::caller::Caller;
 use crate::error::ApiResult;
@@ -17,6 +21,14 @@ use crate::error::ApiResult;
 pub(super) struct Deletion {
     name: String,
     id: String,
+}
+
+pub(super) async fn plan(
+    caller: Caller,
+    Query(query): Query<TopicQuery>,
+) -> ApiResult<Json<RemovalEstimate>> {
+    let topic = Topic::find(&caller, &query.name).await?;
+    Ok(Json(RemovalEstimate::new(&caller, Removal::Topics(slice::from_ref(&topic.name))).await))
 }
 
 pub(super) async fn delete(caller: Caller, Query(deletion): Query<Deletion>) -> ApiResult<Json<Deletion>> {

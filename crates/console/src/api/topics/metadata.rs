@@ -39,7 +39,9 @@ impl Topic {
         let found = fetch(caller, Some(&[name])).await?.pop().ok_or_else(unexpected)?;
         let unknown = ErrorCode::UnknownTopicOrPartition;
         if found.error_code == unknown.code() {
-            let message = format!("cannot {action}: it does not exist; if it was deleted, see its history");
+            let message = format!(
+                "cannot {action}: it does not exist; if it was deleted, see the trash and its history"
+            );
             return Err(ApiError::new(StatusCode::NOT_FOUND, unknown.name(), message));
         }
         check(caller, (&action, Operation::Describe), found.error_code, None)?;
@@ -114,6 +116,11 @@ pub(super) fn leader(partition: &MetadataResponsePartition) -> Option<i32> {
 
 pub(super) fn is_healthy(partition: &MetadataResponsePartition) -> bool {
     leader(partition).is_some() && partition.isr_nodes.len() >= partition.replica_nodes.len()
+}
+
+/// Waits until all brokers know the topic.
+pub(crate) async fn await_topic(caller: &Caller, name: &str) {
+    await_metadata(caller, name, &|it| it.error_code == 0).await;
 }
 
 /// Waits until the metadata of the topic satisfies `is_applied` on all brokers.

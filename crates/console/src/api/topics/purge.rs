@@ -10,13 +10,15 @@ use std::slice;
 use auth::Operation;
 use axum::Json;
 use axum::extract::Query;
-use model::ErrorCode;
+use model::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use serde::{Deserialize, Serialize};
+use tools::trash::Removal;
 use wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use wire::messages::{DeleteRecordsRequest, RequestKind, ResponseKind};
 
 use crate::api::topics::logs::{Ranges, distinct};
 use crate::api::topics::metadata::{Topic, TopicQuery, leader, reject_internal};
+use crate::api::topics::removal::RemovalEstimate;
 use crate::api::topics::requests::{CHANGE_TIMEOUT_MS, check, send_each, unexpected};
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult, Notice};
@@ -39,6 +41,7 @@ pub(super) struct Plan {
     records: i64,
     /// The end offsets of the partitions that have records.
     before_offsets: Offsets,
+    removal: RemovalEstimate,
     notices: Vec<Notice>,
 }
 
@@ -52,6 +55,8 @@ pub(super) struct PurgeRequest {
 #[derive(Serialize)]
 pub(super) struct Purged {
     start_offsets: Offsets,
+    /// This node's time before the deletion, which selects its trash entries.
+    time: i64,
 }
 
 pub(super) async fn plan(caller: Caller, Query(query): Query<PlanQuery>) -> ApiResult<Json<Plan>> {
@@ -63,15 +68,14 @@ pub(super) async fn plan(caller: Caller, Query(query): Query<PlanQuery>) -> ApiR
         .map_err(|cause| ApiError::invalid(format!("cannot {action}: {cause}")))?;
     topic.partitions.retain(|it| selected.iter().any(|range| range.contains(&it.partition_index)));
     let ranges = Box::pin(Ranges::fetch(&caller, slice::from_ref(&topic))).await;
-    let mut plan =
-        Plan { id: topic.id_text(), records: 0, before_offsets: Offsets::new(), notices: ranges.notices() };
-    let mut unavailable = 0;
+    let (mut before_offsets, mut notices) = (Offsets::new(), ranges.notices());
+    let (mut total, mut unavailable) = (0_i64, 0);
     for partition in &topic.partitions {
         match ranges.records(&topic, partition).zip(ranges.ends.get(&topic, partition)) {
             Some((0, _)) => {}
             Some((records, end)) => {
-                plan.records = plan.records.saturating_add(records);
-                plan.before_offsets.insert(partition.partition_index, Int64(*end));
+                total = total.saturating_add(records);
+                before_offsets.insert(partition.partition_index, Int64(*end));
             }
             None => unavailable += 1,
         }
@@ -79,9 +83,21 @@ pub(super) async fn plan(caller: Caller, Query(query): Query<PlanQuery>) -> ApiR
     if unavailable > 0 {
         let message =
             format!("{unavailable} of the selected partitions are unavailable, and will keep their records.");
-        plan.notices.push(Notice::new(ErrorCode::LeaderNotAvailable.name(), message));
+        notices.push(Notice::new(ErrorCode::LeaderNotAvailable.name(), message));
     }
-    Ok(Json(Plan { notices: distinct(plan.notices), ..plan }))
+    let name = TopicName::new(&topic.name).map_err(|_| unexpected())?;
+    let offsets = before_offsets.iter().map(|(&index, offset)| {
+        (TopicPartition { topic: name.clone(), partition: PartitionIndex::new(index) }, offset.0)
+    });
+    let offsets = offsets.collect();
+    let removal = RemovalEstimate::new(&caller, Removal::Records(&offsets)).await;
+    Ok(Json(Plan {
+        id: topic.id_text(),
+        records: total,
+        before_offsets,
+        removal,
+        notices: distinct(notices),
+    }))
 }
 
 pub(super) async fn purge(
@@ -94,7 +110,7 @@ pub(super) async fn purge(
     let topic = Topic::find(&caller, &name).await?;
     topic.check_id(&action, Some(&request.id))?;
     let requests = requests(&topic, &request.before_offsets, &action)?;
-    let (mut start_offsets, mut first_error) = (Offsets::new(), None);
+    let (mut start_offsets, mut first_error, time) = (Offsets::new(), None, tools::time::now());
     for (_, response) in send_each(&caller, requests).await {
         let results = match response {
             Ok(ResponseKind::DeleteRecords(response)) => response.topics,
@@ -111,7 +127,7 @@ pub(super) async fn purge(
             }
         }
     }
-    let Some(mut error) = first_error else { return Ok(Json(Purged { start_offsets })) };
+    let Some(mut error) = first_error else { return Ok(Json(Purged { start_offsets, time })) };
     if !start_offsets.is_empty() {
         let (purged, all) = (start_offsets.len(), request.before_offsets.len());
         error.message +=

@@ -21,8 +21,16 @@ use crate::statistics::{self, Rates, Sampled};
 
 /// The number of groups that a summary names.
 const GROUPS_MAX: usize = 2;
-const KEYS: [&str; 5] =
-    ["cleanup.policy", "retention.ms", "retention.bytes", "min.insync.replicas", "remote.storage.enable"];
+/// Brokers describe this key only while it is set.
+pub(super) const PROTECTION_KEY: &str = "deletion.protection.enable";
+const KEYS: [&str; 6] = [
+    "cleanup.policy",
+    "retention.ms",
+    "retention.bytes",
+    "min.insync.replicas",
+    "remote.storage.enable",
+    PROTECTION_KEY,
+];
 
 /// A topic at a glance. A value that is denied or unavailable is `None`.
 #[derive(Serialize)]
@@ -56,6 +64,7 @@ pub(super) struct MainConfigs {
     retention_bytes: Option<Int64>,
     pub min_insync_replicas: Option<usize>,
     is_tiered: Option<bool>,
+    is_protected: Option<bool>,
 }
 
 #[derive(Serialize)]
@@ -155,7 +164,7 @@ pub(super) async fn main_configs(
 
 impl MainConfigs {
     fn new(result: &DescribeConfigsResult) -> Self {
-        let [policy, ms, bytes, min_isr, tiered] =
+        let [policy, ms, bytes, min_isr, tiered, protected] =
             KEYS.map(|key| result.configs.iter().find(|it| it.name.as_str() == key)?.value.as_deref());
         Self {
             cleanup_policy: policy.map(str::to_owned),
@@ -163,6 +172,7 @@ impl MainConfigs {
             retention_bytes: bytes.and_then(|it| it.parse().ok()).map(Int64),
             min_insync_replicas: min_isr.and_then(|it| it.parse().ok()),
             is_tiered: tiered.and_then(|it| it.parse().ok()),
+            is_protected: policy.map(|_| protected == Some("true")),
         }
     }
 }

@@ -1,0 +1,37 @@
+//! The estimate of the records that a deletion or a config change removes, for its confirmation.
+
+use serde::Serialize;
+use tools::trash::{Removal, TrashRetention, estimate};
+
+use crate::caller::Caller;
+use crate::policy::Capability;
+
+#[derive(Serialize)]
+pub(super) struct RemovalEstimate {
+    records: u64,
+    is_complete: bool,
+    size_bytes: Option<u64>,
+    notes: Vec<&'static str>,
+    /// 0 if no trash keeps the records, and `None` if that is unknown.
+    trash_retention_ms: Option<u64>,
+}
+
+impl RemovalEstimate {
+    pub(super) async fn new(caller: &Caller, removal: Removal<'_>) -> Self {
+        let estimate = Box::pin(estimate(&mut caller.client(), removal)).await;
+        let retention_ms = match estimate.trash {
+            TrashRetention::For(time) => u64::try_from(time.as_millis()).ok(),
+            TrashRetention::Never => Some(0),
+            TrashRetention::Unknown => None,
+        };
+        // The notes and the retention time reveal configs.
+        let has_details = caller.can(Capability::Details);
+        Self {
+            records: estimate.records,
+            is_complete: estimate.is_complete,
+            size_bytes: estimate.bytes,
+            notes: estimate.notes.into_iter().filter(|_| has_details).collect(),
+            trash_retention_ms: retention_ms.filter(|_| has_details),
+        }
+    }
+}

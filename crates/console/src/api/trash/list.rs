@@ -1,0 +1,117 @@
+//! Lists the trash in pages: as groups, or as the entries of each broker.
+
+use axum::Json;
+use axum::extract::Query;
+use model::TrashCause;
+use record_schemas::diagnosis::{TrashEntry, TrashListing, TrashQuery};
+use serde::Serialize;
+
+use crate::api::trash::selection::{Selection, api_error, notices};
+use crate::api::trash::summary::{self, Amount, Group, LeaderCauses};
+use crate::caller::Caller;
+use crate::error::{ApiResult, Notice};
+use crate::int64::Int64;
+use crate::paging::{Page, PageQuery};
+use crate::policy::Capability;
+
+#[derive(Serialize)]
+pub(super) struct Listing<T> {
+    #[serde(flatten)]
+    page: Page<T>,
+    /// All selected entries, regardless of the search.
+    selected: Amount,
+    notices: Vec<Notice>,
+}
+
+#[derive(Serialize)]
+pub(super) struct Entry {
+    id: String,
+    broker: i32,
+    topic: String,
+    topic_id: String,
+    partition: i32,
+    start_offset: Int64,
+    end_offset: Int64,
+    size_bytes: i64,
+    time: i64,
+    expires_at: Option<i64>,
+    cause: String,
+    detail: String,
+    principal: Option<String>,
+    path: String,
+    is_remote: bool,
+}
+
+pub(super) async fn groups(
+    caller: Caller,
+    Query(selection): Query<Selection>,
+    Query(page): Query<PageQuery>,
+) -> ApiResult<Json<Listing<Group>>> {
+    let key = page.sort_key(&["topic", "cause", "records", "size", "time", "expires"])?;
+    let listing = fetch(&caller, &selection).await?;
+    let mut groups = summary::groups(&listing);
+    groups.retain(|it| page.matches(&it.topic));
+    match key {
+        "topic" => page.sort_by(&mut groups, |one, other| one.topic.cmp(&other.topic)),
+        "cause" => page.sort_by(&mut groups, |one, other| one.cause.cmp(&other.cause)),
+        "records" => page.sort_by_optional(&mut groups, |it| Some(it.amount.records)),
+        "size" => page.sort_by_optional(&mut groups, |it| Some(it.amount.size_bytes)),
+        "time" => page.sort_by_optional(&mut groups, |it| Some(it.time)),
+        _ => page.sort_by_optional(&mut groups, |it| it.expires_at),
+    }
+    let selected = Amount::of(&listing.entries);
+    Ok(Json(Listing { page: page.page(groups), selected, notices: notices(&listing) }))
+}
+
+pub(super) async fn entries(
+    caller: Caller,
+    Query(selection): Query<Selection>,
+    Query(page): Query<PageQuery>,
+) -> ApiResult<Json<Listing<Entry>>> {
+    page.sort_key(&["partition"])?;
+    let mut listing = fetch(&caller, &selection).await?;
+    let (selected, notices) = (Amount::of(&listing.entries), notices(&listing));
+    listing.entries.retain(|it| page.matches(&it.topic));
+    page.sort_by(&mut listing.entries, |one, other| {
+        let position = |it: &TrashEntry| (it.partition, it.start_offset, it.broker_id);
+        one.topic.cmp(&other.topic).then(position(one).cmp(&position(other)))
+    });
+    Ok(Json(Listing { page: page.page(listing.entries).map(Entry::new), selected, notices }))
+}
+
+/// Returns the selected entries. The cause is compared here, so that it selects the same entries as a group has.
+async fn fetch(caller: &Caller, selection: &Selection) -> ApiResult<TrashListing> {
+    caller.require(Capability::Details)?;
+    let query = TrashQuery { cause: String::new(), ..selection.query()? };
+    let listed = Box::pin(tools::trash::list(&mut caller.client(), query)).await;
+    let mut listing = listed.map_err(|error| api_error("list the trash", error))?;
+    if !selection.cause.is_empty() {
+        let leaders = LeaderCauses::new(&listing.entries);
+        let selected = listing.entries.iter().filter(|it| leaders.cause(it) == selection.cause);
+        listing.entries = selected.cloned().collect();
+        listing.deleted_topics.retain(|_| selection.cause == TrashCause::TopicDeleted.name());
+    }
+    Ok(listing)
+}
+
+impl Entry {
+    fn new(entry: TrashEntry) -> Self {
+        Self {
+            id: entry.id,
+            broker: entry.broker_id,
+            topic: entry.topic,
+            topic_id: entry.topic_id.to_string(),
+            partition: entry.partition,
+            start_offset: Int64(entry.start_offset),
+            end_offset: Int64(entry.end_offset),
+            size_bytes: entry.bytes,
+            time: entry.time,
+            expires_at: Some(entry.expires_at).filter(|time| *time >= 0),
+            cause: entry.cause,
+            detail: entry.detail,
+            principal: Some(entry.principal).filter(|it| !it.is_empty()),
+            path: entry.path,
+            is_remote: entry.is_remote,
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Plans and executes the restore of a deleted topic or of records.
+
+use axum::Json;
+use axum::extract::Query;
+use model::TrashCause;
+use record_schemas::diagnosis::{RestorePlan, RestoredPartition, TrashQuery};
+use serde::Serialize;
+use tools::trash::{restore_records, restore_topic};
+
+use crate::api::topics::await_topic;
+use crate::api::trash::selection::{Selection, api_error, without_flags};
+use crate::caller::Caller;
+use crate::error::{ApiError, ApiResult};
+use crate::policy::Capability;
+
+/// The summary of a plan, whose size does not depend on the number of partitions.
+#[derive(Serialize)]
+pub(super) struct Plan {
+    topic: String,
+    topic_id: String,
+    target: String,
+    is_deleted_topic: bool,
+    is_in_place: bool,
+    partitions: usize,
+    /// The partitions whose only complete copy is on a broker that is down. The amounts exclude them.
+    offline_partitions: usize,
+    /// The partitions of which no broker has a copy.
+    missing_partitions: usize,
+    records: i64,
+    size_bytes: i64,
+    warnings: Vec<String>,
+}
+
+pub(super) async fn plan(caller: Caller, Query(selection): Query<Selection>) -> ApiResult<Json<Plan>> {
+    caller.require(Capability::Details)?;
+    send(&caller, &selection, true).await.map(Json)
+}
+
+pub(super) async fn restore(caller: Caller, Json(selection): Json<Selection>) -> ApiResult<Json<Plan>> {
+    let plan = send(&caller, &selection, false).await?;
+    await_topic(&caller, &plan.target).await;
+    Ok(Json(plan))
+}
+
+async fn send(caller: &Caller, selection: &Selection, is_dry_run: bool) -> ApiResult<Plan> {
+    if selection.topic.is_empty() {
+        return Err(ApiError::invalid("cannot restore from the trash: no topic is given"));
+    }
+    let (query, mut client) = (TrashQuery { is_dry_run, ..selection.query()? }, caller.client());
+    let plan = match selection.cause == TrashCause::TopicDeleted.name() && selection.entry_id.is_empty() {
+        true => Box::pin(restore_topic(&mut client, TrashQuery { cause: String::new(), ..query })).await,
+        false => Box::pin(restore_records(&mut client, query)).await,
+    };
+    plan.map(Plan::new).map_err(|error| api_error(&format!("restore {}", selection.topic), error))
+}
+
+impl Plan {
+    fn new(plan: RestorePlan) -> Self {
+        let sum = |value: fn(&RestoredPartition) -> i64| {
+            let available = plan.partitions.iter().filter(|it| it.is_available);
+            available.map(|it| value(it).max(0)).fold(0, i64::saturating_add)
+        };
+        let count = |has: fn(&&RestoredPartition) -> bool| plan.partitions.iter().filter(has).count();
+        Self {
+            topic_id: plan.topic_id.to_string(),
+            is_deleted_topic: plan.is_deleted_topic,
+            is_in_place: plan.is_in_place,
+            partitions: plan.partitions.len(),
+            offline_partitions: count(|it| !it.is_available && !it.holders.is_empty()),
+            missing_partitions: count(|it| it.holders.is_empty()),
+            records: sum(|it| {
+                let start = if it.remote_start_offset < 0 { it.start_offset } else { it.remote_start_offset };
+                it.end_offset.saturating_sub(start)
+            }),
+            size_bytes: sum(|it| it.bytes),
+            warnings: plan.warnings.iter().map(|it| without_flags(it)).collect(),
+            topic: plan.topic,
+            target: plan.target,
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! The selection of trash entries in a request, and the errors and notices of the broker's response.
+
+use model::{ErrorCode, TopicId, TrashCause};
+use record_schemas::diagnosis::{TrashListing, TrashQuery};
+use serde::Deserialize;
+use tools::trash::TrashError;
+
+use crate::error::{ApiError, ApiResult, Notice};
+
+/// The broker's messages name the flags of the CLI, which are fields here.
+const FIELDS: [(&str, &str); 6] = [
+    ("--as", "a new name"),
+    ("--topic-id", "a topic ID"),
+    ("--entry", "an entry"),
+    ("--cause", "a cause"),
+    ("--since", "a start time"),
+    ("--allow-missing", "the option to allow missing partitions"),
+];
+
+/// The entries to list or restore, and the options of a restore. An absent field selects all.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Selection {
+    pub topic: String,
+    pub topic_id: Option<String>,
+    pub cause: String,
+    pub entry_id: String,
+    pub since: i64,
+    pub target: String,
+    pub allow_missing: bool,
+}
+
+impl Selection {
+    /// Validates the selection, so that a mistyped ID or cause never selects all entries.
+    pub(super) fn query(&self) -> ApiResult<TrashQuery> {
+        let parse = |text: &str| {
+            let id = text.parse::<TopicId>().ok().filter(|id| !id.is_zero());
+            id.ok_or_else(|| ApiError::invalid(format!("{text} is not a topic ID")))
+        };
+        if !self.cause.is_empty() && TrashCause::from_name(&self.cause).is_none() {
+            let causes = TrashCause::ALL.map(TrashCause::name).join(", ");
+            return Err(ApiError::invalid(format!("{} is not a cause: use one of {causes}", self.cause)));
+        }
+        Ok(TrashQuery {
+            topic: self.topic.clone(),
+            topic_id: self.topic_id.as_deref().map_or(Ok(TopicId::ZERO), parse)?,
+            entry_id: self.entry_id.clone(),
+            cause: self.cause.clone(),
+            since: self.since,
+            target: self.target.trim().to_owned(),
+            allows_missing: self.allow_missing,
+            ..TrashQuery::default()
+        })
+    }
+}
+
+/// Converts the failure of a trash operation. `action` completes "cannot ...".
+pub(super) fn api_error(action: &str, error: TrashError) -> ApiError {
+    match error {
+        TrashError::Failed(failure) => failure.into(),
+        TrashError::Rejected { code, message } => {
+            ApiError::kafka(action, code, Some(&without_flags(&message)))
+        }
+    }
+}
+
+/// Replaces the flags of the CLI in a broker's message.
+pub(super) fn without_flags(message: &str) -> String {
+    let words = message.split(' ').map(|word| {
+        let flag = word.trim_matches(['`', ',', '.', ';', ':']);
+        match FIELDS.iter().find(|(name, _)| *name == flag) {
+            Some((_, field)) => word.replace('`', "").replace(flag, field),
+            None => word.to_owned(),
+        }
+    });
+    words.collect::<Vec<_>>().join(" ")
+}
+
+/// Names the brokers whose entries a listing lacks.
+pub(super) fn notices(listing: &TrashListing) -> Vec<Notice> {
+    let unreachable = listing.unreachable.iter().map(|id| {
+        let message = format!("Broker {id} is unreachable, so its entries are not listed.");
+        Notice::new(ErrorCode::BrokerNotAvailable.name(), message)
+    });
+    let outdated = listing.outdated.iter().map(|id| {
+        let message = format!("Broker {id} runs an earlier release, which has no trash.");
+        Notice::new(ErrorCode::UnsupportedVersion.name(), message)
+    });
+    unreachable.chain(outdated).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::without_flags;
+
+    #[test]
+    fn flags_become_fields_and_names_stay() {
+        assert_eq!(
+            without_flags("a--as exists. Use `--as`, or --entry."),
+            "a--as exists. Use a new name, or an entry."
+        );
+    }
+}
