@@ -10,7 +10,7 @@ use std::time::Duration;
 use auth::{Operation, RequestContext, Resource};
 use cluster_link::VersionedImage;
 use coordinator_runtime::internal_topics::InternalTopic;
-use metadata::{Image, PartitionRegistration, Topic};
+use metadata::{BrokerRegistration, Image, PartitionRegistration, Topic};
 use model::{ErrorCode, NodeId, TopicName};
 use tokio::time::Instant;
 use wire::messages::create_topics_request::CreatableTopic;
@@ -75,7 +75,7 @@ fn build_response(
         }
     };
     let response = MetadataResponse::default()
-        .with_brokers(view.brokers())
+        .with_brokers(view.brokers(context.node))
         .with_cluster_id(Some(text(context.cluster.as_str())))
         .with_controller_id(zookeeper::controller_id(context, view.versioned))
         .with_topics(topics);
@@ -102,9 +102,8 @@ impl MetadataView<'_> {
         &self.ctx.peer.listener.name
     }
 
-    fn brokers(&self) -> Vec<MetadataResponseBroker> {
-        let alive = self.image.brokers().filter(|broker| !broker.fenced);
-        let described = alive.filter_map(|broker| {
+    fn brokers(&self, own: NodeId) -> Vec<MetadataResponseBroker> {
+        let described = listed_brokers(self.image, own).filter_map(|broker| {
             let (host, port) = view::endpoint(broker, self.listener())?;
             let described = MetadataResponseBroker::default()
                 .with_node_id(BrokerId(broker.id.get()))
@@ -207,6 +206,13 @@ impl MetadataView<'_> {
     }
 }
 
+/// Returns the unfenced brokers, or this one while all are fenced, as at the end of a cluster's shutdown. After an
+/// empty list, librdkafka 2.12 discards all addresses, including the bootstrap servers, and never connects again.
+fn listed_brokers(image: &Image, own: NodeId) -> impl Iterator<Item = &BrokerRegistration> {
+    let are_all_fenced = image.brokers().all(|broker| broker.fenced);
+    image.brokers().filter(move |broker| !broker.fenced || (are_all_fenced && broker.id == own))
+}
+
 /// Returns the requested topic names that are valid and do not exist.
 fn missing_names(image: &Image, request: &MetadataRequest) -> BTreeSet<StrBytes> {
     let requested = request.topics.iter().flatten().filter_map(|requested| requested.name.as_ref());
@@ -264,5 +270,32 @@ async fn create(
     match tokio::time::timeout_at(deadline, visible).await {
         Ok(Some(versioned)) => versioned,
         Ok(None) | Err(_) => context.published.get(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use metadata::{Image, MetadataDelta};
+    use model::{NodeId, Offset};
+    use record_schemas::metadata::RegisterBrokerRecord;
+
+    use super::listed_brokers;
+
+    /// Takes the state of the brokers 1, 2 and so on, and expects those that broker 1 lists.
+    fn check(are_fenced: &[bool], expected: &[i32]) {
+        let mut image = Image::default();
+        for (broker_id, &fenced) in (1..).zip(are_fenced) {
+            let record = RegisterBrokerRecord { broker_id, fenced, ..Default::default() }.into();
+            let offset = Offset::new(broker_id.into());
+            image.replay(offset, &record, &mut MetadataDelta::default()).expect("a valid record");
+        }
+        let listed: Vec<i32> = listed_brokers(&image, NodeId::new(1)).map(|broker| broker.id.get()).collect();
+        assert_eq!(listed, expected);
+    }
+
+    #[test]
+    fn a_fenced_broker_lists_itself_only_if_the_list_would_be_empty() {
+        check(&[true, true, true], &[1]);
+        check(&[true, false, true], &[2]);
     }
 }
