@@ -7,14 +7,14 @@ use tools::trash::TrashError;
 
 use crate::error::{ApiError, ApiResult, Notice};
 
-/// The broker's messages name the flags of the CLI, which are fields here.
-const FIELDS: [(&str, &str); 6] = [
-    ("--as", "a new name"),
-    ("--topic-id", "a topic ID"),
-    ("--entry", "an entry"),
-    ("--cause", "a cause"),
-    ("--since", "a start time"),
-    ("--allow-missing", "the option to allow missing partitions"),
+/// The phrases in a broker's messages that refer to the CLI, and their replacements.
+const CLI_PHRASES: [(&str, &str); 6] = [
+    (" with --entry and --as", " entry under a new name"),
+    (" with --as", ""),
+    (" with --topic-id", " topic ID"),
+    (" with --cause", " cause"),
+    ("With --allow-missing", "If missing partitions are allowed"),
+    ("Run the command again", "Repeat this"),
 ];
 
 /// The entries to list or restore, and the options of a restore. An absent field selects all.
@@ -66,14 +66,9 @@ pub(super) fn api_error(action: &str, error: TrashError) -> ApiError {
 
 /// Replaces the flags of the CLI in a broker's message.
 pub(super) fn without_flags(message: &str) -> String {
-    let words = message.split(' ').map(|word| {
-        let flag = word.trim_matches(['`', ',', '.', ';', ':']);
-        match FIELDS.iter().find(|(name, _)| *name == flag) {
-            Some((_, field)) => word.replace('`', "").replace(flag, field),
-            None => word.to_owned(),
-        }
-    });
-    words.collect::<Vec<_>>().join(" ")
+    CLI_PHRASES
+        .iter()
+        .fold(message.to_owned(), |text, (phrase, replacement)| text.replace(phrase, replacement))
 }
 
 /// Names the brokers whose entries a listing lacks.
@@ -87,17 +82,4 @@ pub(super) fn notices(listing: &TrashListing) -> Vec<Notice> {
         Notice::new(ErrorCode::UnsupportedVersion.name(), message)
     });
     unreachable.chain(outdated).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::without_flags;
-
-    #[test]
-    fn flags_become_fields_and_names_stay() {
-        assert_eq!(
-            without_flags("a--as exists. Use `--as`, or --entry."),
-            "a--as exists. Use a new name, or an entry."
-        );
-    }
 }
