@@ -122,9 +122,10 @@ fn the_users_acls_apply_and_a_restore_is_audited() -> Result<()> {
     restore(&secured().api()?, &selection)?;
     expect(&api, "topic?name=public-trash-listed", &json!({"/records": 2}))?;
     eventually(|| {
+        // A node creates its audit log with the first line.
         let logs = (1..=3).map(|id| fs::read_to_string(secured().dir().join(format!("audit{id}.log"))));
         let words = ["RestoreTrash", "User:admin", "public-trash-listed"];
-        let audit: String = logs.collect::<Result<_, _>>()?;
+        let audit: String = logs.flatten().collect();
         audit
             .lines()
             .find(|line| words.iter().all(|word| line.contains(word)))
