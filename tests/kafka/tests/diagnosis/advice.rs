@@ -359,12 +359,11 @@ fn records_behind_a_corrupt_batch_are_set_aside_after_a_kill() -> Result<()> {
     let data = operator.cluster.data_dir(1);
     let segment = fs::read(data.join("orders-0").join(SEGMENT))?;
     operator.cluster.spawn_all()?;
-    operator.await_fix("records-set-aside", "orders-0")?;
-    let listing: Value =
-        serde_json::from_str(&operator.run("trash list --cause recovery --entries --json")?)?;
-    let entry = listing["entries"][0]["path"].as_str().context("there is no entry")?;
-    ensure!(fs::read(&find(Path::new(entry), "log")?[0])? == segment);
-    Ok(())
+    let fix = operator.await_fix("records-set-aside", "orders-0")?;
+    let damaged = &find(&data, "damaged")?[0];
+    ensure!([fs::read(damaged)?, fs::read(damaged.with_extension(""))?].concat() == segment);
+    operator.follow(&fix)?;
+    operator.await_records("orders-restored", 5)
 }
 
 #[test]
