@@ -24,6 +24,7 @@ use crate::context::{BrokerComponents, NodeContext};
 /// The time for a broker's listing, which waits until the logs of a deleted topic are renamed.
 const LIST_TIMEOUT: Duration = Duration::from_secs(20);
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(20);
+const CONTROLLER_BACKOFF: Duration = Duration::from_millis(200);
 /// The time for which this broker waits to learn of a deletion, or of its own change.
 const METADATA_WAIT: Duration = Duration::from_secs(2);
 /// The time for which a purge waits until the running brokers have erased their entries, and its poll interval.
@@ -171,15 +172,23 @@ impl Cluster<'_> {
             DeleteTopicsRequest::default().with_unknown_tagged_field(TRASH_TAG, change.to_bytes().into());
         let (mut published, deadline) = (self.context.published.clone(), Instant::now() + CONTROLLER_TIMEOUT);
         let before = published.get();
-        let response = self.context.controllers.request(DELETE_TOPICS_VERSION, request, deadline).await;
-        let response =
-            response.map_err(|error| (error.code(), format!("The outcome is unknown: {error}.")))?;
-        let ResponseKind::DeleteTopics(response) = response else {
-            unreachable!("a response has the API of its request")
-        };
-        let Some(result) = response.responses.first() else {
-            let message = "The controller rejected the request. It runs an earlier release, or the change is too large.";
-            return Err((ErrorCode::UnsupportedVersion, message.to_owned()));
+        let result = loop {
+            let response =
+                self.context.controllers.request(DELETE_TOPICS_VERSION, request.clone(), deadline).await;
+            let response =
+                response.map_err(|error| (error.code(), format!("The outcome is unknown: {error}.")))?;
+            let ResponseKind::DeleteTopics(mut response) = response else {
+                unreachable!("a response has the API of its request")
+            };
+            if let Some(result) = response.responses.pop() {
+                break result;
+            }
+            // A request without topics has no result that could carry NOT_CONTROLLER during a failover.
+            if Instant::now() + CONTROLLER_TIMEOUT / 2 >= deadline {
+                let message = "The controller rejected the request. It is not active, it runs an earlier release, or the change is too large.";
+                return Err((ErrorCode::UnsupportedVersion, message.to_owned()));
+            }
+            tokio::time::sleep(CONTROLLER_BACKOFF).await;
         };
         if result.error_code != 0 {
             let message = result.error_message.as_deref().unwrap_or_default().to_string();
