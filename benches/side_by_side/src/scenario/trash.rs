@@ -7,6 +7,7 @@ use anyhow::{Context, Result, bail, ensure};
 use record_schemas::diagnosis::{TrashQuery, operation};
 use records::batch::Batches;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
+use wire::messages::metadata_response::MetadataResponsePartition;
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::{BrokerId, FetchRequest, ProduceRequest, ResponseKind, topic};
 
@@ -79,10 +80,12 @@ fn poll<T>(what: &str, mut attempt: impl FnMut() -> Result<Option<T>>) -> Result
 /// Waits until each partition has a leader that serves it.
 fn await_leaders(cluster: &BenchCluster<'_>, partitions: usize) -> Result<Leaders> {
     poll("the leaders", || {
-        // The metadata of all topics, because a request for a missing one would create it.
-        let metadata = cluster.client()?.await_leaders(None, partitions)?;
+        let found = describe(cluster)?;
+        if found.iter().filter(|it| it.leader_id.0 >= 0).count() < partitions {
+            return Ok(None);
+        }
         let mut leaders = Leaders::new();
-        for partition in metadata.topics.iter().flat_map(|topic| &topic.partitions) {
+        for partition in found {
             let node = cluster.nodes.iter().find(|node| node.id == partition.leader_id.0);
             leaders.entry(node.context("unknown leader")?.port).or_default().push(partition.partition_index);
         }
@@ -97,10 +100,14 @@ fn await_leaders(cluster: &BenchCluster<'_>, partitions: usize) -> Result<Leader
 
 fn await_full_isr(cluster: &BenchCluster<'_>) -> Result<()> {
     poll("complete ISRs", || {
-        let metadata = cluster.client()?.metadata(None)?;
-        let mut partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
-        Ok(partitions.all(|it| it.isr_nodes.len() == cluster.nodes.len()).then_some(()))
+        Ok(describe(cluster)?.iter().all(|it| it.isr_nodes.len() == cluster.nodes.len()).then_some(()))
     })
+}
+
+/// Returns the topic's partitions. It requests all topics, because a request for a missing one would create it.
+fn describe(cluster: &BenchCluster<'_>) -> Result<Vec<MetadataResponsePartition>> {
+    let topics = cluster.client()?.metadata(None)?.topics.into_iter();
+    Ok(topics.filter(|it| it.name == Some(topic(TOPIC))).flat_map(|it| it.partitions).collect())
 }
 
 fn for_each_chunk(leaders: &Leaders, action: fn(&mut ControlClient, &[i32]) -> Result<()>) -> Result<()> {
