@@ -70,7 +70,7 @@ export function TrashPage() {
           ? html`<span>Only <${Text} value=${query.topic} mono /></span><a href=${href("/trash")}>Show all topics</a>`
           : html`<${SearchBox} label="Search topics" value=${table.search} onSearch=${table.onSearch} />`}
         <span class="spacer" />
-        <span class="muted">${format.plural(data.selected.records, "record")}, ${format.bytes(data.selected.size_bytes)} with replicas</span>
+        ${!table.search && html`<span class="muted">${format.plural(data.selected.records, "record")}, ${format.bytes(data.selected.size_bytes)} with replicas</span>`}
       <//>
       <${Table} label="Trash" rows=${data.items} columns=${[...COLUMNS, { key: "actions", label: "Actions", hideLabel: true, render: actions }]}
         rowKey=${(/** @type {Group} */ group) => `${group.topic} ${group.topic_id} ${group.cause}`} sort=${table.sort} onSort=${table.onSort}
