@@ -37,8 +37,8 @@ pub fn scenarios() -> Vec<Scenario> {
 fn run(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>> {
     let partitions = usize::try_from(scale.scaled(PARTITIONS))?;
     cluster.create_topic(TOPIC, i32::try_from(partitions)?, &[])?;
-    for_each_chunk(&await_leaders(cluster, partitions)?, produce)?;
     await_full_isr(cluster)?;
+    for_each_chunk(&await_leaders(cluster, partitions)?, produce)?;
 
     let mut client = cluster.client()?;
     let query = TrashQuery { topic: TOPIC.to_owned(), ..TrashQuery::default() };
@@ -53,11 +53,11 @@ fn run(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>
 
     let start_time = Instant::now();
     client.trash(operation::RESTORE_TOPIC, query)?;
-    let leaders = await_leaders(cluster, partitions)?;
+    await_leaders(cluster, partitions)?;
     let served = start_time.elapsed().as_secs_f64();
     await_full_isr(cluster)?;
     let (replicated, cpu_seconds) = (start_time.elapsed().as_secs_f64(), cluster.cpu_seconds()? - cpu_before);
-    for_each_chunk(&leaders, verify)?;
+    for_each_chunk(&await_leaders(cluster, partitions)?, verify)?;
     Ok(vec![
         Measurement::new("s until all are in the trash", deleted),
         Measurement::new("s until all are restored", served),
