@@ -28,6 +28,7 @@ use crate::apply::backlog::{CreationRound, LogDirBacklog};
 use crate::apply::new_replica::{NewReplica, has_other_topic_id, open_partition};
 use crate::apply::removal::{RemovalKind, RemovedLog};
 use crate::apply::restore::RestoreSource;
+use crate::maintenance::remote::deleted_topics;
 use crate::partitions::partition::{Partition, PartitionActions, PartitionKey};
 use crate::partitions::plane::PlaneState;
 use crate::replication::fetchers::{FetcherChanges, ReplicaFetcherManager};
@@ -288,19 +289,13 @@ impl MetadataApplier {
     }
 
     fn partitions_of_deleted_topics(&self, changes: &MetadataDelta) -> Vec<Arc<Partition>> {
-        let topics = changes.topics_deleted.keys();
-        let deleted: Vec<Arc<Partition>> =
-            topics.flat_map(|topic| self.plane.partitions_of(*topic)).collect();
-        if let Some(remotes) = &self.plane.remote_logs {
-            let now = self.plane.options.clock.now();
-            for partition in &deleted {
-                let state = partition.peek();
-                if state.uses_remote_storage() {
-                    // By then every leader has applied the deletion.
-                    let due = now.after(state.settings.topic.file_delete_delay);
-                    remotes.schedule_topic_delete(partition.key.0, partition.name.topic.as_str(), due);
-                }
+        let mut deleted = Vec::new();
+        for &topic in changes.topics_deleted.keys() {
+            let partitions = self.plane.partitions_of(topic);
+            if self.versioned.image.deleted_topic(topic).is_none() {
+                deleted_topics::schedule(&self.plane, &partitions);
             }
+            deleted.extend(partitions);
         }
         deleted
     }
@@ -495,7 +490,8 @@ impl MetadataApplier {
                 partition_epoch: registration.partition_epoch,
             };
             let mut state = partition.write();
-            let node = &self.plane.options.node;
+            let (node, is_tiered) = (&self.plane.options.node, state.settings.topic.remote.is_enabled);
+            state.remote.observe_restore(registration.restore.as_deref(), is_tiered);
             if let Some(log) = &mut state.log {
                 let is_in_isr = registration.leader.is_some() && registration.isr.contains(node);
                 log.observe_election(registration.unclean_epoch, is_in_isr);

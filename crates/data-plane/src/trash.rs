@@ -93,6 +93,15 @@ impl BrokerTrash {
         let (limits, reason) = self.observe(topic, settings).retention.unwrap_or_else(|| {
             (settings.retention().unwrap_or_default(), Reason::new(TrashCause::FollowedLeader, ""))
         });
+        // A leader applies local retention only to uploaded segments. Its default is the total retention.
+        let (remote, topic) = (&settings.topic.remote, &settings.topic);
+        let age = remote.local_retention.filter(|it| remote.is_enabled && Some(*it) != topic.retention);
+        let bytes =
+            remote.local_retention_bytes.filter(|it| remote.is_enabled && Some(*it) != topic.retention_bytes);
+        let limits = RetentionLimits {
+            age: age.into_iter().chain(limits.age).min(),
+            bytes: bytes.into_iter().chain(limits.bytes).min(),
+        };
         (limits, Disposal::Trash(Reason { may_precede_purges: !is_in_isr, ..reason }))
     }
 }

@@ -7,6 +7,7 @@ use model::{LeaderEpoch, Offset, Timestamp};
 use record_schemas::diagnosis::{TrashEntry, TrashQuery};
 
 use crate::DataPlane;
+use crate::maintenance::remote::trash_listing as remote;
 use crate::partitions::plane::PlaneState;
 use crate::trash::SettingsHistory;
 
@@ -21,16 +22,22 @@ impl DataPlane {
         {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        let plane = self.plane.clone();
+        let (plane, remote) = (self.plane.clone(), remote::of_leaders(&self.plane, &query).await);
         let list = move || {
             let selects = |it: &Entry| {
                 query.selects_topic(it.partition.topic.as_str(), it.topic_id.unwrap_or_default())
             };
             let mut entries = list(&plane, selects);
             entries.retain(|entry| query.selects(entry));
+            entries.extend(remote);
             entries
         };
         self.plane.options.blocking.run(list).await
+    }
+
+    /// Returns the remote segments of the deleted topics that `query` selects. Any one broker can list them.
+    pub async fn deleted_remote_entries(&self, query: &TrashQuery) -> Vec<TrashEntry> {
+        remote::of_deleted_topics(&self.plane, query).await
     }
 
     /// Returns the entries that no command caused. Blocks on the file system.

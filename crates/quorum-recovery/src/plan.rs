@@ -82,6 +82,8 @@ impl RecoveryPlan {
             current.replay(Offset::ZERO, &removal, &mut MetadataDelta::default()).map_err(invalid)?;
         }
         let mut records = current.to_records();
+        // The lost metadata may have restored a deleted topic, whose remote folder must then never expire.
+        records.retain(|record| !matches!(record, MetadataRecord::NoOp(_)));
         let partitions = repair_partitions(&current, &logs, &unread, &known, voter, &mut records)?;
         for record in &mut records {
             if let MetadataRecord::RegisterBroker(broker) = record {

@@ -12,8 +12,8 @@ use model::{DirectoryId, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp,
 use quorum::Voters;
 use quorum::migration::{InitialQuorumState, write_initial_state};
 use record_schemas::metadata::{
-    BeginTransactionRecord, FeatureLevelRecord, MetadataRecord, PartitionRecord, ProducerIdsRecord,
-    RegisterBrokerRecord, TopicRecord,
+    BeginTransactionRecord, DeletedTopic, FeatureLevelRecord, MetadataRecord, PartitionRecord,
+    ProducerIdsRecord, RegisterBrokerRecord, TopicRecord, TrashPurge,
 };
 use records::batch::{BatchBuilder, NewRecord};
 
@@ -151,6 +151,17 @@ fn check(isr: &[i32], logs: &[(i32, i32, i64)], expected: &str) {
     let (plan, image) = plan(&logs.iter().map(node).collect::<Vec<_>>());
     let offline = if plan.partitions.offline.is_empty() { "" } else { " offline" };
     assert_eq!(describe(&image, "orders", 0) + offline, expected);
+}
+
+#[test]
+fn deleted_topics_and_purges_are_forgotten() {
+    let mut records = cluster(&[1, 2, 3]);
+    let deleted =
+        DeletedTopic { topic_id: Uuid::from_u128(501), name: "old".to_owned(), ..Default::default() };
+    records.extend([deleted.into(), TrashPurge { time: 1, ..Default::default() }.into()]);
+    let (plan, image) = plan(&[TestNode::new(1).with_metadata(50, &records)]);
+    let counts = |image: &Image| (image.deleted_topics().count(), image.purges().count());
+    assert_eq!((counts(&plan.surviving), counts(&image)), ((1, 1), (0, 0)));
 }
 
 #[test]

@@ -5,6 +5,7 @@
 mod records;
 #[cfg(test)]
 mod tests;
+mod tiered;
 mod topic;
 
 use metadata::Image;
@@ -53,6 +54,16 @@ pub enum RestoreError {
         "Retention would remove the records of '{0}' again, because broker {1} still has {2}. Correct that setting first, or restore them into a new topic with --as."
     )]
     StillInEffect(String, i32, String),
+    /// The plan depends on manifests that cannot be read.
+    #[error(
+        "No broker has a complete local copy of these partitions of '{0}', and the remote storage does not respond: {1}. Try again when it does."
+    )]
+    RemoteUnreadable(String, String),
+    /// Remote segments cannot start a new topic.
+    #[error(
+        "The matching records of '{0}' are in the remote storage, and can only return in place. That needs remote.storage.enable=true and no --as. If later records were deleted before their upload, try again after the next upload. Segments with the cause truncated cannot be restored."
+    )]
+    OnlyInPlace(String),
     /// Some brokers could not apply the restore.
     #[error("These brokers run an earlier release: {0}. Finish the upgrade first.")]
     Outdated(String),
@@ -66,6 +77,7 @@ impl RestoreError {
             Self::WholeTopic(_) | Self::SeveralTopics(..) | Self::SeveralCauses(..) => {
                 ErrorCode::InvalidRequest
             }
+            Self::RemoteUnreadable(..) | Self::OnlyInPlace(_) => ErrorCode::PolicyViolation,
             Self::Exists(_) => ErrorCode::TopicAlreadyExists,
             Self::Missing(..) | Self::StillInEffect(..) => ErrorCode::PolicyViolation,
             Self::Outdated(_) => ErrorCode::UnsupportedVersion,

@@ -7,7 +7,7 @@ use metadata::{Image, PartitionRegistration};
 use model::{NodeId, PartitionIndex, TrashCause};
 use record_schemas::diagnosis::{RestorePlan, RestoredPartition, TrashEntry, TrashListing, TrashQuery};
 
-use crate::{RestoreError, check_upgraded, from_entry, some_of, unused_name};
+use crate::{RestoreError, check_upgraded, from_entry, some_of, tiered, unused_name};
 
 /// The default name of the new topic ends with this.
 const TARGET_SUFFIX: &str = "-restored";
@@ -21,21 +21,41 @@ pub fn plan_records(
     check_upgraded(&listing.outdated)?;
     let selected = select(image, listing, query)?;
     let (topic, topic_id) = (selected[0].topic.clone(), selected[0].topic_id);
-    let related =
+    let local =
         by_partition(listing.entries.iter().filter(|it| it.topic_id == topic_id && advances_start(it)));
-    let related = |index: &i32| related.get(index).map_or(&[][..], Vec::as_slice);
+    let related = |index: &i32| local.get(index).map_or(&[][..], Vec::as_slice);
     let selected = by_partition(selected.into_iter());
     let mut plan = RestorePlan { topic, topic_id, ..RestorePlan::default() };
     if !listing.unreachable.is_empty() {
         let brokers = some_of(&listing.unreachable);
         plan.warnings.push(format!("These brokers are unreachable, and may have more records: {brokers}."));
     }
-    let mut left_out = Vec::new();
+    let remote =
+        by_partition(listing.entries.iter().filter(|it| it.topic_id == topic_id && tiered::can_return(it)));
+    let (mut left_out, mut skipped) = (Vec::new(), Vec::new());
     for (index, entries) in selected.iter().filter(|_| query.target.is_empty()) {
-        let registration = image.partition(topic_id, PartitionIndex::new(*index));
-        let restored = registration.and_then(|it| in_place(it, entries, related(index)));
+        let restored = image.partition(topic_id, PartitionIndex::new(*index)).and_then(|partition| {
+            let extend = |reach: Option<i64>| {
+                let needed =
+                    related(index).iter().filter(|it| reach.is_some_and(|offset| it.end_offset > offset));
+                let local: Vec<_> =
+                    entries.iter().filter(|it| !it.is_remote).chain(needed).copied().collect();
+                in_place(partition, &local, related(index))
+            };
+            let oldest = entries.iter().filter(|it| tiered::can_return(it)).min_by_key(|it| it.start_offset);
+            let Some((plan, gap)) =
+                oldest.and_then(|it| tiered::in_place(partition, it, &remote[index], extend))
+            else {
+                return extend(None);
+            };
+            skipped.extend(gap.map(|offset| format!("{index} (from offset {offset})")));
+            Some(plan)
+        });
+        let start = |it: &RestoredPartition| {
+            if it.remote_start_offset < 0 { it.start_offset } else { it.remote_start_offset }
+        };
         let is_covered =
-            |entry: &&TrashEntry| restored.as_ref().is_some_and(|it| entry.end_offset > it.start_offset);
+            |entry: &&TrashEntry| restored.as_ref().is_some_and(|it| entry.end_offset > start(it));
         left_out.extend((!entries.iter().all(is_covered)).then_some(*index));
         plan.partitions.extend(restored);
     }
@@ -51,14 +71,42 @@ pub fn plan_records(
                 some_of(&left_out)
             )
         }));
+        plan.warnings.extend((!skipped.is_empty()).then(|| {
+            format!(
+                "Consumers will skip records of these partitions that were deleted before their upload: {}. If a broker \
+                 still has them in its trash, --as restores them into a new topic.",
+                some_of(&skipped)
+            )
+        }));
         return Ok(RestorePlan { target: plan.topic.clone(), is_in_place: true, ..plan });
+    }
+    into_new_topic(image, plan, query, &selected, &local)
+}
+
+/// Completes a plan for a new topic. `related` are the local entries that advanced the log start offset.
+fn into_new_topic(
+    image: &Image,
+    mut plan: RestorePlan,
+    query: &TrashQuery,
+    selected: &BTreeMap<i32, Vec<&TrashEntry>>,
+    related: &BTreeMap<i32, Vec<&TrashEntry>>,
+) -> Result<RestorePlan, RestoreError> {
+    if selected.values().flatten().all(|it| it.is_remote) {
+        return Err(RestoreError::OnlyInPlace(plan.topic));
+    }
+    if selected.values().flatten().any(|it| it.is_remote) {
+        plan.warnings.push(
+            "The new topic lacks the records in the remote storage, which can only return in place."
+                .to_owned(),
+        );
     }
     let default = format!("{}{TARGET_SUFFIX}", plan.topic);
     plan.target = unused_name(image, if query.target.is_empty() { &default } else { &query.target })?;
     let mut others = Vec::new();
-    for (index, entries) in &selected {
+    for (index, entries) in selected {
+        let related = related.get(index).map_or(&[][..], Vec::as_slice);
         let candidates: Vec<RestoredPartition> =
-            entries.iter().map(|it| with_earlier(it, related(index))).collect();
+            entries.iter().filter(|it| !it.is_remote).map(|it| with_earlier(it, related)).collect();
         let best = candidates.iter().max_by_key(|it| (it.end_offset - it.start_offset, it.leader_epoch));
         let Some(best) = best.cloned() else { continue };
         // Truncated records may be of several histories, which have the same offsets.
@@ -86,8 +134,7 @@ fn select<'a>(
     listing: &'a TrashListing,
     query: &TrashQuery,
 ) -> Result<Vec<&'a TrashEntry>, RestoreError> {
-    let is_selected =
-        |it: &&TrashEntry| query.selects(it) && !it.is_remote && it.start_offset < it.end_offset;
+    let is_selected = |it: &&TrashEntry| query.selects(it) && it.start_offset < it.end_offset;
     let (whole, mut entries): (Vec<_>, Vec<_>) =
         listing.entries.iter().filter(is_selected).partition(|entry| {
             entry.cause == TrashCause::TopicDeleted.name()
@@ -114,7 +161,7 @@ fn select<'a>(
         return Err(RestoreError::SeveralTopics(name, some_of(&ids)));
     }
     let causes: Vec<_> = entries.iter().map(|it| &it.cause).collect::<BTreeSet<_>>().into_iter().collect();
-    if causes.len() > 1 && !entries.iter().all(|it| advances_start(it)) {
+    if causes.len() > 1 && !entries.iter().all(|it| advances_start(it) || tiered::can_return(it)) {
         return Err(RestoreError::SeveralCauses(name, some_of(&causes)));
     }
     Ok(entries)

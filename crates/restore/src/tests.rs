@@ -4,7 +4,7 @@ use metadata::{Image, MetadataDelta};
 use model::{Offset, Uuid};
 use record_schemas::diagnosis::{RestorePlan, TrashEntry, TrashListing, TrashQuery};
 use record_schemas::metadata::{
-    MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicDeletion, TopicRecord,
+    DeletedConfig, MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicDeletion, TopicRecord,
 };
 
 use crate::{RestoreError, plan_records, plan_topic};
@@ -29,7 +29,7 @@ fn image(ids: &[u128], is_live: bool) -> Image {
     image
 }
 
-/// Parses entries given as `BROKER CAUSE START END EPOCH`, with the optional words `contiguous`, `active` and `other`.
+/// Parses entries given as `BROKER CAUSE START END EPOCH`, with the optional words `contiguous`, `active`, `remote`, `gap` and `other`.
 fn listing(entries: &str, unreachable: &[i32]) -> TrashListing {
     let entry = |(position, line): (usize, &str)| {
         let words: Vec<&str> = line.split_whitespace().collect();
@@ -45,6 +45,8 @@ fn listing(entries: &str, unreachable: &[i32]) -> TrashListing {
             time: i64::try_from(position).expect("a few entries"),
             is_contiguous: words.contains(&"contiguous"),
             is_cause_active: words.contains(&"active"),
+            is_remote: words.contains(&"remote"),
+            has_gap: words.contains(&"gap"),
             ..TrashEntry::default()
         }
     };
@@ -63,10 +65,15 @@ fn describe(plan: Result<RestorePlan, RestoreError>) -> String {
     };
     let [it] = &plan.partitions[..] else { panic!("{plan:?}") };
     format!(
-        "{} {:?} {}..{}{}",
+        "{} {:?} {}{}..{}{}",
         plan.target,
         it.holders,
-        it.start_offset,
+        if it.remote_start_offset < 0 {
+            String::new()
+        } else {
+            format!("remote {}, local ", it.remote_start_offset)
+        },
+        if it.start_offset == i64::MAX { "unchanged".to_owned() } else { it.start_offset.to_string() },
         it.end_offset,
         "!".repeat(plan.warnings.len())
     )
@@ -136,4 +143,46 @@ fn other_records_go_to_a_new_topic_unless_the_entries_are_ambiguous() {
     check(true, "1 stray 0 9 1;2 stray 0 9 1 other", "SeveralTopics");
     check(false, "1 topic-deleted 0 9 1", "WholeTopic");
     check(true, "1 stray 0 0 -1", "NoEntry");
+}
+
+#[test]
+fn a_deleted_tiered_topic_never_starts_below_the_end_of_its_remote_records() {
+    let mut image = image(&[7], false);
+    let mut deleted = image.deleted_topics().next().expect("it is deleted").clone();
+    deleted
+        .configs
+        .push(DeletedConfig { name: "remote.storage.enable".to_owned(), value: "true".to_owned() });
+    image.replay(Offset::ZERO, &deleted.into(), &mut MetadataDelta::default()).expect("valid");
+    let check = |entries, expected| {
+        let query = TrashQuery { allows_missing: true, ..query() };
+        assert_eq!(describe(plan_topic(&image, &listing(entries, &[]), &query)), expected);
+    };
+    check("3 topic-deleted 5 20 1 remote;2 topic-deleted 15 30 1", "t [2] remote 5, local 15..30");
+    check("3 topic-deleted 5 20 1 remote", "t [1] remote 5, local 20..20!");
+    check("3 topic-deleted 5 20 1 remote;3 topic-deleted 0 9 1", "t [1] remote 5, local 20..20!");
+    check("3 topic-deleted 5 20 1 remote;2 topic-deleted 0 9 2", "t [2] remote 0, local 0..9");
+    check("2 topic-deleted 15 30 1", "t [2] 15..30");
+    check("3 topic-deleted 0 9 1", "RemoteUnreadable");
+}
+
+#[test]
+fn remote_segments_return_in_place_with_the_local_records_that_were_never_uploaded() {
+    let check = |entries: &str, query, expected| {
+        assert_eq!(describe(plan_records(&image(&[7], true), &listing(entries, &[]), &query)), expected);
+    };
+    let whole = "2 records-deleted 0 30 1 remote contiguous";
+    check(whole, query(), "t [2, 1] remote 0, local unchanged..30");
+    let copied = format!("{whole};1 followed-leader 20 30 1 contiguous");
+    check(&copied, query(), "t [2, 1] remote 0, local unchanged..30");
+    check(whole, TrashQuery { target: "u".to_owned(), ..query() }, "OnlyInPlace");
+    check("2 truncated 0 30 1 remote", query(), "OnlyInPlace");
+    check("2 retention-changed 0 30 1 remote contiguous active", query(), "StillInEffect");
+
+    let parts = "2 records-deleted 0 20 1 remote gap;1 followed-leader 15 30 1 contiguous";
+    check(parts, query(), "t [1] remote 0, local 15..30");
+    check(parts, TrashQuery { entry_id: "e0".to_owned(), ..query() }, "t [1] remote 0, local 15..30");
+    check("2 records-deleted 0 20 1 remote gap", query(), "OnlyInPlace");
+    let late = "2 records-deleted 0 20 1 remote gap contiguous;2 records-deleted 15 30 1";
+    check(late, query(), "t [2, 1] remote 0, local unchanged..20!");
+    check(late, TrashQuery { target: "u".to_owned(), ..query() }, "u [2] 15..30!");
 }

@@ -10,7 +10,7 @@ use model::TrashCause;
 use record_schemas::diagnosis::{RestorePlan, RestoredPartition, TrashEntry, TrashListing, TrashQuery};
 use record_schemas::metadata::{DeletedPartition, DeletedTopic};
 
-use crate::{RestoreError, check_upgraded, from_entry, some_of, unused_name};
+use crate::{RestoreError, check_upgraded, from_entry, some_of, tiered, unused_name};
 
 /// Plans the restore of the deleted topic that `query` names. `listing` has the entries with that name.
 pub fn plan_topic(
@@ -27,6 +27,9 @@ pub fn plan_topic(
     }
     let (mut partitions, mut offline, mut incomplete, mut missing) =
         (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let remote = listing.entries.iter().filter(|it| it.is_remote && it.topic_id == deleted.topic_id);
+    let (remote, mut unreadable) =
+        (remote.map(|it| (it.partition, it)).collect::<BTreeMap<_, _>>(), Vec::new());
     for (index, partition) in (0..).zip(&deleted.partitions) {
         let copies = ranked(copies.remove(&index).unwrap_or_default(), partition);
         let is_complete = copies.iter().any(|it| partition.complete.contains(&it.broker_id));
@@ -45,7 +48,7 @@ pub fn plan_topic(
             leader_epoch: -1,
             ..Default::default()
         };
-        partitions.push(match (awaited, copies.first()) {
+        let local = match (awaited, copies.first()) {
             (Some(&broker), _) => {
                 offline.push(format!("{index} (broker {broker})"));
                 RestoredPartition {
@@ -67,7 +70,18 @@ pub fn plan_topic(
                 missing.push(index);
                 RestoredPartition { is_available: true, ..empty }
             }
+        };
+        let remote = remote.get(&index);
+        unreadable.extend(
+            (deleted.is_tiered() && remote.is_none() && local.is_available && !is_complete).then_some(index),
+        );
+        partitions.push(match remote {
+            Some(remote) => tiered::continue_topic(local, remote, partition, |node| !is_unreachable(&&node)),
+            None => local,
         });
+    }
+    if !unreadable.is_empty() {
+        return Err(RestoreError::RemoteUnreadable(deleted.name.clone(), some_of(&unreadable)));
     }
     if !missing.is_empty() && !query.allows_missing {
         return Err(RestoreError::Missing(deleted.name.clone(), some_of(&missing)));
@@ -78,7 +92,13 @@ pub fn plan_topic(
             "These partitions may lack their last records, because only replicas outside the ISR have a copy",
             some_of(&incomplete),
         ),
-        ("These partitions start empty, because no broker has a copy", some_of(&missing)),
+        match deleted.is_tiered() {
+            true => (
+                "These partitions have only their remote records, because no broker has a copy",
+                some_of(&missing),
+            ),
+            false => ("These partitions start empty, because no broker has a copy", some_of(&missing)),
+        },
     ];
     Ok(RestorePlan {
         topic: deleted.name.clone(),

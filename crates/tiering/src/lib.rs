@@ -27,12 +27,14 @@ mod plan;
 mod rebuild;
 mod segment_index;
 mod text;
+mod trash;
 
 pub use content::first_difference;
 pub use gap::{Gap, LogStart};
 pub use listing::{IncompleteListing, Listing, RECOVER, SENTINEL};
-pub use manifest::{Manifest, RemoteEpochs, RemoteSegment};
+pub use manifest::{Manifest, RemoteEpochs, RemoteSegment, RemoteTrashEntry, TrashNote};
 pub use plan::{InactiveSegment, LocalLog, RemoteRetention, UploadBacklog, UploadPolicy};
 pub use rebuild::RecoveredSegment;
 pub use segment_index::{CHUNK_BYTES, ChunkEntry, RemoteAbortedTxn, RemoteSegmentIndex, SegmentIndexError};
 pub use text::ManifestError;
+pub use trash::{RemoteRestore, Removal, TrashExpiry};

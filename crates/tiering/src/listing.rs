@@ -26,6 +26,7 @@ const ORPHANS_PER_OFFSET_MAX: usize = 2;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Listing {
     manifests: BTreeSet<ManifestGeneration>,
+    trash_notes: BTreeSet<ManifestGeneration>,
     segments: BTreeSet<SegmentId>,
     has_sentinel: bool,
     requests_recovery: bool,
@@ -45,6 +46,7 @@ impl Listing {
                 Ok(ObjectName::Manifest(generation)) => drop(listing.manifests.insert(generation)),
                 Ok(ObjectName::Segment(id)) => drop(listing.segments.insert(id)),
                 Err(_) => {
+                    listing.trash_notes.extend(ManifestGeneration::of_trash_name(name));
                     listing.has_sentinel |= name == SENTINEL;
                     listing.requests_recovery |= name == RECOVER;
                 }
@@ -82,6 +84,14 @@ impl Listing {
     /// The newest manifest.
     pub fn newest(&self) -> Option<ManifestGeneration> {
         self.manifests.iter().rev().find(|generation| !generation.is_announcement()).copied()
+    }
+
+    /// The trash notes of the manifests before `current`, oldest first.
+    pub fn trash_notes_before(
+        &self,
+        current: ManifestGeneration,
+    ) -> impl DoubleEndedIterator<Item = ManifestGeneration> {
+        self.trash_notes.range(..current).copied()
     }
 
     /// The names that a newer manifest of a leader before `epoch` would have. Reading them exposes a listing that
@@ -136,9 +146,9 @@ impl Listing {
 }
 
 impl Manifest {
-    /// Returns the IDs of all segments in the manifest, including diverged ones.
+    /// Returns the IDs of all segments in the manifest, including diverged and trashed ones.
     pub fn ids(&self) -> BTreeSet<SegmentId> {
-        self.segments.iter().chain(&self.diverged).map(|segment| segment.id).collect()
+        self.segments.iter().chain(self.apart()).map(|segment| segment.id).collect()
     }
 
     /// Whether the named segments cover all of `id`. Its end is unknown, but it cannot hold records of a later epoch
@@ -186,7 +196,7 @@ pub(crate) mod tests {
     /// with `epochs`.
     fn obsolete(names: &str, epochs: &[(i32, i64)]) -> Vec<(i64, i32)> {
         let mut manifest = manifest("0..10 10..20 20..30", epochs);
-        manifest.advance_start(Offset::new(10));
+        manifest.advance_start(Offset::new(10), &crate::Removal::Routine);
         let found = listing(names).obsolete_segments(&manifest, |id| id.attempt == 99);
         found.iter().map(|id| (id.base.get(), id.epoch.get())).collect()
     }

@@ -8,8 +8,9 @@
 //! skip it.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
-use model::{LeaderEpoch, Offset, Timestamp};
+use model::{LeaderEpoch, Offset, Timestamp, TrashCause};
 
 use crate::names::SegmentId;
 
@@ -39,6 +40,44 @@ pub struct Manifest {
     pub(crate) epochs: RemoteEpochs,
     pub(crate) segments: Vec<RemoteSegment>,
     pub(crate) diverged: Vec<RemoteSegment>,
+    pub(crate) trash: Vec<RemoteTrashEntry>,
+}
+
+/// Remote segments that were removed from the log together.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RemoteTrashEntry {
+    /// The circumstances.
+    pub note: TrashNote,
+    /// The offsets that were removed. See [`Manifest::stored_offsets`].
+    pub offsets: Range<Offset>,
+    /// The segments.
+    pub segments: Vec<RemoteSegment>,
+    /// The leader epochs of their records.
+    pub epochs: RemoteEpochs,
+}
+
+/// The circumstances of a trash entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TrashNote {
+    /// The cause.
+    pub cause: TrashCause,
+    /// A description of the cause.
+    pub detail: String,
+    /// The principal, or empty.
+    pub principal: String,
+    /// The wall-clock time.
+    pub time: Timestamp,
+    /// The time of the last purge before it. Only later purges cover the entry, whatever the clocks say.
+    pub purge_stamp: i64,
+    /// The epoch of the leader that made the entry.
+    pub epoch: LeaderEpoch,
+}
+
+impl RemoteTrashEntry {
+    /// Whether it describes diverged segments, which cannot return.
+    pub fn is_diverged(&self) -> bool {
+        self.note.cause == TrashCause::Truncated
+    }
 }
 
 impl RemoteSegment {
@@ -82,12 +121,12 @@ impl RemoteEpochs {
         Some((entry_epoch, self.0.get(after).map_or(end, |&(_, start)| start)))
     }
 
-    fn truncate(&mut self, end: Offset) {
+    pub(crate) fn truncate(&mut self, end: Offset) {
         self.0.retain(|&(_, start)| start < end);
     }
 
     /// Drops the epochs before the one that contains `start`.
-    fn advance_start(&mut self, start: Offset) {
+    pub(crate) fn advance_start(&mut self, start: Offset) {
         let started = self.0.partition_point(|&(_, epoch_start)| epoch_start <= start);
         self.0.drain(..started.saturating_sub(1));
     }
@@ -110,7 +149,7 @@ impl Manifest {
     }
 
     /// Segments with records of another history, after an unclean election or a restore. Those records are
-    /// never read, and only `retention.ms` deletes them.
+    /// never read, and only `retention.ms` or a purge deletes them.
     pub fn diverged(&self) -> &[RemoteSegment] {
         &self.diverged
     }
@@ -147,7 +186,13 @@ impl Manifest {
 
     /// Whether the manifest lists `id`.
     pub fn contains(&self, id: SegmentId) -> bool {
-        self.segments.iter().chain(&self.diverged).any(|segment| segment.id == id)
+        self.segments.iter().chain(self.apart()).any(|segment| segment.id == id)
+    }
+
+    /// The segments that are stored but not served: the diverged ones, and those in the trash.
+    pub fn apart(&self) -> impl Iterator<Item = &RemoteSegment> {
+        let entries = self.trash.iter().filter(|entry| !entry.is_diverged());
+        self.diverged.iter().chain(entries.flat_map(|entry| &entry.segments))
     }
 
     /// Appends a segment whose upload was validated, with the leader epochs of its records.
@@ -157,22 +202,6 @@ impl Manifest {
         self.segments.push(segment);
         epochs.0.iter().for_each(|&(epoch, start)| self.epochs.push(epoch, start));
         self.assert_invariants();
-    }
-
-    /// Advances the log start offset, and returns the segments that can be deleted.
-    pub fn advance_start(&mut self, start: Offset) -> Vec<SegmentId> {
-        self.start = self.start.max(start);
-        let removed = self.segments.partition_point(|segment| segment.end <= self.start);
-        let removed = self.segments.drain(..removed).map(|segment| segment.id).collect();
-        self.epochs.advance_start(self.start);
-        self.assert_invariants();
-        removed
-    }
-
-    /// Removes and returns the diverged segments for which `is_retained` is false.
-    pub fn remove_diverged(&mut self, is_retained: impl Fn(&RemoteSegment) -> bool) -> Vec<SegmentId> {
-        let removed = self.diverged.extract_if(.., |segment| !is_retained(segment));
-        removed.map(|segment| segment.id).collect()
     }
 
     /// Truncates the remote log to `end`. Segments with records after it are listed as diverged.
@@ -191,7 +220,8 @@ impl Manifest {
 
     /// Lists as diverged those of `segments` that have records which the manifest does not list yet.
     pub fn add_diverged(&mut self, segments: impl IntoIterator<Item = RemoteSegment>) {
-        let listed: BTreeSet<_> = self.segments.iter().map(|it| (it.id, it.end)).collect();
+        let listed: BTreeSet<_> =
+            self.segments.iter().chain(self.apart()).map(|it| (it.id, it.end)).collect();
         let mut diverged: BTreeSet<_> = self.diverged.iter().map(|it| it.id).collect();
         let is_new = |it: &RemoteSegment| !listed.contains(&(it.id, it.end)) && diverged.insert(it.id);
         self.diverged.extend(segments.into_iter().filter(is_new));
@@ -202,6 +232,16 @@ impl Manifest {
         if offset < self.start {
             self.diverge_at(offset);
             self.start = offset;
+            let mut reused = Vec::new();
+            for entry in self.trash.iter_mut().filter(|it| !it.is_diverged() && it.offsets.end > offset) {
+                reused.extend(entry.segments.iter().filter(|it| it.end > offset).copied());
+                entry.segments.retain(|it| it.base() < offset && entry.offsets.start < offset);
+                entry.segments.iter_mut().for_each(|it| it.end = it.end.min(offset));
+                entry.epochs.truncate(offset);
+                entry.offsets.end = offset;
+            }
+            self.trash.retain(|it| it.is_diverged() || it.offsets.start < offset);
+            self.add_diverged(reused);
         }
     }
 
@@ -224,6 +264,7 @@ pub(crate) mod tests {
 
     use super::{Manifest, RemoteEpochs, RemoteSegment};
     use crate::names::SegmentId;
+    use crate::trash::Removal::Routine;
 
     /// Builds a manifest from segments given as `BASE..END@MAX_TIMESTAMP`, each of 100 bytes and uploaded in
     /// epoch 1.
@@ -257,18 +298,19 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn advancing_the_start_returns_the_deleted_segments() {
+    fn advancing_the_start_removes_the_deleted_segments() {
         let mut manifest = manifest("0..10 10..20 20..30", &[(0, 0), (2, 15), (3, 25)]);
-        let removed = manifest.advance_start(Offset::new(17));
-        assert_eq!(removed.iter().map(|id| id.base.get()).collect::<Vec<_>>(), [0]);
+        manifest.advance_start(Offset::new(17), &Routine);
         assert_eq!(
             (format_segments(manifest.segments()), manifest.start()),
             ("10..20 20..30".to_owned(), Offset::new(17))
         );
         assert_eq!(manifest.epochs().starts().len(), 2, "epoch 0 has no records left");
         assert_eq!(manifest.first_offset(Offset::new(28)), Offset::new(17));
-        assert!(manifest.advance_start(Offset::new(3)).is_empty(), "the start never decreases");
-        assert_eq!(manifest.advance_start(Offset::new(90)).len(), 2);
+        manifest.advance_start(Offset::new(3), &Routine);
+        assert_eq!(manifest.start(), Offset::new(17), "the start never decreases");
+        manifest.advance_start(Offset::new(90), &Routine);
+        assert!(manifest.ids().is_empty());
         assert_eq!(manifest.first_offset(Offset::new(95)), Offset::new(95));
     }
 
@@ -284,10 +326,8 @@ pub(crate) mod tests {
         assert_eq!(manifest.epochs().starts().len(), 1);
         let (truncated, diverged) = (manifest.diverged()[0].id, manifest.diverged()[1].id);
         manifest.diverge_at(Offset::new(12));
-        manifest.advance_start(Offset::new(12));
+        manifest.advance_start(Offset::new(12), &Routine);
         assert!(manifest.contains(truncated) && manifest.contains(diverged));
-        assert_eq!(manifest.remove_diverged(|_| false), [truncated, diverged]);
-        assert!(!manifest.contains(diverged));
     }
 
     #[test]

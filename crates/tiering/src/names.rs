@@ -3,6 +3,7 @@
 //! ```text
 //! 0000000005-0000000000.manifest                             empty: announces the leader of epoch 5
 //! 0000000005-0000000003.manifest                             its third manifest
+//! 0000000005-0000000003.trash                                the trash notes of that manifest, if it has any
 //! 00000000000000004711-0000000005-1700000000000.segment      records from offset 4711, uploaded in epoch 5
 //! ```
 //!
@@ -20,6 +21,7 @@ use std::str::FromStr;
 use model::{LeaderEpoch, Offset};
 
 const MANIFEST_SUFFIX: &str = ".manifest";
+const TRASH_SUFFIX: &str = ".trash";
 const SEGMENT_SUFFIX: &str = ".segment";
 
 /// The version of a manifest, ordered by leader epoch and then by write number. Write 0 is the leader's
@@ -61,6 +63,19 @@ impl ManifestGeneration {
     /// The next write of the same leader.
     pub fn next(self) -> Self {
         Self { write: self.write.checked_add(1).expect("a leader writes fewer than 2^32 manifests"), ..self }
+    }
+
+    /// The name of the object with the trash notes of this manifest.
+    pub fn trash_name(self) -> String {
+        self.to_string().replace(MANIFEST_SUFFIX, TRASH_SUFFIX)
+    }
+
+    /// Parses the name of trash notes.
+    pub fn of_trash_name(name: &str) -> Option<Self> {
+        match format!("{}{MANIFEST_SUFFIX}", name.strip_suffix(TRASH_SUFFIX)?).parse() {
+            Ok(ObjectName::Manifest(generation)) => Some(generation),
+            _ => None,
+        }
     }
 
     /// Whether this is a leader's empty announcement.

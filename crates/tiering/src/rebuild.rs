@@ -61,7 +61,7 @@ impl Manifest {
             let from = candidates.last().map_or(self.start, |it| it.segment.end);
             return Err(Gap::NoSegment { from, to: cursor });
         }
-        let mut rebuilt = Self::new(self.start.max(cursor));
+        let mut rebuilt = Self { trash: self.trash.clone(), ..Self::new(self.start.max(cursor)) };
         for RecoveredSegment { segment, epochs } in chain.into_iter().rev() {
             let within = epochs.starts().iter().copied().filter(|&(_, start)| start < segment.end);
             rebuilt.add(segment, &RemoteEpochs::new(within));

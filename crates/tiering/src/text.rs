@@ -16,16 +16,32 @@
 //! crc32c 1c291ca3
 //! ```
 //!
-//! An `apart` line is a diverged segment. The checksum covers all lines before its own.
+//! An `apart` line is a diverged or trashed segment. The checksum covers all lines before its own.
+//!
+//! Earlier releases reject any other line, and may lead during a rolling upgrade. So the trash notes are a second
+//! object, which they ignore:
+//!
+//! ```text
+//! remote trash 1
+//! entry 0 120 records-deleted 1700000020000 0 3      offsets, cause, time, purge stamp, leader epoch
+//! detail DeleteRecords up to offset 120
+//! principal User:alice
+//! epoch 0 0
+//! segment 0 100 52428 90 1700000000000 2 1700000000111
+//! crc32c 5d0e7a41
+//! ```
 
-use std::fmt::Write;
+use std::collections::BTreeSet;
+use std::fmt::{Arguments, Write};
+use std::ops::Range;
 
-use model::{LeaderEpoch, Offset, Timestamp};
+use model::{LeaderEpoch, Offset, Timestamp, TrashCause};
 
-use crate::manifest::{Manifest, RemoteSegment};
+use crate::manifest::{Manifest, RemoteEpochs, RemoteSegment, RemoteTrashEntry, TrashNote};
 use crate::names::{SegmentId, parse_number};
 
 const FIRST_LINE: &str = "remote log 1";
+const TRASH_FIRST_LINE: &str = "remote trash 1";
 const CHECKSUM: &str = "crc32c ";
 
 /// An error in decoding a manifest.
@@ -35,8 +51,8 @@ pub enum ManifestError {
     #[error("its checksum does not match")]
     Checksum,
     /// A later version of Kastle wrote the manifest.
-    #[error("it begins with '{0}', expected '{FIRST_LINE}': a later version of Kastle wrote it")]
-    Version(String),
+    #[error("it begins with '{0}', expected '{1}': a later version of Kastle wrote it")]
+    Version(String, &'static str),
     /// A line is malformed, or contradicts earlier lines.
     #[error("line {line} is invalid: '{text}'")]
     Line {
@@ -48,51 +64,55 @@ pub enum ManifestError {
 }
 
 impl Manifest {
-    /// Encodes the manifest as text.
+    /// Encodes the manifest as text, without its trash notes.
     pub fn encode(&self) -> String {
         let mut text = format!("{FIRST_LINE}\nstart {}\n", self.start);
-        let mut line = |line: std::fmt::Arguments<'_>| {
-            writeln!(text, "{line}").expect("writing to a string cannot fail")
-        };
-        for (epoch, start) in self.epochs.starts() {
-            line(format_args!("epoch {epoch} {start}"));
-        }
-        for (kind, segments) in [("segment", &self.segments), ("apart", &self.diverged)] {
-            for RemoteSegment {
-                id: SegmentId { base, epoch, attempt },
-                end,
-                bytes,
-                index_bytes,
-                max_timestamp,
-            } in segments
-            {
-                line(format_args!(
-                    "{kind} {base} {end} {bytes} {index_bytes} {max_timestamp} {epoch} {attempt}"
-                ));
-            }
-        }
-        let crc = crc32c::crc32c(text.as_bytes());
-        text + &format!("{CHECKSUM}{crc:08x}\n")
+        write_epochs(&mut text, &self.epochs);
+        self.segments.iter().for_each(|segment| write_segment(&mut text, "segment", segment));
+        self.apart().for_each(|segment| write_segment(&mut text, "apart", segment));
+        with_checksum(text)
     }
 
-    /// Decodes and validates a manifest.
+    /// Encodes the trash notes, if there are entries.
+    pub fn encode_trash(&self) -> Option<String> {
+        let mut text = format!("{TRASH_FIRST_LINE}\n");
+        for RemoteTrashEntry { note, offsets: Range { start, end }, segments, epochs } in &self.trash {
+            let TrashNote { cause, detail, principal, time, purge_stamp, epoch } = note;
+            write_line(&mut text, format_args!("entry {start} {end} {cause} {time} {purge_stamp} {epoch}"));
+            for (kind, value) in [("detail", detail), ("principal", principal)] {
+                write_line(&mut text, format_args!("{kind} {}", value.replace(char::is_control, " ")));
+            }
+            write_epochs(&mut text, epochs);
+            segments.iter().for_each(|segment| write_segment(&mut text, "segment", segment));
+        }
+        (!self.trash.is_empty()).then(|| with_checksum(text))
+    }
+
+    /// Decodes and validates a manifest. Trashed segments count as diverged until [`Manifest::attach_trash`].
     pub fn decode(bytes: &[u8]) -> Result<Self, ManifestError> {
-        let text = std::str::from_utf8(bytes).map_err(|_| ManifestError::Checksum)?;
-        let (lines, checksum) = text.rsplit_once(CHECKSUM).ok_or(ManifestError::Checksum)?;
-        if checksum != format!("{:08x}\n", crc32c::crc32c(lines.as_bytes())) {
-            return Err(ManifestError::Checksum);
-        }
-        let mut lines = (1..).zip(lines.lines());
-        let first = lines.next().map_or("", |(_, text)| text);
-        if first != FIRST_LINE {
-            return Err(ManifestError::Version(first.to_owned()));
-        }
         let mut manifest = Self::default();
-        for (line, text) in lines {
-            let parsed = manifest.parse_line(text);
-            parsed.ok_or_else(|| ManifestError::Line { line, text: text.to_owned() })?;
-        }
+        parse(bytes, FIRST_LINE, |text| manifest.parse_line(text))?;
         Ok(manifest)
+    }
+
+    /// Decodes trash notes, and applies those that still fit. They may belong to an earlier manifest.
+    pub fn attach_trash(&mut self, bytes: &[u8]) -> Result<(), ManifestError> {
+        let mut entries = Vec::new();
+        parse(bytes, TRASH_FIRST_LINE, |text| parse_trash_line(&mut entries, text))?;
+        let mut apart: BTreeSet<_> = self.diverged.iter().map(|it| (it.id, it.end)).collect();
+        for mut entry in entries {
+            let had_segments = !entry.segments.is_empty();
+            match entry.is_diverged() {
+                true => entry.segments.retain(|it| apart.contains(&(it.id, it.end))),
+                false if entry.offsets.end > self.start => continue,
+                false => entry.segments.retain(|it| apart.remove(&(it.id, it.end))),
+            }
+            if !had_segments || !entry.segments.is_empty() {
+                self.trash.push(entry);
+            }
+        }
+        self.diverged.retain(|it| apart.contains(&(it.id, it.end)));
+        Ok(())
     }
 
     /// Applies one line. Returns `None` if it is invalid at this position.
@@ -100,12 +120,7 @@ impl Manifest {
         let (kind, rest) = text.split_once(' ')?;
         match kind {
             "start" => self.start = parse_offset(rest)?,
-            "epoch" => {
-                let (epoch, start) = rest.split_once(' ')?;
-                let count = self.epochs.starts().len();
-                self.epochs.push(LeaderEpoch::new(parse_number(epoch).ok()?), parse_offset(start)?);
-                (self.epochs.starts().len() > count).then_some(())?;
-            }
+            "epoch" => parse_epoch(&mut self.epochs, rest)?,
             "segment" => {
                 let segment = parse_segment(rest)?;
                 let follows =
@@ -117,6 +132,86 @@ impl Manifest {
         }
         Some(())
     }
+}
+
+fn write_line(text: &mut String, line: Arguments<'_>) {
+    writeln!(text, "{line}").expect("writing to a string cannot fail");
+}
+
+fn write_epochs(text: &mut String, epochs: &RemoteEpochs) {
+    for (epoch, start) in epochs.starts() {
+        write_line(text, format_args!("epoch {epoch} {start}"));
+    }
+}
+
+fn write_segment(text: &mut String, kind: &str, segment: &RemoteSegment) {
+    let RemoteSegment { id: SegmentId { base, epoch, attempt }, end, bytes, index_bytes, max_timestamp } =
+        segment;
+    write_line(
+        text,
+        format_args!("{kind} {base} {end} {bytes} {index_bytes} {max_timestamp} {epoch} {attempt}"),
+    );
+}
+
+fn with_checksum(text: String) -> String {
+    let crc = crc32c::crc32c(text.as_bytes());
+    text + &format!("{CHECKSUM}{crc:08x}\n")
+}
+
+/// Validates the checksum and the first line, and passes the others to `apply`.
+fn parse(
+    bytes: &[u8],
+    first_line: &'static str,
+    mut apply: impl FnMut(&str) -> Option<()>,
+) -> Result<(), ManifestError> {
+    let text = std::str::from_utf8(bytes).map_err(|_| ManifestError::Checksum)?;
+    let (lines, checksum) = text.rsplit_once(CHECKSUM).ok_or(ManifestError::Checksum)?;
+    if checksum != format!("{:08x}\n", crc32c::crc32c(lines.as_bytes())) {
+        return Err(ManifestError::Checksum);
+    }
+    let mut lines = (1..).zip(lines.lines());
+    let first = lines.next().map_or("", |(_, text)| text);
+    if first != first_line {
+        return Err(ManifestError::Version(first.to_owned(), first_line));
+    }
+    lines.try_for_each(|(line, text)| {
+        apply(text).ok_or_else(|| ManifestError::Line { line, text: text.to_owned() })
+    })
+}
+
+fn parse_trash_line(entries: &mut Vec<RemoteTrashEntry>, text: &str) -> Option<()> {
+    let (kind, rest) = text.split_once(' ')?;
+    match kind {
+        "entry" => entries.push(parse_entry(rest)?),
+        "detail" => rest.clone_into(&mut entries.last_mut()?.note.detail),
+        "principal" => rest.clone_into(&mut entries.last_mut()?.note.principal),
+        "epoch" => parse_epoch(&mut entries.last_mut()?.epochs, rest)?,
+        "segment" => entries.last_mut()?.segments.push(parse_segment(rest)?),
+        _ => return None,
+    }
+    Some(())
+}
+
+fn parse_entry(text: &str) -> Option<RemoteTrashEntry> {
+    let parts: Vec<&str> = text.split(' ').collect();
+    let [start, end, cause, time, purge_stamp, epoch] = parts[..] else { return None };
+    let note = TrashNote {
+        cause: TrashCause::from_name(cause)?,
+        detail: String::new(),
+        principal: String::new(),
+        time: Timestamp::new(time.parse().ok()?),
+        purge_stamp: purge_stamp.parse().ok()?,
+        epoch: LeaderEpoch::new(parse_number(epoch).ok()?),
+    };
+    let offsets = parse_offset(start)?..parse_offset(end)?;
+    Some(RemoteTrashEntry { note, offsets, segments: Vec::new(), epochs: RemoteEpochs::default() })
+}
+
+fn parse_epoch(epochs: &mut RemoteEpochs, text: &str) -> Option<()> {
+    let (epoch, start) = text.split_once(' ')?;
+    let count = epochs.starts().len();
+    epochs.push(LeaderEpoch::new(parse_number(epoch).ok()?), parse_offset(start)?);
+    (epochs.starts().len() > count).then_some(())
 }
 
 fn parse_segment(text: &str) -> Option<RemoteSegment> {
@@ -143,7 +238,7 @@ mod tests {
 
     fn example() -> Manifest {
         let mut example = manifest("0..10@5 10..20@-1 20..30@7", &[(0, 0), (3, 15)]);
-        example.advance_start(Offset::new(4));
+        example.advance_start(Offset::new(4), &crate::Removal::Routine);
         example.diverge_at(Offset::new(20));
         example
     }

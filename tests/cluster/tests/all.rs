@@ -4,4 +4,5 @@ mod monitoring;
 mod records;
 mod short;
 mod threads;
+mod tiered_trash;
 mod trash;

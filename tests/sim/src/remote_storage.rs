@@ -43,7 +43,7 @@ pub fn violations(
             deleted_below: if is_trimmed { histories.trimmed.deleted_below() } else { Offset::ZERO },
         };
         for (index, _) in topic.partitions() {
-            let suffix = format!("/{}-{}/{index}", topic.name, topic.id);
+            let suffix = format!("/{}/{index}", topic.remote_folder());
             let Some((folder, objects)) = folders.iter().find(|(folder, _)| folder.ends_with(&suffix)) else {
                 continue;
             };

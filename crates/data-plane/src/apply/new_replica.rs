@@ -11,7 +11,7 @@ use metadata::Image;
 use model::{Offset, TopicId, TopicPartition};
 
 use crate::apply::removal::{RemovalKind, RemovedLog};
-use crate::apply::restore::RestoreSource;
+use crate::apply::restore::{self, RestoreSource};
 use crate::partitions::partition::{Partition, PartitionKey, PartitionState};
 use crate::partitions::plane::PlaneState;
 use crate::partitions::remote::RemoteLog;
@@ -41,8 +41,11 @@ pub(super) fn open_partition(
     loaded: Option<LoadedLog>,
 ) -> Arc<Partition> {
     let NewReplica { key, name, dir, path, settings, is_dir_offline, is_superseded, source } = new_replica;
-    let (dir_and_failed, remote) =
-        ((dir, plane.dirs.failed.clone()), RemoteLog::new(key, plane.remote_logs.clone()));
+    let topic = image.topic_by_id(key.0).expect("the topic of a new replica exists");
+    let (dir_and_failed, remote) = (
+        (dir, plane.dirs.failed.clone()),
+        RemoteLog::new(key, plane.remote_logs.clone(), topic.remote_folder()),
+    );
     if is_dir_offline {
         let state =
             PartitionState::new(plane.options.node, None, Offset::ZERO, settings, remote, dir_and_failed);
@@ -99,6 +102,7 @@ pub(super) fn open_partition(
             created => created,
         },
     };
+    let opened = opened.and_then(|it| start_after_remote(it, restore::remote_end(plane, topic, key.1)));
     let high_watermark = opened.as_ref().map_or(Offset::ZERO, |(_, it)| *it);
     let log = opened.map(|(log, _)| log);
     let unopened = match &log {
@@ -125,6 +129,19 @@ pub(super) fn open_partition(
         PartitionState::new(plane.options.node, log, high_watermark, settings, remote, dir_and_failed);
     (state.faults.is_superseded, state.faults.unopened) = (is_superseded, unopened);
     Partition::new(key, name, state)
+}
+
+/// Makes a log that never had records start at `remote_end`. Takes and returns it with its high watermark.
+fn start_after_remote(
+    (mut log, high_watermark): (Log, Offset),
+    remote_end: Option<Offset>,
+) -> Result<(Log, Offset), LogError> {
+    let Some(end) = remote_end.filter(|_| log.end_offset() == Offset::ZERO) else {
+        return Ok((log, high_watermark));
+    };
+    log.truncate_fully_and_start_at(end)?;
+    log.flush()?;
+    Ok((log, end))
 }
 
 /// Assigns `topic` to a log that has no topic ID.

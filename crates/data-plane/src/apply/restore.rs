@@ -36,7 +36,10 @@ impl RestoreSource {
     /// Finds this broker's entry for a partition of a restored topic.
     pub(super) fn find(plane: &PlaneState, topic: &Topic, index: PartitionIndex) -> Option<Self> {
         let (origin, registration) = (topic.origin.as_ref()?, topic.partition(index)?);
-        let restore = registration.restore.as_ref().filter(|it| it.broker_id >= 0)?;
+        let restore = registration
+            .restore
+            .as_ref()
+            .filter(|it| it.broker_id >= 0 && remote_end(plane, topic, index).is_none())?;
         let name = TopicPartition { topic: TopicName::new(&origin.topic).ok()?, partition: index };
         let is_leader = restore.broker_id == plane.options.node.get();
         let is_source = |entry: &Entry| match origin.is_deleted_topic {
@@ -68,6 +71,14 @@ impl RestoreSource {
             entry,
         })
     }
+}
+
+/// Returns the offset at which this broker continues a restored tiered partition that has only its remote records.
+pub(super) fn remote_end(plane: &PlaneState, topic: &Topic, index: PartitionIndex) -> Option<Offset> {
+    let restore = topic.partition(index)?.restore.as_ref()?;
+    let is_remote_only = restore.entry_id.is_empty() && restore.remote_start_offset >= 0;
+    Offset::from_wire(restore.start_offset)
+        .filter(|_| is_remote_only && restore.broker_id == plane.options.node.get())
 }
 
 /// Makes the logs durable that were renamed out of the trash, and their log start offsets. Blocks on the file system.

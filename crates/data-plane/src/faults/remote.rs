@@ -41,7 +41,7 @@ async fn validate_partition(remote_logs: &RemoteLogManager, partition: Arc<Parti
         (state.loaded_manifest().map(|it| it.manifest.clone()), known)
     };
     let Some(manifest) = manifest.filter(|it| !it.segments().is_empty()) else { return };
-    let objects = remote_logs.objects(partition.key.0, &partition.name);
+    let objects = partition.remote_objects(remote_logs);
     for fault in known.values() {
         read(&partition, &objects, fault.segment, fault.chunk).await;
     }

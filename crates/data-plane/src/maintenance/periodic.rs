@@ -200,7 +200,7 @@ fn apply_retention_to(plane: &PlaneState, partition: &Partition, wall: model::Ti
     let mut state = partition.write();
     report_held_retention(&mut state, wall);
     let retained = if state.settings.topic.remote.is_enabled {
-        local::retain(&mut state, wall)
+        local::retain(plane, partition, &mut state)
     } else if state.check_tiering_config(&metadata.image, &partition.name) {
         tracing::warn!(partition = %partition.name, "retention is paused, because the topic has lost remote.storage.enable; run `kastle doctor`");
         Ok(0)

@@ -14,11 +14,14 @@
 //! unavailable. Every failed step is reported as a stall ([`crate::partitions::stalls`]) until a step of that
 //! partition succeeds.
 
+pub mod deleted_topics;
 mod download;
 pub mod local;
 mod location;
 mod manifest_writer;
 mod step;
+pub mod trash;
+pub mod trash_listing;
 mod unconfigured;
 mod upload;
 
@@ -39,9 +42,6 @@ use crate::partitions::partition::{Partition, PartitionKey, PartitionState};
 use crate::partitions::plane::PlaneState;
 use crate::partitions::remote::{RemoteLogManager, RemoteLogTotals};
 use crate::partitions::stalls::{Stall, StallCause};
-
-/// Interval of the checks for deleted topics whose folders are due for deletion.
-const DELETE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The scheduler of tiering steps.
 struct TieringScheduler {
@@ -81,7 +81,8 @@ pub async fn run(plane: Arc<PlaneState>) {
     tokio::select! {
         () = scheduler.run() => {}
         () = download::run(plane.clone(), remote_logs.clone()) => {}
-        () = clear_deleted(&plane, &remote_logs) => {}
+        () = deleted_topics::run(&plane, &remote_logs) => {}
+        () = apply_purges(&plane, &remote_logs) => {}
         () = location::watch(&plane, &remote_logs) => {}
         () = stop.cancelled() => {}
     }
@@ -248,25 +249,22 @@ fn is_tiering_leader(state: &PartitionState) -> bool {
         && state.uses_remote_storage()
 }
 
-/// Deletes the remote objects of deleted topics. Every broker that had a replica does so, because any of them
-/// may be down.
-async fn clear_deleted(plane: &PlaneState, remote_logs: &RemoteLogManager) {
-    loop {
-        tokio::time::sleep(DELETE_CHECK_INTERVAL).await;
-        for folder in remote_logs.take_due_deletes(plane.options.clock.now()) {
-            // In a wrong location the deletion would succeed, and never be retried in the right one.
-            let cleared = match location::verify(plane, remote_logs).await {
-                Ok(()) => remote_logs.store.clear(&folder).await.map_err(Into::into),
-                unverified => unverified,
-            };
-            if let Err(error) = cleared {
-                plane.stalls.errors.add(1);
-                tracing::warn!(folder, %error, "cannot delete the remote objects of a deleted topic; will retry");
-                remote_logs
-                    .schedule_delete(folder, plane.options.clock.now().after(remote_logs.config.backoff_max));
+/// Schedules the partitions that a new purge covers, so that it does not wait for the next scan.
+async fn apply_purges(plane: &PlaneState, remote_logs: &RemoteLogManager) {
+    let (mut published, mut seen) = (plane.options.published.clone(), 0);
+    let last = |image: &metadata::Image| image.purges().next_back().map_or(0, |purge| purge.time);
+    while let Some(metadata) = published.wait_for(|it| last(&it.image) > seen).await {
+        let purges: Vec<_> = metadata.image.purges().filter(|purge| purge.time > seen).collect();
+        for partition in plane.partitions() {
+            let is_covered =
+                purges.iter().any(|it| it.covers(partition.name.topic.as_str(), partition.key.0));
+            if is_covered && is_tiering_leader(&partition.peek()) {
+                remote_logs.schedule(partition.key);
             }
         }
+        seen = last(&metadata.image);
     }
+    std::future::pending().await
 }
 
 /// Returns the leader epoch, if this broker leads the partition.

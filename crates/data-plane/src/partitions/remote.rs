@@ -29,15 +29,17 @@ use disk::DiskFile;
 use locks::{Mutex, MutexGuard};
 use log::FileSlice;
 use log::transactions::AbortedTxn;
-use model::{ClusterId, LeaderEpoch, Millis, Mutant, Offset, PartitionIndex, TopicId, TopicPartition};
+use log::trash::{Disposal, Reason};
+use model::{ClusterId, LeaderEpoch, Millis, Mutant, Offset, PartitionIndex, TopicId, TrashCause};
+use record_schemas::metadata::PartitionRestore;
 use records::batch::Batches;
 use remote_storage::RemoteStorage;
-use tiering::Manifest;
+use tiering::{Manifest, RemoteRestore};
 use tokio::sync::Notify;
 
 use crate::partitions::remote::cache::CacheLookup;
 pub use crate::partitions::remote::cache::{CachedPiece, Download, DownloadSpan, RemoteCache};
-pub use crate::partitions::remote::objects::{PartitionObjects, topic_folder};
+pub use crate::partitions::remote::objects::{Erasure, PartitionObjects};
 pub use crate::partitions::remote::stats::{RemoteInspection, RemoteLogTotals, RemoteMetrics};
 pub use crate::partitions::remote::writes::{PendingManifest, RemoteWrites};
 
@@ -56,7 +58,7 @@ pub struct RemoteLogManager {
     /// Metrics since startup.
     pub metrics: RemoteMetrics,
     /// Folders of deleted topics, with the time of their deletion.
-    pending_deletes: Mutex<Vec<(Millis, String)>>,
+    pending_deletes: Mutex<Vec<(Millis, FolderDeletion)>>,
     /// Partitions whose tiering task should run now.
     scheduled: Mutex<BTreeSet<Key>>,
     /// Signals that a partition was scheduled.
@@ -69,6 +71,14 @@ pub struct RemoteLogManager {
     pub is_retention_paused: AtomicBool,
     /// Held while this broker binds the cluster to its location.
     pub binding_lock: tokio::sync::Mutex<()>,
+}
+
+/// The folder of a deleted topic.
+pub struct FolderDeletion {
+    /// Its name in the cluster's folder.
+    pub folder: String,
+    /// The last leader epochs that this broker knows, if the deletion bypassed the trash.
+    pub epochs: Vec<(PartitionIndex, LeaderEpoch)>,
 }
 
 /// The manifest of a leader that has loaded it and is its only writer.
@@ -84,6 +94,8 @@ pub struct LoadedManifest {
 pub struct RemoteLog {
     key: Key,
     shared: Option<Arc<RemoteLogManager>>,
+    /// The topic's folder.
+    folder: String,
     loaded_manifest: Option<LoadedManifest>,
     /// Writes whose outcome is unknown.
     pub writes: RemoteWrites,
@@ -105,6 +117,12 @@ pub struct RemoteLog {
     /// Remote records below this offset are not served: they were deleted, or tiering was disabled for a while.
     /// It is held only in memory until the manifest catches up, so DeleteRecords waits for the manifest.
     start: Offset,
+    /// The disposal of the records below `start` that the manifest still has.
+    start_disposal: Option<Disposal>,
+    /// The partition's last restore in place.
+    restore: Option<RemoteRestore>,
+    /// The last manifest that this leader committed while tiering was disabled. It has only trash entries.
+    cleared_manifest: Option<LoadedManifest>,
     /// After a remote storage failure, reads fail until this time.
     fails_until: Option<Millis>,
 }
@@ -142,9 +160,17 @@ impl RemoteLogManager {
         }
     }
 
-    /// Returns the accessor for a partition's remote objects.
-    pub fn objects(&self, topic: TopicId, partition: &TopicPartition) -> PartitionObjects {
-        PartitionObjects::new(self.store.clone(), &self.cluster, topic, partition)
+    /// Returns the accessor for a partition's remote objects. `folder` is [`metadata::Topic::remote_folder`].
+    pub fn objects(&self, folder: &str, index: PartitionIndex) -> PartitionObjects {
+        PartitionObjects {
+            store: self.store.clone(),
+            folder: format!("{}/{folder}/{index}", self.cluster_folder()),
+        }
+    }
+
+    /// Deletes all objects of a deleted topic.
+    pub async fn clear_folder(&self, folder: &str) -> io::Result<()> {
+        self.store.clear(&format!("{}/{folder}", self.cluster_folder())).await
     }
 
     /// The folder that holds all objects of this cluster.
@@ -157,23 +183,15 @@ impl RemoteLogManager {
         format!("{}/{}.location", self.cluster_folder(), objects::encode_folder_name(id))
     }
 
-    /// Schedules the deletion of a deleted topic's objects for `due`, when it no longer has any leader.
-    pub fn schedule_topic_delete(&self, topic: TopicId, name: &str, due: Millis) {
-        self.schedule_delete(topic_folder(&self.cluster, topic, name), due);
-    }
-
-    /// Schedules the deletion of a folder.
-    pub fn schedule_delete(&self, folder: String, due: Millis) {
-        let mut pending_deletes = self.pending_deletes.lock().unwrap_or_else(PoisonError::into_inner);
-        if !pending_deletes.iter().any(|(_, existing)| *existing == folder) {
-            pending_deletes.push((due, folder));
-        }
+    /// Schedules the deletion of a deleted topic's folder.
+    pub fn schedule_delete(&self, due: Millis, deletion: FolderDeletion) {
+        self.pending_deletes.lock().unwrap_or_else(PoisonError::into_inner).push((due, deletion));
     }
 
     /// Takes the folders whose deletion is due.
-    pub fn take_due_deletes(&self, now: Millis) -> Vec<String> {
+    pub fn take_due_deletes(&self, now: Millis) -> Vec<FolderDeletion> {
         let mut pending_deletes = self.pending_deletes.lock().unwrap_or_else(PoisonError::into_inner);
-        pending_deletes.extract_if(.., |(due, _)| *due <= now).map(|(_, folder)| folder).collect()
+        pending_deletes.extract_if(.., |(due, _)| *due <= now).map(|(_, deletion)| deletion).collect()
     }
 
     /// Schedules a partition's tiering task to run soon.
@@ -201,9 +219,10 @@ impl RemoteLogManager {
 
 impl RemoteLog {
     /// Creates the state of a replica. `shared` is `None` if the broker has no tiered storage.
-    pub fn new(key: Key, shared: Option<Arc<RemoteLogManager>>) -> Self {
+    pub fn new(key: Key, shared: Option<Arc<RemoteLogManager>>, folder: String) -> Self {
         Self {
             key,
+            folder,
             shared,
             loaded_manifest: None,
             writes: RemoteWrites::default(),
@@ -215,8 +234,16 @@ impl RemoteLog {
             inherited_end: Offset::ZERO,
             cleared: None,
             start: Offset::ZERO,
+            start_disposal: None,
+            restore: None,
+            cleared_manifest: None,
             fails_until: None,
         }
+    }
+
+    /// The topic's folder. See [`metadata::Topic::remote_folder`].
+    pub fn folder(&self) -> &str {
+        &self.folder
     }
 
     /// See [`RemoteLogManager::is_retention_paused`].
@@ -229,9 +256,16 @@ impl RemoteLog {
         self.loaded_manifest.as_ref().filter(|loaded_manifest| loaded_manifest.epoch == epoch)
     }
 
+    /// Returns the last manifest that the leader of `epoch` committed, also if tiering is disabled.
+    pub fn last_manifest(&self, epoch: LeaderEpoch) -> Option<&LoadedManifest> {
+        self.loaded_manifest(epoch).or(self.cleared_manifest.as_ref().filter(|it| it.epoch == epoch))
+    }
+
     /// Installs the manifest that this leader last committed.
     pub fn set_manifest(&mut self, loaded_manifest: LoadedManifest) {
-        self.start = self.start.max(loaded_manifest.manifest.start());
+        if loaded_manifest.manifest.start() >= self.start {
+            (self.start, self.start_disposal) = (loaded_manifest.manifest.start(), None);
+        }
         self.fails_until = None;
         self.loaded_manifest = Some(loaded_manifest);
     }
@@ -255,7 +289,7 @@ impl RemoteLog {
     pub fn enable(&mut self, start: Offset, is_leader: bool) {
         self.start_when_enabled = start;
         if is_leader && (self.saw_deletion || Mutant::RecoveredTieringPurged.is_planted()) {
-            self.start = self.start.max(start);
+            self.advance_start(start, Disposal::Trash(tiering_disabled()));
         }
         self.restart(false);
     }
@@ -264,12 +298,13 @@ impl RemoteLog {
     /// asks for the deletion of the remote records.
     pub fn disable(&mut self, deleted_below: Option<Offset>) {
         self.saw_deletion = deleted_below.is_some();
-        self.start = self.start.max(deleted_below.unwrap_or_default());
+        self.advance_start(deleted_below.unwrap_or_default(), Disposal::Trash(tiering_disabled()));
         self.restart(true);
     }
 
     fn restart(&mut self, is_disabled: bool) {
         (self.loaded_manifest, self.cleared, self.is_disabled) = (None, None, is_disabled);
+        self.cleared_manifest = None;
         self.writes.abandon();
         self.schedule();
     }
@@ -285,8 +320,9 @@ impl RemoteLog {
     }
 
     /// Records that the remote objects were deleted in `epoch`. A second pass at `again` deletes late writes.
-    pub fn mark_cleared(&mut self, epoch: LeaderEpoch, again: Option<Millis>) {
+    pub fn mark_cleared(&mut self, epoch: LeaderEpoch, again: Option<Millis>, manifest: Arc<Manifest>) {
         self.cleared = Some((epoch, again));
+        (self.cleared_manifest, self.fails_until) = (Some(LoadedManifest { epoch, manifest }), None);
     }
 
     /// Whether the leader of `epoch` has deleted all remote objects.
@@ -309,9 +345,42 @@ impl RemoteLog {
     }
 
     /// Advances the log start offset, and schedules the update of the manifest.
-    pub fn advance_start(&mut self, start: Offset) {
-        self.start = self.start.max(start);
+    pub fn advance_start(&mut self, start: Offset, disposal: Disposal) {
+        if start > self.start {
+            // A routine deletion must not cover an earlier one that the manifest does not have yet.
+            let earlier = self.start_disposal.take().filter(|_| disposal == Disposal::Routine);
+            (self.start, self.start_disposal) = (start, earlier.or(Some(disposal)));
+        }
         self.schedule();
+    }
+
+    /// Returns the disposal of the records below [`RemoteLog::start`] that the manifest still has.
+    pub fn start_disposal(&self) -> Option<&Disposal> {
+        self.start_disposal.as_ref()
+    }
+
+    /// Notes the partition's last restore. After a new one in place, only the manifest knows the log start offset.
+    pub fn observe_restore(&mut self, restore: Option<&PartitionRestore>, is_tiered: bool) {
+        let restore = restore.filter(|it| it.broker_id < 0).map(|it| RemoteRestore {
+            epoch: LeaderEpoch::new(it.leader_epoch),
+            start: Offset::from_wire(it.remote_start_offset),
+            local: Offset::new(it.start_offset),
+        });
+        if restore.is_some() && restore != self.restore && is_tiered {
+            (self.start, self.start_disposal) = (Offset::ZERO, None);
+            self.schedule();
+        }
+        self.restore = restore;
+    }
+
+    /// Returns the partition's last restore in place.
+    pub fn restore(&self) -> Option<RemoteRestore> {
+        self.restore
+    }
+
+    /// Whether a tiering step has failed since the last commit.
+    pub fn is_failing(&self) -> bool {
+        self.fails_until.is_some()
     }
 
     /// Returns the log start offset that the manifest must reach.
@@ -384,6 +453,11 @@ impl RemoteLog {
             CacheLookup::Failed => RemoteRead::Failed,
         }
     }
+}
+
+/// Returns the reason for the remote records of a topic that is no longer tiered.
+pub fn tiering_disabled() -> Reason {
+    Reason::new(TrashCause::TieringDisabled, "remote.storage.enable=false")
 }
 
 /// Returns the batches of a chunk from the one that contains `range.0`, up to `range.1` at most.

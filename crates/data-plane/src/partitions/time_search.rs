@@ -50,7 +50,7 @@ pub async fn find(
     let has_fallback = first.end > local && is_within_local_log(plane, partition, Some(target)).await;
     let deadline =
         if has_fallback { fallback_at } else { Instant::now() + remote_logs.config.list_offsets_timeout };
-    let objects = remote_logs.objects(partition.key.0, &partition.name);
+    let objects = partition.remote_objects(remote_logs);
     let found =
         timeout_at(deadline, objects.find_timestamp(&plane.options.blocking, &manifest, target)).await;
     match found {

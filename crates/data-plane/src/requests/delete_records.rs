@@ -162,17 +162,17 @@ fn advance_start(
             .filter(|&offset| offset <= high_watermark)
             .ok_or(DeleteRecordsError::Code(ErrorCode::OffsetOutOfRange))?,
     };
-    if needs_manifest_update {
-        // Update the manifest before the local logs, so that the next leader sees either all of the records
-        // or none.
-        state.remote.advance_start(below);
-        drop(state);
-        return Ok(PendingDeletion { partition, below });
-    }
     let reason =
         Reason { principal: ctx.peer.principal.to_string(), ..Reason::new(TrashCause::RecordsDeleted, "") };
     let disposal =
         if is_purged_routinely(&partition.name) { Disposal::Routine } else { Disposal::Trash(reason) };
+    if needs_manifest_update {
+        // Update the manifest before the local logs, so that the next leader sees either all of the records
+        // or none.
+        state.remote.advance_start(below, disposal);
+        drop(state);
+        return Ok(PendingDeletion { partition, below });
+    }
     if let Err(error) = log.advance_start_offset(below, &disposal) {
         tracing::error!(partition = %partition.name, %error, "cannot delete records");
         state.fail_if_poisoned();

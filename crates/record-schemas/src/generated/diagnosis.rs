@@ -2682,10 +2682,12 @@ pub struct TrashEntry {
     pub is_remote: bool,
     /// In every version.
     pub is_cause_active: bool,
+    /// In every version.
+    pub has_gap: bool,
 }
 
 impl Wire for TrashEntry {
-    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <Uuid as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN;
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <Uuid as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN;
 
     fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         self.id.put(form, out)?;
@@ -2706,6 +2708,7 @@ impl Wire for TrashEntry {
         self.is_contiguous.put(form, out)?;
         self.is_remote.put(form, out)?;
         self.is_cause_active.put(form, out)?;
+        self.has_gap.put(form, out)?;
         Tags::default().finish(form, out)
     }
 
@@ -2729,6 +2732,7 @@ impl Wire for TrashEntry {
             is_contiguous: Wire::get(form, reader)?,
             is_remote: Wire::get(form, reader)?,
             is_cause_active: Wire::get(form, reader)?,
+            has_gap: Wire::get(form, reader)?,
         };
         reader.tags(form, |_, _| Ok(false))?;
         Ok(record)
@@ -2758,6 +2762,7 @@ impl Arbitrary for TrashEntry {
             is_contiguous: Arbitrary::arbitrary(form, random),
             is_remote: Arbitrary::arbitrary(form, random),
             is_cause_active: Arbitrary::arbitrary(form, random),
+            has_gap: Arbitrary::arbitrary(form, random),
         }
     }
 }

@@ -29,6 +29,13 @@ impl DeletedTopic {
         self.state == deleted_state::RESTORABLE
     }
 
+    /// Whether it had `remote.storage.enable=true`.
+    pub fn is_tiered(&self) -> bool {
+        self.configs
+            .iter()
+            .any(|it| it.name == "remote.storage.enable" && it.value.trim().eq_ignore_ascii_case("true"))
+    }
+
     /// Whether it expired or was purged.
     pub fn is_erased(&self) -> bool {
         self.state == deleted_state::ERASED

@@ -6,7 +6,7 @@
 //! - **leaked**: an object existed when the manifest was written, but is not listed. The leader removes such
 //!   objects, at the latest with its next write. Only a few segments may stay, whose records the manifest
 //!   does not cover yet.
-//! - **undeleted**: a segment remains although its records were deleted or tiering was disabled for the
+//! - **undeleted**: a segment remains outside the trash although its records were deleted or tiering was disabled for the
 //!   topic.
 //!
 //! Objects that arrive after the newest manifest are exempt until the next one. No fault exempts a missing
@@ -49,25 +49,36 @@ pub fn check_objects(
     desired: DesiredTiering,
 ) -> Vec<String> {
     let is_segment = |object: &&StoredObject<'_>| matches!(object.name.parse(), Ok(ObjectName::Segment(_)));
-    let undeleted: Vec<_> =
-        objects.iter().filter(|object| !desired.is_tiered && is_segment(object)).collect();
-    if !undeleted.is_empty() {
-        let format_violation = |object: &StoredObject<'_>| {
-            format!("remote storage: {partition}: undeleted {}, although tiering is disabled", object.name)
-        };
-        return undeleted.into_iter().map(format_violation).collect();
-    }
+    let undeleted = |manifest: &Manifest| -> Vec<String> {
+        let trashed = manifest.trash().iter().flat_map(|entry| &entry.segments);
+        let trashed: Vec<_> = trashed.map(|segment| segment.id.to_string()).collect();
+        let segments = objects.iter().filter(|object| !desired.is_tiered && is_segment(object));
+        segments
+            .filter(|object| !trashed.iter().any(|name| name == object.name))
+            .map(|it| {
+                format!("remote storage: {partition}: undeleted {}, although tiering is disabled", it.name)
+            })
+            .collect()
+    };
     let manifests = objects.iter().filter_map(|object| match object.name.parse() {
         Ok(ObjectName::Manifest(generation)) if !generation.is_announcement() => Some((generation, object)),
         _ => None,
     });
     let Some((newest, written)) = manifests.max_by_key(|(generation, _)| *generation) else {
-        return Vec::new();
+        return undeleted(&Manifest::default());
     };
-    let manifest = match Manifest::decode(written.content) {
+    let notes = objects.iter().find(|object| object.name == newest.trash_name());
+    let decoded = Manifest::decode(written.content).and_then(|mut manifest| {
+        notes.map_or(Ok(()), |notes| manifest.attach_trash(notes.content)).map(|()| manifest)
+    });
+    let manifest = match decoded {
         Ok(manifest) => manifest,
         Err(error) => return vec![format!("remote storage: {partition}: {}: {error}", written.name)],
     };
+    let undeleted = undeleted(&manifest);
+    if !undeleted.is_empty() {
+        return undeleted;
+    }
     let mut violations = missing(&manifest, objects);
     let deleted = manifest.segments().iter().filter(|segment| segment.end <= desired.deleted_below);
     violations.extend(deleted.map(|segment| format!("undeleted {}, whose records were deleted", segment.id)));
@@ -84,7 +95,7 @@ pub fn check_objects(
 }
 
 fn missing(manifest: &Manifest, objects: &[StoredObject<'_>]) -> Vec<String> {
-    let listed = manifest.segments().iter().chain(manifest.diverged());
+    let listed = manifest.segments().iter().chain(manifest.apart());
     let is_present = |segment: &&tiering::RemoteSegment| {
         let (name, bytes) = (segment.id.to_string(), segment.bytes as usize + segment.index_bytes as usize);
         objects.iter().any(|object| object.name == name && object.content.len() == bytes)
@@ -98,7 +109,7 @@ fn is_listed(name: &str, newest: ManifestGeneration, manifest: &Manifest) -> boo
             other == newest || other == ManifestGeneration::announcement(newest.epoch)
         }
         Ok(ObjectName::Segment(id)) => manifest.contains(id),
-        Err(_) => name == tiering::SENTINEL,
+        Err(_) => name == tiering::SENTINEL || name == newest.trash_name(),
     }
 }
 

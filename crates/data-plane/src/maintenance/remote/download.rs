@@ -45,7 +45,7 @@ async fn download(plane: Arc<PlaneState>, remote_logs: Arc<RemoteLogManager>, do
         // The partition has left this broker.
         return remote_logs.cache.complete(plane.options.clock.now(), &download, Vec::new());
     };
-    let objects = remote_logs.objects(download.key.0, &partition.name);
+    let objects = partition.remote_objects(&remote_logs);
     let results = fetch(&objects, &download).await.unwrap_or_else(|error| vec![Err(error)]);
     if let Some(error) = results.iter().find_map(|result| result.as_ref().err()) {
         tracing::warn!(partition = %partition.name, %error, "cannot read records from the remote storage");

@@ -3,48 +3,57 @@
 //! Records deleted by DeleteRecords are removed once the manifest reflects it. Otherwise two limits apply.
 //! `local.retention.*` deletes only segments that a committed manifest lists, and whose remote copy this leader
 //! has just verified. `retention.*` applies to the whole log from its oldest end, so it deletes local
-//! segments, uploaded or not, only when all remote segments have expired.
+//! segments, uploaded or not, only when all remote segments have expired. If that limit has just changed, they go to
+//! the trash, preferably after their upload.
 
 use log::trash::Disposal;
 use log::{ClosedSegment, LogError, RetentionLimits};
 use model::{Mutant, Offset, Timestamp};
 use tiering::{InactiveSegment, Manifest, RemoteRetention, UploadBacklog};
 
-use crate::partitions::partition::PartitionState;
+use crate::maintenance::remote::trash::{TrashRules, local_disposal};
+use crate::partitions::partition::{Partition, PartitionState};
+use crate::partitions::plane::PlaneState;
+use crate::storage::disk_space::SpaceLevel;
 
 /// Deletes expired segments of a leader's local log, and returns their number.
-pub fn retain(state: &mut PartitionState, wall: Timestamp) -> Result<usize, LogError> {
-    let (Some(loaded), total_retention) = (state.loaded_manifest().cloned(), remote_retention(state)) else {
-        return Ok(0);
-    };
-    let topic = &state.settings.topic;
-    let (local, unverified) = (local_retention(state), first_unverified(state));
-    let (total, deletes) =
-        (RetentionLimits { age: total_retention.age, bytes: total_retention.bytes }, topic.cleanup.delete);
-    let committed = state.replica.high_watermark();
+pub fn retain(
+    plane: &PlaneState,
+    partition: &Partition,
+    state: &mut PartitionState,
+) -> Result<usize, LogError> {
+    let Some(loaded) = state.loaded_manifest().cloned() else { return Ok(0) };
+    let rules = TrashRules::of(plane, partition, state);
+    let (local, unverified, wall) = (local_retention(state), first_unverified(state), rules.expiry.now);
+    let (deletes, committed) = (state.settings.topic.cleanup.delete, state.replica.high_watermark());
+    // An uploaded segment can return at any time, but a local one only until local retention removes its successor.
+    let changed = rules.change.filter(|_| !uploads_promptly(plane, state));
+    let changed = changed.map(|reason| (remote_retention(state), Disposal::Trash(reason)));
     let Some(log) = &mut state.log else { return Ok(0) };
     let manifest = &loaded.manifest;
     let uploaded = match Mutant::UncopiedDeleted.is_planted() {
         true => committed,
         false => manifest.end().unwrap_or(Offset::ZERO).min(unverified.unwrap_or(committed)).min(committed),
     };
-    log.advance_start_offset(manifest.start().min(committed), &Disposal::Routine)?;
-    let mut count = 0;
-    if deletes {
-        let start = log.start_after_retention(&local, wall, uploaded)?;
-        log.record_last_deleted_batch(start);
-        count += log.delete_old_segments(&local, wall, start, &Disposal::Routine)?;
+    log.advance_start_offset(manifest.start().min(committed), &local_disposal(manifest, log.start_offset()))?;
+    if !deletes {
+        return Ok(0);
     }
-    let is_remote_expired = manifest.end().is_none_or(|end| {
-        manifest.start_after_retention(&total_retention, wall, local_only_bytes(log, manifest)) >= end
-    });
-    if deletes && is_remote_expired {
-        count += log.delete_old_segments(&total, wall, committed, &Disposal::Routine)?;
+    let start = log.start_after_retention(&local, wall, uploaded)?;
+    log.record_last_deleted_batch(start);
+    let mut count = log.delete_old_segments(&local, wall, start, &Disposal::Routine)?;
+    for (total, disposal) in [(rules.routine, Disposal::Routine)].into_iter().chain(changed) {
+        let expired = manifest.start_after_retention(&total, wall, local_only_bytes(log, manifest));
+        if manifest.end().is_some_and(|end| expired < end) {
+            continue;
+        }
+        let limits = RetentionLimits { age: total.age, bytes: total.bytes };
+        count += log.delete_old_segments(&limits, wall, committed, &disposal)?;
         let start = log.start_offset();
         if manifest.end().is_none_or(|end| end < start) && state.remote.start() < start {
             // Records were deleted before their upload. Advance the log start offset, so that no consumer
             // reads across the gap.
-            state.remote.advance_start(start);
+            state.remote.advance_start(start, disposal);
         }
     }
     Ok(count)
@@ -102,6 +111,15 @@ pub fn remote_retention(state: &PartitionState) -> RemoteRetention {
     let retention =
         state.settings.retention().filter(|_| !state.remote.is_retention_paused()).unwrap_or_default();
     RemoteRetention { age: retention.age, bytes: retention.bytes }
+}
+
+/// Whether inactive segments are uploaded at once, and the disk has the space to wait for that.
+fn uploads_promptly(plane: &PlaneState, state: &PartitionState) -> bool {
+    let topic = &state.settings.topic.remote;
+    !topic.is_copy_disabled
+        && topic.copy_lag.is_zero()
+        && !state.remote.is_failing()
+        && plane.dirs.space.level(state.dir) == SpaceLevel::Enough
 }
 
 fn local_retention(state: &PartitionState) -> RetentionLimits {

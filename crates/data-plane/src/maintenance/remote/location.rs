@@ -158,7 +158,7 @@ async fn check_history(
     let samples: Vec<_> = hosted.iter().filter(|it| has_missing_records(it)).take(SAMPLES_MAX).collect();
     let Some(first) = samples.first() else { return Ok(()) };
     for sample in samples.iter().map(|it| it.as_ref()).chain([partition]) {
-        let listing = remote_logs.objects(sample.key.0, &sample.name).listing().await?;
+        let listing = sample.remote_objects(remote_logs).listing().await?;
         if listing.newest().is_some() || !listing.segments().is_empty() {
             return Ok(());
         }

@@ -18,6 +18,7 @@
 mod history;
 
 use std::io;
+use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use log::LogError;
@@ -29,9 +30,12 @@ use tiering::{
 
 use crate::maintenance::remote::local;
 use crate::maintenance::remote::location::{self, LocationError};
+use crate::maintenance::remote::trash::TrashRules;
 use crate::partitions::partition::{Partition, PartitionError};
 use crate::partitions::plane::PlaneState;
-use crate::partitions::remote::{LoadedManifest, PartitionObjects, PendingManifest, RemoteLogManager};
+use crate::partitions::remote::{
+    Erasure, LoadedManifest, PartitionObjects, PendingManifest, RemoteLogManager, tiering_disabled,
+};
 use crate::partitions::stalls::StallCause;
 
 /// Failed uploads that cannot be deleted, at which a leader stops uploading.
@@ -143,7 +147,8 @@ impl ManifestWriter<'_> {
     pub async fn begin(&self) -> Result<LoadedManifest, TieringError> {
         let listing = self.announce().await?;
         let mut found = self.read_newest(&listing).await?;
-        if let Some(manifest) = &mut found {
+        if let Some((manifest, generation)) = found.as_mut().zip(listing.newest()) {
+            self.restore(manifest, generation.epoch)?;
             self.reconcile(manifest).await?;
             if self.is_displaced(manifest).await? {
                 manifest.diverge_at(manifest.start());
@@ -161,7 +166,7 @@ impl ManifestWriter<'_> {
                 Err(gap) => return Err(self.gap(gap)),
             };
         if manifest.end().is_none_or(|end| end < start.local) {
-            manifest.advance_start(start.local);
+            self.advance_start(&mut manifest, start.local);
         }
         {
             let remote = &mut self.partition.peek().remote;
@@ -175,10 +180,17 @@ impl ManifestWriter<'_> {
     pub async fn write(
         &self,
         found: Option<ManifestGeneration>,
-        manifest: Manifest,
+        mut manifest: Manifest,
     ) -> Result<LoadedManifest, TieringError> {
+        self.trash_rules().settle(&mut manifest);
         let pending = self.partition.peek().remote.writes.prepare(self.epoch, found, manifest);
         self.commit(pending).await
+    }
+
+    /// Advances the start of `manifest`. See [`TrashRules::advance_start`].
+    pub fn advance_start(&self, manifest: &mut Manifest, start: Offset) {
+        let state = self.partition.peek();
+        TrashRules::of(self.plane, self.partition, &state).advance_start(manifest, start, &state);
     }
 
     /// Writes a manifest, possibly again, and deletes the objects that it makes obsolete.
@@ -201,11 +213,11 @@ impl ManifestWriter<'_> {
         Ok(LoadedManifest { epoch: self.epoch, manifest: pending.manifest })
     }
 
-    /// Deletes all segments of a topic that is no longer tiered. An empty manifest stays, so that a delayed write
-    /// cannot become the newest.
-    pub async fn end(&self) -> Result<(), TieringError> {
+    /// Moves all segments of a topic that is no longer tiered to the trash, and deletes those that are due. The
+    /// manifest stays, so that a delayed write cannot become the newest.
+    pub async fn end(&self) -> Result<Arc<Manifest>, TieringError> {
         if self.was_never_tiered().await? {
-            return Ok(());
+            return Ok(Arc::default());
         }
         let listing = self.announce().await?;
         if !self.may_clear(&listing).await? {
@@ -214,18 +226,23 @@ impl ManifestWriter<'_> {
         let start = self.partition.peek().as_leader_in(Some(self.epoch))?.0.start_offset();
         if Mutant::RemovedWhileNamed.is_planted() {
             for id in listing.segments() {
-                self.objects.remove(&ObjectName::Segment(*id)).await?;
+                self.objects.remove_segment(*id, Erasure::FailedUpload).await?;
             }
-            return Ok(());
+            return Ok(Arc::default());
         }
+        let (mut manifest, rules) =
+            (self.read_newest(&listing).await?.unwrap_or_default(), self.trash_rules());
+        manifest.remove_all(start, &rules.removal(Some(&tiering_disabled())));
+        rules.settle(&mut manifest);
         let pending = {
-            let (writes, empty) = (&mut self.partition.peek().remote.writes, Manifest::new(start));
-            let retried = writes.pending(self.epoch).filter(|pending| pending.manifest.ids().is_empty());
-            retried.unwrap_or_else(|| writes.prepare(self.epoch, listing.newest(), empty))
+            let writes = &mut self.partition.peek().remote.writes;
+            let retried = writes.pending(self.epoch).filter(|pending| pending.manifest.segments().is_empty());
+            retried.unwrap_or_else(|| writes.prepare(self.epoch, listing.newest(), manifest))
         };
         let listing = self.put(&pending).await?;
-        let segments = listing.segments().iter().copied().collect();
-        Ok(self.delete(&listing, pending.generation, segments).await?)
+        let segments = listing.segments().difference(&pending.manifest.ids()).copied().collect();
+        self.delete(&listing, pending.generation, segments).await?;
+        Ok(pending.manifest)
     }
 
     /// Checks the location after a failure, and restores the sentinel, which a lifecycle rule may have expired.
@@ -250,7 +267,7 @@ impl ManifestWriter<'_> {
         failed.extend(late);
         let mut errors = Vec::new();
         for id in failed {
-            match self.objects.remove(&ObjectName::Segment(id)).await {
+            match self.objects.remove_segment(id, Erasure::FailedUpload).await {
                 Ok(()) => self.partition.peek().remote.writes.discard(id),
                 Err(error) => errors.push(error),
             }
@@ -302,9 +319,15 @@ impl ManifestWriter<'_> {
         current: ManifestGeneration,
         segments: Vec<SegmentId>,
     ) -> io::Result<()> {
-        let manifests: Vec<_> = listing.obsolete_manifests(current).map(ObjectName::Manifest).collect();
-        for name in manifests.into_iter().chain(segments.into_iter().map(ObjectName::Segment)) {
-            self.objects.remove(&name).await?;
+        let manifests: Vec<_> = listing.obsolete_manifests(current).collect();
+        for generation in manifests {
+            self.objects.remove_manifest(generation).await?;
+        }
+        for generation in listing.trash_notes_before(current) {
+            self.objects.remove_trash_notes(generation).await?;
+        }
+        for id in segments {
+            self.objects.remove_segment(id, Erasure::Released(current)).await?;
         }
         if listing.requests_recovery() {
             self.objects.remove_recovery_request().await?;
@@ -332,7 +355,13 @@ impl ManifestWriter<'_> {
         if let Some(committed) = committed.filter(|it| it.epoch == self.epoch && *it > newest) {
             return Err(IncompleteListing(committed.to_string()).into());
         }
-        Ok(Some(self.objects.manifest(newest).await?))
+        let mut manifest = self.objects.manifest(newest).await?;
+        self.objects.attach_trash(&mut manifest, newest, listing).await?;
+        Ok(Some(manifest))
+    }
+
+    fn trash_rules(&self) -> TrashRules {
+        TrashRules::of(self.plane, self.partition, &self.partition.peek())
     }
 
     fn log_start(&self) -> Result<LogStart, TieringError> {
@@ -362,7 +391,7 @@ impl ManifestWriter<'_> {
         listing: &Listing,
         start: &LogStart,
     ) -> Result<Manifest, TieringError> {
-        old.advance_start(start.deleted_below);
+        self.advance_start(&mut old, start.deleted_below);
         let inspections = stream::iter(listing.segments().clone()).map(|id| self.objects.inspect(id));
         let inspected: Vec<RecoveredSegment> = inspections.buffered(INSPECTIONS_MAX).try_collect().await?;
         let (candidates, others) = self.sort_out(inspected, start.local).await?;

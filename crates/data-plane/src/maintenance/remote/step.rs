@@ -13,6 +13,7 @@ use tiering::names::{ObjectName, SegmentId};
 use tiering::{Manifest, RemoteEpochs, SegmentIndexError, UploadPolicy};
 
 use crate::maintenance::remote::manifest_writer::{ManifestWriter, TieringError};
+use crate::maintenance::remote::trash::TrashRules;
 use crate::maintenance::remote::upload::{SegmentUpload, upload_segment};
 use crate::maintenance::remote::{leader_epoch_of, local};
 use crate::partitions::partition::{Partition, PartitionState};
@@ -42,7 +43,7 @@ enum TieringAction {
     Commit(PendingManifest),
     /// Compare the remote segment at this offset with the log.
     Verify(Offset),
-    /// Advance the log start offset, and delete the remote segments below it.
+    /// Advance the log start offset, and delete the remote segments that are due.
     Delete(Offset),
     Upload(Box<SegmentUpload>, RemoteEpochs),
 }
@@ -55,7 +56,7 @@ pub async fn run_step(
     is_retry: bool,
 ) -> Result<StepOutcome, TieringError> {
     let Some(epoch) = leader_epoch_of(partition) else { return Ok(StepOutcome::Idle) };
-    let objects = remote_logs.objects(partition.key.0, &partition.name);
+    let objects = partition.remote_objects(remote_logs);
     let writer = ManifestWriter { plane, remote_logs, partition, objects: &objects, epoch };
     if !partition.peek().settings.topic.remote.is_enabled {
         return clear(&writer).await;
@@ -82,14 +83,16 @@ pub async fn run_step(
 }
 
 async fn delete(writer: &ManifestWriter<'_>, start: Offset) -> Result<LoadedManifest, TieringError> {
-    let ManifestWriter { plane, remote_logs, partition, epoch, .. } = *writer;
-    let mut manifest = Manifest::clone(&current(partition, epoch)?.manifest);
-    let deleted = manifest.advance_start(start);
-    let (retention, wall) = (local::remote_retention(&partition.peek()), plane.options.clock.wall());
-    let diverged = manifest.remove_diverged(|segment| retention.retains(segment, wall));
-    remote_logs.metrics.deletions.add((deleted.len() + diverged.len()) as u64);
-    tracing::info!(partition = %partition.name, segments = deleted.len(), %start, "remote retention");
-    writer.write(None, manifest).await
+    let ManifestWriter { remote_logs, partition, epoch, .. } = *writer;
+    let before = current(partition, epoch)?.manifest;
+    let mut manifest = Manifest::clone(&before);
+    writer.advance_start(&mut manifest, start);
+    let loaded = writer.write(None, manifest).await?;
+    let deleted = before.ids().difference(&loaded.manifest.ids()).count();
+    remote_logs.metrics.deletions.add(deleted as u64);
+    let segments = before.segments().len() - loaded.manifest.segments().len();
+    tracing::info!(partition = %partition.name, segments, deleted, %start, "remote retention");
+    Ok(loaded)
 }
 
 /// Uploads a segment and returns the manifest that names it, unless its records were deleted meanwhile.
@@ -112,7 +115,7 @@ async fn upload(
         if segment.end <= start {
             return Ok(None);
         }
-        manifest.advance_start(start);
+        writer.advance_start(&mut manifest, start);
     }
     partition.peek().remote.writes.finish_upload(segment.id);
     manifest.add(segment, epochs);
@@ -134,7 +137,7 @@ fn install(
         return Ok(StepOutcome::More);
     }
     state.remote.set_manifest(loaded);
-    local::retain(&mut state, plane.options.clock.wall())?;
+    local::retain(plane, partition, &mut state)?;
     plane.schedule_deletes(&mut state);
     drop(state);
     partition.waiters.wake();
@@ -170,10 +173,9 @@ fn decide(
         return Ok(TieringAction::Verify(from));
     }
     let start = local::start_after_retention(&state, manifest, wall);
-    let retention = local::remote_retention(&state);
     let is_needed = manifest.segments().first().is_none_or(|first| first.end > start);
-    let retains_diverged = manifest.diverged().iter().all(|segment| retention.retains(segment, wall));
-    if !is_needed || !retains_diverged || state.remote.start() > manifest.start() {
+    let has_expired = manifest.has_expired(&TrashRules::of(plane, partition, &state).expiry);
+    if !is_needed || has_expired || state.remote.start() > manifest.start() {
         return Ok(TieringAction::Delete(start));
     }
     let Some((range, max_timestamp)) = next_upload(&mut state, manifest, wall, plane.options.clock.now())?
@@ -196,7 +198,8 @@ fn decide(
 /// uploaded.
 fn roll_expired(state: &mut PartitionState, wall: Timestamp) -> Result<(), TieringError> {
     let topic = &state.settings.topic.remote;
-    let age = topic.local_retention.filter(|_| !topic.is_copy_disabled);
+    let age = topic.local_retention.into_iter().chain(local::remote_retention(state).age).min();
+    let age = age.filter(|_| !topic.is_copy_disabled);
     match (age, &mut state.log) {
         (Some(age), Some(log)) => Ok(log.roll_if_older_than(age, wall)?),
         _ => Ok(()),
@@ -238,20 +241,26 @@ fn next_upload(
     Ok((range.start < range.end).then_some((range, max_timestamp)))
 }
 
-/// Deletes the remote objects of a topic that is no longer tiered. A second pass deletes uploads that were in
-/// flight during the first.
+/// Removes the remote segments of a topic that is no longer tiered. A second pass deletes uploads that were in
+/// flight during the first, and later ones erase its trash entries.
 async fn clear(writer: &ManifestWriter<'_>) -> Result<StepOutcome, TieringError> {
     let ManifestWriter { plane, partition, epoch, .. } = *writer;
     let now = plane.options.clock.now();
-    let (due, delay) = {
+    let again = {
         let state = partition.peek();
-        let due = state.remote.clears_at(epoch).filter(|&(at, _)| state.uses_remote_storage() && at <= now);
-        (due, state.settings.topic.file_delete_delay)
+        let expiry = TrashRules::of(plane, partition, &state).expiry;
+        let has_expired =
+            state.remote.last_manifest(epoch).is_some_and(|it| it.manifest.has_expired(&expiry));
+        match state.remote.clears_at(epoch) {
+            Some((at, is_first)) if state.uses_remote_storage() && at <= now => {
+                is_first.then(|| now.after(state.settings.topic.file_delete_delay))
+            }
+            later if has_expired => later.map(|(at, _)| at),
+            _ => return Ok(StepOutcome::Idle),
+        }
     };
-    let Some((_, is_first)) = due else { return Ok(StepOutcome::Idle) };
-    writer.end().await?;
-    let again = is_first.then(|| now.after(delay));
-    partition.write().remote.mark_cleared(epoch, again);
+    let manifest = writer.end().await?;
+    partition.write().remote.mark_cleared(epoch, again, manifest);
     partition.waiters.wake();
     Ok(StepOutcome::Done)
 }

@@ -10,8 +10,15 @@ use metadata::{ConfigResource, Image};
 use model::{LeaderEpoch, Millis, Offset, TopicPartition};
 use replica::ReplicaRole;
 
-use super::{LogReadResult, PartitionError, PartitionState, ReadParams, read};
-use crate::partitions::remote::{LoadedManifest, RemoteRead};
+use super::{LogReadResult, Partition, PartitionError, PartitionState, ReadParams, read};
+use crate::partitions::remote::{LoadedManifest, PartitionObjects, RemoteLogManager, RemoteRead};
+
+impl Partition {
+    /// Returns the accessor for its remote objects. Takes the partition lock.
+    pub fn remote_objects(&self, remote_logs: &RemoteLogManager) -> PartitionObjects {
+        remote_logs.objects(self.peek().remote.folder(), self.key.1)
+    }
+}
 
 impl PartitionState {
     /// Whether the partition has remote objects, or had some that must be deleted.

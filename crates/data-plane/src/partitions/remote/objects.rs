@@ -5,11 +5,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use model::{ClusterId, Offset, TopicId, TopicPartition};
+use model::Offset;
 use net::Chunk;
 use remote_storage::RemoteStorage;
 use tiering::names::{ManifestGeneration, ObjectName, SegmentId};
-use tiering::{Manifest, RemoteSegment, RemoteSegmentIndex};
+use tiering::{Listing, Manifest, RemoteSegment, RemoteSegmentIndex};
 
 /// A partition's folder in the remote storage.
 #[derive(Clone)]
@@ -18,10 +18,13 @@ pub struct PartitionObjects {
     pub(super) folder: String,
 }
 
-/// Returns a topic's folder. It includes the cluster ID and the topic ID, because clusters may share a bucket
-/// and topic names are reused.
-pub fn topic_folder(cluster: &ClusterId, topic: TopicId, name: &str) -> String {
-    format!("{}/{name}-{topic}", encode_folder_name(cluster.as_str()))
+/// The reason for which a remote segment is deleted.
+#[derive(Clone, Copy, Debug)]
+pub enum Erasure {
+    /// A committed manifest has given it up: routinely, or after its time in the trash.
+    Released(ManifestGeneration),
+    /// Its upload failed, so no manifest names it.
+    FailedUpload,
 }
 
 /// Percent-encodes text for use as one path component.
@@ -33,29 +36,21 @@ pub(super) fn encode_folder_name(text: &str) -> String {
 }
 
 impl PartitionObjects {
-    /// Returns the accessor for `partition`.
-    pub fn new(
-        store: Arc<dyn RemoteStorage>,
-        cluster: &ClusterId,
-        topic: TopicId,
-        partition: &TopicPartition,
-    ) -> Self {
-        let topic = topic_folder(cluster, topic, partition.topic.as_str());
-        Self { store, folder: format!("{topic}/{}", partition.partition) }
-    }
-
     /// Lists the manifests and segments, ignoring other objects.
     pub async fn list(&self) -> io::Result<Vec<ObjectName>> {
         let names = self.store.list(&self.folder).await?;
         Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
     }
 
-    /// Writes a manifest, or for `None` a leader's empty announcement.
+    /// Writes a manifest after its trash notes, or for `None` a leader's empty announcement.
     pub async fn put_manifest(
         &self,
         generation: ManifestGeneration,
         manifest: Option<&Manifest>,
     ) -> io::Result<()> {
+        if let Some(notes) = manifest.and_then(Manifest::encode_trash) {
+            self.store.put(&self.path(&generation.trash_name()), vec![Chunk::Bytes(notes.into())]).await?;
+        }
         let text = manifest.map_or_else(String::new, Manifest::encode);
         self.store.put(&self.path(&generation), vec![Chunk::Bytes(text.into())]).await
     }
@@ -65,6 +60,31 @@ impl PartitionObjects {
         let path = self.path(&generation);
         let bytes = self.store.read_all(&path).await?;
         Manifest::decode(&bytes).map_err(|error| corrupt(&path, error))
+    }
+
+    /// Adds its trash notes to the manifest of `generation`. An earlier release writes none, so those of an earlier
+    /// manifest in `listing` apply. Without readable notes, trashed segments stay as diverged ones.
+    pub async fn attach_trash(
+        &self,
+        manifest: &mut Manifest,
+        generation: ManifestGeneration,
+        listing: &Listing,
+    ) -> io::Result<()> {
+        let listed = listing.trash_notes_before(generation.next()).next_back();
+        // The listing may omit the manifest's own notes.
+        let own = Some(generation).filter(|it| listed != Some(*it) && !manifest.diverged().is_empty());
+        for notes in own.into_iter().chain(listed) {
+            let path = self.path(&notes.trash_name());
+            let bytes = match self.store.read_all(&path).await {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                read => read?,
+            };
+            if let Err(error) = manifest.attach_trash(&bytes) {
+                tracing::warn!(path, %error, "cannot read the trash notes; their segments are kept, but cannot be restored");
+            }
+            break;
+        }
+        Ok(())
     }
 
     /// Returns the producer state snapshot at `end`. It is empty unless a remote segment ends there.
@@ -130,13 +150,24 @@ impl PartitionObjects {
         Ok(indexes.map(chunk).collect())
     }
 
-    /// Deletes an object. A missing object is not an error.
-    pub async fn remove(&self, name: &ObjectName) -> io::Result<()> {
-        let path = match name {
-            ObjectName::Manifest(generation) => self.path(generation),
-            ObjectName::Segment(id) => self.path(id),
-        };
+    /// Deletes a segment. Apart from the folder of a deleted topic, nothing else does.
+    pub async fn remove_segment(&self, id: SegmentId, reason: Erasure) -> io::Result<()> {
+        let path = self.path(&id);
+        match reason {
+            Erasure::Released(manifest) => tracing::debug!(path, %manifest, "deleting a remote segment"),
+            Erasure::FailedUpload => tracing::debug!(path, "deleting a failed upload"),
+        }
         self.store.remove(&path).await
+    }
+
+    /// Deletes a manifest. A missing object is not an error.
+    pub async fn remove_manifest(&self, generation: ManifestGeneration) -> io::Result<()> {
+        self.store.remove(&self.path(&generation)).await
+    }
+
+    /// Deletes the trash notes of a manifest.
+    pub async fn remove_trash_notes(&self, generation: ManifestGeneration) -> io::Result<()> {
+        self.store.remove(&self.path(&generation.trash_name())).await
     }
 
     pub(super) fn path(&self, name: &impl ToString) -> String {

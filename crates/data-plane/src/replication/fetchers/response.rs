@@ -273,8 +273,7 @@ fn follow_start(
     (log, settings): (&mut Log, &TopicSettings),
     start: Offset,
 ) -> Result<(), LogError> {
-    if start <= log.start_offset() || is_purged_routinely(&partition.name) || settings.topic.remote.is_enabled
-    {
+    if start <= log.start_offset() || is_purged_routinely(&partition.name) {
         return log.advance_start_offset(start, &Disposal::Routine);
     }
     let (metadata, (topic, index)) = (plane.options.published.get(), partition.key);

@@ -45,7 +45,7 @@ async fn read(
         let state = partition.peek();
         state.settings.topic.remote.is_enabled && end > Offset::ZERO
     };
-    let objects = plane.remote_logs.as_ref().filter(|_| is_needed)?.objects(partition.key.0, &partition.name);
+    let objects = partition.remote_objects(plane.remote_logs.as_ref().filter(|_| is_needed)?);
     let read = timeout_at(deadline, objects.producers_at(end)).await;
     let read = read.unwrap_or_else(|late| Err(late.into()));
     let read = read.inspect_err(|error| {

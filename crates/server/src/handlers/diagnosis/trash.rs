@@ -213,7 +213,9 @@ impl Cluster<'_> {
             };
             (it.id.get(), listed)
         }));
-        for (node, listed) in listings.await {
+        let (listings, remote) = tokio::join!(listings, self.broker.data.deleted_remote_entries(query));
+        listing.entries = remote;
+        for (node, listed) in listings {
             match listed {
                 Ok(entries) => listing.entries.extend(entries),
                 Err(ErrorCode::UnsupportedVersion) => listing.outdated.push(node),
@@ -279,10 +281,7 @@ fn restorable<'a>(image: &'a Image, query: &'a TrashQuery) -> impl Iterator<Item
         time: it.time,
         expires_at: -1,
         principal: it.principal.clone(),
-        is_tiered: it
-            .configs
-            .iter()
-            .any(|it| it.name == "remote.storage.enable" && it.value.eq_ignore_ascii_case("true")),
+        is_tiered: it.is_tiered(),
     })
 }
 

@@ -36,6 +36,36 @@ impl ManifestWriter<'_> {
         self.write(None, manifest).await
     }
 
+    /// Applies the partition's last restore in place to the manifest of the leader of `written_in`.
+    pub(super) fn restore(
+        &self,
+        manifest: &mut Manifest,
+        written_in: LeaderEpoch,
+    ) -> Result<(), TieringError> {
+        let mut state = self.partition.peek();
+        let Some(restore) = state.remote.restore() else { return Ok(()) };
+        let (log, _) = state.as_leader_in(Some(self.epoch))?;
+        let (local, epochs) = (log.start_offset(), RemoteEpochs::new(log.leader_epochs()));
+        // A restore releases segments whose records the local log has, so that must be of the same history.
+        if manifest.diverges_at(&LocalLog { range: (local, log.end_offset()), epochs: &epochs }).is_some() {
+            return Ok(());
+        }
+        let partition = &self.partition.name;
+        match manifest.restore(&restore, local) {
+            Ok(true) => {
+                tracing::info!(%partition, start = %manifest.start(), "restored remote segments from the trash")
+            }
+            Ok(false) => {}
+            Err(offset) => {
+                tracing::error!(%partition, %offset, "cannot restore remote segments, because this leader lacks the records after them; they stay in the trash")
+            }
+        }
+        if written_in < restore.epoch {
+            manifest.lower_start(local);
+        }
+        Ok(())
+    }
+
     /// Removes from the manifest of an earlier leader what contradicts the log.
     pub(super) async fn reconcile(&self, manifest: &mut Manifest) -> Result<(), TieringError> {
         let (deleted_below, epoch_start) = {
@@ -100,7 +130,7 @@ impl ManifestWriter<'_> {
         let Some((manifest, newest)) = self.read_newest(listing).await?.zip(listing.newest()) else {
             return Ok(false);
         };
-        if manifest.ids().is_empty() {
+        if manifest.segments().is_empty() && manifest.diverged().is_empty() {
             return Ok(true);
         }
         let topic = ConfigResource::topic(self.partition.name.topic.as_str());

@@ -1,0 +1,98 @@
+//! Clears the folders of deleted topics that can no longer be restored.
+//!
+//! Every broker clears the folder of each erased topic in the metadata, because any other may be down. A deletion that
+//! bypassed the trash is known only to the brokers that had a replica.
+//!
+//! Invariant: a folder is never cleared while a topic in the metadata uses it or can be restored with it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use metadata::Image;
+use model::TopicId;
+
+use crate::maintenance::remote::location::{self, LocationError};
+use crate::partitions::partition::Partition;
+use crate::partitions::plane::PlaneState;
+use crate::partitions::remote::{FolderDeletion, RemoteLogManager};
+
+/// Interval of the checks for folders that are due.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Time after which the folder of an erased topic is cleared again, because uploads may have been in flight.
+const SECOND_PASS_DELAY: Duration = Duration::from_secs(60);
+
+/// Schedules the folder of a topic whose deletion bypassed the trash. `partitions` are its replicas on this broker.
+pub fn schedule(plane: &PlaneState, partitions: &[Arc<Partition>]) {
+    let Some((remote_logs, first)) = plane.remote_logs.as_ref().zip(partitions.first()) else { return };
+    let epochs =
+        partitions.iter().filter_map(|it| Some((it.key.1, it.peek().replica.leader_epoch()?))).collect();
+    let state = first.peek();
+    if state.uses_remote_storage() {
+        // By then every leader has applied the deletion.
+        let due = plane.options.clock.now().after(state.settings.topic.file_delete_delay);
+        remote_logs.schedule_delete(due, FolderDeletion { folder: state.remote.folder().to_owned(), epochs });
+    }
+}
+
+/// Runs until it is dropped. The metadata must have caught up.
+pub async fn run(plane: &PlaneState, remote_logs: &RemoteLogManager) {
+    let mut seen = BTreeSet::<TopicId>::new();
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let (metadata, now) = (plane.options.published.get(), plane.options.clock.now());
+        seen.retain(|id| metadata.image.deleted_topic(*id).is_some());
+        let erased =
+            metadata.image.deleted_topics().filter(|it| it.is_erased() && !it.remote_folder.is_empty());
+        for topic in erased.filter(|it| seen.insert(it.topic_id)) {
+            for due in [now, now.after(SECOND_PASS_DELAY)] {
+                remote_logs.schedule_delete(
+                    due,
+                    FolderDeletion { folder: topic.remote_folder.clone(), epochs: Vec::new() },
+                );
+            }
+        }
+        for deletion in remote_logs.take_due_deletes(now) {
+            if let Err(error) = clear(plane, remote_logs, &deletion).await {
+                plane.stalls.errors.add(1);
+                tracing::warn!(folder = deletion.folder, %error, "cannot delete the remote objects of a deleted topic; will retry");
+                remote_logs.schedule_delete(
+                    plane.options.clock.now().after(remote_logs.config.backoff_max),
+                    deletion,
+                );
+            }
+        }
+    }
+}
+
+async fn clear(
+    plane: &PlaneState,
+    remote_logs: &RemoteLogManager,
+    deletion: &FolderDeletion,
+) -> Result<(), LocationError> {
+    let folder = &deletion.folder;
+    // In a wrong location the deletion would succeed, and never be retried in the right one.
+    location::verify(plane, remote_logs).await?;
+    // A snapshot of an earlier release omits restores. The manifests of the restored topic still show it.
+    for &(index, epoch) in &deletion.epochs {
+        let listing = remote_logs.objects(folder, index).listing().await?;
+        if listing.last_write().is_some_and(|last| last.epoch > epoch) {
+            tracing::info!(
+                folder,
+                "not deleting the remote objects of a deleted topic: a later leader has written there"
+            );
+            return Ok(());
+        }
+    }
+    if !is_in_use(&plane.options.published.get().image, folder) {
+        remote_logs.clear_folder(folder).await?;
+    }
+    Ok(())
+}
+
+fn is_in_use(image: &Image, folder: &str) -> bool {
+    let mut candidates =
+        image.topics().filter(|it| it.origin.is_some() || folder.starts_with(it.name.as_str()));
+    image.deleted_topics().any(|topic| topic.is_restorable() && topic.remote_folder == folder)
+        || candidates.any(|topic| topic.remote_folder() == folder)
+}

@@ -1,0 +1,158 @@
+//! Lists the trash entries in the remote storage: those of the partitions that this broker leads, and the segments of
+//! deleted topics.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TrashCause};
+use record_schemas::diagnosis::{TrashEntry, TrashQuery};
+use record_schemas::metadata::DeletedTopic;
+use tiering::Manifest;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::maintenance::remote::trash::TrashRules;
+use crate::maintenance::remote::{is_tiering_leader, location};
+use crate::partitions::partition::Partition;
+use crate::partitions::plane::PlaneState;
+use crate::partitions::remote::RemoteLogManager;
+use crate::trash::SettingsHistory;
+
+/// The time for which a listing waits for the remote storage.
+const WAIT_MAX: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The manifests of deleted topics that are read concurrently.
+const READS_MAX: usize = 64;
+
+/// Returns the selected entries of the partitions that this broker leads. New leaders first load their manifests.
+pub async fn of_leaders(plane: &Arc<PlaneState>, query: &TrashQuery) -> Vec<TrashEntry> {
+    let Some(remote_logs) = plane.remote_logs.clone() else { return Vec::new() };
+    let mut partitions = plane.partitions();
+    partitions
+        .retain(|it| query.selects_topic(it.name.topic.as_str(), it.key.0) && is_tiering_leader(&it.peek()));
+    let is_loading = |partition: &&Arc<Partition>| {
+        let state = partition.peek();
+        is_tiering_leader(&state)
+            && !state.remote.is_failing()
+            && (!state.is_log_start_known() || state.awaits_clearing())
+    };
+    partitions.iter().filter(is_loading).for_each(|it| remote_logs.schedule(it.key));
+    let deadline = Instant::now() + WAIT_MAX;
+    while partitions.iter().any(|it| is_loading(&it)) && Instant::now() < deadline {
+        sleep(POLL_INTERVAL).await;
+    }
+    let entries = partitions.iter().flat_map(|partition| of_leader(plane, &remote_logs, partition));
+    entries.filter(|entry| query.selects(entry)).collect()
+}
+
+/// Returns an entry for each partition of the selected deleted tiered topics whose manifest can be read.
+pub async fn of_deleted_topics(plane: &PlaneState, query: &TrashQuery) -> Vec<TrashEntry> {
+    let metadata = plane.options.published.get();
+    let is_selected = |it: &&DeletedTopic| {
+        it.is_restorable() && it.is_tiered() && query.selects_topic(&it.name, it.topic_id)
+    };
+    let mut reads = Vec::new();
+    let Some(remote_logs) = &plane.remote_logs else { return Vec::new() };
+    let deadline = Instant::now() + WAIT_MAX;
+    for topic in metadata.image.deleted_topics().filter(is_selected) {
+        for (index, _) in (0..).zip(&topic.partitions) {
+            reads.push(of_deleted_partition(plane, remote_logs, topic, PartitionIndex::new(index)));
+        }
+    }
+    // A wrong location would show empty partitions.
+    if reads.is_empty()
+        || !matches!(timeout_at(deadline, location::verify(plane, remote_logs)).await, Ok(Ok(())))
+    {
+        return Vec::new();
+    }
+    let reads =
+        stream::iter(reads).buffer_unordered(READS_MAX).take_until(tokio::time::sleep_until(deadline));
+    let entries: Vec<_> = reads.collect().await;
+    entries.into_iter().flatten().filter(|entry| query.selects(entry)).collect()
+}
+
+fn of_leader(plane: &PlaneState, remote_logs: &RemoteLogManager, partition: &Partition) -> Vec<TrashEntry> {
+    let state = partition.peek();
+    let loaded = state.replica.leader_epoch().and_then(|epoch| state.remote.last_manifest(epoch));
+    let Some(manifest) = loaded.map(|it| &it.manifest).filter(|it| !it.trash().is_empty()) else {
+        return Vec::new();
+    };
+    let (expiry, objects) = (
+        TrashRules::of(plane, partition, &state).expiry,
+        remote_logs.objects(state.remote.folder(), partition.key.1),
+    );
+    let (mut entries, mut next, mut has_gap) = (Vec::new(), manifest.start(), false);
+    // Readers skip a hole only between two segments.
+    let mut is_joined = !manifest.segments().is_empty();
+    let mut can_return = true;
+    for (index, entry) in manifest.trash().iter().enumerate().rev() {
+        let (offsets, note) = (manifest.stored_offsets(index), &entry.note);
+        if offsets.is_empty() || expiry.is_purged(note) {
+            continue;
+        }
+        if !entry.is_diverged() {
+            has_gap |= offsets.end < next;
+            can_return &= is_joined || !has_gap;
+            (next, is_joined) = (offsets.start, true);
+        }
+        entries.push(TrashEntry {
+            id: format!("remote-{}-{}-{:x}", partition.key.1, entry.offsets.start, note.time.get()),
+            broker_id: plane.options.node.get(),
+            topic: partition.name.topic.to_string(),
+            topic_id: partition.key.0,
+            partition: partition.key.1.get(),
+            start_offset: offsets.start.get(),
+            end_offset: offsets.end.get(),
+            leader_epoch: entry.epochs.epoch_at(offsets.end.plus(-1)).map_or(-1, LeaderEpoch::get),
+            bytes: entry.segments.iter().map(|it| i64::from(it.bytes)).sum(),
+            time: note.time.get(),
+            expires_at: expiry.expires_at(entry).map_or(-1, Timestamp::get),
+            cause: note.cause.to_string(),
+            detail: note.detail.clone(),
+            principal: note.principal.clone(),
+            path: objects.folder().to_owned(),
+            is_contiguous: can_return && !entry.is_diverged() && state.settings.topic.remote.is_enabled,
+            is_remote: true,
+            is_cause_active: SettingsHistory::is_in_effect(&note.detail, &state.settings),
+            has_gap,
+        });
+    }
+    entries
+}
+
+async fn of_deleted_partition(
+    plane: &PlaneState,
+    remote_logs: &RemoteLogManager,
+    topic: &DeletedTopic,
+    index: PartitionIndex,
+) -> io::Result<TrashEntry> {
+    let objects = remote_logs.objects(&topic.remote_folder, index);
+    let manifest = match objects.listing().await?.newest() {
+        Some(newest) => objects.manifest(newest).await?,
+        None => Manifest::default(),
+    };
+    let end = manifest.end().unwrap_or(manifest.start());
+    let retention = i64::try_from(plane.trash.retention().as_millis()).unwrap_or(i64::MAX);
+    Ok(TrashEntry {
+        id: format!("remote-{index}-{}", topic.topic_id),
+        broker_id: plane.options.node.get(),
+        topic: topic.name.clone(),
+        topic_id: topic.topic_id,
+        partition: index.get(),
+        start_offset: manifest.first_offset(end).get(),
+        end_offset: end.get(),
+        leader_epoch: manifest
+            .epochs()
+            .epoch_at(Offset::new((end.get() - 1).max(0)))
+            .map_or(-1, LeaderEpoch::get),
+        bytes: i64::try_from(manifest.bytes()).unwrap_or(i64::MAX),
+        time: topic.time,
+        expires_at: topic.time.saturating_add(retention),
+        cause: TrashCause::TopicDeleted.to_string(),
+        principal: topic.principal.clone(),
+        path: objects.folder().to_owned(),
+        is_remote: true,
+        ..TrashEntry::default()
+    })
+}

@@ -1,0 +1,195 @@
+//! The trash of a partition's remote segments. An entry only names segments: they stay where they were uploaded.
+//!
+//! Each advance of the log start offset that is not routine makes an entry, which takes the segments out of the log.
+//! Diverged segments have entries too, with the cause `truncated`, but stay in [`Manifest::diverged`].
+//!
+//! Invariant: a segment leaves the manifest only through a routine [`Removal`], through [`Manifest::expire`], or because
+//! the leader's local log has its records.
+
+mod restore;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::time::Duration;
+
+use model::{LeaderEpoch, Offset, Timestamp, TrashCause};
+
+use crate::manifest::{Manifest, RemoteEpochs, RemoteSegment, RemoteTrashEntry, TrashNote};
+use crate::plan::{RemoteRetention, is_older};
+pub use crate::trash::restore::RemoteRestore;
+
+/// With this many entries, the last one grows instead. A client may send DeleteRecords every second.
+const ENTRIES_MAX: usize = 1_000;
+
+/// The fate of segments that leave the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Removal {
+    /// They are deleted.
+    Routine,
+    /// They stay as a trash entry.
+    Trash(TrashNote),
+}
+
+/// The limits of the trash.
+#[derive(Clone, Copy, Debug)]
+pub struct TrashExpiry {
+    /// The wall-clock time.
+    pub now: Timestamp,
+    /// `log.trash.retention.ms`.
+    pub retention: Duration,
+    /// The time of the last purge that covers the topic, or 0.
+    pub purge: i64,
+    /// The topic's retention, which diverged segments must have exceeded too. `None` if tiering is disabled.
+    pub diverged: Option<RemoteRetention>,
+}
+
+impl TrashExpiry {
+    /// Returns the time at which all of `entry` is erased, if ever.
+    pub fn expires_at(&self, entry: &RemoteTrashEntry) -> Option<Timestamp> {
+        let after = |time: Timestamp, age: Duration| {
+            Timestamp::new(time.get().saturating_add(i64::try_from(age.as_millis()).unwrap_or(i64::MAX)))
+        };
+        let own = after(entry.note.time, self.retention);
+        let Some(topic) = self.diverged.filter(|_| entry.is_diverged()) else { return Some(own) };
+        let newest = entry.segments.iter().map(|it| it.max_timestamp).max()?;
+        Some(own.max(after(newest, topic.age?)))
+    }
+
+    /// Whether a purge covers the entry.
+    pub fn is_purged(&self, note: &TrashNote) -> bool {
+        note.purge_stamp < self.purge
+    }
+
+    fn is_due(&self, note: &TrashNote) -> bool {
+        self.is_purged(note) || self.retention.is_zero() || is_older(note.time, self.now, self.retention)
+    }
+
+    fn erases_diverged(&self, note: &TrashNote, segment: &RemoteSegment) -> bool {
+        let is_retained = self.diverged.is_some_and(|topic| topic.retains(segment, self.now));
+        self.is_purged(note) || self.is_due(note) && !is_retained
+    }
+}
+
+impl Manifest {
+    /// The trash entries, oldest first.
+    pub fn trash(&self) -> &[RemoteTrashEntry] {
+        &self.trash
+    }
+
+    /// Advances the log start offset, and removes the segments below it from the log.
+    pub fn advance_start(&mut self, start: Offset, removal: &Removal) {
+        if start > self.start {
+            self.remove_first(self.segments.partition_point(|it| it.end <= start), start, removal);
+        }
+    }
+
+    /// Removes all segments from the log of a topic that is no longer tiered. Its local log starts at `start`.
+    pub fn remove_all(&mut self, start: Offset, removal: &Removal) {
+        self.limit_start(start);
+        if self.segments.is_empty() {
+            self.start = start;
+        } else {
+            // Diverged segments get a new entry, because they no longer stay for the topic's retention.
+            self.trash.retain(|entry| !entry.is_diverged());
+            self.remove_first(self.segments.len(), start, removal);
+        }
+        self.epochs = RemoteEpochs::default();
+    }
+
+    /// Adds an entry for the diverged segments that have none.
+    pub fn note_diverged(&mut self, time: Timestamp, purge_stamp: i64, epoch: LeaderEpoch) {
+        let entries = self.trash.iter().filter(|entry| entry.is_diverged());
+        let noted: BTreeSet<_> = entries.flat_map(|entry| &entry.segments).map(|it| it.id).collect();
+        let segments: Vec<_> = self.diverged.iter().filter(|it| !noted.contains(&it.id)).copied().collect();
+        let (start, end) =
+            (segments.iter().map(|it| it.base()).min(), segments.iter().map(|it| it.end).max());
+        let Some((start, end)) = start.zip(end) else { return };
+        let detail = "the remote segments diverge from the leader's log".to_owned();
+        let note = TrashNote {
+            cause: TrashCause::Truncated,
+            detail,
+            principal: String::new(),
+            time,
+            purge_stamp,
+            epoch,
+        };
+        self.trash.push(RemoteTrashEntry {
+            note,
+            offsets: start..end,
+            segments,
+            epochs: RemoteEpochs::default(),
+        });
+    }
+
+    /// Whether [`Manifest::expire`] would change the manifest.
+    pub fn has_expired(&self, expiry: &TrashExpiry) -> bool {
+        self.trash.iter().any(|entry| match entry.is_diverged() {
+            true => entry.segments.iter().any(|it| expiry.erases_diverged(&entry.note, it)),
+            false => expiry.is_due(&entry.note),
+        })
+    }
+
+    /// Forgets the segments that have expired or were purged, so that they are deleted.
+    pub fn expire(&mut self, expiry: &TrashExpiry) {
+        let mut erased = BTreeSet::new();
+        self.trash.retain_mut(|entry| {
+            if !entry.is_diverged() {
+                return !expiry.is_due(&entry.note);
+            }
+            let due = entry.segments.extract_if(.., |it| expiry.erases_diverged(&entry.note, it));
+            erased.extend(due.map(|it| it.id));
+            !entry.segments.is_empty()
+        });
+        self.diverged.retain(|it| !erased.contains(&it.id));
+    }
+
+    /// Returns the offsets of the entry at `index` that the remote storage has. Its last records may be in a segment
+    /// that is still in use or in a later entry, or may never have been uploaded.
+    pub fn stored_offsets(&self, index: usize) -> Range<Offset> {
+        let entry = &self.trash[index];
+        let Range { start, end } = entry.offsets;
+        if entry.is_diverged() {
+            return start..end;
+        }
+        let later = self.trash[index + 1..].iter().filter(|it| !it.is_diverged()).flat_map(|it| &it.segments);
+        let shared = later.chain(&self.segments).next().filter(|it| it.base() < end);
+        let first = entry.segments.first().or(shared).map_or(start, |it| it.base().max(start));
+        let own_end = entry.segments.last().map_or(first, |it| it.end);
+        first..if shared.is_some_and(|it| it.base() <= own_end) { end } else { own_end.min(end) }
+    }
+
+    fn remove_first(&mut self, count: usize, start: Offset, removal: &Removal) {
+        let segments: Vec<_> = self.segments.drain(..count).collect();
+        if let Removal::Trash(note) = removal {
+            let mut epochs = self.epochs.clone();
+            epochs.truncate(start.max(segments.last().map_or(start, |it| it.end)));
+            self.add_entry(RemoteTrashEntry {
+                note: note.clone(),
+                offsets: self.start..start,
+                segments,
+                epochs,
+            });
+        }
+        self.start = start;
+        self.epochs.advance_start(start);
+        self.assert_invariants();
+    }
+
+    fn add_entry(&mut self, entry: RemoteTrashEntry) {
+        let is_full = self.trash.len() >= ENTRIES_MAX;
+        let continues = |last: &RemoteTrashEntry| {
+            (last.note.cause, last.note.epoch, last.offsets.end)
+                == (entry.note.cause, entry.note.epoch, entry.offsets.start)
+        };
+        match self.trash.last_mut().filter(|last| is_full && continues(last)) {
+            Some(last) => {
+                (last.note, last.offsets.end) = (entry.note, entry.offsets.end);
+                last.segments.extend(entry.segments);
+                entry.epochs.starts().iter().for_each(|&(epoch, start)| last.epochs.push(epoch, start));
+            }
+            None => self.trash.push(entry),
+        }
+    }
+}

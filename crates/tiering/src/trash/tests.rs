@@ -1,0 +1,201 @@
+//! Tests of the remote trash, its restore and its text format.
+
+use std::time::Duration;
+
+use model::{LeaderEpoch, Offset, Timestamp, TrashCause};
+
+use super::{ENTRIES_MAX, RemoteRestore, Removal, TrashExpiry};
+use crate::listing::tests::listing;
+use crate::manifest::tests::{format_segments, manifest};
+use crate::manifest::{Manifest, RemoteEpochs, TrashNote};
+use crate::plan::RemoteRetention;
+
+const EXPIRY: TrashExpiry = TrashExpiry {
+    now: Timestamp::new(1_000),
+    retention: Duration::from_millis(500),
+    purge: 0,
+    diverged: Some(RemoteRetention { age: None, bytes: None }),
+};
+
+/// A deletion at time 1,000 in `epoch`, after the purge of time 7.
+fn trash(epoch: i32) -> Removal {
+    Removal::Trash(TrashNote {
+        cause: TrashCause::RecordsDeleted,
+        detail: "two\nlines, crc32c 0".to_owned(),
+        principal: "User:CN=a b".to_owned(),
+        time: Timestamp::new(1_000),
+        purge_stamp: 7,
+        epoch: LeaderEpoch::new(epoch),
+    })
+}
+
+/// Offsets 0 to 30 in epochs 0, 2 and 3, after a deletion in epoch 3 up to each of `starts`.
+fn deleted(starts: &[i64]) -> Manifest {
+    let mut manifest = manifest("0..10 10..20 20..30", &[(0, 0), (2, 15), (3, 25)]);
+    starts.iter().for_each(|&start| manifest.advance_start(Offset::new(start), &trash(3)));
+    manifest
+}
+
+fn upload(target: &mut Manifest, range: &str) {
+    let mut segment = manifest(range, &[]).segments()[0];
+    segment.id.attempt += 1;
+    target.add(segment, &RemoteEpochs::new([(LeaderEpoch::new(3), segment.base())]));
+}
+
+fn show(manifest: &Manifest) -> String {
+    let entries = (0..manifest.trash().len()).map(|index| manifest.stored_offsets(index));
+    let entries: String = entries.map(|it| format!(", trash {}..{}", it.start, it.end)).collect();
+    format!("from {}: {}{entries}", manifest.start(), format_segments(manifest.segments()))
+}
+
+/// Restores from `start` in epoch 4. The local log starts at `local`, and at `planned` according to the plan.
+fn restore(manifest: &mut Manifest, start: i64, planned: i64, local: i64) -> String {
+    let restore = RemoteRestore {
+        epoch: LeaderEpoch::new(4),
+        start: Some(Offset::new(start)),
+        local: Offset::new(planned),
+    };
+    let before = manifest.clone();
+    match manifest.restore(&restore, Offset::new(local)) {
+        Ok(_) => show(manifest),
+        Err(offset) => {
+            assert_eq!(*manifest, before);
+            format!("lacks {offset}")
+        }
+    }
+}
+
+#[test]
+fn trashed_segments_are_not_obsolete_until_they_expire_or_are_purged() {
+    let names = listing("0-1-7.segment 10-1-7.segment 20-1-7.segment");
+    let obsolete = |expiry: TrashExpiry| {
+        let mut manifest = deleted(&[25]);
+        let is_due = manifest.has_expired(&expiry);
+        manifest.expire(&expiry);
+        (is_due, names.obsolete_segments(&manifest, |_| false).len())
+    };
+    assert_eq!(obsolete(TrashExpiry { now: Timestamp::new(1_500), purge: 7, ..EXPIRY }), (false, 0));
+    assert_eq!(obsolete(TrashExpiry { now: Timestamp::new(1_501), ..EXPIRY }), (true, 2));
+    assert_eq!(obsolete(TrashExpiry { purge: 8, ..EXPIRY }), (true, 2));
+    assert_eq!(obsolete(TrashExpiry { retention: Duration::ZERO, ..EXPIRY }), (true, 2));
+}
+
+#[test]
+fn an_entry_shows_the_offsets_that_the_remote_storage_has() {
+    assert_eq!(show(&deleted(&[5, 15, 40])), "from 40: , trash 0..5, trash 5..15, trash 15..30");
+    let mut manifest = deleted(&[15]);
+    manifest.advance_start(Offset::new(20), &Removal::Routine);
+    assert_eq!(show(&manifest), "from 20: 20..30, trash 0..10");
+}
+
+#[test]
+fn a_restore_undoes_deletions_with_their_leader_epochs() {
+    for starts in [&[5][..], &[5, 17], &[20, 30]] {
+        let mut manifest = deleted(starts);
+        restore(&mut manifest, 0, 30, 30);
+        assert_eq!(manifest, deleted(&[]), "{starts:?}");
+    }
+    assert_eq!(restore(&mut deleted(&[5, 17]), 5, 30, 30), "from 5: 0..10 10..20 20..30, trash 0..5");
+}
+
+#[test]
+fn a_restore_does_not_undo_a_later_deletion() {
+    let mut manifest = deleted(&[17]);
+    restore(&mut manifest, 0, 30, 30);
+    manifest.advance_start(Offset::new(17), &trash(4));
+    assert_eq!(restore(&mut manifest, 0, 30, 30), "from 17: 10..20 20..30, trash 0..17");
+}
+
+#[test]
+fn records_that_were_never_uploaded_must_be_in_the_local_log() {
+    assert_eq!(restore(&mut deleted(&[35]), 0, 28, 28), "from 0: 0..10 10..20 20..30");
+    assert_eq!(restore(&mut deleted(&[35]), 0, 35, 35), "lacks 30");
+    let mut resumed = deleted(&[35]);
+    upload(&mut resumed, "35..50");
+    assert_eq!(restore(&mut resumed.clone(), 0, 28, 28), "from 0: 0..10 10..20 20..30");
+    assert_eq!(restore(&mut resumed.clone(), 0, 28, 35), "lacks 30");
+    assert_eq!(restore(&mut resumed, 0, 50, 50), "from 0: 0..10 10..20 20..30 35..50");
+
+    let mut only_local = Manifest::default();
+    only_local.advance_start(Offset::new(35), &trash(3));
+    upload(&mut only_local, "35..50");
+    assert_eq!(restore(&mut only_local, 0, 0, 0), "from 0: ");
+}
+
+#[test]
+fn local_records_return_without_the_remote_ones_before_them() {
+    let mut manifest = deleted(&[35]);
+    upload(&mut manifest, "35..50");
+    manifest.lower_start(Offset::new(33));
+    assert_eq!(show(&manifest), "from 33: , trash 0..30");
+}
+
+#[test]
+fn segments_return_after_tiering_was_disabled_and_enabled_again() {
+    let mut manifest = deleted(&[]);
+    manifest.remove_all(Offset::new(15), &trash(3));
+    manifest.remove_all(Offset::new(15), &trash(3));
+    assert_eq!((show(&manifest), manifest.ids().len()), ("from 15: , trash 0..15".to_owned(), 3));
+    upload(&mut manifest, "15..40");
+    assert_eq!(restore(&mut manifest, 0, 40, 40), "from 0: 0..10 10..15 15..40");
+}
+
+#[test]
+fn trashed_records_whose_offsets_are_used_again_become_diverged() {
+    let mut manifest = deleted(&[30]);
+    manifest.limit_start(Offset::new(15));
+    assert_eq!(format_segments(manifest.diverged()), "10..20 20..30");
+    assert_eq!(restore(&mut manifest, 0, 15, 15), "from 0: 0..10 10..15");
+}
+
+#[test]
+fn diverged_segments_stay_for_both_retention_times_unless_they_are_purged() {
+    let remaining = |now, age: Option<u64>, purge| {
+        let mut manifest = manifest("0..10@100 10..20@900", &[]);
+        manifest.diverge_at(Offset::ZERO);
+        (0..2).for_each(|_| manifest.note_diverged(Timestamp::new(1_000), 7, LeaderEpoch::new(3)));
+        assert_eq!(show(&manifest), "from 0: , trash 0..20");
+        let diverged = Some(RemoteRetention { age: age.map(Duration::from_millis), bytes: None });
+        manifest.expire(&TrashExpiry { now: Timestamp::new(now), purge, diverged, ..EXPIRY });
+        format_segments(manifest.diverged())
+    };
+    assert_eq!(remaining(1_400, Some(1), 7), "0..10 10..20");
+    assert_eq!(remaining(9_000, None, 7), "0..10 10..20");
+    assert_eq!(remaining(1_600, Some(1_000), 7), "10..20");
+    assert_eq!(remaining(1_000, None, 8), "");
+}
+
+#[test]
+fn frequent_deletions_make_a_bounded_number_of_entries() {
+    let mut manifest = manifest("0..1500 1500..5000", &[(0, 0)]);
+    (1..2_000).for_each(|start| manifest.advance_start(Offset::new(start), &trash(3)));
+    assert_eq!(manifest.trash().len(), ENTRIES_MAX);
+    assert_eq!(restore(&mut manifest, 0, 5_000, 5_000), "from 0: 0..1500 1500..5000");
+}
+
+#[test]
+fn an_earlier_release_reads_trashed_segments_as_diverged() {
+    let mut manifest = deleted(&[5, 22]);
+    manifest.diverge_at(Offset::new(25));
+    manifest.note_diverged(Timestamp::new(1_000), 7, LeaderEpoch::new(3));
+    let notes = manifest.encode_trash().expect("there are entries");
+    let mut read = Manifest::decode(manifest.encode().as_bytes()).expect("the format is unchanged");
+    assert_eq!(format_segments(read.diverged()), "20..30 0..10 10..20");
+    assert!((0..notes.len()).all(|end| read.attach_trash(&notes.as_bytes()[..end]).is_err()));
+    read.attach_trash(notes.as_bytes()).expect("the notes are valid");
+    manifest.trash.iter_mut().for_each(|entry| entry.note.detail = entry.note.detail.replace('\n', " "));
+    assert_eq!(read, manifest);
+}
+
+#[test]
+fn outdated_notes_do_not_apply() {
+    let notes = deleted(&[5, 22]).encode_trash().expect("there are entries");
+    let attached = |mut manifest: Manifest| {
+        manifest.attach_trash(notes.as_bytes()).expect("the notes are valid");
+        show(&manifest)
+    };
+    assert_eq!(attached(deleted(&[])), "from 0: 0..10 10..20 20..30");
+    let mut erased = deleted(&[]);
+    erased.advance_start(Offset::new(22), &Removal::Routine);
+    assert_eq!(attached(erased), "from 22: 20..30, trash 0..0");
+}
