@@ -102,6 +102,11 @@ async fn start_tiered(
     (cluster, client, second, id)
 }
 
+/// Tiered storage with the trash turned off, so that deleted segments vanish at once.
+fn without_trash() -> &'static str {
+    format!("{TIERED}log.trash.retention.ms=0\n").leak()
+}
+
 /// Produces one record per offset with acks=all. Each value is derived from its offset.
 async fn write(client: &Client, range: std::ops::Range<i64>) {
     for offset in range {
@@ -313,7 +318,7 @@ fn log_start_moves_past_records_that_retention_deleted_before_their_upload() {
 #[test]
 fn retention_and_delete_records_apply_to_remote_storage() {
     run(async {
-        let (mut cluster, client, second, id) = start_tiered(3, TIERED, &CONFIGS).await;
+        let (mut cluster, client, second, id) = start_tiered(3, without_trash(), &CONFIGS).await;
         write(&second, 0..40).await;
         wait_for_local_start(&second, 30).await;
         assert_eq!(delete_records(&second, "t", 5, 5_000).await, "low 5");
@@ -376,7 +381,7 @@ fn segments(cluster: &Cluster) -> usize {
 #[test]
 fn deletion_that_never_reached_remote_storage_leaves_no_gap() {
     run(async {
-        let (mut cluster, client, second, id) = start_tiered(3, TIERED, &CONFIGS).await;
+        let (mut cluster, client, second, id) = start_tiered(3, without_trash(), &CONFIGS).await;
         write(&second, 0..20).await;
         wait_for_local_start(&second, 12).await;
         cluster.shared.rename(Path::new(MOUNT), Path::new("/gone")).expect("no fault");

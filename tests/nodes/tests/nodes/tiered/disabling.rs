@@ -8,7 +8,7 @@ use wire::messages::{DeleteTopicsRequest, ResponseKind, WireUuid, topic};
 
 use super::{
     CONFIGS, EARLIEST, EARLIEST_LOCAL, TIERED, read, remote_paths, segments, start_tiered,
-    wait_for_local_start, write,
+    wait_for_local_start, without_trash, write,
 };
 use crate::support::mounted::MOUNT;
 use crate::support::records::{configure, create_on, delete_records, fetch, leader, offset_at, wait_for_isr};
@@ -61,7 +61,7 @@ fn reenabled_topic_keeps_the_log_start_it_had_while_disabled() {
 #[test]
 fn delete_records_on_a_disabled_topic_waits_for_remote_cleanup() {
     run(async {
-        let (cluster, client, second, _) = start_tiered(3, TIERED, &CONFIGS).await;
+        let (cluster, client, second, _) = start_tiered(3, without_trash(), &CONFIGS).await;
         write(&second, 0..30).await;
         wait_for_local_start(&second, 20).await;
         cluster.shared.rename(Path::new(MOUNT), Path::new("/gone")).expect("no fault");
@@ -119,7 +119,7 @@ fn config_changes_replayed_at_startup_delete_no_remote_data() {
 #[test]
 fn disabled_topic_is_removed_from_remote_storage_despite_later_config_changes() {
     run(async {
-        let (cluster, client, second, _) = start_tiered(2, TIERED, &CONFIGS).await;
+        let (cluster, client, second, _) = start_tiered(2, without_trash(), &CONFIGS).await;
         write(&second, 0..30).await;
         wait_for_local_start(&second, 20).await;
         cluster.shared.rename(Path::new(MOUNT), Path::new("/gone")).expect("no fault");
@@ -137,7 +137,7 @@ fn disabled_topic_is_removed_from_remote_storage_despite_later_config_changes() 
 #[test]
 fn deleted_or_disabled_topic_leaves_no_remote_objects() {
     run(async {
-        let (cluster, client, second, _) = start_tiered(2, TIERED, &CONFIGS).await;
+        let (cluster, client, second, _) = start_tiered(2, without_trash(), &CONFIGS).await;
         write(&second, 0..30).await;
         wait_for_local_start(&second, 20).await;
         configure(&client, 2, "t", "remote.log.delete.on.disable", "true").await;

@@ -52,6 +52,12 @@ impl Site {
         before
     }
 
+    /// Turns the trash off, and waits until its entries are erased.
+    async fn empty_trash(&self) {
+        configure(&self.leader, 4, "", "log.trash.retention.ms", "0").await;
+        sleep(Duration::from_secs(2)).await;
+    }
+
     /// Restarts all nodes, and returns a cold backup.
     async fn restart(&mut self) -> Vec<MemDisk> {
         self.restart_on(|_, disk| disk.clone()).await
@@ -291,6 +297,8 @@ fn a_backup_in_which_tiering_is_disabled_deletes_no_later_upload() {
         site.set("remote.storage.enable", "true").await;
         site.check(0..0, &lost).await;
         site.set("remote.storage.enable", "false").await;
+        assert!(!site.uploaded().await.is_empty());
+        site.empty_trash().await;
         assert_eq!(site.uploaded().await, [] as [PathBuf; 0]);
         site.cluster.stop_all().await;
     });
@@ -306,6 +314,8 @@ fn a_deletion_that_waits_for_the_remote_storage_survives_a_restart() {
         site.restart().await;
         site.rename_store("/gone", MOUNT);
         sleep(RETRY).await;
+        assert!(segments(&site.cluster) > 0);
+        site.empty_trash().await;
         assert_eq!(segments(&site.cluster), 0);
         site.cluster.stop_all().await;
     });
