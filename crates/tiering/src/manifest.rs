@@ -263,8 +263,8 @@ pub(crate) mod tests {
     use model::{LeaderEpoch, Offset, Timestamp};
 
     use super::{Manifest, RemoteEpochs, RemoteSegment};
+    use crate::Removal::Routine;
     use crate::names::SegmentId;
-    use crate::trash::Removal::Routine;
 
     /// Builds a manifest from segments given as `BASE..END@MAX_TIMESTAMP`, each of 100 bytes and uploaded in
     /// epoch 1.

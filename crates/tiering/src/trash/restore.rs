@@ -10,7 +10,7 @@
 //! The remote log then ends at the hole, and the leader uploads the rest again.
 //!
 //! The metadata keeps a restore for good, and every leader applies it. It takes effect once, because it covers only the
-//! entries of earlier leader epochs, and none that lie behind a later deletion.
+//! entries of earlier leader epochs, and none that a later deletion follows.
 
 use model::{LeaderEpoch, Offset};
 
