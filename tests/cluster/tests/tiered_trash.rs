@@ -166,7 +166,9 @@ fn remote_records_return_although_no_broker_has_the_local_log() -> Result<()> {
     site.await_entry("topic-deleted")?;
     for id in 1..=3 {
         site.cluster.node(id).stop()?;
-        fs::remove_dir_all(site.cluster.data_dir(id).join("__kastle_trash-0"))?;
+        let mut dirs = fs::read_dir(site.cluster.data_dir(id))?.flatten();
+        let trash = dirs.find(|it| it.file_name().to_string_lossy().starts_with("__kastle_trash-"));
+        fs::remove_dir_all(trash.context("no trash")?.path())?;
     }
     site.cluster.spawn_all()?;
     ensure!(site.run("topics restore t").is_err_and(|error| error.to_string().contains("--allow-missing")));
@@ -228,6 +230,21 @@ fn a_wrong_delete_records_on_a_tiered_topic_is_undone_once() -> Result<()> {
     site.run("records delete t --all --yes")?;
     site.set_trash_retention(1_000)?;
     site.await_segments(0)
+}
+
+#[test]
+fn records_that_were_never_uploaded_return_in_a_new_topic_after_local_retention() -> Result<()> {
+    let mut site = Site::start()?;
+    site.run("records delete t --all --yes")?;
+    site.produce("t", 300..400)?;
+    site.offload("t", 300, 400)?;
+    site.await_entry("records-deleted")?;
+    site.run("trash restore t")?;
+    site.kill_all()?;
+    site.await_offsets("t", [0, 400, 400, 400])?;
+    assert_eq!(site.run("consume t --from-beginning --exit-at-end")?, numbers(0..200) + &numbers(300..400));
+    site.run("trash restore t --as u")?;
+    site.check("u", 200..300)
 }
 
 #[test]
