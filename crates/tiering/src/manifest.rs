@@ -73,6 +73,15 @@ pub struct TrashNote {
     pub epoch: LeaderEpoch,
 }
 
+/// The fate of segments that leave the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Removal {
+    /// They are deleted.
+    Routine,
+    /// They stay as a trash entry.
+    Trash(TrashNote),
+}
+
 impl RemoteTrashEntry {
     /// Whether it describes diverged segments, which cannot return.
     pub fn is_diverged(&self) -> bool {
@@ -262,8 +271,8 @@ impl Manifest {
 pub(crate) mod tests {
     use model::{LeaderEpoch, Offset, Timestamp};
 
+    use super::Removal::Routine;
     use super::{Manifest, RemoteEpochs, RemoteSegment};
-    use crate::Removal::Routine;
     use crate::names::SegmentId;
 
     /// Builds a manifest from segments given as `BASE..END@MAX_TIMESTAMP`, each of 100 bytes and uploaded in

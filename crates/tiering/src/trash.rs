@@ -16,21 +16,12 @@ use std::time::Duration;
 
 use model::{LeaderEpoch, Offset, Timestamp, TrashCause};
 
-use crate::manifest::{Manifest, RemoteEpochs, RemoteSegment, RemoteTrashEntry, TrashNote};
+use crate::manifest::{Manifest, RemoteEpochs, RemoteSegment, RemoteTrashEntry, Removal, TrashNote};
 use crate::plan::{RemoteRetention, is_older};
 pub use crate::trash::restore::RemoteRestore;
 
 /// With this many entries, the last one grows instead. A client may send DeleteRecords every second.
 const ENTRIES_MAX: usize = 1_000;
-
-/// The fate of segments that leave the log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Removal {
-    /// They are deleted.
-    Routine,
-    /// They stay as a trash entry.
-    Trash(TrashNote),
-}
 
 /// The limits of the trash.
 #[derive(Clone, Copy, Debug)]
