@@ -14,6 +14,7 @@ mod authorize;
 mod end_offsets;
 mod filter_unauthorized;
 mod metadata;
+mod restored_topics;
 mod shard;
 mod share_offsets;
 mod share_state_ops;
@@ -49,6 +50,8 @@ use crate::shares::admin::ShareStateAdmin;
 pub struct GroupCoordinator {
     runtime: CoordinatorRuntime<GroupShard>,
     published: PublishedMetadata,
+    /// Tells whether the metadata is current.
+    controllers: ControllerLink,
     /// The configured partition count, used until `__consumer_offsets` exists.
     partitions: i32,
     /// Generates member IDs.
@@ -96,7 +99,8 @@ impl GroupCoordinator {
             runtime: CoordinatorRuntime::new(InternalTopic::Offsets, data, context),
             share_state_ops,
             end_offsets,
-            streams_topics: Arc::new(StreamsTopicCreator::new(controllers, faults)),
+            streams_topics: Arc::new(StreamsTopicCreator::new(controllers.clone(), faults)),
+            controllers,
             published,
             partitions: topic.partitions,
             rng: Mutex::new(fastrand::Rng::with_seed(seed)),
@@ -122,8 +126,15 @@ impl GroupCoordinator {
     }
 
     /// Handles a group request. It is queued at its shards before this returns, which preserves the order of
-    /// a connection's requests.
-    pub fn handle(&self, ctx: &RequestContext, request: RequestKind) -> HandlerResult {
+    /// a connection's requests, unless it is an OffsetFetch that needs newer metadata.
+    pub fn handle(self: &Arc<Self>, ctx: &RequestContext, request: RequestKind) -> HandlerResult {
+        match restored_topics::may_name_restored_topic(&self.published, &request) {
+            true => self.handle_after_catching_up(ctx, request),
+            false => self.handle_now(ctx, request),
+        }
+    }
+
+    fn handle_now(&self, ctx: &RequestContext, request: RequestKind) -> HandlerResult {
         let (request, denied) = authorize::authorize(ctx, request);
         let Some(request) = request else {
             return HandlerResult::message(denied.expect("a fully denied request has a response"));

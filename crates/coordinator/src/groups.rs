@@ -31,7 +31,7 @@
 //! `handle`. It returns COORDINATOR_LOAD_IN_PROGRESS while a shard loads, and NOT_COORDINATOR for partitions
 //! that it does not lead ([`error_response()`]). It resolves topic IDs, and removes unknown and unauthorized
 //! topics from OffsetCommit, OffsetFetch and OffsetDelete. It reports deleted topics with
-//! [`GroupShard::on_topic_deleted`].
+//! [`GroupShard::on_topic_deleted`] and [`GroupShard::on_trash_changed`].
 //!
 //! # Differences from Kafka
 //!
@@ -92,6 +92,7 @@ mod testing;
 #[cfg(test)]
 mod tests;
 mod timer;
+pub mod trash;
 
 pub use cluster::ClusterView;
 pub use error_response::error_response;

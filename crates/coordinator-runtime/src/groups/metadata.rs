@@ -1,11 +1,12 @@
 //! The group coordinator's view of the cluster metadata.
 
+use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use cluster_link::VersionedImage;
 use coordinator::groups::ClusterView;
-use coordinator::groups::cluster::TopicSummary;
+use coordinator::groups::cluster::{DeletedTopicState, TopicSummary};
 use metadata::{ConfigResource, ResourceKind};
 use model::{Mutant, PartitionIndex, TopicId};
 
@@ -22,65 +23,96 @@ const DYNAMIC_DEFAULTS: [(&str, &str); 3] = [
 const ALL_BROKERS: &str = "";
 
 /// An immutable snapshot of the metadata.
-pub struct GroupMetadataView(pub Arc<VersionedImage>);
+pub struct GroupMetadataView {
+    versioned: Arc<VersionedImage>,
+    /// The IDs of the restored topics, by the ID that they had before their deletion. Few views need them.
+    restored: OnceLock<BTreeMap<TopicId, TopicId>>,
+}
+
+impl GroupMetadataView {
+    /// Creates a view of an image.
+    pub fn new(versioned: Arc<VersionedImage>) -> Self {
+        Self { versioned, restored: OnceLock::new() }
+    }
+}
 
 impl fmt::Debug for GroupMetadataView {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "View({})", self.0.end_offset)
+        write!(f, "View({})", self.versioned.end_offset)
     }
 }
 
 impl ClusterView for GroupMetadataView {
     fn version(&self) -> u64 {
-        self.0.end_offset.get().unsigned_abs()
+        self.versioned.end_offset.get().unsigned_abs()
     }
 
     fn has_consumer_protocol(&self) -> bool {
-        self.0.image.feature(GROUP_VERSION).is_some_and(|level| level >= 1)
+        self.versioned.image.feature(GROUP_VERSION).is_some_and(|level| level >= 1)
     }
 
     fn has_share_groups(&self) -> bool {
-        self.0.image.has_share_groups()
+        self.versioned.image.has_share_groups()
     }
 
     fn topic_names(&self) -> Box<dyn Iterator<Item = &str> + '_> {
-        Box::new(self.0.image.topics().map(|topic| topic.name.as_str()))
+        Box::new(self.versioned.image.topics().map(|topic| topic.name.as_str()))
     }
 
     fn topic(&self, name: &str) -> Option<TopicSummary> {
-        let topic = self.0.image.topic(name)?;
+        let topic = self.versioned.image.topic(name)?;
         let partitions = i32::try_from(topic.partitions().count()).unwrap_or(i32::MAX);
         Some(TopicSummary { id: topic.id, partitions })
     }
 
     fn topic_id(&self, name: &str) -> Option<TopicId> {
-        self.0.image.topic(name).map(|topic| topic.id)
+        self.versioned.image.topic(name).map(|topic| topic.id)
     }
 
     fn topic_name(&self, id: TopicId) -> Option<&str> {
-        self.0.image.topic_by_id(id).map(|topic| topic.name.as_str())
+        self.versioned.image.topic_by_id(id).map(|topic| topic.name.as_str())
     }
 
     fn proves_deletion(&self) -> bool {
-        self.0.zookeeper.is_none() || Mutant::AbsenceProvesDeletion.is_planted()
+        self.versioned.zookeeper.is_none() || Mutant::AbsenceProvesDeletion.is_planted()
+    }
+
+    fn deleted_topic(&self, id: TopicId) -> Option<DeletedTopicState> {
+        let image = &self.versioned.image;
+        if image.deleted_topic(id).is_some_and(|topic| topic.is_restorable()) {
+            return Some(DeletedTopicState::Restorable);
+        }
+        let restored = self.restored.get_or_init(|| {
+            let origins = image.topics().filter_map(|topic| Some((topic.origin.as_ref()?, topic.id)));
+            origins
+                .filter(|(origin, _)| origin.is_deleted_topic)
+                .map(|(origin, id)| (origin.topic_id, id))
+                .collect()
+        });
+        restored.get(&id).copied().map(DeletedTopicState::RestoredAs)
+    }
+
+    fn last_deleted_id(&self, name: &str) -> Option<TopicId> {
+        let named = self.versioned.image.deleted_topics().filter(|topic| topic.name == name);
+        named.max_by_key(|topic| topic.time).map(|topic| topic.topic_id)
     }
 
     fn racks(&self, id: TopicId, partition: i32) -> Vec<&str> {
-        let Some(partition) = self.0.image.partition(id, PartitionIndex::new(partition)) else {
+        let Some(partition) = self.versioned.image.partition(id, PartitionIndex::new(partition)) else {
             return Vec::new();
         };
-        let brokers = partition.replicas.iter().filter_map(|node| self.0.image.broker(*node));
+        let brokers = partition.replicas.iter().filter_map(|node| self.versioned.image.broker(*node));
         brokers.filter_map(|broker| broker.rack.as_deref()).collect()
     }
 
     fn has_streams_groups(&self) -> bool {
-        self.0.image.has_streams_groups()
+        self.versioned.image.has_streams_groups()
     }
 
     fn group_config_str(&self, group: &str, key: &str) -> Option<&str> {
         let lookup = |kind: ResourceKind, name: &str, key: &str| {
             let resource = ConfigResource { kind, name: name.into() };
-            self.0.image.configs(&resource)?.get(key).map(|value| value.as_ref())
+            self.versioned.image.configs(&resource)?.get(key).map(|value| value.as_ref())
         };
         lookup(ResourceKind::GROUP, group, key).or_else(|| {
             let (_, broker_key) = DYNAMIC_DEFAULTS.iter().find(|(group_key, _)| *group_key == key)?;

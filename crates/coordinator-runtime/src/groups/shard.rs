@@ -23,7 +23,7 @@ impl CoordinatorShard for GroupShard {
     type ReplayError = GroupReplayError;
 
     fn on_metadata_update(&mut self, versioned: &Arc<VersionedImage>) {
-        self.set_cluster(Arc::new(GroupMetadataView(versioned.clone())));
+        self.set_cluster(Arc::new(GroupMetadataView::new(versioned.clone())));
     }
 
     fn replay(&mut self, header: &BatchHeader, record: &batch::Record<'_>) -> Result<(), GroupReplayError> {
@@ -70,6 +70,10 @@ impl CoordinatorShard for GroupShard {
 
     fn on_topic_deleted(&mut self, now: Now, id: TopicId, name: &str) -> Vec<Record> {
         Self::on_topic_deleted(self, now, id, name)
+    }
+
+    fn on_trash_changed(&mut self, now: Now) {
+        Self::on_trash_changed(self, now);
     }
 
     fn on_appended(&mut self, last: Offset) {

@@ -25,7 +25,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use cluster_link::PublishedMetadata;
+use cluster_link::{PublishedMetadata, VersionedImage};
 use combining_lock::CombiningLock;
 use config::OffsetsCodec;
 use coordinator::{AppendFailure, Now, Record, RequestToken, ShardRequest};
@@ -120,8 +120,8 @@ enum ShardStage<H> {
 struct Open<H> {
     shard: H,
     waiting: BTreeMap<RequestToken, oneshot::Sender<ShardResult>>,
-    /// The end offset of the metadata that the shard has.
-    metadata_end: Offset,
+    /// The metadata that the shard has, once it is open.
+    metadata: Option<Arc<VersionedImage>>,
     /// The time of the background task's next timer.
     wakes_at: Option<Millis>,
     sync_is_due: bool,
@@ -185,6 +185,11 @@ impl<H: CoordinatorShard> ShardRuntime<H> {
     /// Schedules the removal of a deleted topic's state.
     pub fn on_topic_deleted(&self, id: TopicId, name: &str) {
         self.with_state(|state| state.deleted_topics.push_back((id, name.to_owned())));
+        self.wakeup.notify_one();
+    }
+
+    /// Makes the background task pass the current metadata to the shard.
+    pub fn wake(&self) {
         self.wakeup.notify_one();
     }
 
@@ -289,12 +294,12 @@ impl<H: CoordinatorShard> ShardRuntime<H> {
             return self.wakeup.notify_one();
         };
         open.waiting.insert(call.caller.token, sender);
-        self.refresh_metadata(open);
         let now = self.now();
+        let has_trash_changed = self.refresh_metadata(open, now);
         open.shard.on_high_watermark(now, extent.high_watermark);
-        if open.wakes_at.is_some_and(|due| due <= now.clock) {
+        if has_trash_changed || open.wakes_at.is_some_and(|due| due <= now.clock) {
             // The background task is late. Run the timers first, so that this request does not see expired
-            // sessions.
+            // sessions, or miss restored offsets.
             self.on_timeout(open, now);
         }
         let Some(records) = open.shard.handle(now, &call) else {
@@ -317,8 +322,13 @@ impl<H: CoordinatorShard> ShardRuntime<H> {
 
     fn open(&self, loaded: Option<H>) {
         let open = loaded.map(|shard| {
-            let (waiting, seen) = (BTreeMap::new(), Offset::ZERO);
-            Box::new(Open { shard, waiting, metadata_end: seen, wakes_at: None, sync_is_due: false })
+            Box::new(Open {
+                shard,
+                waiting: BTreeMap::new(),
+                metadata: None,
+                wakes_at: None,
+                sync_is_due: false,
+            })
         });
         self.with_state(|state| state.stage = open.map_or(ShardStage::Closed, ShardStage::Open));
     }
@@ -336,7 +346,7 @@ impl<H: CoordinatorShard> ShardRuntime<H> {
         let ShardStage::Open(open) = stage else { return TaskAction::End };
         let Some(extent) = self.leader.offsets() else { return TaskAction::End };
         let now = self.now();
-        self.refresh_metadata(open);
+        self.refresh_metadata(open, now);
         open.shard.on_high_watermark(now, extent.high_watermark);
         self.on_timeout(open, now);
         if now.clock >= *retry_deletions_at && self.remove_deleted_topics(open, now, deleted_topics) {
@@ -380,13 +390,21 @@ impl<H: CoordinatorShard> ShardRuntime<H> {
         false
     }
 
-    /// Passes the metadata to the shard if it changed.
-    fn refresh_metadata(&self, open: &mut Open<H>) {
+    /// Passes the metadata to the shard if it changed. Returns whether its deleted topics may have changed.
+    fn refresh_metadata(&self, open: &mut Open<H>, now: Now) -> bool {
         let versioned = self.context.published.get();
-        if versioned.end_offset != open.metadata_end {
-            open.metadata_end = versioned.end_offset;
-            open.shard.on_metadata_update(&versioned);
+        if open.metadata.as_ref().is_some_and(|old| old.end_offset == versioned.end_offset) {
+            return false;
         }
+        open.shard.on_metadata_update(&versioned);
+        // Images share the entries that did not change.
+        let new = versioned.image.deleted_topics().map(std::ptr::from_ref);
+        let old = open.metadata.replace(versioned.clone());
+        let has_changed = old.is_none_or(|old| old.image.deleted_topics().map(std::ptr::from_ref).ne(new));
+        if has_changed {
+            open.shard.on_trash_changed(now);
+        }
+        has_changed
     }
 
     /// Appends an operation's records and reports the result to the shard. Returns whether the append

@@ -68,6 +68,9 @@ impl<H: CoordinatorShard> CoordinatorRuntime<H> {
             let leaders = topic.map(|topic| self.data.leaders(topic.id)).unwrap_or_default();
             self.update_leaders(leaders);
         }
+        if changes.trash {
+            self.shards().iter().for_each(|shard| shard.wake());
+        }
         if !changes.topics_deleted.is_empty() {
             for shard in self.shards() {
                 changes

@@ -19,6 +19,15 @@ pub struct TopicSummary {
     pub partitions: i32,
 }
 
+/// The state of a deleted topic whose records still exist.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DeletedTopicState {
+    /// It is in the trash.
+    Restorable,
+    /// The existing topic with this ID was restored from it.
+    RestoredAs(TopicId),
+}
+
 /// Postpones the expiration of committed offsets, as after a migration.
 pub trait OffsetExpirationGate: Debug + Send + Sync {
     /// Whether offsets may expire. Called only when some are due.
@@ -50,6 +59,16 @@ pub trait ClusterView: Debug + Send + Sync {
     /// metadata log, and does not hold in ZooKeeper mode.
     fn proves_deletion(&self) -> bool {
         true
+    }
+
+    /// Returns the state of a deleted topic, or `None` if it was erased or never deleted.
+    fn deleted_topic(&self, _id: TopicId) -> Option<DeletedTopicState> {
+        None
+    }
+
+    /// Returns the ID of the most recently deleted topic with this name, if the metadata still has it.
+    fn last_deleted_id(&self, _name: &str) -> Option<TopicId> {
+        None
     }
 
     /// Returns the racks of a partition's replicas, in any order. Brokers without a rack are omitted.

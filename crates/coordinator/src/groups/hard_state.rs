@@ -12,6 +12,7 @@ use record_schemas::offsets::GroupMetadataValue;
 use crate::groups::offsets::{CommittedOffset, CommittedOffsets, OffsetKey};
 use crate::groups::pending_offsets::PendingOffsets;
 use crate::groups::record::GroupRecord;
+use crate::groups::trash::{TrashKey, TrashedOffsets};
 use crate::groups::{consumer, share, streams};
 
 /// The hard state of one group. A group that only has offsets has none.
@@ -35,6 +36,7 @@ pub struct HardState {
     shares: OrdSet<Arc<str>>,
     offsets: CommittedOffsets,
     pending: PendingOffsets,
+    trashed: TrashedOffsets,
 }
 
 impl HardState {
@@ -61,6 +63,17 @@ impl HardState {
     /// Returns the offsets of open transactions.
     pub fn pending_offsets(&self) -> &PendingOffsets {
         &self.pending
+    }
+
+    /// Returns the offsets of deleted topics that can be restored.
+    pub fn trashed(&self) -> &TrashedOffsets {
+        &self.trashed
+    }
+
+    /// Iterates over the keys of a group's offsets in the trash.
+    pub(crate) fn trashed_of<'a>(&'a self, group: &'a Arc<str>) -> impl Iterator<Item = &'a TrashKey> {
+        let keys = self.trashed.range(TrashKey::first_of(group)..).map(|(key, _)| key);
+        keys.take_while(move |key| key.group == *group)
     }
 
     /// Whether a key has a committed or a pending offset.
@@ -111,6 +124,8 @@ impl HardState {
                 }
                 self.offsets.put(key, value);
             }
+            GroupRecord::Trashed(key, Some(committed)) => _ = self.trashed.insert(key, committed),
+            GroupRecord::Trashed(key, None) => _ = self.trashed.remove(&key),
             GroupRecord::Classic(id, Some(value)) => {
                 self.put(id, StoredGroup::Classic(Arc::new(value)));
             }

@@ -35,6 +35,10 @@ pub struct ShardState {
     pub timers: TimerQueue,
     /// Results from the share coordinator that have not been handled yet.
     pub(crate) state_op_results: Vector<StateOpResult>,
+    /// Whether the scan for offsets of deleted topics has not finished.
+    pub(crate) is_scan_due: bool,
+    /// Whether the current operation has restored offsets from the trash.
+    pub(crate) has_restored: bool,
     /// Postpones the expiration of offsets.
     pub(crate) expiration_gate: Option<Arc<dyn OffsetExpirationGate>>,
 }
@@ -47,7 +51,7 @@ pub(crate) struct Operation<'a> {
     pub cluster: &'a dyn ClusterView,
     pub state: &'a mut ShardState,
     /// The offsets as of the high watermark. `None` while that is below offsets that the previous coordinator
-    /// may have returned as committed.
+    /// may have returned as committed, or below restored offsets.
     pub committed: Option<&'a CommittedOffsets>,
     pub records: Vec<Record>,
     pub replies: Vec<ShardReply>,

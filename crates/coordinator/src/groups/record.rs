@@ -6,6 +6,7 @@ use record_schemas::offsets::*;
 use record_schemas::{DecodeError, EncodeError};
 
 use crate::groups::offsets::{CommittedOffset, CommittedOffsets, OffsetKey};
+use crate::groups::trash::TrashKey;
 use crate::record::Record;
 
 /// The version of classic group records, as in Kafka 4.3.
@@ -41,6 +42,8 @@ pub enum GroupReplayError {
 pub enum GroupRecord {
     /// A committed offset.
     Offset(OffsetKey, Option<CommittedOffset>),
+    /// A committed offset of a deleted topic.
+    Trashed(TrashKey, Option<CommittedOffset>),
     /// The metadata of a classic group.
     Classic(Arc<str>, Option<GroupMetadataValue>),
     /// A record of a consumer group.
@@ -102,10 +105,11 @@ impl GroupRecord {
         };
         if let Some((group, topic, partition)) = offset_key(key) {
             let value = bytes.map(from_value).transpose().map_err(unreadable)?;
-            return Ok(Self::Offset(
-                existing.key(group, topic, partition),
-                value.map(CommittedOffset::from_value),
-            ));
+            let committed = value.map(CommittedOffset::from_value);
+            return Ok(match TrashKey::parse(group, topic, partition) {
+                Some(key) => Self::Trashed(key, committed),
+                None => Self::Offset(existing.key(group, topic, partition), committed),
+            });
         }
         let key = Key::from_bytes(key).map_err(unreadable)?;
         Self::decode_value(key, bytes).map_err(unreadable)
@@ -186,6 +190,9 @@ impl GroupRecord {
                 let write = |committed: &CommittedOffset| value(committed.version(), &committed.to_value());
                 let value = committed.as_ref().map(write).transpose()?;
                 return Ok(Record { key: key.to_bytes()?, value });
+            }
+            Self::Trashed(key, committed) => {
+                return Self::Offset(key.to_offset_key(), committed.clone()).to_record();
             }
             Self::Classic(group, group_value) => {
                 let write = |group_value| value(GROUP_VERSION, group_value);

@@ -77,8 +77,8 @@ pub struct GroupShard {
     committed_offsets: CommittedOffsets,
     /// The uncommitted appends, each with the offsets as they are after it.
     commits: PendingCommits<CommittedOffsets>,
-    /// The high watermark at the start of the load, and the last replayed offset above it until that is
-    /// committed.
+    /// The high watermark at the start of the load, and the last replayed or restored offset above it until
+    /// that is committed.
     high_watermark: Offset,
     replayed_beyond: Option<Offset>,
     appending: Option<PendingOperation>,
@@ -253,9 +253,15 @@ impl GroupShard {
         Vec::new()
     }
 
-    /// Returns the next batch of tombstones for a deleted topic. Append it and call again, as with `tick`.
+    /// Returns the next batch of records for a deleted topic. Append it and call again, as with `tick`.
     pub fn on_topic_deleted(&mut self, now: Now, id: TopicId, name: &str) -> Vec<Record> {
         self.run_operation(now, Origin::Internal, true, |op| deleted_topics::on_topic_deleted(op, id, name))
+    }
+
+    /// Reports that the deleted topics in the metadata changed. The next tick moves their offsets.
+    pub fn on_trash_changed(&mut self, now: Now) {
+        let mut op = new_operation(&mut self.state, &self.settings, &self.cluster, None, now);
+        deleted_topics::schedule_scan(&mut op);
     }
 
     /// Reports that the records were appended, the last one at `last`.
@@ -263,6 +269,9 @@ impl GroupShard {
         let appending = self.appending.take().expect("an append is in progress");
         self.rebalances.extend(appending.rebalances);
         self.state_ops.extend(appending.state_ops.into_iter().map(|state_op| (last, state_op)));
+        if std::mem::take(&mut self.state.has_restored) {
+            self.replayed_beyond = Some(last);
+        }
         self.track_uncommitted(last, appending.now, appending.replies);
     }
 

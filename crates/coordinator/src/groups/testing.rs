@@ -13,6 +13,7 @@
 //!   stream a reads=s:t | describe-streams                                         see `streams`
 //!   pass 3000 | fail unavailable | hold | release | reload | depose
 //!   remake t (recreates the topic) | forget t (reports the deletion of the first one)
+//!   trash t | restore t [u] | purge t                                             see `trash`
 //! ```
 //!
 //! After every step, [`GroupHarness::check`] compares the state with the log.
@@ -22,6 +23,7 @@ mod consumer;
 mod format;
 mod share;
 pub mod streams;
+mod trash;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -156,6 +158,7 @@ impl GroupHarness {
             "depose" => self.reload(self.log.high_watermark),
             "group" => self.group = words[1].to_owned(),
             "forget" => self.forget(words[1]),
+            "trash" | "restore" | "purge" => self.change_trash(&words),
             "remake" => self.remake(words[1]),
             "topics" => self.change_topics(&words[1..]),
             "log" => self.print_log(),

@@ -15,3 +15,4 @@ mod shares;
 mod static_members;
 mod streams;
 mod topologies;
+mod trash;

@@ -1,4 +1,4 @@
-//! DeleteGroups: deletes empty groups and their offsets.
+//! DeleteGroups: deletes empty groups and their offsets, including those in the trash.
 //!
 //! A share group is deleted only after the share coordinator has deleted its state. Otherwise a new group
 //! with the same ID would resume from it.
@@ -88,6 +88,9 @@ fn delete(op: &mut Operation<'_>, id: &Arc<str>) -> Result<(), GroupError> {
     }
     for key in op.state.hard.offset_keys(id) {
         op.write(GroupRecord::Offset(key, None));
+    }
+    for key in op.state.hard.clone().trashed_of(id) {
+        op.write(GroupRecord::Trashed(key.clone(), None));
     }
     op.delete(id);
     Ok(())

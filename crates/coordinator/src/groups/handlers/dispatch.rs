@@ -1,12 +1,13 @@
 //! Dispatches a request to its handler.
 
+use model::ErrorCode;
 use wire::messages::RequestKind;
 
 use crate::call::ShardRequest;
 use crate::groups::handlers::classic::{heartbeat, join_group, leave_group, sync_group};
 use crate::groups::handlers::{
-    consumer, delete_groups, describe_groups, list_groups, offset_commit, offset_delete, offset_fetch, share,
-    streams, txn_offset_commit,
+    consumer, delete_groups, deleted_topics, describe_groups, list_groups, offset_commit, offset_delete,
+    offset_fetch, share, streams, txn_offset_commit,
 };
 use crate::groups::operation::Operation;
 
@@ -54,6 +55,11 @@ pub(crate) fn may_need_state_op(request: &RequestKind) -> bool {
 /// Runs the handler of a group request.
 pub(crate) fn handle(op: &mut Operation<'_>, call: &ShardRequest) {
     use RequestKind as K;
+    if deleted_topics::must_wait(op, &call.request) {
+        let code = ErrorCode::CoordinatorLoadInProgress;
+        let response = wire::errors::respond(&call.request, call.caller.version, code, None);
+        return op.reply(call.caller, response.expect("a group request has an error response"));
+    }
     match &call.request {
         K::JoinGroup(request) => join_group::handle(op, call, request),
         K::SyncGroup(request) => sync_group::handle(op, call, request),

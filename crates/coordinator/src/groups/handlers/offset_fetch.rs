@@ -3,7 +3,8 @@
 //! Normally it reads the offsets as of the high watermark. A request for stable offsets reads all appended
 //! offsets and waits until they are committed. So does every request while a new coordinator's high watermark
 //! is below the end of the log that it loaded: the previous coordinator may have returned those offsets, and
-//! they must not go back. An unknown group has no offsets, which is not an error.
+//! they must not go back. The same holds while offsets from the trash are not committed. An unknown group has no
+//! offsets, which is not an error.
 
 use std::sync::Arc;
 

@@ -20,7 +20,7 @@ use wire::messages::consumer_group_describe_response::{Assignment, DescribedGrou
 use wire::messages::consumer_group_heartbeat_request::TopicPartitions;
 use wire::messages::*;
 
-use crate::groups::cluster::{ClusterView, TopicSummary};
+use crate::groups::cluster::{ClusterView, DeletedTopicState, TopicSummary};
 use crate::groups::consumer::{
     CurrentAssignment, LiveConsumerGroup, MemberState, OwnedPartitions, PartitionSet, consumer_protocol,
     member,
@@ -36,6 +36,8 @@ pub struct TestCluster {
     pub is_old: bool,
     topics: BTreeMap<String, (TopicId, Vec<Vec<String>>)>,
     pub configs: BTreeMap<String, String>,
+    /// The deleted topics that are not erased, oldest first.
+    pub deleted: Vec<(String, TopicId, DeletedTopicState)>,
 }
 
 impl TestCluster {
@@ -71,6 +73,14 @@ impl ClusterView for TestCluster {
 
     fn topic_name(&self, id: TopicId) -> Option<&str> {
         self.topics.iter().find(|(_, topic)| topic.0 == id).map(|(name, _)| name.as_str())
+    }
+
+    fn deleted_topic(&self, id: TopicId) -> Option<DeletedTopicState> {
+        self.deleted.iter().find(|topic| topic.1 == id).map(|topic| topic.2)
+    }
+
+    fn last_deleted_id(&self, name: &str) -> Option<TopicId> {
+        self.deleted.iter().rfind(|topic| topic.0 == name).map(|topic| topic.1)
     }
 
     fn racks(&self, id: TopicId, partition: i32) -> Vec<&str> {
@@ -362,6 +372,10 @@ fn format_record(entry: &GroupRecord) -> String {
         GroupRecord::Consumer(_, entry) => entry,
         GroupRecord::Share(_, entry) => return share::format_record(entry),
         GroupRecord::Streams(_, entry) => return streams::format_record(entry),
+        GroupRecord::Trashed(key, value) => {
+            let offset = value.as_ref().map_or("-".to_owned(), |value| value.offset.to_string());
+            return format!("trashed {}-{} {offset}", name_of(key.topic), key.partition);
+        }
         GroupRecord::Offset(key, value) => {
             let offset = value.as_ref().map_or("-".to_owned(), |value| value.offset.to_string());
             return format!("offset {}-{} {offset}", key.topic, key.partition);

@@ -8,7 +8,8 @@
 //!
 //! A group starts a topic at `share.auto.offset.reset`, and a partition that is added to that topic later at
 //! offset 0, as in Kafka: producers may write to it before the group has seen it. A recreated topic has a new
-//! ID, so it is a new topic.
+//! ID, so it is a new topic. A topic that the group consumed before it was deleted and restored also starts at offset
+//! 0, because the records that were not acknowledged are unknown.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use crate::groups::record::{GroupRecord, ShareGroupRecord};
 use crate::groups::share::LiveShareGroup;
 use crate::groups::share::state_op::{ShareStateAction, ShareStateOp, StateOpWaiter};
 use crate::groups::share::state_partitions::{NamedPartitions, PartitionsByTopic, StatePartitionMetadata};
+use crate::groups::trash::TrashKey;
 
 /// The backoff after a failed initialization.
 pub(crate) const RETRY_BACKOFF: Duration = Duration::from_secs(1);
@@ -79,7 +81,10 @@ pub(crate) fn initialize(
     live.mark_in_flight(&topic_partitions);
     let offsets = topic_partitions
         .iter()
-        .map(|&(topic, partition)| start_offset(&existing, topic, partition))
+        .map(|&(topic, partition)| {
+            let is_restored = op.state.hard.trashed().contains_key(&TrashKey::share_marker(id, topic));
+            if is_restored { Some(Offset::ZERO) } else { start_offset(&existing, topic, partition) }
+        })
         .collect();
     let action = ShareStateAction::Initialize { state_epoch: group.epoch(), offsets };
     op.state_ops.push(ShareStateOp {

@@ -13,11 +13,13 @@ use wire::messages::{
 use crate::groups::consumer::PartitionSet;
 use crate::groups::handlers::share::initialize_state;
 use crate::groups::operation::Operation;
+use crate::groups::record::GroupRecord;
 use crate::groups::share::state_op::{
     PendingDeleteGroups, ShareStateAction, ShareStateOp, StateOpResult, StateOpWaiter,
 };
 use crate::groups::share::state_partitions::StatePartitionMetadata;
 use crate::groups::timer::TimerKey;
+use crate::groups::trash::TrashKey;
 
 /// Handles the next result. If a DeleteGroups request waits for it, returns that request and the result for
 /// its next group.
@@ -80,6 +82,12 @@ fn on_initialized(
         }
         states.mark_initialized(&initialized);
     });
+    for &topic in op.share_group(id).states().initialized.keys() {
+        let marker = TrashKey::share_marker(id, topic);
+        if op.state.hard.trashed().contains_key(&marker) {
+            op.write(GroupRecord::Trashed(marker, None));
+        }
+    }
 }
 
 /// Removes the topics whose states were all deleted. The deletion of the others can be retried.
