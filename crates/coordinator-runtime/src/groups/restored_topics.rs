@@ -16,7 +16,7 @@ use wire::messages::{DescribeQuorumRequest, RequestKind, ResponseKind, topic};
 
 use crate::groups::{GroupCoordinator, error_response};
 
-/// The time after which the client is told to retry.
+/// The time after which the request fails with a retriable error.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Whether the request is an OffsetFetch that names an unknown topic while a deleted topic can be restored.

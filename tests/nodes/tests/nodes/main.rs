@@ -32,6 +32,7 @@ mod pipelined_produce;
 mod quotas;
 mod records;
 mod replication;
+mod restored_offsets;
 mod security;
 mod share_delivery;
 mod share_groups;

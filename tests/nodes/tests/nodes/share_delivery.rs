@@ -16,7 +16,7 @@ use crate::support::groups::TestGroup;
 use crate::support::records::{batch, configure, create, leader, produce, produce_request};
 use crate::support::{Client, Cluster, run};
 
-const SINGLE_NODE: &str = "offsets.topic.num.partitions=1\noffsets.topic.replication.factor=1\n\
+pub const SINGLE_NODE: &str = "offsets.topic.num.partitions=1\noffsets.topic.replication.factor=1\n\
     share.coordinator.state.topic.num.partitions=1\nshare.coordinator.state.topic.replication.factor=1\n\
     share.coordinator.state.topic.min.isr=1\n";
 /// The config resource type of groups.
@@ -26,7 +26,7 @@ const TRIES: usize = 100;
 
 /// Sends a ShareFetch for one partition that rejects the offset range `rejected`. Returns the acquired offset
 /// ranges.
-async fn share_fetch(
+pub async fn share_fetch(
     client: &Client,
     (id, index): (WireUuid, i32),
     epoch: i32,
