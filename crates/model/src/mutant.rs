@@ -143,11 +143,25 @@ pub enum Mutant {
     UploadsAssumedPresent,
     /// A batch is accepted although the producer's previous one on its connection was just rejected.
     RejectedBatchOvertaken,
+    /// The logs of a deleted topic are deleted without a trash entry.
+    DeletedTopicBypassesTrash,
+    /// Records that only a changed retention setting removes are deleted without a trash entry.
+    ChangedRetentionIsRoutine,
+    /// A deleted topic is restored from its least advanced copy.
+    RestorePicksWorstCopy,
+    /// A follower without the trash entry stays in the ISR after a restore in place.
+    UnrestoredFollowerInSync,
+    /// A restore commits the transactions that were open when the topic was deleted.
+    RestoreCommitsTransactions,
+    /// The committed offsets of a deleted topic do not return with it.
+    RestoreDropsOffsets,
+    /// A broker ignores the purges that were ordered while it was down.
+    MissedPurgeForgotten,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 67] = [
+    pub const ALL: [Self; 74] = [
         Self::PartitionSyncSkipped,
         Self::QuorumSyncSkipped,
         Self::VoteNotPersisted,
@@ -215,6 +229,13 @@ impl Mutant {
         Self::UncleanElectionForgotten,
         Self::UploadsAssumedPresent,
         Self::RejectedBatchOvertaken,
+        Self::DeletedTopicBypassesTrash,
+        Self::ChangedRetentionIsRoutine,
+        Self::RestorePicksWorstCopy,
+        Self::UnrestoredFollowerInSync,
+        Self::RestoreCommitsTransactions,
+        Self::RestoreDropsOffsets,
+        Self::MissedPurgeForgotten,
     ];
 
     /// Whether this mutant is planted on the current thread.

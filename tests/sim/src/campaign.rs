@@ -202,6 +202,13 @@ fn required_action(mutant: Mutant) -> Option<OperatorAction> {
         Mutant::RemoteContentAssumed => OperatorAction::ClusterRestored,
         Mutant::RecoveredTieringPurged => OperatorAction::MetadataLost,
         Mutant::RecoveryElectsCopy => OperatorAction::MachinesLost,
+        Mutant::DeletedTopicBypassesTrash
+        | Mutant::RestorePicksWorstCopy
+        | Mutant::RestoreCommitsTransactions
+        | Mutant::RestoreDropsOffsets => OperatorAction::TopicDeleted,
+        Mutant::ChangedRetentionIsRoutine => OperatorAction::RetentionTypo,
+        Mutant::UnrestoredFollowerInSync => OperatorAction::RecordsDeleted,
+        Mutant::MissedPurgeForgotten => OperatorAction::TrashPurged,
         _ => return None,
     })
 }
@@ -238,6 +245,8 @@ fn required_faults(mutant: Mutant) -> Option<Vec<FaultKind>> {
             Some(vec![FaultKind::MajorityLost])
         }
         Mutant::LateHeartbeatDropped => Some(vec![FaultKind::SlowLinks]),
+        // The operator stops replicas itself, and faults would mostly prevent the writes that they miss.
+        Mutant::RestorePicksWorstCopy => Some(Vec::new()),
         Mutant::MissingLogLeads => Some(vec![FaultKind::LogsRemoved]),
         // A leader must be deposed during an upload without noticing.
         Mutant::DeposedManifestCounts => {
@@ -314,6 +323,9 @@ pub fn operator_minimums(seeds: u64) -> MinimumCoverage {
         (Event::MetadataAwaited, 0.1),
         (Event::AdviceFollowed, 0.03),
         (Event::RecoveredWithCopies, 0.03),
+        (Event::TopicRestored, 0.03),
+        (Event::RestoredInPlace, 0.03),
+        (Event::TrashErased, 0.03),
         (Event::RecordSacrificed, 5.0),
         (Event::RecordDisplaced, 1.0),
         (Event::LocalStartAdvanced, 2.0),

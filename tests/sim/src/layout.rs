@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 /// The directory that has the metadata log on every machine, and by default the partition logs too.
 pub const DATA_DIR: &str = "/data";
+/// The start of the name of the trash in each log directory.
+pub const TRASH_DIR: &str = "__kastle_trash";
 
 /// The configured directories of one node.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,6 +11,7 @@ use kastle_sim::campaign::{
     Campaign, CampaignProgress, MutantResult, migration_minimums, minimums, operator_minimums, test_mutants,
 };
 use kastle_sim::faults::FaultKind;
+use kastle_sim::operator::OperatorAction;
 use kastle_sim::run::RunOptions;
 use model::Mutant;
 
@@ -96,7 +97,11 @@ fn campaign(args: &Args) -> Result<Campaign, String> {
         return Err("--trace needs a single run; select one with --seed S".to_owned());
     }
     let faults: Option<Vec<FaultKind>> = parse_kinds(&args.faults)?;
-    if let Some(kind) = faults.iter().flatten().find(|kind| args.operator && !kind.suits_operator()) {
+    let actions: Option<Vec<OperatorAction>> = parse_kinds(&args.actions)?;
+    let uses_trash = actions.as_deref().is_some_and(OperatorAction::use_only_trash);
+    let is_suitable =
+        |kind: &FaultKind| kind.suits_operator() || uses_trash && FaultKind::TRASH_FAULTS.contains(kind);
+    if let Some(kind) = faults.iter().flatten().find(|kind| args.operator && !is_suitable(kind)) {
         return Err(format!("--operator cannot be combined with the fault {kind}, which can lose data"));
     }
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
@@ -107,7 +112,7 @@ fn campaign(args: &Args) -> Result<Campaign, String> {
             length: Duration::from_secs(args.seconds),
             faults,
             operator: args.operator,
-            actions: parse_kinds(&args.actions)?,
+            actions,
             zookeeper: args.zookeeper,
             migration_faults: parse_kinds(&args.migration_faults)?,
             shares: args.shares,

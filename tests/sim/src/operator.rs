@@ -5,7 +5,8 @@
 //! ```
 //!
 //! The other faults lose no data, so [`checker::copies`] knows exactly which records an action gives up. Only plain
-//! producers and consumers run, because groups and transactions promise nothing across a restore.
+//! producers and consumers run, because groups and transactions promise nothing across a restore from a backup. The
+//! actions of `trash` have their own topics, clients and checker.
 
 mod action;
 mod advice;
@@ -17,6 +18,7 @@ mod nodes;
 mod recovery;
 mod requests;
 mod restore;
+mod trash;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -75,6 +77,9 @@ pub struct Operator<'a> {
     coverage: Coverage,
     /// Number of disks and topics that were created.
     created: u32,
+    /// Number of requests whose outcome is unknown.
+    unanswered: u32,
+    leaders: Rc<RefCell<trash::LeaderLogs>>,
 }
 
 impl<'a> Operator<'a> {
@@ -102,6 +107,8 @@ impl<'a> Operator<'a> {
             copies: CopyHistory::default(),
             coverage: Coverage::default(),
             created: 0,
+            unanswered: 0,
+            leaders: Rc::default(),
         }
     }
 
@@ -124,13 +131,18 @@ impl<'a> Operator<'a> {
     }
 
     async fn run_actions(&mut self, actions: &[OperatorAction], end: Instant) -> Step {
-        self.create_initial_topics().await?;
-        self.start_applications();
-        self.pause(2_000, 4_000).await;
+        self.monitor.borrow_mut().add_checker(self.leaders.clone());
+        if !OperatorAction::use_only_trash(actions) {
+            self.create_initial_topics().await?;
+            self.start_applications();
+            self.pause(2_000, 4_000).await;
+        }
         while let Some(&action) = self.rng.choice(actions) {
-            self.faults = self.nemesis.begin_episode(end).await;
+            if !OperatorAction::TRASH.contains(&action) {
+                self.faults = self.nemesis.begin_episode(end).await;
+            }
             self.note(format!("begins {action}"));
-            if self.perform(action).await? {
+            if self.perform(action, end).await? {
                 self.coverage.count_fault(action);
             }
             self.pause(0, 2_000).await;
@@ -148,7 +160,7 @@ impl<'a> Operator<'a> {
     }
 
     /// Returns whether the action was applicable.
-    async fn perform(&mut self, action: OperatorAction) -> Result<bool, String> {
+    async fn perform(&mut self, action: OperatorAction, end: Instant) -> Result<bool, String> {
         match action {
             OperatorAction::TopicConfigs => Ok(Box::pin(self.change_topic_configs()).await),
             OperatorAction::MinIsr => Box::pin(self.change_min_isr()).await,
@@ -163,6 +175,10 @@ impl<'a> Operator<'a> {
             OperatorAction::StoreRolledBack => Box::pin(self.roll_back_store()).await,
             OperatorAction::MachinesLost => Box::pin(self.lose_machines()).await.map(|()| true),
             OperatorAction::MetadataLost => Box::pin(self.lose_metadata()).await.map(|()| true),
+            OperatorAction::TopicDeleted
+            | OperatorAction::RetentionTypo
+            | OperatorAction::RecordsDeleted
+            | OperatorAction::TrashPurged => Box::pin(self.use_trash(action, end)).await.map(|()| true),
         }
     }
 

@@ -219,6 +219,11 @@ fn choose_spec(seed: u64, options: &RunOptions, rng: &mut fastrand::Rng) -> SimC
     }
     if options.operator || options.is_unconstrained() && SimClusterSpec::has_operator_by_default(seed) {
         spec = spec.with_operator(rng);
+        spec.uses_trash = match &options.actions {
+            Some(actions) => OperatorAction::use_only_trash(actions),
+            None => SimClusterSpec::uses_trash_by_default(seed),
+        };
+        spec.tiered &= !spec.uses_trash;
     }
     spec.is_dynamic |= options.faults.iter().flatten().any(|kind| FaultKind::VOTER_FAULTS.contains(kind));
     spec.splits |= options.faults.as_ref().is_some_and(|faults| faults.contains(&FaultKind::SplitFailover));
@@ -236,6 +241,9 @@ fn choose_faults(spec: &SimClusterSpec, rng: &mut fastrand::Rng) -> Option<Vec<F
     let mut kinds =
         (spec.zookeeper.is_some() || spec.has_operator).then(|| FaultKind::random_lossless_subset(rng))?;
     kinds.extend(FaultKind::STORE_FAULTS.into_iter().filter(|kind| spec.tiered && kind.suits_operator()));
+    if spec.uses_trash {
+        kinds.extend(FaultKind::TRASH_FAULTS.into_iter().filter(|_| rng.bool()).flat_map(|kind| [kind; 2]));
+    }
     Some(kinds)
 }
 
@@ -329,7 +337,8 @@ impl SimRun {
     async fn run_operator(&mut self) {
         let (cluster, monitor, log) = (self.cluster.clone(), self.monitor.clone(), self.faults.clone());
         let operator = Operator::new(cluster, monitor, log, &mut self.nemesis, &self.workload);
-        Box::pin(operator.run(self.actions.as_deref(), self.length)).await;
+        let trash = self.cluster.spec.uses_trash.then_some(&OperatorAction::TRASH[..]);
+        Box::pin(operator.run(self.actions.as_deref().or(trash), self.length)).await;
         self.monitor.borrow_mut().check_images(&self.cluster);
     }
 

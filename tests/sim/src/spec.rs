@@ -30,6 +30,8 @@ const REMOVES_EVERY: (u64, u64) = (13, 11);
 const SPLITS_EVERY: (u64, u64) = (14, 7);
 /// Modulus and remainder of the seeds with an operator. No regression seed is among them.
 const OPERATOR_EVERY: (u64, u64) = (19, 13);
+/// One run with an operator in this many uses the trash. No regression seed is among them.
+const TRASH_EVERY: u64 = 5;
 /// A metadata batch holds one or two partition changes.
 const SPLITTING: &str = "internal.metadata.max.batch.size.in.bytes=80\n";
 /// The ports between which a controller listener moves; it starts on the first.
@@ -57,6 +59,9 @@ const SHARING: &str = "share.coordinator.state.topic.num.partitions=1\n\
 /// simulation injects each node's store.
 const TIERING: &str = "remote.log.storage.system.enable=true\nremote.log.storage.location=/none\n\
     remote.log.manager.task.interval.ms=500\nlog.retention.check.interval.ms=1000\n";
+
+/// A change of the retention takes effect soon.
+const RETENTION_CHECKS: &str = "log.retention.check.interval.ms=1000\n";
 
 /// The host name of the ZooKeeper ensemble.
 pub const ZOOKEEPER_HOST: &str = "zk";
@@ -137,6 +142,8 @@ pub struct SimClusterSpec {
     pub has_slow_links: bool,
     /// Whether an operator works on the cluster.
     pub has_operator: bool,
+    /// Whether that operator deletes and restores records, and does nothing else.
+    pub uses_trash: bool,
     /// The initial directories of every node.
     pub layout: DiskLayout,
     /// Link quality without faults.
@@ -170,6 +177,7 @@ impl SimClusterSpec {
             splits: seed % SPLITS_EVERY.0 == SPLITS_EVERY.1,
             has_slow_links: seed % SLOW_LINKS_EVERY.0 == SLOW_LINKS_EVERY.1,
             has_operator: false,
+            uses_trash: false,
             layout: DiskLayout::default(),
             links: LinkQuality {
                 latency_min: Duration::ZERO,
@@ -184,6 +192,11 @@ impl SimClusterSpec {
     /// Whether `seed` has an operator even without `--operator`.
     pub fn has_operator_by_default(seed: u64) -> bool {
         seed % OPERATOR_EVERY.0 == OPERATOR_EVERY.1
+    }
+
+    /// Whether the operator of `seed` uses the trash, unless its actions are given.
+    pub fn uses_trash_by_default(seed: u64) -> bool {
+        seed.is_multiple_of(TRASH_EVERY)
     }
 
     /// Returns this cluster with an operator. Most have brokers without a controller, so that all replicas of a
@@ -318,6 +331,7 @@ impl SimClusterSpec {
         );
         let sharing = if self.shares { sharing.as_str() } else { "" };
         let tiering = if self.tiered { TIERING } else { "" };
+        let retention = if self.has_operator && !self.tiered { RETENTION_CHECKS } else { "" };
         let splitting = if self.splits { SPLITTING } else { "" };
         let (zookeeper, dirs) = (self.zookeeper_config(id), layout.properties());
         let text = format!(
@@ -331,7 +345,7 @@ impl SimClusterSpec {
              offsets.topic.num.partitions=1\noffsets.topic.replication.factor=3\n\
              transaction.state.log.num.partitions=1\ntransaction.state.log.replication.factor=3\n\
              transaction.abort.timed.out.transaction.cleanup.interval.ms=1000\n\
-             group.initial.rebalance.delay.ms=100\n{splitting}{compacting}{sharing}{tiering}{zookeeper}"
+             group.initial.rebalance.delay.ms=100\n{splitting}{compacting}{sharing}{tiering}{retention}{zookeeper}"
         );
         let properties = Properties::parse("sim.properties", text.as_bytes()).expect("well-formed");
         NodeConfig::from_properties(&properties).unwrap_or_else(|error| panic!("{error}"))

@@ -11,6 +11,7 @@
 //!   shares       share group members: acquire, accept, release, reject
 //!   recreated    a topic that is deleted and recreated during transactions
 //!   trimmed      a tiered topic with DeleteRecords and tiering changes
+//!   restored     the application of a topic that the operator deletes and restores
 //!   admin        topics, partitions, elections, reassignments, configs
 //!     coordinator  coordinator lookup for a group or transactional ID
 //!     client       connections, version negotiation, metadata
@@ -32,6 +33,7 @@ pub mod queue;
 pub mod record;
 pub mod recreated;
 pub mod rereader;
+pub mod restored;
 pub mod shared;
 pub mod shares;
 pub mod transaction;

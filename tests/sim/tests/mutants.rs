@@ -75,6 +75,24 @@ fn bugs_of_quorum_recovery_are_caught() {
 }
 
 #[test]
+fn bugs_of_the_trash_are_caught() {
+    let options = RunOptions { length: Duration::from_secs(10), ..RunOptions::default() };
+    let campaign = Campaign { first: 0, count: 60, options, threads: 1, stop_at_failure: true };
+    let mutants = [
+        Mutant::DeletedTopicBypassesTrash,
+        Mutant::ChangedRetentionIsRoutine,
+        Mutant::RestorePicksWorstCopy,
+        Mutant::UnrestoredFollowerInSync,
+        Mutant::RestoreCommitsTransactions,
+        Mutant::RestoreDropsOffsets,
+        Mutant::MissedPurgeForgotten,
+    ];
+    for result in test_mutants(&mutants, &campaign, |_| ()) {
+        assert!(result.detected_by.is_some(), "{:?} survived 60 seeds", result.mutant);
+    }
+}
+
+#[test]
 fn bugs_that_need_an_operator_are_caught() {
     let options = RunOptions { length: Duration::from_secs(10), ..RunOptions::default() };
     let campaign = Campaign { first: 0, count: 30, options, threads: 1, stop_at_failure: true };

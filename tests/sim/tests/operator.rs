@@ -21,6 +21,9 @@ fn effects(action: OperatorAction) -> &'static [Event] {
         OperatorAction::NodeRestored => &[Event::RecordSacrificed],
         OperatorAction::ClusterRestored => &[Event::RecordDisplaced, Event::AdviceFollowed],
         OperatorAction::MachinesLost => &[Event::RecoveredWithCopies],
+        OperatorAction::TopicDeleted => &[Event::TopicRestored],
+        OperatorAction::RetentionTypo | OperatorAction::RecordsDeleted => &[Event::RestoredInPlace],
+        OperatorAction::TrashPurged => &[Event::TrashErased],
         OperatorAction::MetadataLost | OperatorAction::StoreRolledBack => {
             &[Event::ConfigChanged, Event::LocalStartAdvanced]
         }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kastle_sim::campaign::{Campaign, CampaignReport, minimums};
 use kastle_sim::faults::FaultKind;
+use kastle_sim::operator::OperatorAction;
 use kastle_sim::run::{RunOptions, run};
 
 /// Regression seeds, each with the bug that it found. They run at full length. A change to the workload
@@ -129,6 +130,12 @@ fn twelve_seeds_with_quorum_recoveries_pass() {
 #[test]
 fn twenty_seeds_with_an_operator_pass() {
     check(6_000_000, 20, RunOptions { operator: true, ..RunOptions::default() });
+}
+
+#[test]
+fn forty_seeds_with_the_trash_pass() {
+    let actions = Some(OperatorAction::TRASH.to_vec());
+    check(7_000_000, 40, RunOptions { operator: true, actions, ..RunOptions::default() });
 }
 
 #[test]

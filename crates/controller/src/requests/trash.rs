@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use config::Overrides;
 use metadata::{ConfigResource, ResourceKind};
-use model::{ErrorCode, LeaderEpoch, NodeId, PartitionIndex, TopicId};
+use model::{ErrorCode, LeaderEpoch, Mutant, NodeId, PartitionIndex, TopicId};
 use record_schemas::diagnosis::{RestorePlan, RestoredPartition, TRASH_TAG, TrashChange, TrashQuery};
 use record_schemas::metadata::{
     ConfigRecord, DeletedTopic, MetadataRecord, PartitionChangeRecord, PartitionRecord, PartitionRestore,
@@ -116,6 +116,7 @@ fn restore_in_place(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Vec
         let isr: Vec<NodeId> = holders
             .filter(|it| partition.leader.is_some() && partition.isr.contains(it) && can_lead(it))
             .collect();
+        let isr = if Mutant::UnrestoredFollowerInSync.is_planted() { partition.isr.to_vec() } else { isr };
         let cleared = |list: &[NodeId]| (!list.is_empty()).then(Vec::new);
         Some(MetadataRecord::from(PartitionChangeRecord {
             partition_id: restored.partition,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use log::trash::Entry;
 use metadata::Image;
+use model::Mutant;
 
 use crate::partitions::plane::PlaneState;
 
@@ -19,6 +20,8 @@ pub async fn run(plane: Arc<PlaneState>) {
     if !plane.wait_for_catch_up().await {
         return;
     }
+    let ignored =
+        if Mutant::MissedPurgeForgotten.is_planted() { plane.trash.context.purge_stamp() } else { i64::MIN };
     while plane.stop.run_until_cancelled(tokio::time::sleep(delay)).await.is_some() {
         let (versioned, is_creating) = {
             let progress = plane.progress.borrow();
@@ -31,7 +34,12 @@ pub async fn run(plane: Arc<PlaneState>) {
         delay = INTERVAL;
         if trash.history.is_dirty() || trash.dirs.iter().any(|dir| dir.has(|_| true)) {
             let shared = plane.clone();
-            if plane.options.blocking.run(move || sweep(&shared, &versioned.image, !is_creating)).await {
+            if plane
+                .options
+                .blocking
+                .run(move || sweep(&shared, &versioned.image, !is_creating, ignored))
+                .await
+            {
                 delay = Duration::ZERO;
             }
         }
@@ -46,14 +54,14 @@ pub fn write_history(plane: &PlaneState) {
     }
 }
 
-/// Returns whether more logs have to be synced.
-fn sweep(plane: &PlaneState, image: &Image, may_expire: bool) -> bool {
+/// Returns whether more logs have to be synced. The purges up to the time `ignored` have no effect.
+fn sweep(plane: &PlaneState, image: &Image, may_expire: bool, ignored: i64) -> bool {
     write_history(plane);
     let (now, mut has_more) = (plane.options.clock.wall(), false);
     let is_expired =
         |entry: &Entry| may_expire && plane.trash.context.expires_at(entry).is_some_and(|at| at <= now);
     let is_purged = |entry: &Entry| {
-        let mut later = image.purges().rev().take_while(|purge| purge.time > entry.purge_stamp);
+        let mut later = image.purges().rev().take_while(|purge| purge.time > entry.purge_stamp.max(ignored));
         later.any(|purge| purge.covers(entry.partition.topic.as_str(), entry.topic_id.unwrap_or_default()))
     };
     for (dir, trash) in

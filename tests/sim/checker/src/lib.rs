@@ -15,6 +15,7 @@ pub mod recreated;
 pub mod remote_storage;
 pub mod shares;
 pub mod transactions;
+pub mod trash;
 pub mod trimmed;
 pub mod view;
 pub mod voters;

@@ -12,6 +12,7 @@ use world::network::LinkQuality;
 
 use super::{ActiveFault, FaultKind, Nemesis, STOP_TIMEOUT};
 use crate::cluster::{DATA_DIR, MachineState, SimCluster};
+use crate::layout::TRASH_DIR;
 use crate::spec::SimClusterSpec;
 
 /// Link quality during the `delay` fault.
@@ -200,7 +201,8 @@ impl Nemesis {
             FaultKind::BitFlip => {
                 let flip = machine.disk.flip_bit(|path| {
                     let path = path.to_string_lossy();
-                    path.ends_with(".log") && !path.contains("__cluster_metadata")
+                    // A flip in the trash has no partition, and would count as damage to all of them.
+                    path.ends_with(".log") && !path.contains(METADATA_TOPIC) && !path.contains(TRASH_DIR)
                 })?;
                 self.record_damage(
                     node,

@@ -126,6 +126,9 @@ impl FaultKind {
     /// Kinds that need a dynamic quorum.
     pub const VOTER_FAULTS: [Self; 3] = [Self::VoterLeaves, Self::VoterChanges, Self::VoterMoves];
 
+    /// Kinds that an operator who only uses the trash must also cope with.
+    pub const TRASH_FAULTS: [Self; 3] = [Self::PowerOne, Self::DiskFull, Self::DiskReadOnly];
+
     /// Kinds that leave the disks intact. After them, ZooKeeper mode guarantees as much as the quorum.
     const LOSSLESS: [Self; 16] = [
         Self::KillOne,

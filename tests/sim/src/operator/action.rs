@@ -31,13 +31,31 @@ kinds! {
     MachinesLost = "machines-lost",
     /// All metadata logs are lost, and the quorum is recovered from a backup that is older than a topic.
     MetadataLost = "metadata-lost",
+    /// A topic is deleted, and restored under its own name or another.
+    TopicDeleted = "topic-deleted",
+    /// A retention config of a topic or the cluster is far too low for a while, and the records are restored.
+    RetentionTypo = "retention-typo",
+    /// DeleteRecords removes records that are still needed, and they are restored.
+    RecordsDeleted = "records-deleted",
+    /// A topic or some of its records are deleted, and then purged or left to expire.
+    TrashPurged = "trash-purged",
 }
 
 impl OperatorAction {
-    /// Chooses the actions of a run, each with the same probability.
+    /// The actions that use the trash. A run with only these also has power losses and full disks.
+    pub const TRASH: [Self; 4] =
+        [Self::TopicDeleted, Self::RetentionTypo, Self::RecordsDeleted, Self::TrashPurged];
+
+    /// Whether all `actions` are among [`Self::TRASH`].
+    pub fn use_only_trash(actions: &[Self]) -> bool {
+        !actions.is_empty() && actions.iter().all(|action| Self::TRASH.contains(action))
+    }
+
+    /// Chooses the actions of a run among the others, each with the same probability.
     pub(super) fn random_subset(rng: &mut fastrand::Rng) -> Vec<Self> {
-        let (probability, certain) =
-            ([0.1, 0.3, 1.0][rng.usize(..3)], Self::ALL[rng.usize(..Self::ALL.len())]);
-        Self::ALL.into_iter().filter(|action| *action == certain || rng.f64() < probability).collect()
+        let actions: Vec<Self> =
+            Self::ALL.into_iter().filter(|action| !Self::TRASH.contains(action)).collect();
+        let (probability, certain) = ([0.1, 0.3, 1.0][rng.usize(..3)], actions[rng.usize(..actions.len())]);
+        actions.into_iter().filter(|action| *action == certain || rng.f64() < probability).collect()
     }
 }

@@ -36,21 +36,26 @@ impl Operator<'_> {
     }
 }
 
-/// Returns the records in the remote storage and on any disk, also in `-stray` logs and set-aside files, but not in
-/// files that are about to be deleted.
+/// Returns the records in the remote storage and on any disk, also in the trash, but not in files that are about to be
+/// deleted.
 pub(super) fn all_copies(cluster: &SimCluster) -> BTreeSet<RecordId> {
+    let mut copies = local_copies(cluster, |path| path.ends_with(".log") && !path.contains("-delete/"));
+    for object in cluster.store.objects().iter().filter(|object| object.name.ends_with(".segment")) {
+        collect(&object.content, &mut copies);
+    }
+    copies
+}
+
+/// Returns the records in the files of all nodes whose path `is_searched`.
+pub(super) fn local_copies(cluster: &SimCluster, is_searched: impl Fn(&str) -> bool) -> BTreeSet<RecordId> {
     let mut copies = BTreeSet::new();
     for machine in cluster.machines.values() {
         for (path, _) in machine.disk.files() {
             let name = path.to_string_lossy();
-            let is_segment = name.ends_with(".log") || name.ends_with(".set-aside");
-            if is_segment && !name.contains(METADATA_TOPIC) && !name.contains("-delete/") {
+            if is_searched(&name) && !name.contains(METADATA_TOPIC) {
                 collect(&machine.disk.read(&path).expect("the file was just listed"), &mut copies);
             }
         }
-    }
-    for object in cluster.store.objects().iter().filter(|object| object.name.ends_with(".segment")) {
-        collect(&object.content, &mut copies);
     }
     copies
 }

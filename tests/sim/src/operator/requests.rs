@@ -1,17 +1,21 @@
-//! The operator's requests: creating topics, changing configs and electing leaders.
+//! The operator's requests: creating and deleting topics, changing configs, electing leaders and using the trash.
+
+use std::time::Duration;
 
 use checker::coverage::Event;
-use model::{ErrorCode, NodeId, TopicPartition};
+use model::{ErrorCode, NodeId, TopicId, TopicPartition};
+use record_schemas::diagnosis::{DiagnosisRequest, DiagnosisResponse, TAG, TrashQuery};
 use tokio::time::Instant;
 use wire::api::ApiKey;
 use wire::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
+use wire::messages::delete_topics_request::DeleteTopicState;
 use wire::messages::elect_leaders_request::TopicPartitions;
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use wire::messages::{
-    BrokerId, CreateTopicsRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest, RequestKind, text,
-    topic,
+    BrokerId, CreateTopicsRequest, DeleteTopicsRequest, DescribeClusterRequest, ElectLeadersRequest,
+    IncrementalAlterConfigsRequest, RequestKind, ResponseKind, text, to_wire_uuid, topic,
 };
 
 use super::{Operator, Step, WAIT_TIMEOUT};
@@ -24,6 +28,10 @@ const TIMEOUT_MS: i32 = 5_000;
 const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
 const UNCLEAN_ELECTION: i8 = 1;
+/// The first version of DeleteTopics with topic IDs.
+const DELETE_IDS_FROM: i16 = 6;
+/// The timeout of a request for the trash, which the broker handles within 60 s.
+const TRASH_TIMEOUT: Duration = Duration::from_secs(65);
 
 impl Operator<'_> {
     /// Creates a topic with `min.insync.replicas=2`, one with 1, and one with a single replica.
@@ -37,8 +45,24 @@ impl Operator<'_> {
         Ok(())
     }
 
-    /// Creates a topic for the applications. Its first partition avoids the voters, so that it can be offline alone.
+    /// Creates a topic for the applications.
     pub(super) async fn create_topic(&mut self, name: &str, plan: &TopicPlan) -> Step {
+        self.request_topic(name, plan).await.map(|()| self.workload.add_topic(name, plan))
+    }
+
+    /// Creates a topic that the applications do not know of, and returns its ID.
+    pub(super) async fn create_private_topic(
+        &mut self,
+        name: &str,
+        plan: &TopicPlan,
+    ) -> Result<TopicId, String> {
+        self.request_topic(name, plan).await?;
+        self.wait_until(|this| this.topic_id(name).is_some()).await;
+        self.topic_id(name).ok_or_else(|| format!("no node knows of the new topic {name}"))
+    }
+
+    /// Creates a topic. Its first partition avoids the voters, so that it can be offline alone.
+    async fn request_topic(&mut self, name: &str, plan: &TopicPlan) -> Step {
         let mut nodes: Vec<NodeId> = self.cluster.spec.nodes().rev().collect();
         let mut assignments = Vec::new();
         for index in 0..plan.partitions {
@@ -61,12 +85,38 @@ impl Operator<'_> {
             .with_configs(plan.configs().into_iter().map(config).collect());
         let request = CreateTopicsRequest::default().with_topics(vec![item]).with_timeout_ms(TIMEOUT_MS);
         match self.execute(format!("creates {name} {plan}"), ApiKey::CreateTopics, request.into()).await {
-            AdminOutcome::Done | AdminOutcome::Rejected(ErrorCode::TopicAlreadyExists) => {
-                self.workload.add_topic(name, plan);
-                Ok(())
-            }
+            AdminOutcome::Done | AdminOutcome::Rejected(ErrorCode::TopicAlreadyExists) => Ok(()),
             outcome => Err(format!("cannot create {name} in a healthy cluster: {outcome:?}")),
         }
+    }
+
+    pub(super) async fn delete_topic(&mut self, name: &str, id: TopicId) {
+        let item = DeleteTopicState::default().with_name(None).with_topic_id(to_wire_uuid(id));
+        let request = DeleteTopicsRequest::default().with_timeout_ms(TIMEOUT_MS).with_topics(vec![item]);
+        self.execute(format!("deletes {name}"), ApiKey::DeleteTopics, request.into()).await;
+    }
+
+    /// Sends one request for the trash to a random node.
+    pub(super) async fn request_trash(
+        &mut self,
+        operation: i8,
+        query: TrashQuery,
+    ) -> Option<DiagnosisResponse> {
+        let address = self.client.any_address();
+        let link = self.client.link(&address).await.ok()?;
+        let request = DiagnosisRequest { operation, trash: Some(query), ..DiagnosisRequest::default() };
+        let request =
+            DescribeClusterRequest::default().with_unknown_tagged_field(TAG, request.to_bytes().into());
+        let version = link.any_version(ApiKey::DescribeCluster)?;
+        let response = match await_response(start_request(&link, version, request, TRASH_TIMEOUT)).await {
+            Ok(ResponseKind::DescribeCluster(response)) => response.unknown_tagged_fields.get(&TAG).cloned(),
+            _ => None,
+        };
+        let response =
+            response.map(|bytes| DiagnosisResponse::from_bytes(&bytes).expect("a node encoded it"));
+        let outcome = response.as_ref().map(|it| (it.error_code, &it.error_message, &it.restore));
+        self.note(format!("sends the trash operation {operation} to {}: {outcome:?}", address.0));
+        response
     }
 
     /// Sets or deletes configs of a topic, or the defaults of the cluster. Returns whether that succeeded.
@@ -105,6 +155,7 @@ impl Operator<'_> {
         let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             let outcome = self.send(api, request.clone()).await.unwrap_or(AdminOutcome::Unknown);
+            self.unanswered += u32::from(outcome == AdminOutcome::Unknown);
             if outcome != AdminOutcome::Unknown || Instant::now() >= deadline {
                 self.note(format!("{description}: {outcome:?}"));
                 return outcome;
@@ -117,7 +168,8 @@ impl Operator<'_> {
         let address = self.client.any_address();
         let link = self.client.link(&address).await.ok()?;
         // Version 0 of ElectLeaders has no election type.
-        let version = link.version(api, 1, i16::MAX)?;
+        let version =
+            link.version(api, if api == ApiKey::DeleteTopics { DELETE_IDS_FROM } else { 1 }, i16::MAX)?;
         let response =
             await_response(start_request(&link, version, request, self.client.request_timeout)).await;
         Some(outcome_of(&response.ok()?))

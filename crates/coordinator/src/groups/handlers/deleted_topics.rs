@@ -187,7 +187,9 @@ fn place(op: &mut Operation<'_>, key: TrashKey, committed: &CommittedOffset) {
 fn restore(op: &mut Operation<'_>, from: &TrashKey, topic: TopicId, committed: &CommittedOffset) {
     let Some(name) = op.cluster.topic_name(topic) else { return };
     let key = OffsetKey::new(&from.group, name, from.partition);
-    if offsets_at(&op.state.hard, &key).any(|it| it.is_for(Some(topic))) {
+    if offsets_at(&op.state.hard, &key).any(|it| it.is_for(Some(topic)))
+        || Mutant::RestoreDropsOffsets.is_planted()
+    {
         return;
     }
     match op.state.groups.get(&from.group) {

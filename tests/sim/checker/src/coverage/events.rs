@@ -111,6 +111,14 @@ events! {
     RecordSacrificed = "records given up by the operator",
     /// The operator gave up an acknowledged record that the remote storage still has.
     RecordDisplaced = "records left in remote storage",
+    /// The operator restored a deleted topic.
+    TopicRestored = "topics restored",
+    /// The operator restored records into the log that they were removed from.
+    RestoredInPlace = "restores in place",
+    /// The operator purged records from the trash, or let them expire.
+    TrashErased = "purges and expirations",
+    /// Records were missing from the trash after faults that permit that.
+    TrashLossExcused = "permitted losses from the trash",
     /// A Kafka broker became the controller in ZooKeeper mode.
     KafkaElected = "elections of Kafka's controller",
     /// A node became the interim controller.

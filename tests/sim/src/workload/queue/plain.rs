@@ -10,7 +10,10 @@ use super::{FINAL_WAIT_MS, StopSignal, TopicPlan, Workload};
 use crate::workload::client::PartitionName;
 use crate::workload::consumer::SimConsumer;
 use crate::workload::producer::{SimProducer, SimProducerOptions};
+use crate::workload::record::{offsets_partition, txn_state_partition};
+use crate::workload::restored::RestoredApplication;
 use crate::workload::shared::TopicEntry;
+use crate::workload::transaction::TxnClient;
 
 impl Workload {
     /// Starts the producers and consumers, which run until they are aborted.
@@ -52,6 +55,17 @@ impl Workload {
             is_temporary: false,
         };
         self.lock().add(name, entry);
+    }
+
+    /// Returns an application for a topic that the other clients do not use.
+    pub(crate) fn restored_application(&self, name: &str, plan: &TopicPlan) -> RestoredApplication {
+        let (client, recorder) = self.client(name);
+        recorder.topic(name, plan);
+        for internal in [offsets_partition(), txn_state_partition()] {
+            recorder.topic(internal.topic.as_str(), &TopicPlan::standard());
+        }
+        let producer = TxnClient::new(name.to_owned(), client, recorder, self.env.clock.clone());
+        RestoredApplication::new(producer, self.shared.clone())
     }
 
     /// Reads every partition from its start to its current end. Returns those that are left after `bound` without progress.
