@@ -23,7 +23,8 @@ pub const DELETED_SUFFIX: &str = ".deleted";
 pub const LOG_SUFFIX: &str = ".log";
 const INDEX_SUFFIX: &str = ".index";
 const TIME_INDEX_SUFFIX: &str = ".timeindex";
-const TRANSACTION_INDEX_SUFFIX: &str = ".txnindex";
+/// The suffix of a transaction index.
+pub const TRANSACTION_INDEX_SUFFIX: &str = ".txnindex";
 /// The suffixes of all files of a segment, `.log` first.
 pub const SEGMENT_SUFFIXES: [&str; 4] =
     [LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX, TRANSACTION_INDEX_SUFFIX];

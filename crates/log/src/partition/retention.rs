@@ -183,11 +183,19 @@ impl Log {
     }
 
     /// Clears the segments with records below the log start offset for removal.
-    pub(super) fn clear_below_start(&self) -> Result<Clearance, LogError> {
+    pub(super) fn clear_below_start(&mut self) -> Result<Clearance, LogError> {
         self.clear_first(self.segments.partition_point(|segment| segment.base_offset < self.start_offset))
     }
 
-    fn clear_first(&self, count: usize) -> Result<Clearance, LogError> {
+    fn clear_first(&mut self, count: usize) -> Result<Clearance, LogError> {
+        // The trash gets only files, and without its transaction index a segment would serve aborted records. A full
+        // disk must not prevent the deletion, and evicts the entry anyway.
+        if self.segments[..count].iter().any(|segment| !segment.txn_index.is_persisted())
+            && let Err(error) = self.persist_txn_indexes()
+            && !error.is_full()
+        {
+            return Err(error);
+        }
         let end = self.segments.get(count).map_or(self.end_offset, |next| next.base_offset);
         let cleared = self.trash.clear_start((&self.dir, self.topic_id), &self.segments[..count], end);
         cleared.map_err(LogError::io("move segments to the trash from", &self.dir))

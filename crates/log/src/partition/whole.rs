@@ -36,7 +36,7 @@ impl Trash {
                 (entry.epoch, entry.recovery_point) = (log.epoch_at(entry.end.plus(-1)), log.recovery_point);
                 log.dir
             }
-            (ClosedLog::Open(log, _), None) => {
+            (ClosedLog::Open(mut log, _), None) => {
                 if let Err(error) = log.clear_below_start() {
                     tracing::warn!(%error, "cannot complete a trash entry from a log that is deleted");
                 }

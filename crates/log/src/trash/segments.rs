@@ -14,7 +14,9 @@ use model::{LeaderEpoch, Offset, ProducerId, TopicId, TopicPartition, TrashCause
 use super::remove::Clearance;
 use super::{Entry, Reason, Trash, of_partition};
 use crate::salvage::find_intact_batch;
-use crate::segment::{LOG_SUFFIX, LogSegment, SEGMENT_SUFFIXES, SNAPSHOT_SUFFIX, file_name};
+use crate::segment::{
+    LOG_SUFFIX, LogSegment, SEGMENT_SUFFIXES, SNAPSHOT_SUFFIX, TRANSACTION_INDEX_SUFFIX, file_name,
+};
 
 /// The number of entries of one partition from which a new log start offset extends the last one.
 const ENTRIES_BEFORE_MERGING: usize = 16;
@@ -288,6 +290,10 @@ pub(super) fn link_segment(disk: &dyn Disk, dir: &Path, base: Offset, to: &Path)
     for suffix in SEGMENT_SUFFIXES.into_iter().chain([SNAPSHOT_SUFFIX]).rev() {
         let name = file_name(base, suffix);
         if disk.exists(&dir.join(&name))? {
+            if suffix == TRANSACTION_INDEX_SUFFIX {
+                // Nothing would notice that a power loss has shortened it.
+                disk.open(&dir.join(&name), OpenMode::WriteExisting)?.sync()?;
+            }
             disk.link(&dir.join(&name), &to.join(&name))?;
         }
     }

@@ -241,6 +241,27 @@ fn a_transaction_keeps_its_outcome_although_its_marker_is_not_in_the_entry() {
 }
 
 #[test]
+fn a_transaction_stays_aborted_when_a_follower_restarts_its_log() {
+    let (mut log, _trash) = log_with_trash(&MemDisk::new(), 1_000);
+    let (producer, epoch) = (ProducerId::new(1), ProducerEpoch::new(0));
+    let tag = BatchProducer { id: producer, epoch, base_sequence: 0 };
+    let mut builder = BatchBuilder::new(Offset::ZERO, LeaderEpoch::new(0)).producer(tag, true);
+    builder.push(&NewRecord { value: Some(b"x"), ..NewRecord::default() });
+    let mut bytes = Vec::new();
+    builder.finish(&mut bytes).expect("no codec");
+    log.append_as_follower(&bytes, Timestamp::new(0)).expect("no fault");
+    let abort =
+        TransactionEnd { producer, epoch, commit: false, coordinator_epoch: 0, version: 0, attempt: None };
+    log.append_marker(&abort, LeaderEpoch::new(0), Timestamp::new(0)).expect("no fault");
+    let end = log.end_offset();
+    log.advance_start_offset(end, &because(TrashCause::FollowedLeader)).expect("no fault");
+    log.truncate_fully(end, &Disposal::Routine).expect("no fault");
+    log.restore_start(Offset::ZERO).expect("no fault");
+    assert_eq!(log.start_offset(), Offset::ZERO);
+    assert_eq!(log.aborted_between(Offset::ZERO, end).expect("no fault").len(), 1);
+}
+
+#[test]
 fn a_deleted_log_returns_with_its_start_offset_after_a_restart() {
     let disk = write_log(|_| ());
     let (log, trash) = open_at(&disk, 1).expect("no fault");
