@@ -61,8 +61,8 @@ fn old_message_formats_are_served_replicated_compacted_and_rolled_back() -> Resu
     ensure!(cluster.read_all()? == written);
     ensure!(cluster.committed()? == Offset::Offset(7));
     await_in_sync(&cluster.server, "__consumer_offsets")?;
-    let log = nodes[0].log();
-    ensure!(log.contains("__consumer_offsets-0.00000000000000000000.log.truncated-1.set-aside"), "{log}");
+    let uncommitted = [&1_i64.to_be_bytes(), &committed[8..]].concat();
+    ensure!(cluster.trashed("__consumer_offsets-0")? == [uncommitted], "{}", nodes[0].log());
     ensure!(fs::read(&diverged)? == committed);
     migrate(&files, &["verify"])?;
     cluster.check_tools()?;
@@ -74,8 +74,6 @@ fn old_message_formats_are_served_replicated_compacted_and_rolled_back() -> Resu
         ensure!(expected.all(|record| after.contains(record)) && after.len() == 16, "{after:?}");
     }
     nodes.iter_mut().try_for_each(|node| node.stop().map(drop))?;
-    let set_aside = "v1-gzip-0.00000000000000000000.log.truncated-1.set-aside";
-    ensure!(nodes[0].log().contains(set_aside));
 
     migrate(&files, &["rollback"])?;
     let brokers = kafka.brokers(&files)?;
@@ -87,7 +85,7 @@ fn old_message_formats_are_served_replicated_compacted_and_rolled_back() -> Resu
     let limits = ["--max-messages", &count, "--timeout-ms", "120000"];
     let total = format!("total of {count} messages");
     kafka.check("kafka.tools.ConsoleConsumer", &[&consume[..], &limits].concat(), &[&total])?;
-    ensure!(fs::read(cluster.dir.path().join("1").join(set_aside))? == b"torn");
+    ensure!(cluster.trashed("v1-gzip-0")? == [b"torn"]);
     for broker in &brokers {
         ensure!(!broker.log()?.contains("Corrupt"));
     }
@@ -108,6 +106,20 @@ impl OldCluster {
         let mixed = MIXED.map(|(name, formats)| (name.to_owned(), "gzip", formats));
         let server = format!("127.0.0.1:{}", ports[0]);
         Ok(Self { dir: tempfile::tempdir()?, ports, server, topics: fixed.chain(mixed).collect() })
+    }
+
+    /// Returns the contents of the segments of `partition` in the trash of broker 1.
+    fn trashed(&self, partition: &str) -> Result<Vec<Vec<u8>>> {
+        let mut paths = vec![self.dir.path().join("1")];
+        for part in ["__kastle_trash", partition, ".log"] {
+            let entries = paths.iter().map(fs::read_dir).collect::<Result<Vec<_>, _>>()?;
+            let entries = entries.into_iter().flatten().flatten();
+            paths = entries
+                .filter(|it| it.file_name().to_string_lossy().contains(part))
+                .map(|it| it.path())
+                .collect();
+        }
+        Ok(paths.iter().map(fs::read).collect::<Result<_, _>>()?)
     }
 
     fn write_files(&self, zookeeper: &str) -> Result<Vec<PathBuf>> {
