@@ -35,23 +35,23 @@ pub enum RestoreError {
     WholeTopic(String),
     /// Several topics had the name.
     #[error(
-        "The trash has several topics named '{0}'. Choose one with --topic-id: {1}. `kastle trash list {0}` shows their sizes and times."
+        "The trash has several topics named '{0}'. Choose one by its ID (--topic-id): {1}. `kastle trash list {0}` shows their sizes and times."
     )]
     SeveralTopics(String, String),
     /// The entries cannot form one log.
-    #[error("The trash has records of topic '{0}' with different causes. Choose one with --cause: {1}.")]
+    #[error("The trash has records of topic '{0}' with different causes. Choose one cause (--cause): {1}.")]
     SeveralCauses(String, String),
     /// The name of the new topic is in use.
-    #[error("Topic '{0}' already exists. Choose another name with --as.")]
+    #[error("Topic '{0}' already exists. Choose another name (--as).")]
     Exists(String),
     /// No broker has a copy of some partitions.
     #[error(
-        "No broker has a copy of these partitions of '{0}': {1}. With --allow-missing, they start empty."
+        "No broker has a copy of these partitions of '{0}': {1}. If you allow that (--allow-missing), they start without their local records."
     )]
     Missing(String, String),
     /// Retention would remove the records again.
     #[error(
-        "Retention would remove the records of '{0}' again, because broker {1} still has {2}. Correct that setting first, or restore them into a new topic with --as."
+        "Retention would remove the records of '{0}' again, because broker {1} still has {2}. Correct that setting first, or restore them into a new topic (--as)."
     )]
     StillInEffect(String, i32, String),
     /// The plan depends on manifests that cannot be read.
@@ -61,7 +61,7 @@ pub enum RestoreError {
     RemoteUnreadable(String, String),
     /// Remote segments cannot start a new topic.
     #[error(
-        "The matching records of '{0}' are in the remote storage, and can only return in place. That needs remote.storage.enable=true and no --as. If later records were deleted before their upload, try again after the next upload. Segments with the cause truncated cannot be restored."
+        "The matching records of '{0}' are in the remote storage, and can only return in place. That needs remote.storage.enable=true and no new name (--as). If later records were deleted before their upload, try again after the next upload. Segments with the cause truncated cannot be restored."
     )]
     OnlyInPlace(String),
     /// Some brokers could not apply the restore.

@@ -66,15 +66,15 @@ pub fn plan_records(
         }
         plan.warnings.extend((!left_out.is_empty()).then(|| {
             format!(
-                "These partitions have records in the trash that do not fit in front of their logs: {}. Run the command \
-                 again to restore those into a new topic.",
+                "These partitions have records in the trash that do not fit in front of their logs: {}. Repeat this \
+                 to restore those into a new topic.",
                 some_of(&left_out)
             )
         }));
         plan.warnings.extend((!skipped.is_empty()).then(|| {
             format!(
                 "Consumers will skip records of these partitions that were deleted before their upload: {}. If a broker \
-                 still has them in its trash, --as restores them into a new topic.",
+                 still has them in its trash, restore them into a new topic (--as).",
                 some_of(&skipped)
             )
         }));
@@ -121,7 +121,7 @@ fn into_new_topic(
     }
     plan.warnings.extend((!others.is_empty()).then(|| {
         format!(
-            "These entries may have other records. Restore each with --entry and --as: {}.",
+            "These entries may have other records. Restore each entry under a new name (--entry, --as): {}.",
             some_of(&others)
         )
     }));

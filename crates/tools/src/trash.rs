@@ -17,7 +17,7 @@ pub use crate::trash::estimate::{
     ConfigTarget, Estimate, Removal, TrashRetention, estimate, is_estimated, is_purged_routinely,
 };
 pub use crate::trash::requests::{TrashError, list, purge, restore_records, restore_topic};
-pub use crate::trash::summary::{TrashGroup, summarize};
+pub use crate::trash::summary::{TrashAmount, TrashGroup, group_causes, summarize};
 
 #[derive(Subcommand)]
 pub enum Command {

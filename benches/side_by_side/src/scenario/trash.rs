@@ -19,7 +19,7 @@ use crate::server::BenchCluster;
 
 const TOPIC: &str = "restored";
 const PARTITIONS: u64 = 10_000;
-/// Bounds the work of one request. On a busy machine, a first write to hundreds of logs gets a broker fenced.
+/// Bounds the work of one Produce or Fetch request.
 const PARTITIONS_PER_REQUEST: usize = 20;
 const TIMEOUT: Duration = Duration::from_secs(300);
 /// Each poll describes all partitions, which takes CPU time from the work that is measured.

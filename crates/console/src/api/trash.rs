@@ -4,7 +4,6 @@ mod list;
 mod purge;
 mod restore;
 mod selection;
-mod summary;
 
 use axum::Router;
 use axum::routing::get;

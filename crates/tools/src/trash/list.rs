@@ -59,12 +59,11 @@ pub fn run(arguments: &Arguments) -> CommandResult {
 
 pub(super) fn to_json(listing: &TrashListing, groups: &[TrashGroup]) -> Value {
     let groups = groups.iter().map(|it| {
-        let is_restorable = listing.deleted_topics.iter().any(|topic| topic.topic_id == it.topic_id);
         json!({
-            "topic": it.topic, "topicId": it.topic_id.to_string(), "cause": it.cause, "partitions": it.partitions,
-            "brokers": it.brokers, "records": it.records, "bytes": it.bytes, "time": it.time,
+            "topic": it.topic, "topicId": it.topic_id.to_string(), "cause": it.cause, "partitions": it.amount.partitions,
+            "brokers": it.brokers, "records": it.amount.records, "bytes": it.amount.size_bytes, "time": it.time,
             "expiresAt": it.expires_at, "principal": known(&it.principal), "detail": known(&it.detail),
-            "isTopicRestorable": is_restorable,
+            "isTopicRestorable": it.is_deleted_topic,
         })
     });
     json!({ "trash": groups.collect::<Value>(), "unreachable": listing.unreachable, "outdated": listing.outdated })
@@ -76,10 +75,10 @@ pub(super) fn print_groups(groups: &[TrashGroup]) -> CommandResult {
             it.topic.clone(),
             it.topic_id.to_string(),
             it.cause.clone(),
-            it.partitions.to_string(),
+            it.amount.partitions.to_string(),
             cell(&output::list(&it.brokers)),
-            it.records.to_string(),
-            size::text(it.bytes),
+            it.amount.records.to_string(),
+            size::text(it.amount.size_bytes),
             time::seconds_text(it.time),
             expiry(it.expires_at),
             cell(&it.principal),

@@ -71,7 +71,7 @@ fn amount(groups: &[TrashGroup]) -> String {
     let sum = |field: fn(&TrashGroup) -> u64| groups.iter().map(field).fold(0, u64::saturating_add);
     format!(
         "{} ({} on all brokers)",
-        output::count(sum(|it| it.records), "record"),
-        size::text(sum(|it| it.bytes))
+        output::count(sum(|it| it.amount.records), "record"),
+        size::text(sum(|it| it.amount.size_bytes))
     )
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::{TopicId, TrashCause};
 use record_schemas::diagnosis::{TrashEntry, TrashListing};
+use serde::Serialize;
 
 /// The entries of one topic ID that have one cause.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -14,14 +15,12 @@ pub struct TrashGroup {
     pub topic_id: TopicId,
     /// The name of the cause. A follower's entry has that of the leader's entry with the same records.
     pub cause: String,
-    /// The number of partitions.
-    pub partitions: usize,
+    /// Whether it is a deleted topic that can be restored as a whole.
+    pub is_deleted_topic: bool,
     /// The brokers that have an entry.
     pub brokers: BTreeSet<i32>,
-    /// The number of offsets, in which a record with several copies counts once.
-    pub records: u64,
-    /// The size of all copies.
-    pub bytes: u64,
+    /// The extent of the entries.
+    pub amount: TrashAmount,
     /// The time of the latest entry.
     pub time: i64,
     /// The time at which the first entry expires, or `None` if all stay until they are purged.
@@ -32,47 +31,63 @@ pub struct TrashGroup {
     pub detail: String,
 }
 
-type Offsets = Vec<(i32, i64, i64)>;
+/// The extent of some entries.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct TrashAmount {
+    /// The number of entries.
+    pub entries: usize,
+    /// The number of partitions.
+    pub partitions: usize,
+    /// The number of offsets, in which a record with several copies counts once.
+    pub records: u64,
+    /// The size of all copies.
+    pub size_bytes: u64,
+}
 
 /// Returns the groups, oldest first. A deleted topic has one even without entries.
 pub fn summarize(listing: &TrashListing) -> Vec<TrashGroup> {
-    let is_follower = |entry: &TrashEntry| entry.cause == TrashCause::FollowedLeader.name();
-    let mut entries: Vec<&TrashEntry> = listing.entries.iter().collect();
+    let mut entries: Vec<_> = listing.entries.iter().zip(group_causes(&listing.entries)).collect();
     // The last principal and detail win.
-    entries.sort_by_key(|entry| (!is_follower(entry), entry.time));
-    let mut of_leaders: BTreeMap<_, Vec<&TrashEntry>> = BTreeMap::new();
-    for entry in entries.iter().filter(|entry| !is_follower(entry)) {
-        if TrashCause::from_name(&entry.cause).is_some_and(TrashCause::advances_start) {
-            of_leaders.entry((entry.topic_id, entry.partition)).or_default().push(entry);
-        }
-    }
-    let mut groups: BTreeMap<(&str, TopicId, &str), (TrashGroup, Offsets)> = BTreeMap::new();
-    for entry in entries {
-        let overlaps =
-            |it: &&&TrashEntry| it.start_offset < entry.end_offset && entry.start_offset < it.end_offset;
-        let candidates = of_leaders.get(&(entry.topic_id, entry.partition)).filter(|_| is_follower(entry));
-        let cause = &candidates.and_then(|it| it.iter().find(overlaps)).unwrap_or(&entry).cause;
-        let (group, offsets) = groups.entry((&entry.topic, entry.topic_id, cause)).or_default();
+    entries.sort_by_key(|(entry, _)| (entry.cause != TrashCause::FollowedLeader.name(), entry.time));
+    let mut groups: BTreeMap<(&str, TopicId, &str), (TrashGroup, Vec<&TrashEntry>)> = BTreeMap::new();
+    for (entry, cause) in entries {
+        let (group, members) = groups.entry((&entry.topic, entry.topic_id, cause)).or_default();
         group.brokers.extend(Some(entry.broker_id).filter(|id| *id >= 0));
-        group.bytes = group.bytes.saturating_add(u64::try_from(entry.bytes).unwrap_or(0));
         group.add(entry.time, entry.expires_at, &entry.principal, &entry.detail);
-        offsets.push((entry.partition, entry.start_offset, entry.end_offset));
+        members.push(entry);
     }
     for topic in &listing.deleted_topics {
         let (group, _) =
             groups.entry((&topic.topic, topic.topic_id, TrashCause::TopicDeleted.name())).or_default();
-        group.partitions = usize::try_from(topic.partitions).unwrap_or(0);
+        group.amount.partitions = usize::try_from(topic.partitions).unwrap_or(0);
+        group.is_deleted_topic = true;
         group.add(topic.time, topic.expires_at, &topic.principal, "");
     }
-    let groups = groups.into_iter().map(|((topic, topic_id, cause), (group, offsets))| {
-        let (partitions, records) = count(offsets);
-        let (topic, cause, partitions) =
-            (topic.to_owned(), cause.to_owned(), partitions.max(group.partitions));
-        TrashGroup { topic, topic_id, cause, partitions, records, ..group }
+    let groups = groups.into_iter().map(|((topic, topic_id, cause), (group, members))| {
+        let mut amount = TrashAmount::of(members);
+        amount.partitions = amount.partitions.max(group.amount.partitions);
+        TrashGroup { topic: topic.to_owned(), topic_id, cause: cause.to_owned(), amount, ..group }
     });
     let mut groups: Vec<TrashGroup> = groups.collect();
     groups.sort_by_key(|group| group.time);
     groups
+}
+
+/// Returns the cause of each entry's group. A follower's entry has that of a leader's entry with the same records.
+pub fn group_causes(entries: &[TrashEntry]) -> Vec<&str> {
+    let is_leaders = |cause: TrashCause| cause.advances_start() && cause != TrashCause::FollowedLeader;
+    let mut of_leaders: BTreeMap<_, Vec<&TrashEntry>> = BTreeMap::new();
+    for entry in entries.iter().filter(|it| TrashCause::from_name(&it.cause).is_some_and(is_leaders)) {
+        of_leaders.entry((entry.topic_id, entry.partition)).or_default().push(entry);
+    }
+    let causes = entries.iter().map(|entry| {
+        let is_followers = entry.cause == TrashCause::FollowedLeader.name();
+        let leaders = of_leaders.get(&(entry.topic_id, entry.partition)).filter(|_| is_followers);
+        let overlaps =
+            |it: &&TrashEntry| it.start_offset < entry.end_offset && entry.start_offset < it.end_offset;
+        leaders.into_iter().flatten().copied().find(overlaps).unwrap_or(entry).cause.as_str()
+    });
+    causes.collect()
 }
 
 impl TrashGroup {
@@ -87,19 +102,25 @@ impl TrashGroup {
     }
 }
 
-/// Returns the number of partitions, and of distinct offsets in the ranges.
-fn count(mut offsets: Offsets) -> (usize, u64) {
-    offsets.sort_unstable();
-    let (mut partitions, mut records) = (0, 0_u64);
-    for ranges in offsets.chunk_by(|one, other| one.0 == other.0) {
-        let mut counted = 0;
-        for &(_, start, end) in ranges {
-            records = records.saturating_add(end.saturating_sub(start.max(counted)).max(0).unsigned_abs());
-            counted = counted.max(end);
+impl TrashAmount {
+    /// Adds up these entries.
+    pub fn of<'a>(entries: impl IntoIterator<Item = &'a TrashEntry>) -> Self {
+        let partition = |it: &'a TrashEntry| (&it.topic, it.topic_id, it.partition);
+        let mut entries: Vec<_> = entries.into_iter().collect();
+        entries.sort_by_key(|it| (partition(it), it.start_offset));
+        let mut amount = Self { entries: entries.len(), ..Self::default() };
+        for copies in entries.chunk_by(|one, other| partition(one) == partition(other)) {
+            let mut counted = 0;
+            for it in copies {
+                let added = it.end_offset.saturating_sub(it.start_offset.max(counted)).max(0);
+                amount.records = amount.records.saturating_add(added.unsigned_abs());
+                amount.size_bytes = amount.size_bytes.saturating_add(it.bytes.max(0).unsigned_abs());
+                counted = counted.max(it.end_offset);
+            }
+            amount.partitions += 1;
         }
-        partitions += 1;
+        amount
     }
-    (partitions, records)
 }
 
 #[cfg(test)]
@@ -127,7 +148,7 @@ mod tests {
             let (cause, brokers, expiry) = (&it.cause, &it.brokers, it.expires_at);
             format!(
                 "{cause} p={} {brokers:?} r={} b={} {expiry:?} {}",
-                it.partitions, it.records, it.bytes, it.detail
+                it.amount.partitions, it.amount.records, it.amount.size_bytes, it.detail
             )
         });
         assert_eq!(lines.collect::<Vec<_>>(), expected);

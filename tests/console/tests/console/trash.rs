@@ -41,7 +41,7 @@ fn a_deleted_topic_is_one_row_and_returns_under_either_name() -> Result<()> {
     check(&api, &format!("GET topic?name={name}"), Value::Null, (404, "see the trash"))?;
     restore(&api, &json!({"topic": name, "cause": "topic-deleted", "topic_id": second}))?;
     expect(&api, &format!("topic?name={name}"), &json!({"/records": 5, "/retention_ms": "2592000000"}))?;
-    check(&api, &format!("GET {preview}"), Value::Null, (409, "Choose another name ("))?;
+    check(&api, &format!("GET {preview}"), Value::Null, (409, "Choose another name"))?;
     restore(
         &api,
         &json!({"topic": name, "cause": "topic-deleted", "topic_id": first, "target": "trash-older"}),

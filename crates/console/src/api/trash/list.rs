@@ -5,9 +5,9 @@ use axum::extract::Query;
 use model::TrashCause;
 use record_schemas::diagnosis::{TrashEntry, TrashListing, TrashQuery};
 use serde::Serialize;
+use tools::trash::{TrashAmount, TrashGroup, group_causes, summarize};
 
 use crate::api::trash::selection::{Selection, api_error, notices};
-use crate::api::trash::summary::{self, Amount, Group, LeaderCauses};
 use crate::caller::Caller;
 use crate::error::{ApiResult, Notice};
 use crate::int64::Int64;
@@ -19,8 +19,23 @@ pub(super) struct Listing<T> {
     #[serde(flatten)]
     page: Page<T>,
     /// All selected entries, regardless of the search.
-    selected: Amount,
+    selected: TrashAmount,
     notices: Vec<Notice>,
+}
+
+#[derive(Serialize)]
+pub(super) struct Group {
+    topic: String,
+    /// `None` if the log had no topic ID.
+    topic_id: Option<String>,
+    cause: String,
+    is_deleted_topic: bool,
+    #[serde(flatten)]
+    amount: TrashAmount,
+    time: i64,
+    expires_at: Option<i64>,
+    principal: Option<String>,
+    detail: String,
 }
 
 #[derive(Serialize)]
@@ -49,7 +64,7 @@ pub(super) async fn groups(
 ) -> ApiResult<Json<Listing<Group>>> {
     let key = page.sort_key(&["topic", "cause", "records", "size", "time", "expires"])?;
     let listing = fetch(&caller, &selection).await?;
-    let mut groups = summary::groups(&listing);
+    let mut groups = summarize(&listing);
     groups.retain(|it| page.matches(&it.topic));
     match key {
         "topic" => page.sort_by(&mut groups, |one, other| one.topic.cmp(&other.topic)),
@@ -59,8 +74,8 @@ pub(super) async fn groups(
         "time" => page.sort_by_optional(&mut groups, |it| Some(it.time)),
         _ => page.sort_by_optional(&mut groups, |it| it.expires_at),
     }
-    let selected = Amount::of(&listing.entries);
-    Ok(Json(Listing { page: page.page(groups), selected, notices: notices(&listing) }))
+    let selected = TrashAmount::of(&listing.entries);
+    Ok(Json(Listing { page: page.page(groups).map(Group::new), selected, notices: notices(&listing) }))
 }
 
 pub(super) async fn entries(
@@ -70,7 +85,7 @@ pub(super) async fn entries(
 ) -> ApiResult<Json<Listing<Entry>>> {
     page.sort_key(&["partition"])?;
     let mut listing = fetch(&caller, &selection).await?;
-    let (selected, notices) = (Amount::of(&listing.entries), notices(&listing));
+    let (selected, notices) = (TrashAmount::of(&listing.entries), notices(&listing));
     listing.entries.retain(|it| page.matches(&it.topic));
     page.sort_by(&mut listing.entries, |one, other| {
         let position = |it: &TrashEntry| (it.partition, it.start_offset, it.broker_id);
@@ -86,12 +101,28 @@ async fn fetch(caller: &Caller, selection: &Selection) -> ApiResult<TrashListing
     let listed = Box::pin(tools::trash::list(&mut caller.client(), query)).await;
     let mut listing = listed.map_err(|error| api_error("list the trash", error))?;
     if !selection.cause.is_empty() {
-        let leaders = LeaderCauses::new(&listing.entries);
-        let selected = listing.entries.iter().filter(|it| leaders.cause(it) == selection.cause);
-        listing.entries = selected.cloned().collect();
+        let entries = listing.entries.iter().zip(group_causes(&listing.entries));
+        let selected = entries.filter(|(_, cause)| *cause == selection.cause);
+        listing.entries = selected.map(|(entry, _)| entry.clone()).collect();
         listing.deleted_topics.retain(|_| selection.cause == TrashCause::TopicDeleted.name());
     }
     Ok(listing)
+}
+
+impl Group {
+    fn new(group: TrashGroup) -> Self {
+        Self {
+            topic: group.topic,
+            topic_id: (!group.topic_id.is_zero()).then(|| group.topic_id.to_string()),
+            cause: group.cause,
+            is_deleted_topic: group.is_deleted_topic,
+            amount: group.amount,
+            time: group.time,
+            expires_at: group.expires_at,
+            principal: Some(group.principal).filter(|it| !it.is_empty()),
+            detail: group.detail,
+        }
+    }
 }
 
 impl Entry {

@@ -3,9 +3,9 @@
 use axum::Json;
 use axum::extract::Query;
 use serde::{Deserialize, Serialize};
+use tools::trash::TrashAmount;
 
 use crate::api::trash::selection::{Selection, api_error, notices};
-use crate::api::trash::summary::Amount;
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult, Notice};
 
@@ -23,7 +23,7 @@ pub(super) struct PurgeQuery {
 #[derive(Serialize)]
 pub(super) struct Purged {
     #[serde(flatten)]
-    amount: Amount,
+    amount: TrashAmount,
     notices: Vec<Notice>,
 }
 
@@ -35,5 +35,5 @@ pub(super) async fn purge(caller: Caller, Query(query): Query<PurgeQuery>) -> Ap
     let query = Selection { topic, topic_id, ..Selection::default() }.query()?;
     let purged = Box::pin(tools::trash::purge(&mut caller.client(), query)).await;
     let listing = purged.map_err(|error| api_error("purge the trash", error))?;
-    Ok(Json(Purged { amount: Amount::of(&listing.entries), notices: notices(&listing) }))
+    Ok(Json(Purged { amount: TrashAmount::of(&listing.entries), notices: notices(&listing) }))
 }

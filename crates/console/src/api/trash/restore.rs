@@ -8,7 +8,7 @@ use serde::Serialize;
 use tools::trash::{restore_records, restore_topic};
 
 use crate::api::topics::await_topic;
-use crate::api::trash::selection::{Selection, api_error, without_flags};
+use crate::api::trash::selection::{Selection, api_error};
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::policy::Capability;
@@ -73,7 +73,7 @@ impl Plan {
                 it.end_offset.saturating_sub(start)
             }),
             size_bytes: sum(|it| it.bytes),
-            warnings: plan.warnings.iter().map(|it| without_flags(it)).collect(),
+            warnings: plan.warnings,
             topic: plan.topic,
             target: plan.target,
         }

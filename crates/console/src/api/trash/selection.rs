@@ -7,16 +7,6 @@ use tools::trash::TrashError;
 
 use crate::error::{ApiError, ApiResult, Notice};
 
-/// The phrases in a broker's messages that refer to the CLI, and their replacements.
-const CLI_PHRASES: [(&str, &str); 6] = [
-    (" with --entry and --as", " entry under a new name"),
-    (" with --as", ""),
-    (" with --topic-id", " topic ID"),
-    (" with --cause", " cause"),
-    ("With --allow-missing", "If missing partitions are allowed"),
-    ("Run the command again", "Repeat this"),
-];
-
 /// The entries to list or restore, and the options of a restore. An absent field selects all.
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -58,17 +48,8 @@ impl Selection {
 pub(super) fn api_error(action: &str, error: TrashError) -> ApiError {
     match error {
         TrashError::Failed(failure) => failure.into(),
-        TrashError::Rejected { code, message } => {
-            ApiError::kafka(action, code, Some(&without_flags(&message)))
-        }
+        TrashError::Rejected { code, message } => ApiError::kafka(action, code, Some(&message)),
     }
-}
-
-/// Replaces the flags of the CLI in a broker's message.
-pub(super) fn without_flags(message: &str) -> String {
-    CLI_PHRASES
-        .iter()
-        .fold(message.to_owned(), |text, (phrase, replacement)| text.replace(phrase, replacement))
 }
 
 /// Names the brokers whose entries a listing lacks.
