@@ -16,7 +16,7 @@ use std::time::Duration;
 use checker::coverage::Event;
 use checker::trash::Visibility;
 pub(super) use checks::LeaderLogs;
-use model::{ErrorCode, NodeId, Offset, TopicId};
+use model::{ErrorCode, NodeId, Offset, TopicId, TrashCause};
 use record_schemas::diagnosis::{TrashQuery, operation};
 use tokio::time::{Instant, sleep};
 
@@ -295,7 +295,7 @@ impl Operator<'_> {
         &mut self,
         case: &mut TrashCase,
         operation: i8,
-        query: TrashQuery,
+        mut query: TrashQuery,
         is_done: impl Fn(&Self) -> bool,
     ) -> Step {
         let mut last = String::new();
@@ -311,6 +311,12 @@ impl Operator<'_> {
                 let response = self.request_trash(operation, query.clone()).await;
                 match response.map(|it| (ErrorCode::from_code(it.error_code), it.error_message)) {
                     Some((ErrorCode::None, _)) => return Ok(()),
+                    // After a power loss, there are also entries of the recovery. The message lists the causes.
+                    Some((ErrorCode::InvalidRequest, message)) => {
+                        let mut causes = TrashCause::ALL.into_iter().filter(|it| it.advances_start());
+                        let cause = causes.find(|it| message.contains(it.name()));
+                        (query.cause, last) = (cause.map(|it| it.to_string()).unwrap_or_default(), message);
+                    }
                     outcome => last = format!("{outcome:?}"),
                 }
                 self.pause(200, 1_000).await;

@@ -162,6 +162,8 @@ impl RestoredApplication {
             client.refresh_if_stale().await;
             let data = fetch(client, recorder, key, next).await;
             let Some(data) = data.filter(|data| data.error_code == ErrorCode::None.code()) else {
+                // Old Metadata versions leave the ID of the deleted topic in the cache. New connections choose again.
+                client.disconnect_all();
                 client.invalidate_metadata();
                 client.back_off(1).await;
                 continue;
