@@ -58,6 +58,8 @@ pub struct MetadataApplier {
     /// The metadata of the last step.
     versioned: Arc<VersionedImage>,
     backlog: LogDirBacklog,
+    /// The replicas that are offline because a restore in place failed.
+    unrestored: BTreeSet<PartitionKey>,
 }
 
 impl MetadataApplier {
@@ -81,7 +83,7 @@ impl MetadataApplier {
             }
         }
         let moving = loaded.iter().filter_map(|(name, log)| Some((name.clone(), log.moving_to?))).collect();
-        let (versioned, backlog) = Default::default();
+        let (versioned, backlog, unrestored) = Default::default();
         Self {
             plane,
             fetchers,
@@ -93,6 +95,7 @@ impl MetadataApplier {
             is_up_to_date: false,
             versioned,
             backlog,
+            unrestored,
         }
     }
 
@@ -216,10 +219,7 @@ impl MetadataApplier {
         self.plane.insert(created.iter().cloned());
         self.resume_moves(&created);
         let completed: Vec<_> = round.completed.iter().filter_map(|&key| self.plane.partition(key)).collect();
-        let mut fetcher_changes = FetcherChanges::default();
-        self.restore_in_place(&completed).await;
-        self.assign(image, &completed, &mut fetcher_changes);
-        self.fetchers.change(&self.plane, fetcher_changes, &BTreeSet::new());
+        self.start_replicas(&completed).await;
         round.completed
     }
 
@@ -275,16 +275,31 @@ impl MetadataApplier {
         }
     }
 
-    async fn restore_in_place(&self, partitions: &[Arc<Partition>]) {
+    /// Repeats the restores in place that failed.
+    pub async fn retry_restores(&mut self) {
+        let keys = std::mem::take(&mut self.unrestored);
+        let partitions: Vec<_> = keys.into_iter().filter_map(|key| self.plane.partition(key)).collect();
+        if !partitions.is_empty() {
+            self.start_replicas(&partitions).await;
+        }
+    }
+
+    /// Puts replicas into service between two steps.
+    async fn start_replicas(&mut self, partitions: &[Arc<Partition>]) {
+        let mut fetcher_changes = FetcherChanges::default();
+        self.restore_in_place(partitions).await;
+        self.assign(&self.versioned.image, partitions, &mut fetcher_changes);
+        self.fetchers.change(&self.plane, fetcher_changes, &BTreeSet::new());
+    }
+
+    async fn restore_in_place(&mut self, partitions: &[Arc<Partition>]) {
         let (plane, versioned) = (self.plane.clone(), self.versioned.clone());
+        partitions.iter().for_each(|it| _ = self.unrestored.remove(&it.key));
         let pending: Vec<_> =
             partitions.iter().filter(|it| restore::is_pending(&versioned.image, it)).cloned().collect();
         if !pending.is_empty() {
-            self.plane
-                .options
-                .blocking
-                .run(move || restore::restore_in_place(&plane, &versioned.image, &pending))
-                .await;
+            let restore = move || restore::restore_in_place(&plane, &versioned.image, &pending);
+            self.unrestored.extend(self.plane.options.blocking.run(restore).await);
         }
     }
 
@@ -415,6 +430,9 @@ impl MetadataApplier {
         };
         let path = self.plane.dirs.all[dir].0.join(name.to_string());
         let settings = self.settings.for_topic(image, topic.name.as_str());
+        if let Some(origin) = topic.origin.as_ref().filter(|it| it.is_deleted_topic) {
+            self.plane.trash.history.inherit(origin.topic_id, topic.id);
+        }
         self.plane.trash.observe(topic.id, &settings);
         NewReplica { key, name, dir, path, settings, is_dir_offline, is_superseded, source }
     }
@@ -482,6 +500,11 @@ impl MetadataApplier {
         for partition in partitions {
             let (topic, index) = partition.key;
             let Some(registration) = image.partition(topic, index) else { continue };
+            if self.unrestored.contains(&partition.key) {
+                fetcher_changes.stop(partition.key);
+                partition.waiters.wake();
+                continue;
+            }
             let assignment = PartitionAssignment {
                 replicas: registration.replicas.to_vec(),
                 isr: registration.isr.to_vec(),

@@ -33,6 +33,7 @@ mod trash_listing;
 
 use std::path::Path;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use auth::RequestContext;
 use cluster_link::MetadataUpdate;
@@ -98,6 +99,7 @@ pub struct DataPlane {
 
 /// Minimum number of threads that close logs. They mostly wait for syncs, which the disk can batch.
 const CLOSE_THREADS_MIN: usize = 8;
+const RESTORE_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Returns the number of threads that open and close logs, according to the current metadata.
 fn threads(options: &DataPlaneOptions, dirs: usize) -> usize {
@@ -177,6 +179,7 @@ impl DataPlane {
         );
         plane.tasks.spawn("the log directory mover", replication::moves::run(plane.clone()));
         plane.tasks.spawn("share partition maintenance", share::run(plane.clone(), shares));
+        plane.tasks.spawn("the retry of restores", retry_restores(Arc::downgrade(&data), plane.clone()));
         plane.tasks.spawn("the stray log scan", rename_strays(Arc::downgrade(&data), plane.clone()));
         Ok(data)
     }
@@ -368,6 +371,14 @@ async fn rename_strays(data: Weak<DataPlane>, plane: Arc<PlaneState>) {
     }
     let Some(data) = data.upgrade().filter(|_| is_complete) else { return };
     data.applier.lock().await.rename_strays().await;
+}
+
+/// Repeats failed restores in place until the node stops.
+async fn retry_restores(data: Weak<DataPlane>, plane: Arc<PlaneState>) {
+    while plane.stop.run_until_cancelled(tokio::time::sleep(RESTORE_RETRY_INTERVAL)).await.is_some() {
+        let Some(data) = data.upgrade() else { return };
+        data.applier.lock().await.retry_restores().await;
+    }
 }
 
 #[cfg(test)]

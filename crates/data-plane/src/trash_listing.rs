@@ -61,7 +61,7 @@ fn list(plane: &PlaneState, is_selected: impl Fn(&Entry) -> bool) -> Vec<TrashEn
                     contiguous = Some((entry.topic_id, contiguous_range(plane, (dir, trash), entry)));
                 }
                 let range = contiguous.as_ref().and_then(|(_, range)| *range);
-                let is_contiguous = entry.reason.cause.advances_start()
+                let is_contiguous = entry.precedes_log()
                     && range.is_some_and(|(start, end)| start <= entry.start && entry.end <= end);
                 all.push(TrashEntry { is_contiguous, ..describe(plane, entry) });
             }
@@ -106,6 +106,7 @@ fn describe(plane: &PlaneState, entry: &Entry) -> TrashEntry {
         principal: entry.reason.principal.clone(),
         path: std::path::absolute(&entry.path).unwrap_or_default().to_string_lossy().into_owned(),
         is_cause_active: settings.is_some_and(|it| SettingsHistory::is_in_effect(&entry.reason.detail, &it)),
+        has_gap: entry.is_detached,
         ..TrashEntry::default()
     }
 }

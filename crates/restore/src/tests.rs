@@ -129,6 +129,7 @@ fn records_return_in_place_only_on_the_isr_members_that_have_all_of_them() {
     check("1 followed-leader 0 9 0 contiguous;2 records-deleted 4 9 0 contiguous", query(), "t [1] 0..9");
     check("2 records-deleted 0 2 0;2 records-deleted 4 9 0 contiguous", query(), "t [2] 4..9!");
     check("3 followed-leader 0 9 0 contiguous", query(), "t-restored [3] 0..9");
+    check("3 followed-leader 0 4 0 gap;3 followed-leader 4 9 0 contiguous", query(), "t-restored [3] 4..9!");
     check("2 retention-changed 0 9 0 contiguous active", query(), "StillInEffect");
 }
 

@@ -16,7 +16,7 @@ use log::{Log, LogError};
 use metadata::{Image, PartitionRegistration, Topic};
 use model::{LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition, TrashCause};
 
-use crate::partitions::partition::{Partition, PartitionState};
+use crate::partitions::partition::{Partition, PartitionKey, PartitionState};
 use crate::partitions::plane::PlaneState;
 
 /// The trash entry that a new replica starts from.
@@ -106,18 +106,27 @@ pub(super) fn is_pending(image: &Image, partition: &Partition) -> bool {
     })
 }
 
-/// Applies the restores in place. The replicas are offline afterwards, until their next assignment. Blocks on the file
-/// system.
-pub(super) fn restore_in_place(plane: &PlaneState, image: &Image, partitions: &[Arc<Partition>]) {
-    let mut by_dir: BTreeMap<usize, Vec<_>> = BTreeMap::new();
+/// Applies the restores in place. The replicas are offline afterwards, until their next assignment. Returns those that
+/// must stay offline, because they would lead or be in the ISR without the records. Blocks on the file system.
+pub(super) fn restore_in_place(
+    plane: &PlaneState,
+    image: &Image,
+    partitions: &[Arc<Partition>],
+) -> Vec<PartitionKey> {
+    let (mut by_dir, mut failed) = (BTreeMap::<usize, Vec<_>>::new(), Vec::new());
     for partition in partitions {
         let Some(registration) = image.partition(partition.key.0, partition.key.1) else { continue };
         let mut state = partition.write();
         match restore_log(plane, registration, &mut state) {
             Ok(restored) => by_dir.entry(state.dir).or_default().extend(restored.map(|it| (partition, it))),
             Err(error) => {
-                tracing::error!(partition = %partition.name, %error, "cannot restore records from the trash");
+                tracing::error!(partition = %partition.name, %error, "cannot restore records from the trash; the replica is offline until a retry succeeds");
+                if error.is_full() {
+                    plane.dirs.space.record_full(state.dir);
+                }
+                state.replica.go_offline();
                 state.fail_if_poisoned();
+                failed.push(partition.key);
             }
         }
     }
@@ -141,6 +150,7 @@ pub(super) fn restore_in_place(plane: &PlaneState, image: &Image, partitions: &[
             tracing::warn!(dir = %plane.dirs.all[dir].0.display(), %error, "cannot record a restore; it will be repeated");
         }
     }
+    failed
 }
 
 /// A restore in place that is applied to a log, but not recorded.
@@ -168,8 +178,11 @@ fn restore_log(
     let (offsets, node) = (log.start_offset()..before, &plane.options.node);
     if offsets.start <= start {
         tracing::info!(dir = %log.dir().display(), start = %offsets.start, "restored records from the trash");
+    } else if registration.leader == Some(*node) {
+        tracing::error!(dir = %log.dir().display(), %start, actual = %offsets.start, "cannot restore all records, because their trash entry no longer exists; repeat the restore to use another replica's");
     } else if registration.isr.contains(node) {
-        tracing::error!(dir = %log.dir().display(), %start, actual = %offsets.start, "cannot restore all records, because their trash entry no longer exists");
+        // Once it has left the ISR, it copies the log again.
+        return Err(LogError::io("find the trash entry of", log.dir())(io::ErrorKind::NotFound.into()));
     } else if registration.leader.is_none() || registration.elr.contains(node) {
         return Ok(None);
     } else {

@@ -1,6 +1,7 @@
 //! Requests and leader changes while a large topic is created or deleted. The clock is paused, so a wait is exact.
 
 mod ignored_case;
+mod restore;
 
 use std::time::Duration;
 

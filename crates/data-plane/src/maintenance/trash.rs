@@ -28,9 +28,9 @@ pub async fn run(plane: Arc<PlaneState>) {
             (progress.applied.clone(), !progress.creating.is_empty())
         };
         let trash = &plane.trash;
-        trash
-            .history
-            .expire(trash.change_window(&plane.options), |id| versioned.image.topic_by_id(id).is_some());
+        let image = &versioned.image;
+        let exists = |id| image.topic_by_id(id).is_some() || image.deleted_topic(id).is_some();
+        trash.history.expire(trash.change_window(&plane.options), exists);
         delay = INTERVAL;
         if trash.history.is_dirty() || trash.dirs.iter().any(|dir| dir.has(|_| true)) {
             let shared = plane.clone();

@@ -145,12 +145,21 @@ impl SettingsHistory {
         }
     }
 
+    /// Gives a restored topic the history of the deleted one, unless it has its own.
+    pub fn inherit(&self, deleted: TopicId, restored: TopicId) {
+        let state = &mut *self.lock();
+        if let Some(history) = state.topics.get(&deleted).filter(|_| !state.topics.contains_key(&restored)) {
+            state.topics.insert(restored, *history);
+            state.is_dirty = true;
+        }
+    }
+
     /// Whether the retention limits that `detail` of a trash entry blames are those of `settings`.
     pub fn is_in_effect(detail: &str, settings: &TopicSettings) -> bool {
         detail.split_once(',').is_some_and(|(new, _)| new == Rules::of(settings).describe(true))
     }
 
-    /// Forgets the changes that are older than `window`, and the topics that no longer exist.
+    /// Forgets the changes that are older than `window`, and the topics that neither exist nor were deleted recently.
     pub fn expire(&self, window: Duration, exists: impl Fn(TopicId) -> bool) {
         let (now, state) = (self.clock.now(), &mut *self.lock());
         state.topics.retain(|id, history| {

@@ -56,6 +56,9 @@ pub struct Entry {
     pub purge_stamp: i64,
     /// Whether it neither expires nor is evicted.
     pub is_held: bool,
+    /// Whether the log restarted after these records. They cannot return in place, since the log has forgotten their
+    /// open transactions and may have another history.
+    pub is_detached: bool,
     /// The offset of the first record. The first segment may start below it.
     pub start: Offset,
     /// The offset after the last record. If the entry advanced the log start offset, the last records may be in a
@@ -94,6 +97,7 @@ impl Entry {
             time: Timestamp::new(0),
             purge_stamp: 0,
             is_held: true,
+            is_detached: false,
             start: Offset::ZERO,
             end: Offset::ZERO,
             epoch: None,
@@ -103,6 +107,11 @@ impl Entry {
             is_synced: true,
             uncommitted: None,
         }
+    }
+
+    /// Whether it advanced the log start offset of the log as it is now.
+    pub fn precedes_log(&self) -> bool {
+        self.reason.cause.advances_start() && !self.is_detached
     }
 
     pub(super) fn key(&self) -> (TopicPartition, String) {
@@ -152,6 +161,7 @@ impl Entry {
             ("time", self.time.get().to_string()),
             ("purge_stamp", self.purge_stamp.to_string()),
             ("held", self.is_held.to_string()),
+            ("detached", self.is_detached.to_string()),
             ("start_offset", self.start.to_string()),
             ("end_offset", self.end.to_string()),
             ("leader_epoch", self.epoch.map_or(-1, LeaderEpoch::get).to_string()),
@@ -190,6 +200,7 @@ impl Entry {
             time: Timestamp::new(number("time")?),
             purge_stamp: number("purge_stamp")?,
             is_held: text("held")?.parse().ok()?,
+            is_detached: text("detached")?.parse().ok()?,
             start: offset("start_offset")?,
             end: offset("end_offset")?,
             epoch: LeaderEpoch::from_wire(text("leader_epoch")?.parse().ok()?),

@@ -45,7 +45,7 @@ impl Trash {
         base: Offset,
         start: Offset,
     ) -> Offset {
-        let entries = self.start_entries(partition, Some(topic_id));
+        let entries = self.start_entries(partition, Some(topic_id), false);
         let lowest = chain_start(&entries, start);
         let segments = self.segments_before(&entries, lowest, base).unwrap_or_default();
         lowest.max(segments.first().map_or(base, |(base, _)| *base)).min(start)
@@ -60,7 +60,7 @@ impl Trash {
     ) -> io::Result<()> {
         let Range { start, end } = restored;
         for entry in self
-            .start_entries(partition, Some(topic_id))
+            .start_entries(partition, Some(topic_id), false)
             .into_iter()
             .filter(|it| start < it.end && it.end <= end)
         {
@@ -100,7 +100,8 @@ impl Trash {
         let restored = complete(&entry, &entry.path, &path).inspect_err(|_| self.insert(entry.clone()))?;
         // The file names another directory now, so it has no effect if it stays.
         _ = remove::leftover(disk, &path.join(TRASH_ENTRY_FILE), &Clearance(()));
-        for earlier in self.start_entries(&entry.partition, entry.topic_id) {
+        let earlier = self.entries_of(&entry.partition, entry.topic_id).into_iter();
+        for earlier in earlier.filter(|it| it.reason.cause.advances_start()) {
             let Some(earlier) = self.lock().remove(&earlier.key()) else { continue };
             let renamed =
                 Entry { partition: new.partition.clone(), topic_id: Some(new.topic_id), ..earlier.clone() };
@@ -115,7 +116,7 @@ impl Trash {
         self.create_home()?;
         disk.create_dir_all(to)?;
         let entries = match entry.reason.cause.advances_start() {
-            true => self.start_entries(&entry.partition, entry.topic_id),
+            true => self.start_entries(&entry.partition, entry.topic_id, entry.is_detached),
             false => vec![entry.clone()],
         };
         let mut segments = self.segments_of(&entries)?;
@@ -127,7 +128,7 @@ impl Trash {
         let end =
             segments.last_key_value().map(|(base, dir)| LogEnd::of_segment(disk, dir, *base)).transpose()?;
         // The log may still append to its first segment, so that is copied.
-        if let Some(live) = live.filter(|_| entry.reason.cause.advances_start())
+        if let Some(live) = live.filter(|_| entry.precedes_log())
             && let Some(base) = disk.list(live)?.iter().find_map(|it| parse_name(&it.name, LOG_SUFFIX))
             && base < entry.end
             && end.is_none_or(|end| end == base)
@@ -142,9 +143,14 @@ impl Trash {
         disk.sync_dir(to)
     }
 
-    fn start_entries(&self, partition: &TopicPartition, topic_id: Option<TopicId>) -> Vec<Entry> {
+    fn start_entries(
+        &self,
+        partition: &TopicPartition,
+        topic_id: Option<TopicId>,
+        is_detached: bool,
+    ) -> Vec<Entry> {
         let mut entries = self.entries_of(partition, topic_id);
-        entries.retain(|it| it.reason.cause.advances_start());
+        entries.retain(|it| it.reason.cause.advances_start() && it.is_detached == is_detached);
         entries.sort_by_key(|it| it.time);
         entries
     }
@@ -197,7 +203,8 @@ impl LogTrash {
         base: Offset,
     ) -> io::Result<Vec<Offset>> {
         let Some((trash, partition)) = &self.0 else { return Ok(Vec::new()) };
-        let segments = trash.segments_before(&trash.start_entries(partition, topic_id), start, base)?;
+        let segments =
+            trash.segments_before(&trash.start_entries(partition, topic_id, false), start, base)?;
         // The newest comes first, so that a crash leaves no gap.
         for (base, from) in segments.iter().rev() {
             link_segment(trash.disk(), from, *base, dir)?;

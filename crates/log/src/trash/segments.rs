@@ -93,7 +93,11 @@ impl LogTrash {
                     period(&entry),
                 )
         };
-        let last = earlier.iter().find(continues).filter(|_| earlier.len() >= ENTRIES_BEFORE_MERGING);
+        let last = earlier
+            .iter()
+            .filter(|it| it.precedes_log())
+            .find(continues)
+            .filter(|_| earlier.len() >= ENTRIES_BEFORE_MERGING);
         let is_extended = match last {
             Some(last) => trash.extend(last, &entry, |_| Ok(0)),
             None => Ok(false),
@@ -115,7 +119,7 @@ impl LogTrash {
             return Ok(Clearance(()));
         };
         let mut entries = trash.entries_of(partition, topic_id);
-        entries.retain(|it| it.reason.cause.advances_start());
+        entries.retain(Entry::precedes_log);
         let ends = segments.iter().skip(1).map(|it| it.base_offset).chain([end]);
         let with_entry = segments.iter().zip(ends).filter_map(|(segment, end)| {
             let overlapping = entries.iter().filter(|it| it.start < end && segment.base_offset < it.end);
@@ -127,6 +131,20 @@ impl LogTrash {
             unless_full(trash.extend(group[0].0, group[0].0, link).map(drop))?;
         }
         Ok(Clearance(()))
+    }
+
+    /// Records that the log is about to restart. See [`Entry::is_detached`].
+    pub(crate) fn detach(&self, topic_id: Option<TopicId>) -> io::Result<()> {
+        let Some((trash, partition)) = &self.0 else { return Ok(()) };
+        for entry in trash.entries_of(partition, topic_id).into_iter().filter(Entry::precedes_log) {
+            let detached = Entry { is_detached: true, ..entry.clone() };
+            match trash.extend(&entry, &detached, |_| Ok(0)) {
+                // A full disk would evict the entry anyway.
+                Err(error) if disk::is_full(&error) => drop(trash.erase(|it| it.id == entry.id)),
+                result => drop(result?),
+            }
+        }
+        Ok(())
     }
 
     /// Preserves `segments` before compaction replaces them. Those that an earlier pass wrote are routine.
@@ -210,7 +228,7 @@ impl LogTrash {
 }
 
 impl Trash {
-    /// Extends `entry` to the end and the time of `later`. `add` adds files, and returns their size. Returns false if
+    /// Extends `entry` to the end, the time and the state of `later`. `add` adds files, and returns their size. Returns false if
     /// the entry was erased meanwhile.
     fn extend(
         &self,
@@ -234,6 +252,7 @@ impl Trash {
             end: later.end,
             epoch: later.epoch,
             time: later.time,
+            is_detached: later.is_detached,
             ..entry.clone()
         };
         extended.write(self.disk(), &extended.path)?;

@@ -242,7 +242,8 @@ fn a_transaction_keeps_its_outcome_although_its_marker_is_not_in_the_entry() {
 
 #[test]
 fn a_transaction_stays_aborted_when_a_follower_restarts_its_log() {
-    let (mut log, _trash) = log_with_trash(&MemDisk::new(), 1_000);
+    let disk = MemDisk::new();
+    let (mut log, _trash) = log_with_trash(&disk, 1_000);
     let (producer, epoch) = (ProducerId::new(1), ProducerEpoch::new(0));
     let tag = BatchProducer { id: producer, epoch, base_sequence: 0 };
     let mut builder = BatchBuilder::new(Offset::ZERO, LeaderEpoch::new(0)).producer(tag, true);
@@ -256,9 +257,13 @@ fn a_transaction_stays_aborted_when_a_follower_restarts_its_log() {
     let end = log.end_offset();
     log.advance_start_offset(end, &because(TrashCause::FollowedLeader)).expect("no fault");
     log.truncate_fully(end, &Disposal::Routine).expect("no fault");
+    let trash = open_trash(&disk);
+    let mut new = restore_as_new(&trash, &last_entry(&trash), 0).expect("no fault");
+    assert_eq!(new.aborted_between(Offset::ZERO, end).expect("no fault").len(), 1);
+    // The restarted log would not notice the abort of a transaction that is open in the entry.
+    assert_eq!(trash.contiguous_start(&partition("t"), topic_id(), end, end), end);
     log.restore_start(Offset::ZERO).expect("no fault");
-    assert_eq!(log.start_offset(), Offset::ZERO);
-    assert_eq!(log.aborted_between(Offset::ZERO, end).expect("no fault").len(), 1);
+    assert_eq!(log.start_offset(), end);
 }
 
 #[test]

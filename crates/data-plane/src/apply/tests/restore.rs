@@ -1,0 +1,110 @@
+//! Restores from the trash that meet a second problem.
+
+use std::time::Duration;
+
+use disk::MemDisk;
+use log::trash::{Disposal, Reason};
+use model::{Offset, PartitionIndex, Timestamp, TrashCause, Uuid};
+use record_schemas::metadata::{
+    ConfigRecord, MetadataRecord, PartitionChangeRecord, PartitionRestore, RemoveTopicRecord, TopicDeletion,
+    TopicOrigin, TopicRecord,
+};
+
+use crate::tests::{Harness, TOPIC, batch, disk, partition, run, topic};
+
+/// Returns a follower of broker 2 whose only record is deleted.
+async fn follower_with_deleted_record(disk: &MemDisk) -> Harness {
+    let mut harness = Harness::open(disk, true).await;
+    harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 2)]).await;
+    let partition = harness.data.plane.partition((TOPIC, PartitionIndex::new(0))).expect("it exists");
+    let mut state = partition.write();
+    let (log, now) = (state.log.as_mut().expect("it has a log"), Timestamp::new(1));
+    log.append_as_follower(&batch(now, "x"), now).expect("no fault");
+    let disposal = Disposal::Trash(Reason::new(TrashCause::FollowedLeader, ""));
+    log.advance_start_offset(Offset::new(1), &disposal).expect("no fault");
+    log.delete_segments_below_start().expect("no fault");
+    drop(state);
+    harness
+}
+
+fn restore(leader: i32) -> MetadataRecord {
+    let restore =
+        PartitionRestore { leader_epoch: 1, broker_id: -1, remote_start_offset: -1, ..Default::default() };
+    PartitionChangeRecord {
+        topic_id: TOPIC,
+        partition_id: 0,
+        leader,
+        restore: Some(restore),
+        ..Default::default()
+    }
+    .into()
+}
+
+fn start_offset(harness: &Harness) -> Option<i64> {
+    let partition = harness.data.plane.partition((TOPIC, PartitionIndex::new(0)))?;
+    partition.peek().log.as_ref().map(|log| log.start_offset().get())
+}
+
+#[test]
+fn a_replica_does_not_lead_until_its_restore_succeeds() {
+    run(async {
+        let disk = disk();
+        let mut harness = follower_with_deleted_record(&disk).await;
+        disk.exhaust_descriptors_after(Some(0));
+        harness.apply_records(vec![restore(1)]).await;
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        assert_eq!(harness.roles(), ["t-0 waits"]);
+        disk.exhaust_descriptors_after(None);
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        assert_eq!((harness.roles(), start_offset(&harness)), (vec!["t-0 leads 1".to_owned()], Some(0)));
+        assert!(harness.data.stop().await);
+    });
+}
+
+#[test]
+fn a_follower_whose_entry_is_gone_leaves_the_isr_and_copies_the_log_again() {
+    run(async {
+        let mut harness = follower_with_deleted_record(&disk()).await;
+        assert_eq!(harness.data.plane.trash.dirs[0].erase(|_| true).len(), 1);
+        harness.apply_records(vec![restore(2)]).await;
+        assert_eq!(harness.roles(), ["t-0 waits"]);
+        let shrink = PartitionChangeRecord {
+            topic_id: TOPIC,
+            partition_id: 0,
+            isr: Some(vec![2]),
+            ..Default::default()
+        };
+        harness.apply_records(vec![shrink.into()]).await;
+        assert_eq!(
+            (harness.roles(), start_offset(&harness)),
+            (vec!["t-0 follows 2 in 1".to_owned()], Some(0))
+        );
+        assert!(harness.data.stop().await);
+    });
+}
+
+#[test]
+fn a_restored_topic_remembers_the_retention_that_it_had_before_a_change() {
+    run(async {
+        let mut harness = follower_with_deleted_record(&disk()).await;
+        let deletion = Some(TopicDeletion { time: 1_700_000_000_000, ..TopicDeletion::default() });
+        harness.apply_records(vec![RemoveTopicRecord { topic_id: TOPIC, deletion }.into()]).await;
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        let (id, name, value) = (Uuid::from_u128(78), "log.retention.ms".to_owned(), Some("7".to_owned()));
+        let typo = ConfigRecord { resource_type: 4, resource_name: String::new(), name, value };
+        let origin = TopicOrigin {
+            topic: "t".to_owned(),
+            topic_id: TOPIC,
+            is_deleted_topic: true,
+            ..Default::default()
+        };
+        let restored = TopicRecord { name: "t".to_owned(), topic_id: id, origin: Some(origin) };
+        harness.apply_records(vec![typo.into(), restored.into(), partition(id, 0, &[1], 1)]).await;
+        let plane = &harness.data.plane;
+        let settings =
+            plane.partition((id, PartitionIndex::new(0))).expect("it exists").peek().settings.clone();
+        let (_, reason) = plane.trash.observe(id, &settings).retention.expect("the change is recent");
+        assert_eq!(reason.detail, "retention.ms=7, before: retention.ms=604800000");
+        assert!(harness.data.stop().await);
+    });
+}
