@@ -21,6 +21,7 @@ use locks::watch;
 use model::{BrokerEpoch, ClusterId, DirectoryId, ErrorCode, IncarnationId, NodeId, Offset};
 use net::LogLimiter;
 use quorum::migration::KASTLE_BROKER_FEATURE;
+use record_schemas::diagnosis::TRASH_TAG;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use wire::inventory::Inventory;
@@ -128,6 +129,8 @@ pub struct BrokerDescription {
     pub log_dirs: Vec<DirectoryId>,
     /// The previous broker epoch, if the last shutdown was clean (KIP-966).
     pub previous_epoch: Option<BrokerEpoch>,
+    /// The `log.trash.retention.ms` in the file, by which the controller expires deleted topics.
+    pub trash_retention_ms: Option<i64>,
 }
 
 /// The intervals and timeouts of the broker lifecycle.
@@ -374,7 +377,7 @@ impl BrokerLifecycle {
         let kastle = Feature::default().with_name(text(KASTLE_BROKER_FEATURE));
         let offline = self.offline_dirs.borrow();
         let online = description.log_dirs.iter().copied().filter(|dir| !offline.contains(dir));
-        let request = BrokerRegistrationRequest::default()
+        let mut request = BrokerRegistrationRequest::default()
             .with_broker_id(BrokerId(description.node.get()))
             .with_cluster_id(text(description.cluster.as_str()))
             .with_incarnation_id(to_wire_uuid(description.incarnation))
@@ -383,6 +386,9 @@ impl BrokerLifecycle {
             .with_rack(description.rack.as_deref().map(text))
             .with_log_dirs(online.map(to_wire_uuid).collect())
             .with_previous_broker_epoch(description.previous_epoch.map_or(-1, BrokerEpoch::get));
+        let retention =
+            description.trash_retention_ms.map(|it| (TRASH_TAG, it.to_be_bytes().to_vec().into()));
+        request.unknown_tagged_fields.extend(retention);
         match &self.inventory {
             Some(inventory) => inventory.add_to(request),
             None => request,

@@ -226,6 +226,7 @@ fn broker_record(id: i32, words: &[&str], fields: &BTreeMap<&str, &str>) -> Regi
         broker_epoch: epoch(id),
         incarnation_id: incarnation(id),
         rack: fields.get("rack").map(ToString::to_string),
+        trash_retention_ms: fields.get("trash").map_or(-1, |it| it.parse().expect("milliseconds")),
         fenced: words.contains(&"fenced"),
         in_controlled_shutdown: words.contains(&"stopping"),
         log_dirs: dirs.into_iter().map(directory).collect(),

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use cluster_link::{MetadataUpdate, VersionedImage};
 use log::ClosedLog;
 use metadata::{ConfigResource, Image, MetadataDelta, ResourceKind, Topic};
-use model::{Offset, PartitionIndex, TopicId, TopicName, TopicPartition, is_internal_topic};
+use model::{Offset, PartitionIndex, TopicPartition, is_internal_topic};
 use replica::{PartitionAssignment, RoleTransition};
 
 use crate::apply::backlog::{CreationRound, LogDirBacklog};
@@ -200,15 +200,16 @@ impl MetadataApplier {
         let assigned: Vec<_> = assigned
             .filter(|(topic, index)| topic.partition(*index).is_some_and(|it| it.replicas.contains(&node_id)))
             .collect();
-        // A restored topic needs the log of the deleted one in the trash.
-        let needed = assigned.iter().flat_map(|&(topic, partition)| {
-            let origin = topic.origin.as_ref().and_then(|it| TopicName::new(&it.topic).ok());
-            origin
-                .into_iter()
-                .chain([topic.name.clone()])
-                .map(move |topic| TopicPartition { topic, partition })
-        });
-        let needed = needed.filter_map(|name| self.backlog.removed.remove_entry(&name)).collect();
+        // A restored topic needs the log of a deleted one in the trash, which may have had any name.
+        let needed = match assigned.iter().any(|(topic, _)| topic.origin.is_some()) {
+            true => std::mem::take(&mut self.backlog.removed).into_iter().collect(),
+            false => {
+                let names = assigned
+                    .iter()
+                    .map(|&(topic, partition)| TopicPartition { topic: topic.name.clone(), partition });
+                names.filter_map(|name| self.backlog.removed.remove_entry(&name)).collect()
+            }
+        };
         self.rename_removed(needed).await;
         let new_replicas: Vec<_> =
             assigned.into_iter().map(|(topic, index)| self.new_replica(image, topic, index)).collect();
@@ -316,28 +317,26 @@ impl MetadataApplier {
     }
 
     fn apply_configs(&mut self, image: &Image, changes: &MetadataDelta) {
-        let topics: Vec<(TopicId, TopicName)> = if changes
-            .configs
-            .iter()
-            .any(|it| self.settings.affects_all_topics(it))
-        {
+        let topics: Vec<&Topic> = if changes.configs.iter().any(|it| self.settings.affects_all_topics(it)) {
             self.settings.invalidate();
             self.fetchers.resize(&self.plane, self.settings.fetchers(image));
             apply_limits(&self.plane, &self.settings, image);
             self.plane.dirs.space.set_reserve(self.settings.reserve_bytes(image));
             self.plane.dirs.cordon(&self.settings.cordoned(image));
-            let mut all: Vec<_> =
-                self.plane.partitions().iter().map(|it| (it.key.0, it.name.topic.clone())).collect();
-            all.dedup();
-            all
+            image.topics().collect()
         } else {
             let named = changes.configs.iter().filter(|it: &&ConfigResource| it.kind == ResourceKind::TOPIC);
-            named.filter_map(|it| image.topic(&it.name)).map(|topic| (topic.id, topic.name.clone())).collect()
+            let created = changes.topics_created.keys().filter_map(|id| image.topic_by_id(*id));
+            named.filter_map(|it| image.topic(&it.name)).chain(created).collect()
         };
-        for (id, name) in topics {
-            let settings = self.settings.for_topic(image, name.as_str());
+        for topic in topics {
+            let (id, settings) = (topic.id, self.settings.for_topic(image, topic.name.as_str()));
+            if let Some(origin) = topic.origin.as_ref().filter(|it| it.is_deleted_topic) {
+                self.plane.trash.history.inherit(origin.topic_id, id);
+            }
+            // Even without a replica, since a reassignment may bring one.
+            self.plane.trash.observe(id, &settings);
             for partition in self.plane.partitions_of(id) {
-                self.plane.trash.observe(id, &settings);
                 let epoch = image.partition(id, partition.key.1).map(|it| it.leader_epoch);
                 let mut state = partition.write();
                 let previous = state.settings.leader;
@@ -383,7 +382,7 @@ impl MetadataApplier {
     fn new_replica(&mut self, image: &Image, topic: &Topic, index: PartitionIndex) -> NewReplica {
         let (key, name) = ((topic.id, index), TopicPartition { topic: topic.name.clone(), partition: index });
         let has_log = self.loaded.get(&name).is_some_and(|loaded| !has_other_topic_id(loaded, topic.id));
-        let source = if has_log { None } else { RestoreSource::find(&self.plane, topic, index) };
+        let source = if has_log { None } else { RestoreSource::find(&self.plane, image, topic, index) };
         let (registration, mut is_superseded) = (image.partition(key.0, key.1), false);
         let assigned_dir = registration.and_then(|it| it.directory(self.plane.options.node));
         let is_dir_offline = !self.loaded.contains_key(&name)
@@ -430,10 +429,6 @@ impl MetadataApplier {
         };
         let path = self.plane.dirs.all[dir].0.join(name.to_string());
         let settings = self.settings.for_topic(image, topic.name.as_str());
-        if let Some(origin) = topic.origin.as_ref().filter(|it| it.is_deleted_topic) {
-            self.plane.trash.history.inherit(origin.topic_id, topic.id);
-        }
-        self.plane.trash.observe(topic.id, &settings);
         NewReplica { key, name, dir, path, settings, is_dir_offline, is_superseded, source }
     }
 

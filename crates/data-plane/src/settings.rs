@@ -255,7 +255,7 @@ impl SettingsResolver {
 
     /// Returns the current `log.trash.retention.ms` and `log.trash.min.free.bytes`.
     pub fn trash(&self, image: &Image) -> (Duration, i64) {
-        let retention = self.number(image, "log.trash.retention.ms").map_or(u64::MAX, i64::unsigned_abs);
+        let retention = self.number(image, model::TRASH_RETENTION_KEY).map_or(u64::MAX, i64::unsigned_abs);
         (Duration::from_millis(retention), self.number(image, "log.trash.min.free.bytes").unwrap_or(-1))
     }
 

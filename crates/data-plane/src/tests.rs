@@ -93,6 +93,7 @@ impl Harness {
             rack: None,
             log_dirs: Vec::new(),
             previous_epoch: None,
+            trash_retention_ms: None,
         };
         let second = Duration::from_secs(1);
         let pace = LifecycleTimeouts {
@@ -295,12 +296,7 @@ fn a_deleted_topics_directories_go_to_the_trash_at_once_and_expire_later() {
         let trashed = |dir| names(&disk, &format!("{dir}/{}", names(&disk, dir)[0])).len();
         let (again, name, value) =
             (Uuid::from_u128(78), "log.trash.retention.ms".to_owned(), Some("60000".to_owned()));
-        let retention = record_schemas::metadata::ConfigRecord {
-            resource_type: 4,
-            resource_name: String::new(),
-            name,
-            value,
-        };
+        let retention = ConfigRecord { resource_type: 4, resource_name: String::new(), name, value };
         harness.apply_records(vec![topic(again, "t"), partition(again, 0, &[1], 1), retention.into()]).await;
         tokio::time::sleep(Duration::from_secs(50)).await;
         assert_eq!(["/a", "/b"].map(trashed), [1, 1]);

@@ -62,6 +62,8 @@ pub struct BrokerRegistration {
     pub cordoned_log_dirs: Option<Vec<DirectoryId>>,
     /// Whether this is a ZooKeeper-mode broker that is being migrated (KIP-866).
     pub is_migrating_zk_broker: bool,
+    /// The `log.trash.retention.ms` in its file.
+    pub trash_retention_ms: Option<i64>,
 }
 
 impl BrokerRegistration {
@@ -303,6 +305,7 @@ impl From<&RegisterBrokerRecord> for BrokerRegistration {
             log_dirs: sorted_set(&record.log_dirs),
             cordoned_log_dirs: record.cordoned_log_dirs.as_deref().map(sorted_set),
             is_migrating_zk_broker: record.is_migrating_zk_broker,
+            trash_retention_ms: Some(record.trash_retention_ms).filter(|it| *it >= 0),
         }
     }
 }
@@ -321,6 +324,7 @@ impl BrokerRegistration {
             in_controlled_shutdown: self.in_controlled_shutdown,
             log_dirs: self.log_dirs.clone(),
             cordoned_log_dirs: self.cordoned_log_dirs.clone(),
+            trash_retention_ms: self.trash_retention_ms.unwrap_or(-1),
         }
     }
 }

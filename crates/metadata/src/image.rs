@@ -188,6 +188,31 @@ impl Image {
         self.trash.topics.values().map(Arc::as_ref)
     }
 
+    /// Returns the ID of the last topic that continues this one through restores, which may be the topic itself.
+    pub fn last_successor(&self, mut id: TopicId) -> TopicId {
+        while let Some(topic) = self.deleted_topic(id).filter(|it| !it.restored_as.is_zero()) {
+            id = topic.restored_as;
+        }
+        id
+    }
+
+    /// Whether this topic was deleted, possibly again after a restore, and has since expired or was purged.
+    pub fn is_erased(&self, id: TopicId) -> bool {
+        self.deleted_topic(self.last_successor(id)).is_some_and(DeletedTopic::is_erased)
+    }
+
+    /// Returns the longest `log.trash.retention.ms` of any broker, for which a deleted topic can be restored. `default`
+    /// applies to a broker that does not set it.
+    pub fn trash_retention_ms(&self, default: i64) -> i64 {
+        let dynamic =
+            |resource| self.configs(&resource)?.get(model::TRASH_RETENTION_KEY)?.trim().parse().ok();
+        let of_cluster = dynamic(ConfigResource::all_brokers());
+        let of_brokers = self.brokers().map(|it| {
+            dynamic(ConfigResource::broker(it.id)).or(of_cluster).or(it.trash_retention_ms).unwrap_or(default)
+        });
+        of_brokers.max().unwrap_or(default)
+    }
+
     /// Returns the purges that some broker may not have applied yet, oldest first.
     pub fn purges(&self) -> impl DoubleEndedIterator<Item = &TrashPurge> {
         self.trash.purges.values()

@@ -56,6 +56,7 @@ impl TrashImage {
                 .map(|(name, value)| DeletedConfig { name: name.clone(), value: value.clone() })
                 .collect(),
             partitions: partitions.collect(),
+            restored_as: TopicId::ZERO,
         };
         self.topics.insert(topic.id, Arc::new(deleted));
         changes.trash = true;

@@ -35,5 +35,5 @@ pub use numbers::{
 };
 pub use partitioning::{java_hash, partition_for};
 pub use time::{Millis, Timestamp};
-pub use trash::TrashCause;
+pub use trash::{TRASH_RETENTION_KEY, TrashCause};
 pub use uuid::{DirectoryId, IncarnationId, TopicId, Uuid, UuidError};

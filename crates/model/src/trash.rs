@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+/// The broker config for the time that entries stay in the trash.
+pub const TRASH_RETENTION_KEY: &str = "log.trash.retention.ms";
+
 /// The reason for a trash entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TrashCause {

@@ -20,7 +20,7 @@ include!("generated/diagnosis.rs");
 
 /// The tag in both the request and the response: `KD` in ASCII. Kafka's own tags start at 0.
 pub const TAG: i32 = 0x4b44;
-/// The tag of a [`TrashChange`]: `KT` in ASCII.
+/// The tag of a [`TrashChange`], and of the trash's retention in a broker's registration: `KT` in ASCII.
 pub const TRASH_TAG: i32 = 0x4b54;
 
 /// The names of [`LogLine::level`], most severe first.

@@ -35,12 +35,20 @@ fn check_metadata(sample: &Sample<'_>) {
     assert_eq!(record.name(), sample.record);
     assert_eq!(MetadataRecord::version_of(&sample.bytes), Ok(sample.version));
     // Kafka writes none of Kastle's own tagged fields.
-    let fields = format!("{record:?}").replace(", cause: 0", "").replace(", cause_broker: -1", "");
-    let fields = fields.replace(", compared_logs: []", "");
-    assert_eq!(
-        inner(&fields.replace(", recovered_logs: None", "").replace(", unclean_epoch: 0", "")),
-        sample.fields
-    );
+    let own = [
+        ", cause: 0",
+        ", cause_broker: -1",
+        ", compared_logs: []",
+        ", recovered_logs: None",
+        ", unclean_epoch: 0",
+        ", origin: None",
+        ", restore: None",
+        ", deletion: None",
+        ", trash_retention_ms: -1",
+        " { deleted_topic: None, purge: None }",
+    ];
+    let fields = own.iter().fold(format!("{record:?}"), |fields, field| fields.replace(field, ""));
+    assert_eq!(inner(&fields), sample.fields);
     let mut ours = Vec::new();
     record.to_value_in(sample.version, &mut ours).expect("a decoded record can be encoded");
     assert_eq!(ours, sample.bytes, "{} v{}", sample.record, sample.version);

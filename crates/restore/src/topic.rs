@@ -22,11 +22,12 @@ pub fn plan_topic(
     let deleted = choose_topic(image, listing, query)?;
     let target = unused_name(image, if query.target.is_empty() { &deleted.name } else { &query.target })?;
     let mut copies: BTreeMap<i32, Vec<&TrashEntry>> = BTreeMap::new();
-    for entry in copies_of(deleted, listing) {
+    for entry in copies_of(image, deleted, listing) {
         copies.entry(entry.partition).or_default().push(entry);
     }
     let (mut partitions, mut offline, mut incomplete, mut missing) =
         (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut open = Vec::new();
     let remote = listing.entries.iter().filter(|it| it.is_remote && it.topic_id == deleted.topic_id);
     let (remote, mut unreadable) =
         (remote.map(|it| (it.partition, it)).collect::<BTreeMap<_, _>>(), Vec::new());
@@ -61,6 +62,7 @@ pub fn plan_topic(
             }
             (None, Some(best)) => {
                 incomplete.extend((!is_complete).then_some(index));
+                open.extend(best.has_open_transactions.then_some(index));
                 RestoredPartition {
                     holders: copies.iter().map(|it| it.broker_id).collect(),
                     ..from_entry(best)
@@ -91,6 +93,10 @@ pub fn plan_topic(
         (
             "These partitions may lack their last records, because only replicas outside the ISR have a copy",
             some_of(&incomplete),
+        ),
+        (
+            "These partitions had open transactions, whose records only consumers with isolation.level=read_uncommitted get",
+            some_of(&open),
         ),
         match deleted.is_tiered() {
             true => (
@@ -125,7 +131,7 @@ fn choose_topic<'a>(
     let mut topics: Vec<&DeletedTopic> = image.deleted_topics().filter(is_selected).collect();
     topics.sort_by_key(|it| it.time);
     let is_empty = |topic: &DeletedTopic| {
-        let mut copies = copies_of(topic, listing).peekable();
+        let mut copies = copies_of(image, topic, listing).peekable();
         listing.unreachable.is_empty() && copies.peek().is_some() && copies.all(|it| it.end_offset == 0)
     };
     match &topics.iter().copied().filter(|it| !is_empty(it)).collect::<Vec<_>>()[..] {
@@ -138,15 +144,18 @@ fn choose_topic<'a>(
     }
 }
 
+/// Includes the copies on brokers that missed an earlier restore of the topic.
 fn copies_of<'a>(
+    image: &'a Image,
     topic: &DeletedTopic,
     listing: &'a TrashListing,
 ) -> impl Iterator<Item = &'a TrashEntry> + use<'a> {
     let id = topic.topic_id;
-    listing
-        .entries
-        .iter()
-        .filter(move |it| it.topic_id == id && !it.is_remote && it.cause == TrashCause::TopicDeleted.name())
+    listing.entries.iter().filter(move |it| {
+        image.last_successor(it.topic_id) == id
+            && !it.is_remote
+            && it.cause == TrashCause::TopicDeleted.name()
+    })
 }
 
 /// Sorts the copies as an unclean election does, the most advanced first. Of equal ones, the preferred leader's wins.

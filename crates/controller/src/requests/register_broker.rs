@@ -22,6 +22,7 @@ use std::collections::BTreeSet;
 
 use metadata::{BrokerRegistration, PartitionRegistration};
 use model::{BrokerEpoch, DirectoryId, ErrorCode, IncarnationId, Mutant, NodeId};
+use record_schemas::diagnosis::TRASH_TAG;
 use record_schemas::metadata::{
     BrokerEndpoint, BrokerFeature, ChangeCause, MetadataRecord, PartitionChangeRecord, RegisterBrokerRecord,
 };
@@ -349,6 +350,7 @@ fn registration_record(
         min_supported_version: feature.min_supported_version,
         max_supported_version: feature.max_supported_version,
     });
+    let retention = request.unknown_tagged_fields.get(&TRASH_TAG).and_then(|it| it[..].try_into().ok());
     RegisterBrokerRecord {
         broker_id: node.get(),
         incarnation_id: incarnation,
@@ -357,6 +359,7 @@ fn registration_record(
         rack: request.rack.as_ref().map(ToString::to_string),
         fenced: true,
         log_dirs: request.log_dirs.iter().copied().map(from_wire_uuid).collect(),
+        trash_retention_ms: retention.map_or(-1, i64::from_be_bytes),
         ..RegisterBrokerRecord::default()
     }
 }

@@ -8,9 +8,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use config::Overrides;
+use config::{Layers, Overrides};
 use metadata::{ConfigResource, ResourceKind};
-use model::{ErrorCode, LeaderEpoch, Mutant, NodeId, PartitionIndex, TopicId};
+use model::{ErrorCode, LeaderEpoch, Mutant, NodeId, PartitionIndex, TRASH_RETENTION_KEY, TopicId};
 use record_schemas::diagnosis::{RestorePlan, RestoredPartition, TRASH_TAG, TrashChange, TrashQuery};
 use record_schemas::metadata::{
     ConfigRecord, DeletedTopic, MetadataRecord, PartitionChangeRecord, PartitionRecord, PartitionRestore,
@@ -71,9 +71,8 @@ pub fn expire(view: &ControllerView<'_>) -> Decision<bool> {
     let is_older = |time: i64, age: Duration| {
         u128::try_from(view.wall_clock.get().saturating_sub(time)).is_ok_and(|it| it >= age.as_millis())
     };
-    let retention = || view.layers().number("log.trash.retention.ms").map_or(u64::MAX, i64::unsigned_abs);
-    let retention =
-        view.image.deleted_topics().next().map(|_| Duration::from_millis(retention())).unwrap_or_default();
+    let default = Layers::defaults().number(TRASH_RETENTION_KEY).unwrap_or(i64::MAX);
+    let retention = Duration::from_millis(view.image.trash_retention_ms(default).unsigned_abs());
     let are_all_running = view.image.brokers().all(|broker| !broker.fenced);
     let topics = view.image.deleted_topics().filter_map(|it| match it.is_restorable() {
         true => is_older(it.time, retention).then(|| in_state(view, it, deleted_state::ERASED)),
@@ -83,7 +82,8 @@ pub fn expire(view: &ControllerView<'_>) -> Decision<bool> {
     });
     let purges = view.image.purges().filter(|it| are_all_running && is_older(it.time, NOTICE));
     let purges = purges.map(|it| TrashPurge { is_done: true, ..it.clone() }.into());
-    let records: Vec<MetadataRecord> = topics.chain(purges).take(EXPIRATIONS_MAX).collect();
+    let records: Vec<MetadataRecord> =
+        topics.map(MetadataRecord::from).chain(purges).take(EXPIRATIONS_MAX).collect();
     let has_more = records.len() == EXPIRATIONS_MAX;
     Decision::new(records, has_more).divisible()
 }
@@ -92,19 +92,19 @@ fn purge(view: &ControllerView<'_>, query: &TrashQuery) -> Vec<MetadataRecord> {
     let time = view.image.purges().next_back().map_or(0, |last| last.time + 1).max(view.wall_clock.get());
     let purge = TrashPurge { time, topic: query.topic.clone(), topic_id: query.topic_id, is_done: false };
     let covered =
-        view.image.deleted_topics().filter(|it| !it.is_erased() && purge.covers(&it.name, it.topic_id));
-    let mut records: Vec<_> = covered.map(|it| in_state(view, it, deleted_state::ERASED)).collect();
+        view.image.deleted_topics().filter(|it| it.is_restorable() && purge.covers(&it.name, it.topic_id));
+    let mut records: Vec<MetadataRecord> =
+        covered.map(|it| in_state(view, it, deleted_state::ERASED).into()).collect();
     // It comes last, so that a broker which has applied it creates no more entries for those topics.
     records.push(purge.into());
     records
 }
 
-fn in_state(view: &ControllerView<'_>, topic: &DeletedTopic, state: i8) -> MetadataRecord {
+fn in_state(view: &ControllerView<'_>, topic: &DeletedTopic, state: i8) -> DeletedTopic {
     let remote_folder =
         if state == deleted_state::ERASED { topic.remote_folder.clone() } else { String::new() };
     let (name, time) = (topic.name.clone(), view.wall_clock.get());
     DeletedTopic { topic_id: topic.topic_id, name, state, time, remote_folder, ..DeletedTopic::default() }
-        .into()
 }
 
 fn restore_in_place(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Vec<MetadataRecord>, ApiError> {
@@ -185,7 +185,8 @@ fn restore_topic(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Vec<Me
         (record.topic_id, record.partition_id) = (topic_id, index(position).get());
         records.push(record.into());
     }
-    records.extend(continued.map(|it| in_state(view, it, deleted_state::RESTORED)));
+    let restored = continued.map(|it| in_state(view, it, deleted_state::RESTORED));
+    records.extend(restored.map(|it| DeletedTopic { restored_as: topic_id, ..it }.into()));
     Ok(records)
 }
 

@@ -8,7 +8,7 @@ use coordinator::transactions::{
     MarkerResult, TransactionReplayError, TransactionSettings, TransactionShard, TxnMarker,
 };
 use coordinator::{AppendFailure, Now, Record, ShardReply, ShardRequest};
-use model::{LeaderEpoch, Millis, Offset, ProducerId, TopicId};
+use model::{LeaderEpoch, Millis, Offset, ProducerId, Timestamp, TopicId};
 use records::batch::{self, BatchHeader};
 
 use crate::internal_topics::InternalTopic;
@@ -34,6 +34,7 @@ pub struct TransactionShardAdapter {
     is_allocating: bool,
     /// The configured partition count of `__consumer_offsets`, used until that topic exists.
     offsets_partitions: i32,
+    metadata: Arc<VersionedImage>,
 }
 
 impl TransactionShardAdapter {
@@ -44,6 +45,7 @@ impl TransactionShardAdapter {
             shard: TransactionShard::new(settings, high_watermark, epoch),
             is_allocating: false,
             offsets_partitions,
+            metadata: Arc::default(),
         }
     }
 
@@ -70,6 +72,17 @@ impl CoordinatorShard for TransactionShardAdapter {
         let image = &versioned.image;
         let partitions = InternalTopic::Offsets.partitions(image).unwrap_or(self.offsets_partitions);
         self.shard.on_metadata_update(image.feature(TRANSACTION_VERSION).unwrap_or(0), partitions);
+        self.metadata = versioned.clone();
+    }
+
+    fn on_trash_changed(&mut self, now: Now) {
+        let image = &self.metadata.image;
+        for deleted in image.deleted_topics() {
+            // Under another name, the restored topic is not part of any transaction.
+            if image.topic_by_id(deleted.restored_as).is_some_and(|it| it.name.as_str() == deleted.name) {
+                self.shard.on_topic_restored(now, &deleted.name, Timestamp::new(deleted.time));
+            }
+        }
     }
 
     fn replay(

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use imbl::OrdMap;
-use model::{ErrorCode, LeaderEpoch, Millis, Mutant, Offset, ProducerId};
+use model::{ErrorCode, LeaderEpoch, Millis, Mutant, Offset, ProducerId, Timestamp};
 use wire::messages::{RequestKind, ResponseKind};
 
 use crate::call::{Caller, Now, ShardReply, ShardRequest};
@@ -122,6 +122,18 @@ impl TransactionShard {
     pub fn on_metadata_update(&mut self, version: i16, offsets_partitions: i32) {
         self.settings.version = version;
         self.settings.offsets_partitions = offsets_partitions;
+    }
+
+    /// Aborts, with the next tick, the transactions that included `topic` before it was restored at `time`. The restore has
+    /// aborted their earlier records there.
+    pub fn on_topic_restored(&mut self, now: Now, topic: &str, time: Timestamp) {
+        let includes = |txn: &TransactionMetadata| txn.partitions.iter().any(|it| &*it.topic == topic);
+        let is_affected = |id: &Arc<str>, opened_at| {
+            opened_at < time && self.written.get(id).is_some_and(|it| includes(it))
+        };
+        if self.deadlines.expire(is_affected) {
+            self.abort_at = now.clock;
+        }
     }
 
     /// Replays one record, in log order. On an error the state is unchanged, so the loader may skip the

@@ -55,7 +55,7 @@ impl RemovedLog {
         let disposal = match self.kind {
             RemovalKind::Deleted(_) if Mutant::DeletedTopicBypassesTrash.is_planted() => Disposal::Routine,
             RemovalKind::Deleted(id) => match image.deleted_topic(id) {
-                Some(topic) if topic.is_erased() => Disposal::Routine,
+                Some(_) if image.is_erased(id) => Disposal::Routine,
                 topic => Disposal::Trash(Reason {
                     principal: topic.map(|it| it.principal.clone()).unwrap_or_default(),
                     ..Reason::new(TrashCause::TopicDeleted, "")

@@ -11,10 +11,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use log::checkpoint::{CheckpointOffsets, HIGH_WATERMARK, LOG_START, RECOVERY_POINT};
-use log::trash::{Disposal, Entry, Reason};
+use log::trash::{Disposal, Entry, Reason, Trash};
 use log::{Log, LogError};
 use metadata::{Image, PartitionRegistration, Topic};
-use model::{LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition, TrashCause};
+use model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition, TrashCause};
 
 use crate::partitions::partition::{Partition, PartitionKey, PartitionState};
 use crate::partitions::plane::PlaneState;
@@ -34,33 +34,66 @@ pub(super) struct RestoreSource {
 
 impl RestoreSource {
     /// Finds this broker's entry for a partition of a restored topic.
-    pub(super) fn find(plane: &PlaneState, topic: &Topic, index: PartitionIndex) -> Option<Self> {
+    pub(super) fn find(
+        plane: &PlaneState,
+        image: &Image,
+        topic: &Topic,
+        index: PartitionIndex,
+    ) -> Option<Self> {
         let (origin, registration) = (topic.origin.as_ref()?, topic.partition(index)?);
         let restore = registration
             .restore
             .as_ref()
             .filter(|it| it.broker_id >= 0 && remote_end(plane, topic, index).is_none())?;
-        let name = TopicPartition { topic: TopicName::new(&origin.topic).ok()?, partition: index };
         let is_leader = restore.broker_id == plane.options.node.get();
         let is_source = |entry: &Entry| match origin.is_deleted_topic {
             true => entry.reason.cause == TrashCause::TopicDeleted,
             false => is_leader && entry.id == restore.entry_id,
         };
-        let online = plane.trash.dirs.iter().enumerate().filter(|(dir, _)| !plane.dirs.failed.contains(*dir));
-        let entries = online.flat_map(|(dir, trash)| {
-            let entries = trash.entries_of(&name, Some(origin.topic_id).filter(|id| !id.is_zero()));
-            entries.into_iter().filter(is_source).map(move |entry| (dir, entry))
-        });
-        let Some((dir, entry)) = entries.max_by_key(|(_, it)| (it.epoch, it.end)) else {
+        let entries_of = |name: &str, id: TopicId| {
+            let name = TopicName::new(name).map(|topic| TopicPartition { topic, partition: index });
+            let online =
+                plane.trash.dirs.iter().enumerate().filter(|(dir, _)| !plane.dirs.failed.contains(*dir));
+            let of_dir = |(dir, trash): (usize, &Arc<Trash>)| {
+                let entries =
+                    name.iter().flat_map(|name| trash.entries_of(name, Some(id).filter(|id| !id.is_zero())));
+                entries.map(|entry| (dir, entry)).collect::<Vec<_>>()
+            };
+            online.flat_map(of_dir).collect::<Vec<_>>()
+        };
+        let own = entries_of(&origin.topic, origin.topic_id);
+        let mut entries: Vec<_> = own.iter().filter(|(_, entry)| is_source(entry)).cloned().collect();
+        if entries.is_empty() && origin.is_deleted_topic {
+            // This broker may have missed an earlier restore of the topic.
+            let earlier = image.deleted_topics().filter(|it| image.last_successor(it.topic_id) == topic.id);
+            entries.extend(
+                earlier.flat_map(|it| entries_of(&it.name, it.topic_id)).filter(|it| is_source(&it.1)),
+            );
+        }
+        let Some((dir, mut entry)) = entries.into_iter().max_by_key(|(_, it)| (it.epoch, it.end)) else {
             if is_leader && registration.isr.contains(&plane.options.node) {
                 tracing::error!(topic = %topic.name, partition = %index, "a restored partition starts empty, because its trash entry no longer exists; `kastle trash list` shows other copies");
             }
             return None;
         };
-        let live = plane.partition((origin.topic_id, index));
+        let live = plane.partition((origin.topic_id, index)).and_then(|partition| {
+            let mut state = partition.write();
+            let log = state.log.as_mut()?;
+            log.update_outcomes(&mut entry);
+            Some(log.dir().to_owned())
+        });
+        // The log from which the entry was removed may be in the trash itself.
+        let is_whole = |it: &&(usize, Entry)| {
+            let is_log = matches!(
+                it.1.reason.cause,
+                TrashCause::TopicDeleted | TrashCause::Replaced | TrashCause::Stray
+            );
+            is_log && it.1.start >= entry.end
+        };
+        let trashed = || own.iter().filter(is_whole).min_by_key(|it| it.1.start).map(|it| it.1.path.clone());
         Some(Self {
             dir,
-            live: live.and_then(|it| Some(it.peek().log.as_ref()?.dir().to_owned())),
+            live: live.or_else(trashed),
             continues_topic: origin.is_deleted_topic,
             start: if origin.is_deleted_topic {
                 entry.start
@@ -121,7 +154,7 @@ pub(super) fn restore_in_place(
             Ok(restored) => by_dir.entry(state.dir).or_default().extend(restored.map(|it| (partition, it))),
             Err(error) => {
                 tracing::error!(partition = %partition.name, %error, "cannot restore records from the trash; the replica is offline until a retry succeeds");
-                if error.is_full() {
+                if matches!(&error, RestoreError::Log(error) if error.is_full()) {
                     plane.dirs.space.record_full(state.dir);
                 }
                 state.replica.go_offline();
@@ -153,6 +186,15 @@ pub(super) fn restore_in_place(
     failed
 }
 
+/// The reason why a restore in place failed.
+#[derive(Debug, thiserror::Error)]
+enum RestoreError {
+    #[error(transparent)]
+    Log(#[from] LogError),
+    #[error("its trash entry no longer exists")]
+    NoEntry,
+}
+
 /// A restore in place that is applied to a log, but not recorded.
 struct AppliedRestore {
     epoch: LeaderEpoch,
@@ -164,7 +206,7 @@ fn restore_log(
     plane: &PlaneState,
     registration: &PartitionRegistration,
     state: &mut PartitionState,
-) -> Result<Option<AppliedRestore>, LogError> {
+) -> Result<Option<AppliedRestore>, RestoreError> {
     let (Some(restore), Some(log)) = (&registration.restore, &mut state.log) else { return Ok(None) };
     let (epoch, start) = (LeaderEpoch::new(restore.leader_epoch), Offset::new(restore.start_offset));
     state.restored_epoch = log.restored_epoch()?;
@@ -182,7 +224,7 @@ fn restore_log(
         tracing::error!(dir = %log.dir().display(), %start, actual = %offsets.start, "cannot restore all records, because their trash entry no longer exists; repeat the restore to use another replica's");
     } else if registration.isr.contains(node) {
         // Once it has left the ISR, it copies the log again.
-        return Err(LogError::io("find the trash entry of", log.dir())(io::ErrorKind::NotFound.into()));
+        return Err(RestoreError::NoEntry);
     } else if registration.leader.is_none() || registration.elr.contains(node) {
         return Ok(None);
     } else {

@@ -54,15 +54,19 @@ pub fn write_history(plane: &PlaneState) {
     }
 }
 
-/// Returns whether more logs have to be synced. The purges up to the time `ignored` have no effect.
-fn sweep(plane: &PlaneState, image: &Image, may_expire: bool, ignored: i64) -> bool {
+/// Returns whether more logs have to be synced. The purges up to the time `ignored` have no effect. `may_erase` is false
+/// while a new replica may still need an entry.
+fn sweep(plane: &PlaneState, image: &Image, may_erase: bool, ignored: i64) -> bool {
     write_history(plane);
     let (now, mut has_more) = (plane.options.clock.wall(), false);
     let is_expired =
-        |entry: &Entry| may_expire && plane.trash.context.expires_at(entry).is_some_and(|at| at <= now);
+        |entry: &Entry| may_erase && plane.trash.context.expires_at(entry).is_some_and(|at| at <= now);
     let is_purged = |entry: &Entry| {
         let mut later = image.purges().rev().take_while(|purge| purge.time > entry.purge_stamp.max(ignored));
-        later.any(|purge| purge.covers(entry.partition.topic.as_str(), entry.topic_id.unwrap_or_default()))
+        let id = entry.topic_id.unwrap_or_default();
+        // A broker that was down has its copy of a restored topic under the earlier ID.
+        let is_continued = image.last_successor(id) != id && image.is_erased(id);
+        may_erase && later.any(|purge| is_continued || purge.covers(entry.partition.topic.as_str(), id))
     };
     for (dir, trash) in
         plane.trash.dirs.iter().enumerate().filter(|(dir, _)| !plane.dirs.failed.contains(*dir))

@@ -50,7 +50,7 @@ pub struct SettingsChange {
     pub compaction: Disposal,
 }
 
-/// The recent settings of all topics on this broker.
+/// The recent settings of all topics in the cluster.
 pub struct SettingsHistory {
     clock: Arc<dyn Clock>,
     state: Mutex<HistoryState>,

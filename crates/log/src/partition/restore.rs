@@ -9,7 +9,7 @@ use crate::dirs::log_dir::RESTORED_FILE;
 use crate::error::LogError;
 use crate::partition::{AppendError, Log};
 use crate::producers::TransactionEnd;
-use crate::trash::{LogTrash, Removed};
+use crate::trash::{Entry, LogTrash, Removed};
 
 /// The file holds one decimal number.
 const RESTORED_BYTES_MAX: u64 = 64;
@@ -40,6 +40,14 @@ impl Log {
         self.rebuild_epochs(None)?;
         self.check_invariants();
         self.write_epochs()
+    }
+
+    /// Tells an entry that directly precedes the log which of its open transactions have been committed since.
+    pub fn update_outcomes(&mut self, entry: &mut Entry) {
+        if entry.precedes_log() && entry.end == self.start_offset && entry.uncommitted.is_some() {
+            let current = self.uncommitted_across(entry.end);
+            entry.uncommitted = current.or(entry.uncommitted.take());
+        }
     }
 
     /// Returns the leader epoch of the last restore in place that this log has applied.

@@ -34,6 +34,7 @@ impl Trash {
                     (log.topic_id, log.size_bytes(), high_watermark);
                 (entry.start, entry.end) = (log.start_offset, log.verified_end_offset());
                 (entry.epoch, entry.recovery_point) = (log.epoch_at(entry.end.plus(-1)), log.recovery_point);
+                entry.has_open_transactions = log.producers.states().any(|it| it.transaction_start.is_some());
                 log.dir
             }
             (ClosedLog::Open(mut log, _), None) => {

@@ -70,6 +70,8 @@ pub struct Entry {
     pub bytes: u64,
     /// The high watermark of a whole log.
     pub high_watermark: Offset,
+    /// Whether a whole log had open transactions.
+    pub has_open_transactions: bool,
     /// The offset from which a restore validates the batches, and rebuilds indexes and leader epochs.
     pub(crate) recovery_point: Offset,
     /// Whether all segments are durable.
@@ -103,6 +105,7 @@ impl Entry {
             epoch: None,
             bytes: 0,
             high_watermark: Offset::ZERO,
+            has_open_transactions: false,
             recovery_point: Offset::ZERO,
             is_synced: true,
             uncommitted: None,
@@ -167,6 +170,7 @@ impl Entry {
             ("leader_epoch", self.epoch.map_or(-1, LeaderEpoch::get).to_string()),
             ("bytes", self.bytes.to_string()),
             ("high_watermark", self.high_watermark.to_string()),
+            ("open_transactions", self.has_open_transactions.to_string()),
             ("recovery_point", self.recovery_point.to_string()),
             ("uncommitted_producers", self.uncommitted.as_ref().map_or_else(|| UNKNOWN.to_owned(), list)),
         ];
@@ -206,6 +210,7 @@ impl Entry {
             epoch: LeaderEpoch::from_wire(text("leader_epoch")?.parse().ok()?),
             bytes: text("bytes")?.parse().ok()?,
             high_watermark: offset("high_watermark")?,
+            has_open_transactions: text("open_transactions")?.parse().ok()?,
             recovery_point: offset("recovery_point")?,
             is_synced: rest.contains(SYNCED_LINE),
             uncommitted: Some(text("uncommitted_producers")?).filter(|it| *it != UNKNOWN).map(ids),

@@ -155,23 +155,24 @@ impl LogTrash {
         disposal: &Disposal,
     ) -> io::Result<Clearance> {
         let Some((trash, entry)) = self.new_entry(removed, disposal) else { return Ok(Clearance(())) };
-        let earlier = trash.entries_of(&entry.partition, entry.topic_id).into_iter();
-        let last = earlier.filter(|it| it.reason.cause == entry.reason.cause).max_by_key(|it| it.end);
-        let link = |from: Offset, to: &Path| {
-            link_segments(trash.disk(), removed.dir, segments.iter().filter(|it| it.base_offset >= from), to)
-        };
-        let is_preserved = match &last {
-            Some(last) if last.end >= entry.end => Ok(true),
-            Some(last) if segments.iter().any(|it| it.base_offset == last.end) => {
-                trash.extend(last, &entry, |to| link(last.end, to))
+        let mut earlier = trash.entries_of(&entry.partition, entry.topic_id);
+        earlier.retain(|it| it.reason.cause == entry.reason.cause);
+        let ends = segments.iter().skip(1).map(|it| it.base_offset).chain([entry.end]);
+        let ranges = segments.iter().zip(ends).map(|(it, end)| (it, it.base_offset.max(entry.start)..end));
+        // A restore in place may have put segments in front of those that are preserved.
+        let is_preserved = |start: Offset| earlier.iter().any(|it| (it.start..it.end).contains(&start));
+        let new: Vec<_> = ranges.filter(|(_, it)| !it.is_empty() && !is_preserved(it.start)).collect();
+        for run in new.chunk_by(|one, other| one.1.end == other.1.start) {
+            let (start, end) = (run[0].1.start, run[run.len() - 1].1.end);
+            let Some((_, own)) = self.new_entry(removed, disposal) else { break };
+            let uncommitted = own.uncommitted.clone().filter(|_| end == own.end);
+            let own = Entry { start, end, uncommitted, ..own };
+            let link = |to: &Path| link_segments(trash.disk(), removed.dir, run.iter().map(|it| it.0), to);
+            // After an error, such as a full disk, the cleaner retries.
+            let preceding = earlier.iter().find(|it| it.end == start);
+            if !preceding.map_or(Ok(false), |it| trash.extend(it, &own, link))? {
+                log_entry(&trash.create(own, |to, entry| link(to).map(|bytes| entry.bytes = bytes))?);
             }
-            _ => Ok(false),
-        };
-        // The cleaner retries when there is space.
-        if !is_preserved? {
-            log_entry(
-                &trash.create(entry, |to, entry| link(Offset::ZERO, to).map(|bytes| entry.bytes = bytes))?,
-            );
         }
         Ok(Clearance(()))
     }

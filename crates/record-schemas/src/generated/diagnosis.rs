@@ -2684,10 +2684,12 @@ pub struct TrashEntry {
     pub is_cause_active: bool,
     /// In every version.
     pub has_gap: bool,
+    /// In every version.
+    pub has_open_transactions: bool,
 }
 
 impl Wire for TrashEntry {
-    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <Uuid as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN;
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <Uuid as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN;
 
     fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         self.id.put(form, out)?;
@@ -2709,6 +2711,7 @@ impl Wire for TrashEntry {
         self.is_remote.put(form, out)?;
         self.is_cause_active.put(form, out)?;
         self.has_gap.put(form, out)?;
+        self.has_open_transactions.put(form, out)?;
         Tags::default().finish(form, out)
     }
 
@@ -2733,6 +2736,7 @@ impl Wire for TrashEntry {
             is_remote: Wire::get(form, reader)?,
             is_cause_active: Wire::get(form, reader)?,
             has_gap: Wire::get(form, reader)?,
+            has_open_transactions: Wire::get(form, reader)?,
         };
         reader.tags(form, |_, _| Ok(false))?;
         Ok(record)
@@ -2763,6 +2767,7 @@ impl Arbitrary for TrashEntry {
             is_remote: Arbitrary::arbitrary(form, random),
             is_cause_active: Arbitrary::arbitrary(form, random),
             has_gap: Arbitrary::arbitrary(form, random),
+            has_open_transactions: Arbitrary::arbitrary(form, random),
         }
     }
 }

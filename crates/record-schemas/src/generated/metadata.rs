@@ -26,6 +26,8 @@ pub struct RegisterBrokerRecord {
     pub log_dirs: Vec<Uuid>,
     /// In versions 4 and later, tag 1, default null.
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
+    /// In every version, tag 9000, default -1.
+    pub trash_retention_ms: i64,
 }
 
 impl Default for RegisterBrokerRecord {
@@ -42,6 +44,7 @@ impl Default for RegisterBrokerRecord {
             in_controlled_shutdown: false,
             log_dirs: Vec::new(),
             cordoned_log_dirs: None,
+            trash_retention_ms: -1,
         }
     }
 }
@@ -88,6 +91,9 @@ impl Wire for RegisterBrokerRecord {
         } else if self.cordoned_log_dirs.is_some() {
             return Err(form.missing_field("RegisterBrokerRecord", "cordoned_log_dirs"));
         }
+        if self.trash_retention_ms != -1 {
+            tags.put(9000, &self.trash_retention_ms, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -104,11 +110,13 @@ impl Wire for RegisterBrokerRecord {
             in_controlled_shutdown: if form.version >= 1 { Wire::get(form, reader)? } else { false },
             log_dirs: Vec::new(),
             cordoned_log_dirs: None,
+            trash_retention_ms: -1,
         };
         reader.tags(form, |tag, reader| {
             match tag {
                 0 if form.version >= 3 => record.log_dirs = Wire::get(form, reader)?,
                 1 if form.version >= 4 => record.cordoned_log_dirs = Wire::get(form, reader)?,
+                9000 => record.trash_retention_ms = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -133,6 +141,7 @@ impl Arbitrary for RegisterBrokerRecord {
             in_controlled_shutdown: if form.version >= 1 { Arbitrary::arbitrary(form, random) } else { false },
             log_dirs: if form.version >= 3 { Arbitrary::arbitrary(form, random) } else { Vec::new() },
             cordoned_log_dirs: if form.version >= 4 { Arbitrary::arbitrary(form, random) } else { None },
+            trash_retention_ms: Arbitrary::arbitrary(form, random),
         }
     }
 }
@@ -1916,10 +1925,12 @@ pub struct DeletedTopic {
     pub configs: Vec<DeletedConfig>,
     /// In every version.
     pub partitions: Vec<DeletedPartition>,
+    /// In every version.
+    pub restored_as: Uuid,
 }
 
 impl Wire for DeletedTopic {
-    const SIZE_MIN: usize = <Uuid as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i8 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <Vec<DeletedConfig> as Wire>::SIZE_MIN + <Vec<DeletedPartition> as Wire>::SIZE_MIN;
+    const SIZE_MIN: usize = <Uuid as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i8 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <Vec<DeletedConfig> as Wire>::SIZE_MIN + <Vec<DeletedPartition> as Wire>::SIZE_MIN + <Uuid as Wire>::SIZE_MIN;
 
     fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         self.topic_id.put(form, out)?;
@@ -1930,6 +1941,7 @@ impl Wire for DeletedTopic {
         self.remote_folder.put(form, out)?;
         self.configs.put(form, out)?;
         self.partitions.put(form, out)?;
+        self.restored_as.put(form, out)?;
         Tags::default().finish(form, out)
     }
 
@@ -1943,6 +1955,7 @@ impl Wire for DeletedTopic {
             remote_folder: Wire::get(form, reader)?,
             configs: Wire::get(form, reader)?,
             partitions: Wire::get(form, reader)?,
+            restored_as: Wire::get(form, reader)?,
         };
         reader.tags(form, |_, _| Ok(false))?;
         Ok(record)
@@ -1975,6 +1988,7 @@ impl Arbitrary for DeletedTopic {
             remote_folder: Arbitrary::arbitrary(form, random),
             configs: Arbitrary::arbitrary(form, random),
             partitions: Arbitrary::arbitrary(form, random),
+            restored_as: Arbitrary::arbitrary(form, random),
         }
     }
 }

@@ -15,9 +15,13 @@ use crate::client::ClusterClient;
 use crate::trash::survey::{ByPartition, Configs, EARLIEST, LATEST, Survey};
 use crate::{output, size, time};
 
-const TRASH_KEY: &str = "log.trash.retention.ms";
-const BROKER_KEYS: [&str; 5] =
-    [TRASH_KEY, "authorizer.class.name", "process.roles", "log.retention.minutes", "log.retention.hours"];
+const BROKER_KEYS: [&str; 5] = [
+    model::TRASH_RETENTION_KEY,
+    "authorizer.class.name",
+    "process.roles",
+    "log.retention.minutes",
+    "log.retention.hours",
+];
 const TOPIC_KEYS: [&str; 4] = ["retention.ms", "retention.bytes", "cleanup.policy", "remote.storage.enable"];
 
 const NO_OFFSETS: &str = "Some partitions are not counted: their leader is unavailable, or access is denied.";
@@ -287,7 +291,9 @@ impl fmt::Display for TrashRetention {
 }
 
 fn trash_retention(brokers: &[Configs]) -> TrashRetention {
-    let millis = |configs: &Configs| value(configs, TRASH_KEY).and_then(|it| it.parse().ok()).unwrap_or(0);
+    let millis = |configs: &Configs| {
+        value(configs, model::TRASH_RETENTION_KEY).and_then(|it| it.parse().ok()).unwrap_or(0)
+    };
     let uses_zookeeper = |configs: &Configs| value(configs, "process.roles").is_none_or(str::is_empty);
     match brokers.iter().map(millis).min() {
         Some(0) => TrashRetention::Never,

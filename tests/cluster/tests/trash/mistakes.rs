@@ -241,3 +241,35 @@ fn a_deleted_topic_is_restored_around_a_broker_that_is_down() -> Result<()> {
         .into_iter()
         .try_for_each(|(name, records)| operator.check_records(&[name], records))
 }
+
+#[test]
+fn a_broker_that_missed_several_deletions_restores_and_purges_applies_their_outcome() -> Result<()> {
+    let mut operator = Operator::start(&[])?;
+    let alone = "--replica-assignment 3 -c min.insync.replicas=1";
+    let (twice, live) =
+        (operator.create("twice", alone, DISTINCT)?, operator.create("live", alone, DISTINCT)?);
+    operator.create("purged", "", DISTINCT)?;
+    operator.create("cut", "", DISTINCT)?;
+    operator.run("records delete cut --before-offset 50")?;
+    operator.cluster.node(3).stop()?;
+    for command in [
+        "topics delete twice live purged cut",
+        "topics restore twice --as renamed",
+        "topics delete renamed",
+        "topics restore renamed --as twice",
+        "topics restore live",
+        "trash purge live",
+        "topics restore purged",
+        "topics delete purged --purge",
+    ] {
+        operator.run(command)?;
+    }
+    operator.check("trash restore cut", 0, "restored 50 records")?;
+    operator.await_count("cut-restored", 50)?;
+
+    operator.cluster.node(3).start()?;
+    operator.await_healthy()?;
+    operator.check_records(&["twice"], &twice)?;
+    operator.check_records(&["live"], &live)?;
+    operator.check("trash list purged", 0, "no entries").map(drop)
+}

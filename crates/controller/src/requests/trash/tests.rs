@@ -117,6 +117,16 @@ fn a_restore_in_place_leaves_only_the_holders_eligible_to_lead() {
 }
 
 #[test]
+fn a_deleted_topic_expires_after_the_longest_retention_of_any_broker() {
+    let mut cluster = cluster(&CLUSTER.replace("broker 2", "broker 2 trash=172800000"));
+    delete(&mut cluster);
+    expire_after(&mut cluster, 47);
+    assert_eq!(state(&cluster), Some(RESTORABLE));
+    expire_after(&mut cluster, 1);
+    assert_eq!(state(&cluster), Some(ERASED));
+}
+
+#[test]
 fn an_expired_or_purged_topic_is_remembered_while_a_broker_is_fenced() {
     for (spec, is_purged, is_remembered) in
         [(CLUSTER, true, true), (CLUSTER, false, true), (&CLUSTER.replace(" fenced", ""), true, false)]

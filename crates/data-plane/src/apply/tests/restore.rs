@@ -4,13 +4,15 @@ use std::time::Duration;
 
 use disk::MemDisk;
 use log::trash::{Disposal, Reason};
-use model::{Offset, PartitionIndex, Timestamp, TrashCause, Uuid};
+use model::{Offset, PartitionIndex, Timestamp, TopicId, TrashCause, Uuid};
 use record_schemas::metadata::{
     ConfigRecord, MetadataRecord, PartitionChangeRecord, PartitionRestore, RemoveTopicRecord, TopicDeletion,
     TopicOrigin, TopicRecord,
 };
 
 use crate::tests::{Harness, TOPIC, batch, disk, partition, run, topic};
+
+const TYPO: &str = "retention.ms=7, before: retention.ms=604800000";
 
 /// Returns a follower of broker 2 whose only record is deleted.
 async fn follower_with_deleted_record(disk: &MemDisk) -> Harness {
@@ -43,6 +45,12 @@ fn restore(leader: i32) -> MetadataRecord {
 fn start_offset(harness: &Harness) -> Option<i64> {
     let partition = harness.data.plane.partition((TOPIC, PartitionIndex::new(0)))?;
     partition.peek().log.as_ref().map(|log| log.start_offset().get())
+}
+
+fn recent_change(harness: &Harness, topic: TopicId) -> Option<String> {
+    let plane = &harness.data.plane;
+    let settings = plane.partition((topic, PartitionIndex::new(0)))?.peek().settings.clone();
+    Some(plane.trash.observe(topic, &settings).retention?.1.detail)
 }
 
 #[test]
@@ -100,11 +108,21 @@ fn a_restored_topic_remembers_the_retention_that_it_had_before_a_change() {
         };
         let restored = TopicRecord { name: "t".to_owned(), topic_id: id, origin: Some(origin) };
         harness.apply_records(vec![typo.into(), restored.into(), partition(id, 0, &[1], 1)]).await;
-        let plane = &harness.data.plane;
-        let settings =
-            plane.partition((id, PartitionIndex::new(0))).expect("it exists").peek().settings.clone();
-        let (_, reason) = plane.trash.observe(id, &settings).retention.expect("the change is recent");
-        assert_eq!(reason.detail, "retention.ms=7, before: retention.ms=604800000");
+        assert_eq!(recent_change(&harness, id).as_deref(), Some(TYPO));
+        assert!(harness.data.stop().await);
+    });
+}
+
+#[test]
+fn a_new_replica_knows_the_retention_that_its_topic_had_before_a_change() {
+    run(async {
+        let mut harness = Harness::open(&disk(), true).await;
+        harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[2], 2)]).await;
+        let (name, value) = ("retention.ms".to_owned(), Some("7".to_owned()));
+        let typo = ConfigRecord { resource_type: 2, resource_name: "t".to_owned(), name, value };
+        harness.apply_records(vec![typo.into()]).await;
+        harness.apply_records(vec![partition(TOPIC, 0, &[2, 1], 2)]).await;
+        assert_eq!(recent_change(&harness, TOPIC).as_deref(), Some(TYPO));
         assert!(harness.data.stop().await);
     });
 }

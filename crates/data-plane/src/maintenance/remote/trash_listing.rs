@@ -116,6 +116,7 @@ fn of_leader(plane: &PlaneState, remote_logs: &RemoteLogManager, partition: &Par
             is_remote: true,
             is_cause_active: SettingsHistory::is_in_effect(&note.detail, &state.settings),
             has_gap,
+            has_open_transactions: false,
         });
     }
     entries

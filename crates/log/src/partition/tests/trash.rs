@@ -236,6 +236,13 @@ fn a_transaction_keeps_its_outcome_although_its_marker_is_not_in_the_entry() {
     };
     let mut new = restore_as_new(&trash, &last_entry(&trash), 0).expect("no fault");
     assert_eq!((aborted(&mut new), new.last_stable_offset(new.end_offset())), (vec![1, 2], Offset::new(6)));
+    let (producer, epoch) = (ProducerId::new(2), ProducerEpoch::new(0));
+    let commit =
+        TransactionEnd { producer, epoch, commit: true, coordinator_epoch: 0, version: 0, attempt: None };
+    log.append_marker(&commit, LeaderEpoch::new(0), Timestamp::new(0)).expect("no fault");
+    let mut entry = last_entry(&trash);
+    log.update_outcomes(&mut entry);
+    assert_eq!(entry.uncommitted, Some(vec![ProducerId::new(1)]));
     log.restore_start(Offset::ZERO).expect("no fault");
     assert_eq!(aborted(&mut log), [1]);
 }
@@ -413,4 +420,21 @@ fn the_longest_topic_name_gives_valid_file_names() {
         let entry = last_entry(&open_trash(&disk));
         assert!(entry.partition == name && entry.path.file_name().is_some_and(|it| it.len() <= 255));
     }
+}
+
+#[test]
+fn compaction_preserves_each_segment_once_even_if_it_was_restored_in_front_of_preserved_ones() {
+    let (log, trash) = open_at(&write_log(|_| ()), 0).expect("no fault");
+    let compact = |first: usize, last: usize| {
+        let [start, end] = [first, last + 1].map(|index| log.segments[index].base_offset);
+        let (removed, disposal) = (log.removed(start, end, None), because(TrashCause::CompactionChanged));
+        log.trash.clear_compacted(&removed, &log.segments[first..=last], &disposal).expect("no fault");
+        let mut entries: Vec<_> =
+            trash.entries(|_| true).iter().map(|it| (it.start.get(), it.end.get(), it.bytes)).collect();
+        entries.sort_unstable();
+        entries
+    };
+    assert_eq!(compact(1, 1), [(2, 4, 138)]);
+    assert_eq!(compact(0, 1), [(0, 2, 138), (2, 4, 138)]);
+    assert_eq!(compact(0, 1), [(0, 2, 138), (2, 4, 138)]);
 }

@@ -184,7 +184,7 @@ fn broker(args: &LineArgs<'_>, broker_id: i32) -> RegisterBrokerRecord {
         in_controlled_shutdown: args.number::<i64>("shutdown", 0) == 1,
         log_dirs: args.ids("dirs").unwrap_or_default(),
         cordoned_log_dirs: args.ids("cordoned"),
-        is_migrating_zk_broker: false,
+        ..RegisterBrokerRecord::default()
     }
 }
 

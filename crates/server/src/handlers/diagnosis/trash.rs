@@ -8,8 +8,8 @@ use std::time::Duration;
 use auth::{Operation, RequestContext, Resource};
 use config::Layers;
 use futures_util::future::join_all;
-use metadata::{ConfigResource, Image};
-use model::{ErrorCode, NodeId, TopicName};
+use metadata::Image;
+use model::{ErrorCode, NodeId, TRASH_RETENTION_KEY, TopicName};
 use record_schemas::diagnosis::{
     DiagnosisRequest, DiagnosisResponse, RestorableTopic, RestorePlan, TAG, TRASH_TAG, TrashChange,
     TrashEntry, TrashListing, TrashQuery, operation,
@@ -222,9 +222,8 @@ impl Cluster<'_> {
                 Err(_) => listing.unreachable.push(node),
             }
         }
-        let layers =
-            Layers::new(None, image.configs(&ConfigResource::all_brokers()), &self.context.config.file);
-        let retention = layers.number("log.trash.retention.ms").unwrap_or(i64::MAX);
+        let retention =
+            image.trash_retention_ms(Layers::defaults().number(TRASH_RETENTION_KEY).unwrap_or(i64::MAX));
         let is_selected = |it: &RestorableTopic| {
             query.since <= it.time
                 && query.entry_id.is_empty()
