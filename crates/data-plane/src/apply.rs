@@ -21,7 +21,7 @@ use std::sync::Arc;
 use cluster_link::{MetadataUpdate, VersionedImage};
 use log::ClosedLog;
 use metadata::{ConfigResource, Image, MetadataDelta, ResourceKind, Topic};
-use model::{Offset, PartitionIndex, TopicPartition, is_internal_topic};
+use model::{LeaderEpoch, Offset, PartitionIndex, TopicPartition, is_internal_topic};
 use replica::{PartitionAssignment, RoleTransition};
 
 use crate::apply::backlog::{CreationRound, LogDirBacklog};
@@ -116,7 +116,6 @@ impl MetadataApplier {
         self.count_moves();
         let (retention, min_free) = self.settings.trash(image);
         self.plane.trash.context.update(retention, image.purges().next_back().map_or(0, |it| it.time));
-        self.plane.dirs.space.set_trash_min_free(min_free);
         let mut fetcher_changes = FetcherChanges::default();
         let mut removed_partitions = self.partitions_of_deleted_topics(changes);
         self.apply_configs(image, changes);
@@ -140,6 +139,7 @@ impl MetadataApplier {
             new_replicas.into_iter().partition(|key| is_first || is_internal(key));
         self.create(CreationRound { completed: urgent.clone(), create: urgent }).await;
         self.vanished.clear();
+        self.plane.dirs.space.set_trash_min_free(min_free);
         self.backlog.add(&queued);
         let mut completed = Vec::new();
         if !queued.is_empty() || !removed_partitions.is_empty() || self.has_removals() {
@@ -513,6 +513,10 @@ impl MetadataApplier {
             if let Some(log) = &mut state.log {
                 let is_in_isr = registration.leader.is_some() && registration.isr.contains(node);
                 log.observe_election(registration.unclean_epoch, is_in_isr);
+                let first_epoch = registration.restore.as_ref().map_or(0, |it| it.first_leader_epoch);
+                if first_epoch > 0 && registration.leader == Some(*node) {
+                    log.forget_inherited_sequences(LeaderEpoch::new(first_epoch));
+                }
             }
             let (transition, outcome) = match &self.versioned.zookeeper {
                 None => state.assign(now, &assignment),

@@ -234,6 +234,15 @@ impl ProducerStateManager {
         self.entries.retain(|_, entry| entry.transaction_start.is_some() || entry.timestamp.get() > oldest);
     }
 
+    /// Forgets the batches below `offset`, and the producers that have nothing else.
+    pub fn forget_batches_below(&mut self, offset: Offset) {
+        self.entries.retain(|_, entry| {
+            let had_batches = !entry.batches.is_empty();
+            entry.batches.retain(|batch| batch.first_offset >= offset);
+            !had_batches || !entry.batches.is_empty() || entry.transaction_start.is_some()
+        });
+    }
+
     /// Whether there is no producer state.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()

@@ -43,7 +43,8 @@ impl TrashImage {
             leader_epoch: it.leader_epoch.get(),
         });
         // Objects may remain after tiering was disabled.
-        let was_tiered = configs.is_some_and(|it| it.contains_key("remote.storage.enable"));
+        let was_tiered = configs.is_some_and(|it| it.keys().any(|key| key.starts_with("remote.")))
+            || topic.origin.as_ref().is_some_and(|it| !it.remote_folder.is_empty());
         let configs = configs.into_iter().flatten();
         let deleted = DeletedTopic {
             topic_id: topic.id,

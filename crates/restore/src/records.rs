@@ -191,9 +191,7 @@ fn in_place(
 fn with_earlier(entry: &TrashEntry, all: &[&TrashEntry]) -> RestoredPartition {
     let mut plan = from_entry(entry);
     let precedes = |it: &TrashEntry, start| {
-        (it.broker_id, it.has_gap) == (entry.broker_id, entry.has_gap)
-            && it.start_offset < start
-            && it.end_offset == start
+        it.broker_id == entry.broker_id && !it.has_gap && it.start_offset < start && it.end_offset == start
     };
     while let Some(earlier) = all.iter().find(|it| advances_start(entry) && precedes(it, plan.start_offset)) {
         (plan.start_offset, plan.bytes) = (earlier.start_offset, plan.bytes + earlier.bytes);

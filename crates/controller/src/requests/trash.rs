@@ -125,7 +125,10 @@ fn restore_in_place(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Vec
             isr: Some(ids(&isr)),
             eligible_leader_replicas: cleared(&partition.elr),
             last_known_elr: cleared(&partition.last_known_elr),
-            restore: Some(partition_restore(restored, partition.leader_epoch.next(), -1)),
+            restore: Some(PartitionRestore {
+                first_leader_epoch: partition.restore.as_ref().map_or(0, |it| it.first_leader_epoch),
+                ..partition_restore(restored, partition.leader_epoch.next(), -1)
+            }),
             ..PartitionChangeRecord::default()
         }))
     };
@@ -274,6 +277,7 @@ fn partition_restore(restored: &RestoredPartition, epoch: LeaderEpoch, broker_id
         entry_id: restored.entry_id.clone(),
         start_offset: restored.start_offset,
         remote_start_offset: restored.remote_start_offset,
+        first_leader_epoch: epoch.get(),
     }
 }
 

@@ -79,8 +79,13 @@ impl ClusterView for GroupMetadataView {
 
     fn deleted_topic(&self, id: TopicId) -> Option<DeletedTopicState> {
         let image = &self.versioned.image;
-        if image.deleted_topic(id).is_some_and(|topic| topic.is_restorable()) {
+        // This coordinator may have missed several deletions and restores.
+        let last = image.last_successor(id);
+        if image.deleted_topic(last).is_some_and(|topic| topic.is_restorable()) {
             return Some(DeletedTopicState::Restorable);
+        }
+        if last != id {
+            return image.topic_by_id(last).map(|_| DeletedTopicState::RestoredAs(last));
         }
         let restored = self.restored.get_or_init(|| {
             let origins = image.topics().filter_map(|topic| Some((topic.origin.as_ref()?, topic.id)));

@@ -83,14 +83,9 @@ impl RestoreSource {
             Some(log.dir().to_owned())
         });
         // The log from which the entry was removed may be in the trash itself.
-        let is_whole = |it: &&(usize, Entry)| {
-            let is_log = matches!(
-                it.1.reason.cause,
-                TrashCause::TopicDeleted | TrashCause::Replaced | TrashCause::Stray
-            );
-            is_log && it.1.start >= entry.end
+        let trashed = || {
+            own.iter().find(|it| it.1.reason.cause == TrashCause::TopicDeleted).map(|it| it.1.path.clone())
         };
-        let trashed = || own.iter().filter(is_whole).min_by_key(|it| it.1.start).map(|it| it.1.path.clone());
         Some(Self {
             dir,
             live: live.or_else(trashed),

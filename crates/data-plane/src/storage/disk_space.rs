@@ -66,7 +66,8 @@ pub struct DiskSpace {
     dirs: Vec<DirSpace>,
     /// The configured reserve, or -1 for the default.
     reserve: AtomicI64,
-    /// `log.trash.min.free.bytes`, or -1 for the default.
+    /// `log.trash.min.free.bytes`, or -1 for the default. It is 0 until the first metadata is applied, since a restored
+    /// partition may be waiting for an entry.
     trash_min_free: AtomicI64,
 }
 
@@ -93,7 +94,7 @@ impl DiskSpace {
             node,
             dirs: dirs.map(space).collect(),
             reserve: AtomicI64::new(reserve),
-            trash_min_free: AtomicI64::new(-1),
+            trash_min_free: AtomicI64::new(0),
         }
     }
 

@@ -42,6 +42,13 @@ impl Log {
         self.write_epochs()
     }
 
+    /// Forgets the sequence numbers of the records before `first_epoch`, which were written to another topic. A producer
+    /// that starts again at 0 would otherwise have new records acknowledged as duplicates.
+    pub fn forget_inherited_sequences(&mut self, first_epoch: LeaderEpoch) {
+        let own = self.epochs.iter().find(|(epoch, _)| *epoch >= first_epoch);
+        self.producers.forget_batches_below(own.map_or(self.end_offset, |(_, start)| start));
+    }
+
     /// Tells an entry that directly precedes the log which of its open transactions have been committed since.
     pub fn update_outcomes(&mut self, entry: &mut Entry) {
         if entry.precedes_log() && entry.end == self.start_offset && entry.uncommitted.is_some() {

@@ -182,9 +182,12 @@ impl Log {
         Ok(())
     }
 
-    /// Clears the segments with records below the log start offset for removal.
-    pub(super) fn clear_below_start(&mut self) -> Result<Clearance, LogError> {
-        self.clear_first(self.segments.partition_point(|segment| segment.base_offset < self.start_offset))
+    /// Makes the trash entries independent of this log, and clears the segments with records below its start for removal.
+    pub(super) fn detach_entries(&mut self) -> Result<Clearance, LogError> {
+        let clearance =
+            self.clear_first(self.segments.partition_point(|it| it.base_offset < self.start_offset))?;
+        self.trash.detach(self.topic_id).map_err(LogError::io("update the trash entries of", &self.dir))?;
+        Ok(clearance)
     }
 
     fn clear_first(&mut self, count: usize) -> Result<Clearance, LogError> {

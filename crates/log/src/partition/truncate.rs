@@ -196,11 +196,10 @@ impl Log {
         self.prepare_write()?;
         self.abandon_swap()?;
         self.persist_topic_id()?;
-        let mut clearance = self.clear_below_start()?;
+        let mut clearance = self.detach_entries()?;
         if self.start_offset < self.end_offset {
             clearance = self.clear_end(0..self.segments.len(), None, self.start_offset, disposal)?;
         }
-        self.trash.detach(self.topic_id).map_err(LogError::io("update the trash entries of", &self.dir))?;
         self.assumed_epoch = None;
         self.forget_last_deleted_batch();
         let old = std::mem::replace(&mut self.segments, vec![LogSegment::new(start, 0)]);

@@ -24,9 +24,16 @@ impl Trash {
     pub fn dispose_log(
         &self,
         partition: &TopicPartition,
-        log: ClosedLog,
+        mut log: ClosedLog,
         disposal: &Disposal,
     ) -> io::Result<Option<Retired>> {
+        // Only a deleted topic's log can return to its entries.
+        if let ClosedLog::Open(log, _) = &mut log
+            && disposal.reason().is_none_or(|it| it.cause != TrashCause::TopicDeleted)
+            && let Err(error) = log.detach_entries()
+        {
+            tracing::warn!(%error, "cannot complete a trash entry from a log that is removed");
+        }
         let mut entry = disposal.reason().and_then(|reason| self.new_entry(partition, None, reason));
         let dir = match (log, &mut entry) {
             (ClosedLog::Open(log, high_watermark), Some(entry)) => {
@@ -37,12 +44,7 @@ impl Trash {
                 entry.has_open_transactions = log.producers.states().any(|it| it.transaction_start.is_some());
                 log.dir
             }
-            (ClosedLog::Open(mut log, _), None) => {
-                if let Err(error) = log.clear_below_start() {
-                    tracing::warn!(%error, "cannot complete a trash entry from a log that is deleted");
-                }
-                log.dir
-            }
+            (ClosedLog::Open(log, _), None) => log.dir,
             (ClosedLog::Dir(dir), entry) => {
                 entry.iter_mut().for_each(|entry| self.measure(&dir, entry));
                 dir

@@ -56,9 +56,9 @@ pub struct Entry {
     pub purge_stamp: i64,
     /// Whether it neither expires nor is evicted.
     pub is_held: bool,
-    /// Whether the log restarted after these records. They cannot return in place, since the log has forgotten their
-    /// open transactions and may have another history.
-    pub is_detached: bool,
+    /// The ID of the log's last entry, once the log has restarted or left this directory. The records then cannot return
+    /// in place, since the next log lacks their open transactions and may have other segments or another history.
+    pub last_of_log: Option<String>,
     /// The offset of the first record. The first segment may start below it.
     pub start: Offset,
     /// The offset after the last record. If the entry advanced the log start offset, the last records may be in a
@@ -99,7 +99,7 @@ impl Entry {
             time: Timestamp::new(0),
             purge_stamp: 0,
             is_held: true,
-            is_detached: false,
+            last_of_log: None,
             start: Offset::ZERO,
             end: Offset::ZERO,
             epoch: None,
@@ -114,7 +114,7 @@ impl Entry {
 
     /// Whether it advanced the log start offset of the log as it is now.
     pub fn precedes_log(&self) -> bool {
-        self.reason.cause.advances_start() && !self.is_detached
+        self.reason.cause.advances_start() && self.last_of_log.is_none()
     }
 
     pub(super) fn key(&self) -> (TopicPartition, String) {
@@ -164,7 +164,7 @@ impl Entry {
             ("time", self.time.get().to_string()),
             ("purge_stamp", self.purge_stamp.to_string()),
             ("held", self.is_held.to_string()),
-            ("detached", self.is_detached.to_string()),
+            ("last_of_log", self.last_of_log.clone().unwrap_or_default()),
             ("start_offset", self.start.to_string()),
             ("end_offset", self.end.to_string()),
             ("leader_epoch", self.epoch.map_or(-1, LeaderEpoch::get).to_string()),
@@ -204,7 +204,7 @@ impl Entry {
             time: Timestamp::new(number("time")?),
             purge_stamp: number("purge_stamp")?,
             is_held: text("held")?.parse().ok()?,
-            is_detached: text("detached")?.parse().ok()?,
+            last_of_log: Some(text("last_of_log")?.to_owned()).filter(|it| !it.is_empty()),
             start: offset("start_offset")?,
             end: offset("end_offset")?,
             epoch: LeaderEpoch::from_wire(text("leader_epoch")?.parse().ok()?),

@@ -45,7 +45,7 @@ impl Trash {
         base: Offset,
         start: Offset,
     ) -> Offset {
-        let entries = self.start_entries(partition, Some(topic_id), false);
+        let entries = self.start_entries(partition, Some(topic_id), None);
         let lowest = chain_start(&entries, start);
         let segments = self.segments_before(&entries, lowest, base).unwrap_or_default();
         lowest.max(segments.first().map_or(base, |(base, _)| *base)).min(start)
@@ -60,7 +60,7 @@ impl Trash {
     ) -> io::Result<()> {
         let Range { start, end } = restored;
         for entry in self
-            .start_entries(partition, Some(topic_id), false)
+            .start_entries(partition, Some(topic_id), None)
             .into_iter()
             .filter(|it| start < it.end && it.end <= end)
         {
@@ -100,8 +100,7 @@ impl Trash {
         let restored = complete(&entry, &entry.path, &path).inspect_err(|_| self.insert(entry.clone()))?;
         // The file names another directory now, so it has no effect if it stays.
         _ = remove::leftover(disk, &path.join(TRASH_ENTRY_FILE), &Clearance(()));
-        let earlier = self.entries_of(&entry.partition, entry.topic_id).into_iter();
-        for earlier in earlier.filter(|it| it.reason.cause.advances_start()) {
+        for earlier in self.entries_of(&entry.partition, entry.topic_id) {
             let Some(earlier) = self.lock().remove(&earlier.key()) else { continue };
             let renamed =
                 Entry { partition: new.partition.clone(), topic_id: Some(new.topic_id), ..earlier.clone() };
@@ -116,7 +115,7 @@ impl Trash {
         self.create_home()?;
         disk.create_dir_all(to)?;
         let entries = match entry.reason.cause.advances_start() {
-            true => self.start_entries(&entry.partition, entry.topic_id, entry.is_detached),
+            true => self.start_entries(&entry.partition, entry.topic_id, entry.last_of_log.as_deref()),
             false => vec![entry.clone()],
         };
         let mut segments = self.segments_of(&entries)?;
@@ -147,10 +146,10 @@ impl Trash {
         &self,
         partition: &TopicPartition,
         topic_id: Option<TopicId>,
-        is_detached: bool,
+        last_of_log: Option<&str>,
     ) -> Vec<Entry> {
         let mut entries = self.entries_of(partition, topic_id);
-        entries.retain(|it| it.reason.cause.advances_start() && it.is_detached == is_detached);
+        entries.retain(|it| it.reason.cause.advances_start() && it.last_of_log.as_deref() == last_of_log);
         entries.sort_by_key(|it| it.time);
         entries
     }
@@ -203,8 +202,7 @@ impl LogTrash {
         base: Offset,
     ) -> io::Result<Vec<Offset>> {
         let Some((trash, partition)) = &self.0 else { return Ok(Vec::new()) };
-        let segments =
-            trash.segments_before(&trash.start_entries(partition, topic_id, false), start, base)?;
+        let segments = trash.segments_before(&trash.start_entries(partition, topic_id, None), start, base)?;
         // The newest comes first, so that a crash leaves no gap.
         for (base, from) in segments.iter().rev() {
             link_segment(trash.disk(), from, *base, dir)?;

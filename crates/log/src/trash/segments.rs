@@ -133,11 +133,15 @@ impl LogTrash {
         Ok(Clearance(()))
     }
 
-    /// Records that the log is about to restart. See [`Entry::is_detached`].
+    /// Records that the log is about to restart or to leave. See [`Entry::last_of_log`].
     pub(crate) fn detach(&self, topic_id: Option<TopicId>) -> io::Result<()> {
         let Some((trash, partition)) = &self.0 else { return Ok(()) };
-        for entry in trash.entries_of(partition, topic_id).into_iter().filter(Entry::precedes_log) {
-            let detached = Entry { is_detached: true, ..entry.clone() };
+        let mut entries = trash.entries_of(partition, topic_id);
+        entries.retain(Entry::precedes_log);
+        entries.sort_by_key(|it| std::cmp::Reverse(it.end));
+        let last = entries.first().map(|it| it.id.clone());
+        for entry in entries {
+            let detached = Entry { last_of_log: last.clone(), ..entry.clone() };
             match trash.extend(&entry, &detached, |_| Ok(0)) {
                 // A full disk would evict the entry anyway.
                 Err(error) if disk::is_full(&error) => drop(trash.erase(|it| it.id == entry.id)),
@@ -253,7 +257,7 @@ impl Trash {
             end: later.end,
             epoch: later.epoch,
             time: later.time,
-            is_detached: later.is_detached,
+            last_of_log: later.last_of_log.clone(),
             ..entry.clone()
         };
         extended.write(self.disk(), &extended.path)?;

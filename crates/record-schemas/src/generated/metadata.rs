@@ -599,10 +599,12 @@ pub struct PartitionRestore {
     pub start_offset: i64,
     /// In every version.
     pub remote_start_offset: i64,
+    /// In every version.
+    pub first_leader_epoch: i32,
 }
 
 impl Wire for PartitionRestore {
-    const SIZE_MIN: usize = <i32 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN;
+    const SIZE_MIN: usize = <i32 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN;
 
     fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         self.leader_epoch.put(form, out)?;
@@ -610,6 +612,7 @@ impl Wire for PartitionRestore {
         self.entry_id.put(form, out)?;
         self.start_offset.put(form, out)?;
         self.remote_start_offset.put(form, out)?;
+        self.first_leader_epoch.put(form, out)?;
         Tags::default().finish(form, out)
     }
 
@@ -620,6 +623,7 @@ impl Wire for PartitionRestore {
             entry_id: Wire::get(form, reader)?,
             start_offset: Wire::get(form, reader)?,
             remote_start_offset: Wire::get(form, reader)?,
+            first_leader_epoch: Wire::get(form, reader)?,
         };
         reader.tags(form, |_, _| Ok(false))?;
         Ok(record)
@@ -649,6 +653,7 @@ impl Arbitrary for PartitionRestore {
             entry_id: Arbitrary::arbitrary(form, random),
             start_offset: Arbitrary::arbitrary(form, random),
             remote_start_offset: Arbitrary::arbitrary(form, random),
+            first_leader_epoch: Arbitrary::arbitrary(form, random),
         }
     }
 }

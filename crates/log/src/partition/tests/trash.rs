@@ -438,3 +438,23 @@ fn compaction_preserves_each_segment_once_even_if_it_was_restored_in_front_of_pr
     assert_eq!(compact(0, 1), [(0, 2, 138), (2, 4, 138)]);
     assert_eq!(compact(0, 1), [(0, 2, 138), (2, 4, 138)]);
 }
+
+#[test]
+fn a_restored_log_forgets_only_the_sequences_that_it_inherited() {
+    let mut log = new_log(&MemDisk::new(), 1_000);
+    for (offset, (id, epoch)) in (0..).zip([(1, 0), (2, 0), (2, 5)]) {
+        let producer =
+            BatchProducer { id: ProducerId::new(id), epoch: ProducerEpoch::new(0), base_sequence: epoch };
+        let mut builder =
+            BatchBuilder::new(Offset::new(offset), LeaderEpoch::new(epoch)).producer(producer, false);
+        builder.push(&NewRecord { value: Some(b"x"), ..NewRecord::default() });
+        let mut bytes = Vec::new();
+        builder.finish(&mut bytes).expect("no codec");
+        log.append_as_follower(&bytes, Timestamp::new(0)).expect("no fault");
+    }
+    let mut remaining = |first_epoch| {
+        log.forget_inherited_sequences(LeaderEpoch::new(first_epoch));
+        log.producers.states().map(|it| (it.id.get(), it.last_sequence)).collect::<Vec<_>>()
+    };
+    assert_eq!((remaining(5), remaining(6)), (vec![(2, 5)], Vec::new()));
+}
