@@ -135,7 +135,9 @@ impl LogDirs {
             is_any_short = true;
             // They are deleted anyway, and may be hard links of the segments in the trash.
             self.delete_due(Millis::new(u64::MAX));
-            let evicted = trash.evict(shortage());
+            // An entry frees nothing while a restored topic has hard links of its segments.
+            let rounds = std::iter::repeat_with(|| trash.evict(shortage()));
+            let evicted: Vec<_> = rounds.take_while(|it| !it.is_empty()).flatten().collect();
             if let Some(newest) = evicted.iter().max_by_key(|it| it.time) {
                 tracing::warn!(
                     dir = %self.all[dir].0.display(), entries = evicted.len(),

@@ -28,7 +28,11 @@ impl Log {
         if start >= self.start_offset {
             return Ok(());
         }
-        let bases = self.trash.link_start((&self.dir, self.topic_id), start, self.segments[0].base_offset);
+        let bases = self.trash.link_start(
+            (&self.dir, self.topic_id),
+            start..self.start_offset,
+            self.segments[0].base_offset,
+        );
         let bases = bases.map_err(LogError::io("restore segments in", &self.dir))?;
         let segments =
             bases.into_iter().map(|base| self.load_segment(base)).collect::<Result<Vec<_>, _>>()?;

@@ -130,7 +130,7 @@ impl Trash {
         if let Some(live) = live.filter(|_| entry.precedes_log())
             && let Some(base) = disk.list(live)?.iter().find_map(|it| parse_name(&it.name, LOG_SUFFIX))
             && base < entry.end
-            && end.is_none_or(|end| end == base)
+            && end.is_none_or(|end| end <= base)
         {
             for name in [LOG_SUFFIX, SNAPSHOT_SUFFIX].map(|suffix| file_name(base, suffix)) {
                 if disk.exists(&live.join(&name))? {
@@ -166,7 +166,8 @@ impl Trash {
         Ok(segments)
     }
 
-    /// Returns the segments that lead up to the one at `base` without a gap or an overlap, from the one with `start` on.
+    /// Returns the segments that lead up to the one at `base` without an overlap, from the one with `start` on.
+    /// Compaction leaves gaps between them.
     fn segments_before(
         &self,
         entries: &[Entry],
@@ -181,7 +182,7 @@ impl Trash {
             if earlier >= base {
                 continue;
             }
-            if base <= start || LogEnd::of_segment(self.disk(), &dir, earlier)? != base {
+            if base <= start || LogEnd::of_segment(self.disk(), &dir, earlier)? > base {
                 break;
             }
             found.push((earlier, dir));
@@ -193,16 +194,17 @@ impl Trash {
 }
 
 impl LogTrash {
-    /// Links the segments from the one with `start` up to `base` into the log's directory `dir`, as far as they are
-    /// contiguous. Returns their base offsets.
+    /// Links the segments below `base` with the records from `start` up to the log's start into its directory `dir`, as
+    /// far as the entries are contiguous. Returns their base offsets.
     pub(crate) fn link_start(
         &self,
         (dir, topic_id): (&Path, Option<TopicId>),
-        start: Offset,
+        Range { start, end }: Range<Offset>,
         base: Offset,
     ) -> io::Result<Vec<Offset>> {
         let Some((trash, partition)) = &self.0 else { return Ok(Vec::new()) };
-        let segments = trash.segments_before(&trash.start_entries(partition, topic_id, None), start, base)?;
+        let entries = trash.start_entries(partition, topic_id, None);
+        let segments = trash.segments_before(&entries, start.max(chain_start(&entries, end)), base)?;
         // The newest comes first, so that a crash leaves no gap.
         for (base, from) in segments.iter().rev() {
             link_segment(trash.disk(), from, *base, dir)?;

@@ -128,7 +128,7 @@ impl LogTrash {
         for group in with_entry.collect::<Vec<_>>().chunk_by(|one, other| one.0.id == other.0.id) {
             let segments = group.iter().map(|(_, segment)| *segment);
             let link = |to: &Path| link_segments(trash.disk(), dir, segments, to);
-            unless_full(trash.extend(group[0].0, group[0].0, link).map(drop))?;
+            trash.extend_unless_full(group[0].0, group[0].0, link)?;
         }
         Ok(Clearance(()))
     }
@@ -142,11 +142,7 @@ impl LogTrash {
         let last = entries.first().map(|it| it.id.clone());
         for entry in entries {
             let detached = Entry { last_of_log: last.clone(), ..entry.clone() };
-            match trash.extend(&entry, &detached, |_| Ok(0)) {
-                // A full disk would evict the entry anyway.
-                Err(error) if disk::is_full(&error) => drop(trash.erase(|it| it.id == entry.id)),
-                result => drop(result?),
-            }
+            trash.extend_unless_full(&entry, &detached, |_| Ok(0))?;
         }
         Ok(())
     }
@@ -263,6 +259,20 @@ impl Trash {
         extended.write(self.disk(), &extended.path)?;
         entries.insert(extended.key(), extended);
         Ok(true)
+    }
+
+    /// Like [`Self::extend`]. On a full disk it erases the entry, which would be incomplete.
+    fn extend_unless_full(
+        &self,
+        entry: &Entry,
+        later: &Entry,
+        add: impl FnOnce(&Path) -> io::Result<u64>,
+    ) -> io::Result<()> {
+        let extended = self.extend(entry, later, add).map(drop);
+        if extended.as_ref().is_err_and(disk::is_full) {
+            self.erase(|it| it.id == entry.id);
+        }
+        unless_full(extended)
     }
 
     /// Creates an entry of those files among `names` in `dir` that hold records, under any temporary name.

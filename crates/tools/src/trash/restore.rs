@@ -110,7 +110,8 @@ async fn report(
     let (records, bytes) = (sum(|it| it.end_offset.saturating_sub(start(it))), sum(|it| it.bytes));
     // Records that stayed in a segment of the live log have no size of their own.
     let size = if bytes > 0 { format!(" ({})", size::text(bytes)) } else { String::new() };
-    let amount = output::count(records, "record") + &size;
+    let bound = if plan.partitions.iter().all(|it| it.is_available) { "" } else { "at least " };
+    let amount = format!("{bound}{}{size}", output::count(records, "record"));
     let verb = change.verb("restored", "would restore");
     let line = match (plan.is_deleted_topic, plan.is_in_place) {
         (true, _) if topic == target => format!("{verb} {topic} with {amount}"),

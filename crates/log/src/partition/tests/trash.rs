@@ -458,3 +458,24 @@ fn a_restored_log_forgets_only_the_sequences_that_it_inherited() {
     };
     assert_eq!((remaining(5), remaining(6)), (vec![(2, 5)], Vec::new()));
 }
+
+#[test]
+fn segments_whose_last_records_were_compacted_return_in_place() {
+    let disk = write_log(|disk| {
+        disk.open(&path(2, ".log"), OpenMode::ReadWrite)
+            .and_then(|file| file.truncate(69))
+            .expect("no fault");
+    });
+    let (trash, params) = (
+        open_trash(&disk),
+        RecoveryParams { recovery_point: Offset::new(6), first_dirty: Offset::new(4), ..Default::default() },
+    );
+    let own = LogTrash::new(trash.clone(), partition("t"));
+    let (mut log, _) =
+        Log::open_with(Arc::new(disk), DIR.into(), options(150), params, own).expect("no fault");
+    let start = Offset::new(4);
+    log.advance_start_offset(start, &because(TrashCause::RetentionChanged)).expect("no fault");
+    assert_eq!(trash.contiguous_start(&partition("t"), topic_id(), start, start), Offset::ZERO);
+    log.restore_start(Offset::ZERO).expect("no fault");
+    assert_eq!(log.base_offsets().map(Offset::get).collect::<Vec<_>>(), [0, 2, 4]);
+}
