@@ -1,4 +1,4 @@
-//! Checks that every command follows the conventions of `docs/administration.md`.
+//! Checks that every command follows the conventions of `docs/operations/administration.md`.
 
 use clap::{Command, CommandFactory};
 

@@ -99,7 +99,7 @@ impl KafkaLeaderWatch {
                     return Err(Failure::rejected(format!(
                         "cannot run the node as a controller: Kafka's controller at {}:{} leads the quorum, and Kastle's \
                          controllers cannot vote with Kafka's; replace the brokers with `kastle migrate join`, then stop \
-                         all of Kafka's controllers and run `kastle migrate switch` (docs/migration.md)",
+                         all of Kafka's controllers and run `kastle migrate switch` (docs/migration/from-kafka.md)",
                         address.0, address.1
                     )));
                 }

@@ -1,4 +1,4 @@
-//! Generates `docs/cli.md` from the help texts, and checks that the page is up to date.
+//! Generates `docs/reference/cli.md` from the help texts, and checks that the page is up to date.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -78,10 +78,10 @@ fn render() -> String {
 
 #[test]
 fn the_command_reference_is_up_to_date() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/cli.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/cli.md");
     if std::env::var_os("KASTLE_GENERATE").is_some() {
         std::fs::write(&path, render()).expect("the page is writable");
     }
     let page = std::fs::read_to_string(&path).expect("the page exists");
-    assert!(page == render(), "docs/cli.md is out of date; run this test with KASTLE_GENERATE=1");
+    assert!(page == render(), "docs/reference/cli.md is out of date; run this test with KASTLE_GENERATE=1");
 }

@@ -1,4 +1,4 @@
-//! Runs `kastle container` with the variables of Kafka's and Bitnami's images and of `docs/containers.md`.
+//! Runs `kastle container` with the variables of Kafka's and Bitnami's images and of `docs/operations/containers.md`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,7 +11,7 @@ use needs::ports::free_ports;
 use tempfile::TempDir;
 
 const KASTLE: &str = env!("CARGO_BIN_EXE_kastle");
-const PAGE: &str = include_str!("../../../docs/containers.md");
+const PAGE: &str = include_str!("../../../docs/operations/containers.md");
 /// One SSL listener on `{client}`.
 const SSL: &str = "KAFKA_LISTENERS=SSL://localhost:{client},CONTROLLER://localhost:{controller}
     KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=SSL:SSL,CONTROLLER:PLAINTEXT

@@ -1,4 +1,4 @@
-//! Runs `kastle dev` as a test harness would, including the script in `docs/testing.md`.
+//! Runs `kastle dev` as a test harness would, including the script in `docs/guides/testing.md`.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
 
 const KASTLE: &str = env!("CARGO_BIN_EXE_kastle");
-const PAGE: &str = include_str!("../../../docs/testing.md");
+const PAGE: &str = include_str!("../../../docs/guides/testing.md");
 const DEV: &str = "dev --port 0 --json --exit-with-parent";
 
 /// The working directory and the temporary directory of a test's processes.

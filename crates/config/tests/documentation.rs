@@ -1,4 +1,4 @@
-//! Checks that `docs/configuration.md` matches the table of keys and the real startup errors.
+//! Checks that `docs/reference/configuration.md` matches the table of keys and the real startup errors.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -17,7 +17,7 @@ num.partitions=0
 
 #[test]
 fn the_configuration_page_is_up_to_date() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/configuration.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/configuration.md");
     let page = std::fs::read_to_string(&path).expect("the page exists");
     let current = replace_section(&replace_section(&page, "example", &example()), "keys", &keys());
     if std::env::var_os("KASTLE_GENERATE").is_some() {
@@ -26,7 +26,7 @@ fn the_configuration_page_is_up_to_date() {
     }
     assert!(
         page == current,
-        "docs/configuration.md does not match keys.txt; regenerate it: KASTLE_GENERATE=1 cargo test -p \
+        "docs/reference/configuration.md does not match keys.txt; regenerate it: KASTLE_GENERATE=1 cargo test -p \
          kastle-config --test documentation"
     );
 }

@@ -1,4 +1,4 @@
-//! The router of the JSON API. `docs/console-api.md` describes every route, and a test compares the two.
+//! The router of the JSON API. `docs/reference/console-api.md` describes every route, and a test compares the two.
 
 mod access;
 mod groups;

@@ -76,7 +76,7 @@ pub(crate) fn check_failover(voters: usize, brokers: usize) -> Option<Finding> {
              a voter is down"
         );
         let remedy = "use three brokers as voters, or add a dedicated controller as soon as the quorum runs \
-                      (docs/migration-zookeeper.md#add-a-third-controller)";
+                      (docs/migration/zookeeper.md#add-a-third-controller)";
         Finding::warning("voters", description, remedy)
     })
 }

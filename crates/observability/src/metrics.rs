@@ -1,4 +1,4 @@
-//! Definitions of all metrics, shared by `/metrics`, the OTLP exporter and `docs/metrics.md`.
+//! Definitions of all metrics, shared by `/metrics`, the OTLP exporter and `docs/reference/metrics.md`.
 //!
 //! A metric that Kafka also has uses the name from the Kafka example configuration of Prometheus's JMX
 //! exporter, and committed offsets and lag use the names from `kafka_exporter`, so that existing dashboards and alerts

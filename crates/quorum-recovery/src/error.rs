@@ -52,7 +52,7 @@ pub enum RecoveryError {
     /// No source has metadata.
     #[error(
         "no source has a readable metadata log; add the brokers, which have copies of it, or a backup of a \
-         metadata log directory. If there is none, see \"Recover without a metadata log\" in docs/controllers.md"
+         metadata log directory. If there is none, see \"Recover without a metadata log\" in docs/operations/controllers.md"
     )]
     NoMetadata,
     /// The source that the operator chose has no metadata.

@@ -2,7 +2,7 @@
 //!
 //! A [`Server`] secures incoming connections and derives the principal from the client certificate. A [`Client`] is a
 //! network whose outgoing connections use TLS. Both accept the key stores and certificates that Java accepts, except for
-//! weak algorithms; `docs/tls-keys.md` lists the exceptions.
+//! weak algorithms; `docs/reference/tls-keys.md` lists the exceptions.
 
 mod algorithms;
 mod chain;

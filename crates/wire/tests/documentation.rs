@@ -1,4 +1,4 @@
-//! Checks that `docs/compatibility.md` lists the served APIs and versions.
+//! Checks that `docs/reference/compatibility.md` lists the served APIs and versions.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -9,7 +9,7 @@ const BEGIN: &str = "<!-- generated: apis -->\n";
 
 #[test]
 fn the_compatibility_page_lists_every_served_version() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/compatibility.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/compatibility.md");
     let page = std::fs::read_to_string(&path).expect("cannot read the page");
     let (before, rest) = page.split_once(BEGIN).expect("the start marker is missing");
     let (_, after) = rest.split_once("<!-- end -->").expect("the end marker is missing");
@@ -20,7 +20,7 @@ fn the_compatibility_page_lists_every_served_version() {
     }
     assert!(
         page == current,
-        "docs/compatibility.md is out of date; regenerate it with \
+        "docs/reference/compatibility.md is out of date; regenerate it with \
          KASTLE_GENERATE=1 cargo test -p kastle-wire --test documentation"
     );
 }

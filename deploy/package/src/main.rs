@@ -1,4 +1,4 @@
-//! Builds the Linux packages of this checkout. `docs/install.md` lists the files.
+//! Builds the Linux packages of this checkout. `docs/start/install.md` lists the files.
 //!
 //! The operator and each foreign architecture get a subdirectory, so that a pattern such as `kastle-*.image.tar`
 //! matches one file. Builds are reproducible: no file contains the time of the build or a local path.

@@ -391,7 +391,7 @@ fn the_wheel_passes_its_tests_and_the_manuals_examples_in_a_new_environment() ->
     let (wheel, dir) = (package(".whl"), tempfile::tempdir()?);
     let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let (tests, venv) = (checkout.join("deploy/python/tests"), dir.path().join("venv"));
-    let page = fs::read_to_string(checkout.join("docs/python.md"))?;
+    let page = fs::read_to_string(checkout.join("docs/guides/python.md"))?;
     let examples: String = page.split("```").filter_map(|block| block.strip_prefix("python\n")).collect();
     assert!(examples.contains("def test_"), "the page has no example");
     fs::write(dir.path().join("test_manual.py"), examples)?;

@@ -1,6 +1,6 @@
 //! Runs the image with Testcontainers for Java, Go and Python, through Podman's Docker-compatible socket.
 //!
-//! The programs in `testcontainers/` contain the examples of `docs/testing.md`. `KASTLE_PACKAGES` is the output directory
+//! The programs in `testcontainers/` contain the examples of `docs/guides/testing.md`. `KASTLE_PACKAGES` is the output directory
 //! of `cargo run -p kastle-package`, and `KASTLE_PYTHON` is an interpreter with `testcontainers/requirements.txt`.
 
 use std::fs::{self, File};
@@ -10,7 +10,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/testcontainers");
-const PAGE: &str = include_str!("../../../docs/testing.md");
+const PAGE: &str = include_str!("../../../docs/guides/testing.md");
 
 #[test]
 fn the_manuals_examples_are_the_tested_code() -> Result<()> {

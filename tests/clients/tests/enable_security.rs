@@ -1,5 +1,5 @@
 //! Rolling restarts move a running cluster from plaintext to TLS, SASL and ACLs and rotate its certificates
-//! while clients produce, as described in `docs/security.md`.
+//! while clients produce, as described in `docs/operations/security.md`.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -420,9 +420,9 @@ fn every_dashboard_query_has_data_and_alerts_fire_and_resolve() -> Result<()> {
     prometheus.until("sum(kafka_server_replicamanager_isrexpands_total) > 0", true)
 }
 
-/// Reads `docs/monitoring.md`.
+/// Reads `docs/operations/monitoring.md`.
 fn monitoring_doc() -> Result<String> {
-    Ok(fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/monitoring.md"))?)
+    Ok(fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operations/monitoring.md"))?)
 }
 
 /// Returns the docs' scrape configuration for a secured cluster, trusting `ca.pem` in `dir`, plus a second

@@ -1,4 +1,4 @@
-//! Adding, draining and removing brokers with the commands of `docs/brokers.md`, including their error cases.
+//! Adding, draining and removing brokers with the commands of `docs/operations/brokers.md`, including their error cases.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +7,7 @@ use kastle_kafka_tests::Kafka;
 
 use crate::shell::DocShell;
 
-const PAGE: &str = include_str!("../../../docs/brokers.md");
+const PAGE: &str = include_str!("../../../docs/operations/brokers.md");
 const REASSIGN: &str = "org.apache.kafka.tools.reassign.ReassignPartitionsCommand";
 
 /// Starts the page's first node and writes the config files of the others.

@@ -1,4 +1,4 @@
-//! Metrics pushed by Java clients (KIP-714), as described in `docs/monitoring.md`.
+//! Metrics pushed by Java clients (KIP-714), as described in `docs/operations/monitoring.md`.
 
 use std::process::Command;
 
@@ -6,7 +6,7 @@ use cluster::{Cluster, ClusterSpec, Collector, binary, free_port, http_address};
 use kastle_kafka_tests::Kafka;
 use kastle_kafka_tests::page::section_steps;
 
-const PAGE: &str = include_str!("../../../docs/monitoring.md");
+const PAGE: &str = include_str!("../../../docs/operations/monitoring.md");
 const PRODUCER: &str = "org.apache.kafka.tools.ProducerPerformance";
 
 #[test]

@@ -1,4 +1,4 @@
-//! Adding, replacing and removing controllers, with the commands of `docs/controllers.md` and with Kafka's
+//! Adding, replacing and removing controllers, with the commands of `docs/operations/controllers.md` and with Kafka's
 //! tools.
 
 use std::fs;

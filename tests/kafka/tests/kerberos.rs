@@ -1,4 +1,4 @@
-//! Kerberos authentication as configured in `docs/security.md`: between nodes, and for the Java client and
+//! Kerberos authentication as configured in `docs/operations/security.md`: between nodes, and for the Java client and
 //! librdkafka.
 
 use std::fs;
@@ -13,7 +13,7 @@ use cluster::{Node, binary, free_port, free_ports, run};
 use kastle_kafka_tests::Kafka;
 use tempfile::TempDir;
 
-const PAGE: &str = include_str!("../../../docs/security.md");
+const PAGE: &str = include_str!("../../../docs/operations/security.md");
 const PRODUCER: &str = "org.apache.kafka.tools.VerifiableProducer";
 const PROGRAMS: &str = "/usr/sbin";
 const INSTALL_HINT: &str =

@@ -1,4 +1,4 @@
-//! `kastle quorum recover` with real processes. The procedure in `docs/controllers.md` runs in `controllers`.
+//! `kastle quorum recover` with real processes. The procedure in `docs/operations/controllers.md` runs in `controllers`.
 
 use std::fs;
 use std::time::{Duration, Instant};

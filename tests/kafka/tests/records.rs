@@ -1,5 +1,5 @@
 //! Compares `kastle produce`, `consume`, `perf` and `groups lag` with Kafka's tools, and runs the commands of
-//! `docs/records.md`.
+//! `docs/guides/records.md`.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -14,7 +14,7 @@ const CONSUMER: &str = "org.apache.kafka.tools.consumer.ConsoleConsumer";
 const GROUPS: &str = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand";
 const SHARE_CONSUMER: &str = "org.apache.kafka.tools.consumer.ConsoleShareConsumer";
 const PERFORMANCE: &str = "org.apache.kafka.tools.ProducerPerformance";
-const PAGE: &str = include_str!("../../../docs/records.md");
+const PAGE: &str = include_str!("../../../docs/guides/records.md");
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn one_node() -> Result<Cluster> {
@@ -60,7 +60,7 @@ fn documented_record_commands_print_the_documented_output() -> Result<()> {
     }
     ensure!(
         mismatches.is_empty(),
-        "docs/records.md differs from the actual output:\n{}",
+        "docs/guides/records.md differs from the actual output:\n{}",
         mismatches.join("\n")
     );
     Ok(())

@@ -1,4 +1,4 @@
-//! Secured clusters: the setup in `docs/security.md`, and Kafka's tools and clients with TLS, SASL and ACLs.
+//! Secured clusters: the setup in `docs/operations/security.md`, and Kafka's tools and clients with TLS, SASL and ACLs.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +10,7 @@ use kastle_kafka_tests::Kafka;
 use kastle_kafka_tests::page::steps;
 use tempfile::TempDir;
 
-const PAGE: &str = include_str!("../../../docs/security.md");
+const PAGE: &str = include_str!("../../../docs/operations/security.md");
 
 /// A working directory for the page's commands, with free ports in place of the page's.
 struct Workspace {
@@ -96,7 +96,7 @@ fn documented_commands_set_up_a_secured_node_and_its_users() -> Result<()> {
     }
     assert!(
         mismatches.is_empty(),
-        "docs/security.md differs from the actual output:\n{}",
+        "docs/operations/security.md differs from the actual output:\n{}",
         mismatches.join("\n")
     );
     let readable = workspace

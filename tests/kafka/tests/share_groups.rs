@@ -1,4 +1,4 @@
-//! Kafka's share group tools (KIP-932), and the commands of `docs/share-groups.md`.
+//! Kafka's share group tools (KIP-932), and the commands of `docs/guides/share-groups.md`.
 
 use std::os::unix::fs::symlink;
 use std::process::Command;
@@ -11,7 +11,7 @@ const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
 const PRODUCER: &str = "org.apache.kafka.tools.VerifiableProducer";
 const GROUPS: &str = "org.apache.kafka.tools.GroupsCommand";
 const SHARE: &str = "org.apache.kafka.tools.consumer.group.ShareGroupCommand";
-const PAGE: &str = include_str!("../../../docs/share-groups.md");
+const PAGE: &str = include_str!("../../../docs/guides/share-groups.md");
 
 /// Starts a single node, with one replica for each internal topic.
 fn one_node() -> Cluster {
@@ -70,7 +70,7 @@ fn documented_share_group_commands_print_the_documented_output() {
         steps(PAGE).iter().filter_map(|step| step.difference(&run_command(&step.command))).collect();
     assert!(
         mismatches.is_empty(),
-        "docs/share-groups.md differs from the actual output:\n{}",
+        "docs/guides/share-groups.md differs from the actual output:\n{}",
         mismatches.join("\n")
     );
     let (_, metrics) = get(&http_address(&cluster.brokers()[0]).expect("the node serves HTTP"), "/metrics")

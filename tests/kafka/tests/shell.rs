@@ -10,7 +10,7 @@ use kastle_kafka_tests::page::steps;
 use tempfile::TempDir;
 
 /// The page that provides the initial node configuration.
-pub const CONTROLLERS: &str = include_str!("../../../docs/controllers.md");
+pub const CONTROLLERS: &str = include_str!("../../../docs/operations/controllers.md");
 const CLUSTER: &str = "4L6g3nShT-eMCtK--X86sw";
 
 /// A shell in a temporary directory, with free ports in place of the page's.

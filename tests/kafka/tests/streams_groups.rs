@@ -1,5 +1,5 @@
 //! Kafka Streams applications with streams groups (KIP-1071): processing, instance failures, Kafka's tools,
-//! and the commands of `docs/streams-groups.md`.
+//! and the commands of `docs/guides/streams-groups.md`.
 //!
 //! Like all tests here, these need Kafka's jars.
 
@@ -15,7 +15,7 @@ use serde_json::Value;
 
 const GROUPS: &str = "org.apache.kafka.tools.GroupsCommand";
 const STREAMS: &str = "org.apache.kafka.tools.streams.StreamsGroupCommand";
-const PAGE: &str = include_str!("../../../docs/streams-groups.md");
+const PAGE: &str = include_str!("../../../docs/guides/streams-groups.md");
 /// The directory of the page's example program.
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/java/");
 
@@ -128,7 +128,7 @@ fn documented_streams_group_commands_print_the_documented_output() {
         steps(PAGE).iter().filter_map(|step| step.difference(&run_command(&step.command))).collect();
     assert!(
         mismatches.is_empty(),
-        "docs/streams-groups.md differs from the actual output:\n{}",
+        "docs/guides/streams-groups.md differs from the actual output:\n{}",
         mismatches.join("\n")
     );
 }

@@ -1,5 +1,5 @@
 //! Kafka's tools and the Java consumer on tiered topics (KIP-405), and the commands of
-//! `docs/tiered-storage.md`.
+//! `docs/operations/tiered-storage.md`.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
 const PRODUCER: &str = "org.apache.kafka.tools.VerifiableProducer";
 const CONSUMER: &str = "org.apache.kafka.tools.consumer.ConsoleConsumer";
 const OFFSETS: &str = "org.apache.kafka.tools.GetOffsetShell";
-const PAGE: &str = include_str!("../../../docs/tiered-storage.md");
+const PAGE: &str = include_str!("../../../docs/operations/tiered-storage.md");
 
 /// Starts a node with short upload and retention intervals. Also returns its remote storage directory.
 fn one_node() -> (Cluster, tempfile::TempDir) {
@@ -82,7 +82,7 @@ fn documented_tiered_storage_commands_print_the_documented_output() {
         steps(&sections().0).iter().filter_map(|step| step.difference(&run_command(&step.command))).collect();
     assert!(
         mismatches.is_empty(),
-        "docs/tiered-storage.md differs from the actual output:\n{}",
+        "docs/operations/tiered-storage.md differs from the actual output:\n{}",
         mismatches.join("\n")
     );
 }

@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/administration.md`.
+//! Runs the commands of `docs/operations/administration.md`.
 
 use std::path::Path;
 use std::process::Command;
@@ -6,7 +6,7 @@ use std::process::Command;
 use crate::support::{FORMAT, TestSite, run};
 use crate::{await_output, page};
 
-const PAGE: &str = include_str!("../../../../docs/administration.md");
+const PAGE: &str = include_str!("../../../../docs/operations/administration.md");
 
 #[test]
 fn the_page_shows_the_actual_output() {

@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/trash.md`, and checks the input that the trash commands reject.
+//! Runs the commands of `docs/operations/trash.md`, and checks the input that the trash commands reject.
 
 use std::path::Path;
 use std::process::Command;
@@ -6,7 +6,7 @@ use std::process::Command;
 use crate::support::{FORMAT, TestSite, run};
 use crate::{check, kastle, page};
 
-const PAGE: &str = include_str!("../../../../docs/trash.md");
+const PAGE: &str = include_str!("../../../../docs/operations/trash.md");
 
 #[test]
 fn the_page_shows_the_actual_output() {

@@ -1,4 +1,4 @@
-// The responses of the routes of the overview and the brokers. docs/console-api.md describes their fields.
+// The responses of the routes of the overview and the brokers. docs/reference/console-api.md describes their fields.
 
 /** @typedef {{ code: string, message: string }[]} Notices */
 /** @typedef {{ bytes_in: number, records_in: number, bytes_out: number }} Rates */

@@ -109,7 +109,7 @@ fn check_missing_leader(cluster: &ClusterObservation, report: &mut HealthReport)
         "if the brokers log `not following a quorum leader` or `it is behind`, they have the newer metadata: keep \
          their disks. Unless you can start the controllers on their current disks, stop all nodes, run \
          `kastle quorum recover --config NODE_{leader}_CONFIG OTHER_CONFIGS --log-from NODE_{}_CONFIG`, and start node \
-         {leader} and then the others. docs/controllers.md describes this for nodes on several machines",
+         {leader} and then the others. docs/operations/controllers.md describes this for nodes on several machines",
         broker.id
     );
     report.error(KIND, &[leader], message, &fix);

@@ -99,7 +99,7 @@ fn check_disks(node: &NodeObservation, free_min: FreeSpace, report: &mut HealthR
             (Check::Disks, "uploads-stalled"),
             &[id],
             message,
-            "remove that cause before the local disk fills up. \"Stalled uploads\" in docs/tiered-storage.md has the \
+            "remove that cause before the local disk fills up. \"Stalled uploads\" in docs/operations/tiered-storage.md has the \
              remedy for each",
         );
     }

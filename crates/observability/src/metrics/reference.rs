@@ -1,4 +1,4 @@
-//! Generates `docs/metrics.md` from the code that writes `/metrics`, and fails if the file is stale.
+//! Generates `docs/reference/metrics.md` from the code that writes `/metrics`, and fails if the file is stale.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -19,7 +19,7 @@ const INTRODUCTION: &str = "\
 
 <!-- Generated from the code. Regenerate with: KASTLE_GENERATE=1 cargo test -p PACKAGE --lib reference -->
 
-A node serves these metrics at `/metrics` and can export them over OTLP. [Monitoring](monitoring.md) explains the setup, the alerts and the dashboards.
+A node serves these metrics at `/metrics` and can export them over OTLP. [Monitoring](../operations/monitoring.md) explains the setup, the alerts and the dashboards.
 
 - A metric that Kafka also has uses the name from the Kafka example configuration of Prometheus's JMX exporter.
 - Over OTLP, the name of a counter has no `_total` suffix.
@@ -53,15 +53,15 @@ impl Roles {
 
 #[test]
 fn the_metric_reference_is_up_to_date() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/metrics.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/metrics.md");
     let generated = render();
     if std::env::var_os("KASTLE_GENERATE").is_some() {
-        std::fs::write(&path, generated).expect("docs/metrics.md is writable");
+        std::fs::write(&path, generated).expect("docs/reference/metrics.md is writable");
         return;
     }
     assert!(
-        std::fs::read_to_string(&path).expect("docs/metrics.md exists") == generated,
-        "docs/metrics.md is stale; regenerate it: KASTLE_GENERATE=1 cargo test -p {} --lib reference",
+        std::fs::read_to_string(&path).expect("docs/reference/metrics.md exists") == generated,
+        "docs/reference/metrics.md is stale; regenerate it: KASTLE_GENERATE=1 cargo test -p {} --lib reference",
         env!("CARGO_PKG_NAME")
     );
 }

@@ -26,7 +26,7 @@ enum MetricSink<'a> {
     Text(DescriptorEncoder<'a>),
     /// OTLP data points, for a collector.
     Points(&'a mut OtlpMetrics),
-    /// Only the descriptor of each family, for `docs/metrics.md`.
+    /// Only the descriptor of each family, for `docs/reference/metrics.md`.
     #[cfg(test)]
     Descriptors(&'a mut Vec<Descriptor>),
 }

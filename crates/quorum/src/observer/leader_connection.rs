@@ -196,7 +196,7 @@ impl LeaderConnection {
         if let Some(times) = self.rejections.record() {
             tracing::error!(node = %self.fetch_context.node, controller, reason, times,
                 "not following a quorum leader whose metadata does not continue this node's; it was probably formatted \
-                 again or restored from a backup. Stop it, and see \"A controller was formatted again\" in docs/controllers.md");
+                 again or restored from a backup. Stop it, and see \"A controller was formatted again\" in docs/operations/controllers.md");
         }
         self.trusted.0 = None;
         self.controllers.reset_to(self.trusted.1);

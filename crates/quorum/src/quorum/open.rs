@@ -275,7 +275,7 @@ async fn resolve_voters(
     if logged.0.is_empty() {
         if store.inspect().end > Offset::ZERO {
             let cause = "it has no voter set, so it was written by Kafka with static voters; run `kastle migrate \
-                 --kraft` to migrate the stopped cluster, or see docs/migration.md for a live migration";
+                 --kraft` to migrate the stopped cluster, or see docs/migration/from-kafka.md for a live migration";
             return Err(OpenError::Log { dir: dir.to_owned(), cause: cause.to_owned() });
         }
         return Ok(initial_voters(options, dir)?.unwrap_or_default());

@@ -34,13 +34,13 @@ authority() { EXT="basicConstraints=critical,CA:TRUE\n$EXT" issue "$@"; }
 #[derive(Clone, Copy, Debug)]
 pub enum Expected {
     Accepted,
-    /// Rejected with an error that contains this reason. `docs/tls-keys.md` must list it.
+    /// Rejected with an error that contains this reason. `docs/reference/tls-keys.md` must list it.
     Rejected(&'static str),
 }
 
 impl Expected {
     pub fn is_met_by<T>(self, result: &Result<T>) -> bool {
-        let manual = include_str!("../../../../docs/tls-keys.md");
+        let manual = include_str!("../../../../docs/reference/tls-keys.md");
         match (self, result) {
             (Self::Accepted, Ok(_)) => true,
             (Self::Rejected(reason), Err(error)) => {

@@ -1,4 +1,4 @@
-//! Tests of the OTLP export, configured as in `docs/monitoring.md` and decoded with the official protobuf
+//! Tests of the OTLP export, configured as in `docs/operations/monitoring.md` and decoded with the official protobuf
 //! definitions.
 
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::{TIMEOUT, cluster, get, http_address, run, until};
 
-const DOC: &str = include_str!("../../../../docs/monitoring.md");
+const DOC: &str = include_str!("../../../../docs/operations/monitoring.md");
 
 /// Returns the code blocks of one language in a section of the docs.
 fn code_blocks(section: &str, kind: &str) -> Result<String> {

@@ -18,7 +18,7 @@ use wire::messages::*;
 use super::{TIMEOUT, until};
 
 /// The manual's list of the console's routes.
-const CONSOLE_API: &str = include_str!("../../../../docs/console-api.md");
+const CONSOLE_API: &str = include_str!("../../../../docs/reference/console-api.md");
 const ROUNDS: usize = 3;
 
 #[test]

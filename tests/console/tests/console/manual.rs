@@ -23,7 +23,7 @@ fn page(name: &str) -> Result<String> {
 
 #[test]
 fn the_reference_describes_exactly_the_routes_of_the_router() -> Result<()> {
-    let reference = page("console-api.md")?;
+    let reference = page("reference/console-api.md")?;
     let headings = reference.lines().filter_map(|line| line.strip_prefix("### "));
     let documented: BTreeSet<String> =
         headings.filter(|it| it.contains(" /api/")).map(str::to_owned).collect();
@@ -42,7 +42,7 @@ fn the_examples_succeed() -> Result<()> {
     cluster.kastle_with_input(&["produce", "orders"], "an order\n".repeat(30).as_bytes())?;
     let commit = ["groups", "reset-offsets", "billing", "-t", "orders", "--to-earliest", "--execute"];
     eventually(|| cluster.kastle(&commit))?;
-    let text = page("console.md")? + &page("console-api.md")?;
+    let text = page("operations/console.md")? + &page("reference/console-api.md")?;
     // One script, because an example can use the variables of an earlier one.
     let mut script = CHECKED_CURL.to_owned();
     for example in text.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next()) {

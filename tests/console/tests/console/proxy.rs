@@ -88,7 +88,8 @@ fn nginx_gives_no_access_to_records_or_changes() -> Result<()> {
     let cluster = TestCluster::start(Mode::Open, 1, &settings)?;
     assert!(!cluster.nodes[0].log().contains("relies on the default"));
     cluster.kastle(&["topics", "create", "orders"])?;
-    let examples = [nginx_example("docs/console.md")?, nginx_example("docs/monitoring.md")?];
+    let examples =
+        [nginx_example("docs/operations/console.md")?, nginx_example("docs/operations/monitoring.md")?];
     let (_nginx, [invisible, console, metrics]) =
         Nginx::start(&cluster, [INVISIBLE, &examples[0], &examples[1]])?;
 

@@ -1,4 +1,4 @@
-//! The commands of `docs/admin-commands.md`: their documented output, their errors, and their effects in
+//! The commands of `docs/operations/admin-commands.md`: their documented output, their errors, and their effects in
 //! comparison with those of Kafka's tools.
 
 mod comparison;
@@ -10,7 +10,7 @@ use anyhow::Result;
 use crate::admin::nodes::eventually;
 use crate::shell::DocShell;
 
-const PAGE: &str = include_str!("../../../../docs/admin-commands.md");
+const PAGE: &str = include_str!("../../../../docs/operations/admin-commands.md");
 
 #[test]
 fn documented_admin_commands_print_the_documented_output() -> Result<()> {

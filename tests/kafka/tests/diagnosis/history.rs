@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::{DOCTOR, eventually, items, kastle, steady_cluster};
 
-const PAGE: &str = include_str!("../../../../docs/diagnosis.md");
+const PAGE: &str = include_str!("../../../../docs/operations/diagnosis.md");
 
 /// Checks that the causes of a topic's changes include these, in this order.
 fn check_causes(bootstrap: &str, topic: &str, expected: &[&str]) -> Result<()> {

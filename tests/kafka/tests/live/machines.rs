@@ -1,4 +1,4 @@
-//! A KRaft cluster with one directory per machine, on which the commands of `docs/migration.md` run.
+//! A KRaft cluster with one directory per machine, on which the commands of `docs/migration/from-kafka.md` run.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use kastle_kafka_tests::{JavaServer, Kafka};
 
 use super::workload::{ClientSettings, PREFIX, Workload, plaintext};
 
-const PAGE: &str = include_str!("../../../../docs/migration.md");
+const PAGE: &str = include_str!("../../../../docs/migration/from-kafka.md");
 pub const CLUSTER_ID: &str = "AAAAAAAAQACAAAAAAAAAAA";
 const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";

@@ -1,4 +1,4 @@
-//! Runs `docs/migration-offline.md`: migrates a Kafka 3 cluster on ZooKeeper, rolls it back and migrates it
+//! Runs `docs/migration/offline.md`: migrates a Kafka 3 cluster on ZooKeeper, rolls it back and migrates it
 //! permanently, checking the output of each command.
 
 use kastle_kafka_tests::Kafka;
@@ -6,7 +6,7 @@ use kastle_kafka_tests::page::steps;
 
 use super::machines::Machines;
 
-const PAGE: &str = include_str!("../../../../docs/migration-offline.md");
+const PAGE: &str = include_str!("../../../../docs/migration/offline.md");
 
 #[test]
 #[ignore = "needs Java and Kafka's jars (cargo run -p kastle-needs); run with --include-ignored"]
@@ -21,7 +21,7 @@ fn documented_commands_migrate_and_roll_back_a_zookeeper_cluster() {
     }
     assert!(
         mismatches.is_empty(),
-        "docs/migration-offline.md differs from the actual output:\n{}",
+        "docs/migration/offline.md differs from the actual output:\n{}",
         mismatches.join("\n")
     );
 }

@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/kubernetes.md`, from `helm install` to a secured client.
+//! Runs the commands of `docs/operations/kubernetes.md`, from `helm install` to a secured client.
 
 #[path = "../../../kafka/src/page.rs"]
 mod commands;
@@ -8,7 +8,7 @@ use std::fs;
 use anyhow::{Context, Result, bail, ensure};
 use kastle_tests_kubernetes::{CHART, Kubernetes, run};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/kubernetes.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/operations/kubernetes.md");
 
 fn yaml_blocks(page: &str) -> impl Iterator<Item = &str> {
     page.split("```").skip(1).step_by(2).filter_map(|block| block.strip_prefix("yaml\n"))

@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/migration-zookeeper.md`, and compares their output with the page.
+//! Runs the commands of `docs/migration/zookeeper.md`, and compares their output with the page.
 
 use std::process::Command;
 
@@ -7,7 +7,7 @@ use kastle_kafka_tests::page::section_steps;
 
 use super::cluster::ZooKeeperCluster;
 
-const PAGE: &str = include_str!("../../../../../docs/migration-zookeeper.md");
+const PAGE: &str = include_str!("../../../../../docs/migration/zookeeper.md");
 
 /// Runs the commands under `heading` on the machine of broker `id`.
 pub fn run(cluster: &mut ZooKeeperCluster, heading: &str, id: i32) -> Result<()> {
@@ -30,7 +30,7 @@ pub fn run(cluster: &mut ZooKeeperCluster, heading: &str, id: i32) -> Result<()>
                 let text = String::from_utf8_lossy(&output.stdout).replace(&name, "server.");
                 ensure!(output.status.success(), "{command} on broker {id}: {text}");
                 if let Some(actual) = step.difference(&text) {
-                    bail!("the output on broker {id} differs from docs/migration-zookeeper.md:\n{actual}");
+                    bail!("the output on broker {id} differs from docs/migration/zookeeper.md:\n{actual}");
                 }
             }
         }

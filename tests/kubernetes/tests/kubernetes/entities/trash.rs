@@ -1,4 +1,4 @@
-//! The deletion of a `KastleTopic`, undone in both ways that `docs/kubernetes.md` describes, and prevented.
+//! The deletion of a `KastleTopic`, undone in both ways that `docs/operations/kubernetes.md` describes, and prevented.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::json;

@@ -17,7 +17,7 @@ pub fn format(arguments: &FormatArguments) -> CommandResult {
     let machine = Machine::read(nodes)?;
     if machine.nodes.iter().any(|node| node.value("zookeeper.connect").is_none()) {
         return Err(Failure::usage(
-            "cannot format: the node is not in ZooKeeper mode; see docs/migration.md#replace-a-brokers-disk",
+            "cannot format: the node is not in ZooKeeper mode; see docs/migration/from-kafka.md#replace-a-brokers-disk",
         ));
     }
     let cluster = machine.cluster(&machine.location()?)?;

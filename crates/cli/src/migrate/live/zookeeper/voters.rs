@@ -22,7 +22,9 @@ pub fn voters(arguments: &VotersArguments) -> CommandResult {
     let StepArguments { dry_run, nodes } = &arguments.step;
     let machine = Machine::read(nodes)?;
     if machine.switched_count()? > 0 {
-        return Err(refusal("the cluster has been switched; use `kastle quorum` (docs/controllers.md)"));
+        return Err(refusal(
+            "the cluster has been switched; use `kastle quorum` (docs/operations/controllers.md)",
+        ));
     }
     let location = machine.location()?;
     let cluster = machine.cluster(&location)?;
