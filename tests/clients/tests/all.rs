@@ -4,6 +4,7 @@ mod authentication;
 mod enable_security;
 mod groups;
 mod kcat;
+mod manual;
 mod python;
 mod quotas;
 mod racks;
