@@ -214,6 +214,22 @@ fn every_ignored_test_states_its_prerequisite() {
     none_found(&found);
 }
 
+/// MkDocs checks the links between pages, but not the paths in messages and comments.
+#[test]
+fn each_page_that_the_code_names_exists() {
+    let mut found = Vec::new();
+    for member in ["crates", "tests", "deploy", "benches"].into_iter().flat_map(crates) {
+        for (path, text) in &member.sources {
+            let words = text.split(|c: char| !c.is_ascii_alphanumeric() && !"/.-".contains(c));
+            let pages = words.map(|word| word.trim_matches(['.', '/']));
+            let pages = pages.filter(|word| word.starts_with("docs/") && word.ends_with(".md"));
+            let missing = pages.filter(|page| !root().join(page).is_file());
+            found.extend(missing.map(|page| format!("{}: {page} does not exist", path.display())));
+        }
+    }
+    none_found(&found);
+}
+
 #[test]
 fn each_vulnerability_that_the_docs_name_has_a_test() {
     let documented = cves_in(&root().join("docs"));
