@@ -373,8 +373,8 @@ impl BrokerLifecycle {
                 .with_min_supported_version(min)
                 .with_max_supported_version(max)
         };
-        // A live migration tells Kastle's brokers from Kafka's by this feature.
-        let kastle = Feature::default().with_name(text(KASTLE_BROKER_FEATURE));
+        // A live migration tells Kastle's brokers from Kafka's by this feature. From level 1, they have a trash.
+        let kastle = Feature::default().with_name(text(KASTLE_BROKER_FEATURE)).with_max_supported_version(1);
         let offline = self.offline_dirs.borrow();
         let online = description.log_dirs.iter().copied().filter(|dir| !offline.contains(dir));
         let mut request = BrokerRegistrationRequest::default()

@@ -509,11 +509,11 @@ impl MetadataApplier {
             };
             let mut state = partition.write();
             let (node, is_tiered) = (&self.plane.options.node, state.settings.topic.remote.is_enabled);
-            state.remote.observe_restore(registration.restore.as_deref(), is_tiered);
+            state.remote.observe_restore(registration.restore(), is_tiered);
             if let Some(log) = &mut state.log {
                 let is_in_isr = registration.leader.is_some() && registration.isr.contains(node);
                 log.observe_election(registration.unclean_epoch, is_in_isr);
-                let first_epoch = registration.restore.as_ref().map_or(0, |it| it.first_leader_epoch);
+                let first_epoch = registration.restore().map_or(0, |it| it.first_leader_epoch);
                 if first_epoch > 0 && registration.leader == Some(*node) {
                     log.forget_inherited_sequences(LeaderEpoch::new(first_epoch));
                 }

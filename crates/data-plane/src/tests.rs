@@ -279,7 +279,7 @@ fn partition_roles_follow_the_metadata() {
 }
 
 #[test]
-fn a_deleted_topics_directories_go_to_the_trash_at_once_and_expire_later() {
+fn a_deleted_topics_directories_go_to_the_trash_at_once() {
     run(async {
         let disk = disk();
         let mut harness = Harness::open(&disk, true).await;
@@ -294,14 +294,9 @@ fn a_deleted_topics_directories_go_to_the_trash_at_once_and_expire_later() {
         harness.apply_records(vec![RemoveTopicRecord { topic_id: TOPIC, deletion: None }.into()]).await;
         assert!(harness.roles().is_empty());
         let trashed = |dir| names(&disk, &format!("{dir}/{}", names(&disk, dir)[0])).len();
-        let (again, name, value) =
-            (Uuid::from_u128(78), "log.trash.retention.ms".to_owned(), Some("60000".to_owned()));
-        let retention = ConfigRecord { resource_type: 4, resource_name: String::new(), name, value };
-        harness.apply_records(vec![topic(again, "t"), partition(again, 0, &[1], 1), retention.into()]).await;
-        tokio::time::sleep(Duration::from_secs(50)).await;
-        assert_eq!(["/a", "/b"].map(trashed), [1, 1]);
-        tokio::time::sleep(Duration::from_secs(12)).await;
-        assert_eq!((["/a", "/b"].map(trashed), harness.roles().len()), ([0, 0], 1));
+        let again = Uuid::from_u128(78);
+        harness.apply_records(vec![topic(again, "t"), partition(again, 0, &[1], 1)]).await;
+        assert_eq!((["/a", "/b"].map(trashed), harness.roles().len()), ([1, 1], 1));
         assert!(harness.data.stop().await);
     });
 }

@@ -213,6 +213,19 @@ impl Image {
         of_brokers.max().unwrap_or(default)
     }
 
+    /// Returns the time of the last purge that applies to the trash entries of this topic.
+    pub fn last_purge(&self, name: &str, id: TopicId) -> Option<i64> {
+        // A topic that was restored under this name brings entries that earlier purges of the name did not mean.
+        let is_meant = |purge: &TrashPurge| {
+            let renamed_later =
+                |it: &DeletedTopic| it.restored_as == id && it.name != name && it.time > purge.time;
+            purge.topic.is_empty() || !self.deleted_topics().any(renamed_later)
+        };
+        // A broker that was down has its copy of a restored topic under the earlier ID.
+        let is_continued = self.last_successor(id) != id && self.is_erased(id);
+        self.purges().rfind(|it| is_continued || it.covers(name, id) && is_meant(it)).map(|it| it.time)
+    }
+
     /// Returns the purges that some broker may not have applied yet, oldest first.
     pub fn purges(&self) -> impl DoubleEndedIterator<Item = &TrashPurge> {
         self.trash.purges.values()

@@ -95,15 +95,28 @@ pub struct PartitionRegistration {
     pub leader_epoch: LeaderEpoch,
     /// The partition epoch, incremented by every change.
     pub partition_epoch: PartitionEpoch,
-    /// The ends of the replicas' logs, from a quorum recovery until the partition has a leader.
-    pub recovered_logs: Option<Box<RecoveredLogs>>,
     /// The leader epoch of the last unclean election, or 0. Its leader may lack committed records of earlier epochs.
     pub unclean_epoch: LeaderEpoch,
-    /// The last restore from the trash.
-    pub restore: Option<Box<PartitionRestore>>,
+    /// See [`Self::recovered_logs`] and [`Self::restore`]. Few partitions have either, so they share one pointer.
+    pub recovery: Option<Box<(Option<RecoveredLogs>, Option<PartitionRestore>)>>,
 }
 
 impl PartitionRegistration {
+    /// Returns the ends of the replicas' logs, from a quorum recovery until the partition has a leader.
+    pub fn recovered_logs(&self) -> Option<&RecoveredLogs> {
+        self.recovery.as_ref()?.0.as_ref()
+    }
+
+    /// Returns the last restore from the trash.
+    pub fn restore(&self) -> Option<&PartitionRestore> {
+        self.recovery.as_ref()?.1.as_ref()
+    }
+
+    fn set_recovery(&mut self, logs: Option<&RecoveredLogs>, restore: Option<&PartitionRestore>) {
+        self.recovery =
+            (logs.is_some() || restore.is_some()).then(|| Box::new((logs.cloned(), restore.cloned())));
+    }
+
     /// Returns the preferred leader, which is the first replica.
     pub fn preferred_leader(&self) -> Option<NodeId> {
         self.replicas.first().copied()
@@ -123,7 +136,7 @@ impl PartitionRegistration {
     pub(crate) fn from_record(record: &PartitionRecord) -> Result<Self, ReplayError> {
         let ctx = ReplayContext::new("PartitionRecord", record.topic_id, record.partition_id);
         let recovery = ctx.recovery(record.leader_recovery_state)?;
-        let partition = Self {
+        let mut partition = Self {
             replicas: nodes(&record.replicas),
             directories: directories_or_default(&record.directories, record.replicas.len()),
             isr: nodes(&record.isr),
@@ -135,10 +148,10 @@ impl PartitionRegistration {
             leader_recovery_state: recovery,
             leader_epoch: LeaderEpoch::new(record.leader_epoch),
             partition_epoch: PartitionEpoch::new(record.partition_epoch),
-            recovered_logs: record.recovered_logs.clone().map(Box::new),
             unclean_epoch: LeaderEpoch::new(record.unclean_epoch),
-            restore: record.restore.clone().map(Box::new),
+            recovery: None,
         };
+        partition.set_recovery(record.recovered_logs.as_ref(), record.restore.as_ref());
         ctx.check(partition)
     }
 
@@ -161,9 +174,8 @@ impl PartitionRegistration {
             next.leader = ctx.leader(record.leader)?;
             next.leader_epoch = LeaderEpoch::new(ctx.next_epoch("leader epoch", self.leader_epoch.get())?);
         }
-        let recovered_logs = record.recovered_logs.clone().map(Box::new).or(next.recovered_logs);
-        next.recovered_logs = recovered_logs.filter(|_| next.leader.is_none());
-        next.restore = record.restore.clone().map(Box::new).or(next.restore);
+        let logs = record.recovered_logs.as_ref().or(self.recovered_logs()).filter(|_| next.leader.is_none());
+        next.set_recovery(logs, record.restore.as_ref().or(self.restore()));
         if record.leader_recovery_state != NO_RECOVERY_CHANGE {
             next.leader_recovery_state = ctx.recovery(record.leader_recovery_state)?;
         }
@@ -214,9 +226,9 @@ impl PartitionRegistration {
             directories: if level.has_directories() { self.directories.to_vec() } else { Vec::new() },
             eligible_leader_replicas: elr_ids(&self.elr),
             last_known_elr: elr_ids(&self.last_known_elr),
-            recovered_logs: self.recovered_logs.as_deref().cloned(),
+            recovered_logs: self.recovered_logs().cloned(),
             unclean_epoch: self.unclean_epoch.get(),
-            restore: self.restore.as_deref().cloned(),
+            restore: self.restore().cloned(),
         }
     }
 }

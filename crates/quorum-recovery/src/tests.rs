@@ -202,7 +202,7 @@ fn log_without_local_records_or_epochs_is_ranked_by_its_length() {
         // The ranks of the logs that the brokers then report.
         let partition =
             image.topic("orders").and_then(|it| it.partition(PartitionIndex::new(0))).expect("exists");
-        let logs = partition.recovered_logs.as_ref().expect("it has no leader yet");
+        let logs = partition.recovered_logs().expect("it has no leader yet");
         let complete = [(-1, emptied_at), (5, 100)].map(|end| logs.rank(end) >= logs.required());
         assert_eq!(complete, [best == 1, best == 2], "{isr:?}");
     }
@@ -246,7 +246,7 @@ fn expected_ends(survivor: &TestNode, copies: &[TestNode]) -> String {
     let plan = RecoveryPlan::new(&survivors, &options(&[2, 3, 4])).expect("plans");
     let image = replay(plan.records.iter()).expect("replays");
     let partition = image.partition(Uuid::from_u128(ORDERS), PartitionIndex::new(0)).expect("exists");
-    let logs = partition.recovered_logs.iter().flat_map(|it| &it.replicas);
+    let logs = partition.recovered_logs().into_iter().flat_map(|it| &it.replicas);
     let ends = logs.map(|log| format!("{}={}:{}", log.broker_id, log.leader_epoch, log.end_offset));
     let warning = plan.partitions.only_in_copies.iter().map(|_| "only in copies".to_owned());
     ends.chain(warning).collect::<Vec<_>>().join(" ")

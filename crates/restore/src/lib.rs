@@ -25,6 +25,11 @@ pub enum RestoreError {
         "The trash has no deleted topic '{0}'. It may have expired or been purged, or it is already restored. `kastle trash list` shows what remains."
     )]
     NoTopic(String),
+    /// The metadata has no deleted topic, but the brokers have its logs.
+    #[error(
+        "The metadata has no deleted topic '{0}', but the trash has logs with that name. `kastle trash restore {0}` returns their records in a new topic."
+    )]
+    OnlyLogs(String),
     /// No entry matches.
     #[error("The trash has no matching records of topic '{0}'. `kastle trash list` shows what it has.")]
     NoEntry(String),
@@ -65,7 +70,9 @@ pub enum RestoreError {
     )]
     OnlyInPlace(String),
     /// Some brokers could not apply the restore.
-    #[error("These brokers run an earlier release: {0}. Finish the upgrade first.")]
+    #[error(
+        "These brokers run an earlier release: {0}. Finish the upgrade first, or unregister a broker that will not return."
+    )]
     Outdated(String),
 }
 
@@ -73,7 +80,7 @@ impl RestoreError {
     /// Returns the error code for the client.
     pub fn code(&self) -> ErrorCode {
         match self {
-            Self::NoTopic(_) | Self::NoEntry(_) => ErrorCode::UnknownTopicOrPartition,
+            Self::NoTopic(_) | Self::OnlyLogs(_) | Self::NoEntry(_) => ErrorCode::UnknownTopicOrPartition,
             Self::WholeTopic(_) | Self::SeveralTopics(..) | Self::SeveralCauses(..) => {
                 ErrorCode::InvalidRequest
             }

@@ -115,6 +115,7 @@ fn a_name_with_several_topics_selects_the_only_one_with_records() {
     check(&image(&[7, 8], true), "1 topic-deleted 0 9 0", "", "Exists");
     check(&image(&[7, 8], true), "1 topic-deleted 0 9 0", "u", "u [1] 0..9");
     check(&image(&[7], true), "", "", "NoTopic");
+    check(&image(&[], true), "1 topic-deleted 0 9 0", "", "OnlyLogs");
 }
 
 #[test]

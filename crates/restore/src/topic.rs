@@ -127,7 +127,10 @@ fn choose_topic<'a>(
     listing: &TrashListing,
     query: &TrashQuery,
 ) -> Result<&'a DeletedTopic, RestoreError> {
-    let is_selected = |it: &&DeletedTopic| it.is_restorable() && query.selects_topic(&it.name, it.topic_id);
+    // With the trash off, the controller erases a topic only at its next check.
+    let has_trash = image.trash_retention_ms(i64::MAX) > 0;
+    let is_selected =
+        |it: &&DeletedTopic| has_trash && it.is_restorable() && query.selects_topic(&it.name, it.topic_id);
     let mut topics: Vec<&DeletedTopic> = image.deleted_topics().filter(is_selected).collect();
     topics.sort_by_key(|it| it.time);
     let is_empty = |topic: &DeletedTopic| {
@@ -135,7 +138,17 @@ fn choose_topic<'a>(
         listing.unreachable.is_empty() && copies.peek().is_some() && copies.all(|it| it.end_offset == 0)
     };
     match &topics.iter().copied().filter(|it| !is_empty(it)).collect::<Vec<_>>()[..] {
-        [] => topics.last().copied().ok_or_else(|| RestoreError::NoTopic(query.topic.clone())),
+        [] => topics.last().copied().ok_or_else(|| {
+            let is_log = |it: &TrashEntry| {
+                it.cause == TrashCause::TopicDeleted.name() && image.deleted_topic(it.topic_id).is_none()
+            };
+            let has_logs = listing.entries.iter().any(|it| query.selects(it) && is_log(it));
+            if has_logs {
+                RestoreError::OnlyLogs(query.topic.clone())
+            } else {
+                RestoreError::NoTopic(query.topic.clone())
+            }
+        }),
         [only] => Ok(only),
         several => {
             let ids: Vec<_> = several.iter().map(|it| it.topic_id).collect();

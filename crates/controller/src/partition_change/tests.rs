@@ -61,9 +61,8 @@ fn decide(before: &str, target: &str) -> String {
             LeaderRecoveryState::Recovered
         },
         leader_epoch: LeaderEpoch::new(5),
-        recovered_logs: None,
         unclean_epoch: Default::default(),
-        restore: None,
+        recovery: None,
         partition_epoch: PartitionEpoch::new(9),
     };
     let rules = PartitionChangeConfig {

@@ -251,7 +251,7 @@ fn assign_to_absent_dir(
     let mut records = Vec::new();
     missing.retain(|&(topic_id, index)| {
         let is_needed = |it: &&PartitionRegistration| {
-            it.leader.is_none_or(|leader| leader == node) && it.recovered_logs.is_none()
+            it.leader.is_none_or(|leader| leader == node) && it.recovered_logs().is_none()
         };
         let Some(partition) = view.image.partition(topic_id, index).filter(is_needed) else { return true };
         let replicas = partition.replicas.iter().zip(&partition.directories);

@@ -126,7 +126,7 @@ fn restore_in_place(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Vec
             eligible_leader_replicas: cleared(&partition.elr),
             last_known_elr: cleared(&partition.last_known_elr),
             restore: Some(PartitionRestore {
-                first_leader_epoch: partition.restore.as_ref().map_or(0, |it| it.first_leader_epoch),
+                first_leader_epoch: partition.restore().map_or(0, |it| it.first_leader_epoch),
                 ..partition_restore(restored, partition.leader_epoch.next(), -1)
             }),
             ..PartitionChangeRecord::default()

@@ -42,12 +42,15 @@ impl RestoreSource {
     ) -> Option<Self> {
         let (origin, registration) = (topic.origin.as_ref()?, topic.partition(index)?);
         let restore = registration
-            .restore
-            .as_ref()
+            .restore()
             .filter(|it| it.broker_id >= 0 && remote_end(plane, topic, index).is_none())?;
         let is_leader = restore.broker_id == plane.options.node.get();
         let is_source = |entry: &Entry| match origin.is_deleted_topic {
-            true => entry.reason.cause == TrashCause::TopicDeleted,
+            // A copy that starts later, as after a missed restore in place, would delete records once it leads.
+            true => {
+                let lacks_start = !is_leader && (0..entry.start.get()).contains(&restore.start_offset);
+                entry.reason.cause == TrashCause::TopicDeleted && !lacks_start
+            }
             false => is_leader && entry.id == restore.entry_id,
         };
         let entries_of = |name: &str, id: TopicId| {
@@ -103,7 +106,7 @@ impl RestoreSource {
 
 /// Returns the offset at which this broker continues a restored tiered partition that has only its remote records.
 pub(super) fn remote_end(plane: &PlaneState, topic: &Topic, index: PartitionIndex) -> Option<Offset> {
-    let restore = topic.partition(index)?.restore.as_ref()?;
+    let restore = topic.partition(index)?.restore()?;
     let is_remote_only = restore.entry_id.is_empty() && restore.remote_start_offset >= 0;
     Offset::from_wire(restore.start_offset)
         .filter(|_| is_remote_only && restore.broker_id == plane.options.node.get())
@@ -128,7 +131,7 @@ pub(super) fn persist_restored(plane: &PlaneState, partitions: &[Arc<Partition>]
 
 /// Whether the partition has a restore in place that this replica may not have applied.
 pub(super) fn is_pending(image: &Image, partition: &Partition) -> bool {
-    let restore = image.partition(partition.key.0, partition.key.1).and_then(|it| it.restore.as_ref());
+    let restore = image.partition(partition.key.0, partition.key.1).and_then(|it| it.restore());
     restore.is_some_and(|it| {
         it.broker_id < 0 && partition.peek().restored_epoch < Some(LeaderEpoch::new(it.leader_epoch))
     })
@@ -202,7 +205,7 @@ fn restore_log(
     registration: &PartitionRegistration,
     state: &mut PartitionState,
 ) -> Result<Option<AppliedRestore>, RestoreError> {
-    let (Some(restore), Some(log)) = (&registration.restore, &mut state.log) else { return Ok(None) };
+    let (Some(restore), Some(log)) = (registration.restore(), &mut state.log) else { return Ok(None) };
     let (epoch, start) = (LeaderEpoch::new(restore.leader_epoch), Offset::new(restore.start_offset));
     state.restored_epoch = log.restored_epoch()?;
     if state.restored_epoch >= Some(epoch) {

@@ -62,11 +62,8 @@ fn sweep(plane: &PlaneState, image: &Image, may_erase: bool, ignored: i64) -> bo
     let is_expired =
         |entry: &Entry| may_erase && plane.trash.context.expires_at(entry).is_some_and(|at| at <= now);
     let is_purged = |entry: &Entry| {
-        let mut later = image.purges().rev().take_while(|purge| purge.time > entry.purge_stamp.max(ignored));
-        let id = entry.topic_id.unwrap_or_default();
-        // A broker that was down has its copy of a restored topic under the earlier ID.
-        let is_continued = image.last_successor(id) != id && image.is_erased(id);
-        may_erase && later.any(|purge| is_continued || purge.covers(entry.partition.topic.as_str(), id))
+        let purge = image.last_purge(entry.partition.topic.as_str(), entry.topic_id.unwrap_or_default());
+        may_erase && purge > Some(entry.purge_stamp.max(ignored))
     };
     for (dir, trash) in
         plane.trash.dirs.iter().enumerate().filter(|(dir, _)| !plane.dirs.failed.contains(*dir))

@@ -366,9 +366,14 @@ impl RemoteLog {
             start: Offset::from_wire(it.remote_start_offset),
             local: Offset::new(it.start_offset),
         });
-        if restore.is_some() && restore != self.restore && is_tiered {
-            (self.start, self.start_disposal) = (Offset::ZERO, None);
-            self.schedule();
+        match restore.filter(|_| restore != self.restore) {
+            Some(_) if is_tiered => {
+                (self.start, self.start_disposal) = (Offset::ZERO, None);
+                self.schedule();
+            }
+            // Only the remote records below the restored log stay hidden.
+            Some(new) => self.start = self.start.min(new.local),
+            None => {}
         }
         self.restore = restore;
     }

@@ -27,6 +27,9 @@ const RESERVE_MAX: i64 = 1 << 30;
 /// The default of `log.trash.min.free.bytes` is the disk size divided by this, up to a limit.
 const TRASH_FREE_DIVISOR: i64 = 10;
 const TRASH_FREE_MAX: i64 = 4 << 30;
+/// Until the first metadata is applied, a restored partition may be waiting for an entry. The trash then gives up only
+/// the space that the node needs to start.
+const BEFORE_METADATA: i64 = i64::MIN;
 /// The value of `cordoned.log.dirs` that stands for all directories.
 const ALL_DIRS: &str = "*";
 /// Hysteresis: a level is left when free space exceeds its threshold by the reserve divided by this.
@@ -66,8 +69,7 @@ pub struct DiskSpace {
     dirs: Vec<DirSpace>,
     /// The configured reserve, or -1 for the default.
     reserve: AtomicI64,
-    /// `log.trash.min.free.bytes`, or -1 for the default. It is 0 until the first metadata is applied, since a restored
-    /// partition may be waiting for an entry.
+    /// `log.trash.min.free.bytes`, or -1 for the default. It is [`BEFORE_METADATA`] at first.
     trash_min_free: AtomicI64,
 }
 
@@ -94,7 +96,7 @@ impl DiskSpace {
             node,
             dirs: dirs.map(space).collect(),
             reserve: AtomicI64::new(reserve),
-            trash_min_free: AtomicI64::new(0),
+            trash_min_free: AtomicI64::new(BEFORE_METADATA),
         }
     }
 
@@ -111,12 +113,14 @@ impl DiskSpace {
     /// Measures the bytes that the trash of directory `dir` must give up.
     pub fn trash_shortage(&self, disk: &dyn Disk, dir: usize) -> u64 {
         let dir = &self.dirs[dir];
+        let (reserve, default) =
+            (self.reserve_of(dir), dir.total.load(Ordering::Relaxed) / TRASH_FREE_DIVISOR);
         let min_free = match self.trash_min_free.load(Ordering::Relaxed) {
-            ..0 => (dir.total.load(Ordering::Relaxed) / TRASH_FREE_DIVISOR).min(TRASH_FREE_MAX),
-            configured => configured,
+            BEFORE_METADATA => reserve / 4,
+            configured if configured < 0 => default.min(TRASH_FREE_MAX).max(reserve.saturating_mul(2)),
+            configured => configured.max(reserve.saturating_mul(2)),
         };
-        let min_free = min_free.max(self.reserve_of(dir).saturating_mul(2)).unsigned_abs();
-        disk.free_bytes(&dir.path).map_or(0, |free| min_free.saturating_sub(free))
+        disk.free_bytes(&dir.path).map_or(0, |free| min_free.unsigned_abs().saturating_sub(free))
     }
 
     /// Applies a new `cordoned.log.dirs`.

@@ -169,8 +169,12 @@ impl LogTrash {
             let own = Entry { start, end, uncommitted, ..own };
             let link = |to: &Path| link_segments(trash.disk(), removed.dir, run.iter().map(|it| it.0), to);
             // After an error, such as a full disk, the cleaner retries.
-            let preceding = earlier.iter().find(|it| it.end == start);
-            if !preceding.map_or(Ok(false), |it| trash.extend(it, &own, link))? {
+            let is_merged = match earlier.iter().find(|it| it.end == start || it.start == end) {
+                Some(it) if it.end == start => trash.extend(it, &own, link)?,
+                Some(it) => trash.extend(it, &Entry { start, time: own.time, ..it.clone() }, link)?,
+                None => false,
+            };
+            if !is_merged {
                 log_entry(&trash.create(own, |to, entry| link(to).map(|bytes| entry.bytes = bytes))?);
             }
         }
@@ -229,7 +233,7 @@ impl LogTrash {
 }
 
 impl Trash {
-    /// Extends `entry` to the end, the time and the state of `later`. `add` adds files, and returns their size. Returns false if
+    /// Extends `entry` to the offsets, the time and the state of `later`. `add` adds files, and returns their size. Returns false if
     /// the entry was erased meanwhile.
     fn extend(
         &self,
@@ -250,6 +254,7 @@ impl Trash {
         let extended = Entry {
             bytes,
             uncommitted,
+            start: entry.start.min(later.start),
             end: later.end,
             epoch: later.epoch,
             time: later.time,

@@ -35,7 +35,9 @@ fn a_cluster_keeps_responding_while_it_is_described_and_changed() -> Result<()> 
     let produce = format!("produce t --file {}", input.path().display());
     kastle("features upgrade --feature kraft.version=1")?;
     kastle("topics create t --partitions 1")?;
+    kastle("topics create deleted --partitions 1")?;
     kastle(&produce)?;
+    kastle("topics delete deleted --yes")?;
     kastle("consume t --group g --from-beginning --max 1")?;
 
     let is_done = AtomicBool::new(false);
@@ -90,6 +92,7 @@ fn query_of(route: &str) -> &'static str {
         "group" => "id=g",
         "groups/of-topic" | "records" | "records/live" => "topic=t",
         "records/one" => "topic=t&partition=0&offset=0",
+        "trash/restore" => "topic=deleted&cause=topic-deleted",
         "principal" => "name=User:ANONYMOUS",
         "acls/check" => "principal=User:alice&operation=Read&name=t",
         _ if route == "topic" || route.starts_with("topic/") => "name=t",

@@ -250,10 +250,14 @@ fn a_broker_that_missed_several_deletions_restores_and_purges_applies_their_outc
         (operator.create("twice", alone, DISTINCT)?, operator.create("live", alone, DISTINCT)?);
     operator.create("purged", "", DISTINCT)?;
     operator.create("cut", "", DISTINCT)?;
-    operator.run("records delete cut --before-offset 50")?;
+    operator.run("records delete cut --before-offset 45")?;
+    let missed = operator.create("missed", "--replica-assignment 3:1:2", DISTINCT)?;
+    operator.run("records delete missed --before-offset 45")?;
     operator.cluster.node(3).stop()?;
     for command in [
-        "topics delete twice live purged cut",
+        "trash restore missed",
+        "topics delete twice live purged cut missed",
+        "topics restore missed",
         "topics restore twice --as renamed",
         "topics delete renamed",
         "topics restore renamed --as twice",
@@ -264,11 +268,13 @@ fn a_broker_that_missed_several_deletions_restores_and_purges_applies_their_outc
     ] {
         operator.run(command)?;
     }
-    operator.check("trash restore cut", 0, "restored 50 records")?;
-    operator.await_count("cut-restored", 50)?;
+    operator.check("trash restore cut", 0, "restored 45 records")?;
+    operator.await_count("cut-restored", 45)?;
 
     operator.cluster.node(3).start()?;
     operator.await_healthy()?;
+    operator.run("leaders elect")?;
+    operator.check_records(&["missed"], &missed)?;
     operator.check_records(&["twice"], &twice)?;
     operator.check_records(&["live"], &live)?;
     operator.check("trash list purged", 0, "no entries").map(drop)

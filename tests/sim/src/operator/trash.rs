@@ -377,7 +377,7 @@ impl Operator<'_> {
         let partitions =
             metadata.iter().filter_map(|it| it.image.topic_by_id(id)).flat_map(|it| it.partitions());
         partitions
-            .filter_map(|(index, it)| Some((index.get(), Offset::new(it.restore.as_ref()?.start_offset))))
+            .filter_map(|(index, it)| Some((index.get(), Offset::new(it.restore()?.start_offset))))
             .collect()
     }
 }

@@ -30,7 +30,7 @@ pub(super) fn rank_replicas(
     records: &mut Vec<MetadataRecord>,
 ) {
     let waiting: BTreeMap<TopicIdPartition, _> = (view.image.partitions_on(node))
-        .filter_map(|(topic, index, it)| Some(((topic.id, index), (it, it.recovered_logs.as_deref()?))))
+        .filter_map(|(topic, index, it)| Some(((topic.id, index), (it, it.recovered_logs()?))))
         .collect();
     if waiting.is_empty() {
         return;
@@ -186,7 +186,7 @@ mod tests {
                 reports += &format!(" {}={epoch}/{offset}", broker.0);
                 cluster.recover(reports.trim());
                 let it = cluster.image.partition(topic_id("t"), PartitionIndex::new(0)).expect("exists");
-                assert_eq!(it.recovered_logs.is_some(), it.leader.is_none());
+                assert_eq!(it.recovered_logs().is_some(), it.leader.is_none());
                 let mark = if it.leader_recovery_state.to_wire() == 1 { "!" } else { "" };
                 it.leader.map_or("-".to_owned(), |leader| format!("{leader}{mark}"))
             };

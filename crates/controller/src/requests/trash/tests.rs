@@ -113,7 +113,7 @@ fn a_restore_in_place_leaves_only_the_holders_eligible_to_lead() {
     assert_eq!(restore(&mut cluster, in_place("3")), ErrorCode::LeaderNotAvailable.to_string());
     assert_eq!(restore(&mut cluster, in_place("3,2")), "t-0 leader=2 isr=2 elr=");
     let partition = cluster.image.partition(topic_id("t"), PartitionIndex::new(0)).expect("it exists");
-    assert_eq!(partition.restore.as_ref().map(|it| it.leader_epoch), Some(partition.leader_epoch.get()));
+    assert_eq!(partition.restore().map(|it| it.leader_epoch), Some(partition.leader_epoch.get()));
 }
 
 #[test]
@@ -151,4 +151,24 @@ fn an_expired_or_purged_topic_is_remembered_while_a_broker_is_fenced() {
 fn a_protected_topic_is_not_deleted() {
     let mut cluster = cluster(&format!("{CLUSTER}config topic t deletion.protection.enable=TRUE"));
     assert_eq!((delete(&mut cluster), cluster.image.topic_count()), (ErrorCode::PolicyViolation, 1));
+}
+
+#[test]
+fn a_purge_of_a_name_does_not_apply_to_a_topic_that_is_restored_under_it_later() {
+    let purge = |cluster: &mut TestCluster| {
+        let query = TrashQuery { topic: "u".to_owned(), ..TrashQuery::default() };
+        change(cluster, &TrashChange { restore: None, purge: Some(query) });
+        cluster.now = cluster.now.after(Duration::from_secs(1));
+    };
+    let is_purged = |cluster: &TestCluster| {
+        cluster.image.last_purge("u", cluster.image.last_successor(topic_id("t"))).is_some()
+    };
+    let mut cluster = cluster(CLUSTER);
+    delete(&mut cluster);
+    purge(&mut cluster);
+    restore(&mut cluster, RestorePlan { is_deleted_topic: true, ..plan("u", &["2,1", "3"]) });
+    assert!(!is_purged(&cluster));
+    purge(&mut cluster);
+    assert!(is_purged(&cluster));
+    assert_eq!(state(&cluster), Some(RESTORED), "a broker that returns must still restore its copy");
 }

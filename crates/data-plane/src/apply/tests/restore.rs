@@ -1,8 +1,9 @@
 //! Restores from the trash that meet a second problem.
 
+use std::path::Path;
 use std::time::Duration;
 
-use disk::MemDisk;
+use disk::{Disk, MemDisk, OpenMode};
 use log::trash::{Disposal, Reason};
 use model::{Offset, PartitionIndex, Timestamp, TopicId, TrashCause, Uuid};
 use record_schemas::metadata::{
@@ -123,6 +124,38 @@ fn a_new_replica_knows_the_retention_that_its_topic_had_before_a_change() {
         harness.apply_records(vec![typo.into()]).await;
         harness.apply_records(vec![partition(TOPIC, 0, &[2, 1], 2)]).await;
         assert_eq!(recent_change(&harness, TOPIC).as_deref(), Some(TYPO));
+        assert!(harness.data.stop().await);
+    });
+}
+
+#[test]
+fn a_low_disk_evicts_entries_only_once_the_metadata_has_claimed_those_of_restored_topics() {
+    run(async {
+        let disk = disk();
+        assert!(follower_with_deleted_record(&disk).await.data.stop().await);
+        let capacity = 1 << 20;
+        let filler = disk.open(Path::new("/a/filler"), OpenMode::ReadWrite).expect("no fault");
+        filler.write_at(&vec![1; capacity * 92 / 100], 0).expect("no fault");
+        disk.set_capacity(Some(capacity as u64));
+        let mut harness = Harness::open(&disk, true).await;
+        let has_entry = |harness: &Harness| harness.data.plane.trash.dirs[0].has(|_| true);
+        tokio::time::sleep(Duration::from_secs(30)).await;
+        assert!(has_entry(&harness));
+        harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 2)]).await;
+        tokio::time::sleep(Duration::from_secs(30)).await;
+        assert!(!has_entry(&harness));
+        assert!(harness.data.stop().await);
+    });
+}
+
+#[test]
+fn a_restore_without_tiering_cancels_the_deletion_that_enabling_it_would_apply() {
+    run(async {
+        let mut harness = follower_with_deleted_record(&disk()).await;
+        let partition = harness.data.plane.partition((TOPIC, PartitionIndex::new(0))).expect("it exists");
+        partition.write().remote.advance_start(Offset::new(1), Disposal::Routine);
+        harness.apply_records(vec![restore(1)]).await;
+        assert_eq!(partition.peek().remote.start(), Offset::ZERO);
         assert!(harness.data.stop().await);
     });
 }

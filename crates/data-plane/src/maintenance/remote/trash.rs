@@ -29,12 +29,10 @@ impl TrashRules {
         let limits = limits.or(state.settings.retention()).filter(|_| !state.remote.is_retention_paused());
         let RetentionLimits { age, bytes } = limits.unwrap_or_default();
         let routine = RemoteRetention { age, bytes };
-        let purge =
-            metadata.image.purges().rfind(|it| it.covers(partition.name.topic.as_str(), partition.key.0));
         let expiry = TrashExpiry {
             now: plane.options.clock.wall(),
             retention,
-            purge: purge.map_or(0, |it| it.time),
+            purge: metadata.image.last_purge(partition.name.topic.as_str(), partition.key.0).unwrap_or(0),
             diverged: state.settings.topic.remote.is_enabled.then_some(routine),
         };
         let purge_stamp = plane.trash.context.purge_stamp().max(expiry.purge);

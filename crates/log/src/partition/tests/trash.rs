@@ -435,8 +435,8 @@ fn compaction_preserves_each_segment_once_even_if_it_was_restored_in_front_of_pr
         entries
     };
     assert_eq!(compact(1, 1), [(2, 4, 138)]);
-    assert_eq!(compact(0, 1), [(0, 2, 138), (2, 4, 138)]);
-    assert_eq!(compact(0, 1), [(0, 2, 138), (2, 4, 138)]);
+    assert_eq!(compact(0, 1), [(0, 4, 276)]);
+    assert_eq!(compact(0, 1), [(0, 4, 276)]);
 }
 
 #[test]

@@ -10,6 +10,7 @@ use config::Layers;
 use futures_util::future::join_all;
 use metadata::Image;
 use model::{ErrorCode, NodeId, TRASH_RETENTION_KEY, TopicName};
+use quorum::migration::KASTLE_BROKER_FEATURE;
 use record_schemas::diagnosis::{
     DiagnosisRequest, DiagnosisResponse, RestorableTopic, RestorePlan, TAG, TRASH_TAG, TrashChange,
     TrashEntry, TrashListing, TrashQuery, operation,
@@ -208,6 +209,9 @@ impl Cluster<'_> {
         let listings = join_all(image.brokers().map(|it| async move {
             let listed = match it.id == self.context.node {
                 true => self.list_local(query.clone()).await.ok_or(ErrorCode::RequestTimedOut),
+                false if it.features.get(KASTLE_BROKER_FEATURE).is_some_and(|range| range.max == 0) => {
+                    Err(ErrorCode::UnsupportedVersion)
+                }
                 false if it.fenced => Err(ErrorCode::BrokerNotAvailable),
                 false => self.list_remote(image, it.id, query).await,
             };
@@ -291,7 +295,7 @@ fn is_applied(change: &TrashChange, before: &Image, image: &Image) -> bool {
     };
     let restore = |image: &'_ Image| {
         let index = model::PartitionIndex::new(plan.partitions.first()?.partition);
-        Some(image.topic(&plan.target)?.partition(index)?.restore.clone())
+        Some(image.topic(&plan.target)?.partition(index)?.restore().cloned())
     };
     restore(image) != restore(before)
 }
