@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use log::LogError;
-use model::{LeaderEpoch, Mutant, Offset, Timestamp};
+use model::{LeaderEpoch, Mutant, Offset, Timestamp, TrashCause};
 use tiering::names::{ManifestGeneration, ObjectName, SegmentId};
 use tiering::{
     Gap, IncompleteListing, Listing, LogStart, Manifest, RECOVER, RecoveredSegment, SegmentIndexError,
@@ -160,6 +160,7 @@ impl ManifestWriter<'_> {
             match start.check(found.as_ref(), &listing, &retention, self.plane.options.clock.wall()) {
                 Ok(()) => found.unwrap_or_default(),
                 Err(_) if Mutant::MissingManifestTrusted.is_planted() => found.unwrap_or_default(),
+                Err(Gap::Outdated { to, .. }) if self.trash_explains(to) => found.unwrap_or_default(),
                 Err(_) if listing.requests_recovery() => {
                     self.recover(found.unwrap_or_default(), &listing, &start).await?
                 }
@@ -358,6 +359,15 @@ impl ManifestWriter<'_> {
         let mut manifest = self.objects.manifest(newest).await?;
         self.objects.attach_trash(&mut manifest, newest, listing).await?;
         Ok(Some(manifest))
+    }
+
+    /// Whether the local trash shows that DeleteRecords advanced the log to `start`, which a restart forgets otherwise.
+    fn trash_explains(&self, start: Offset) -> bool {
+        let trash = &self.plane.trash.dirs[self.partition.peek().dir];
+        let entries = trash.entries_of(&self.partition.name, Some(self.partition.key.0));
+        entries
+            .iter()
+            .any(|it| it.precedes_log() && it.reason.cause == TrashCause::RecordsDeleted && it.end == start)
     }
 
     fn trash_rules(&self) -> TrashRules {
