@@ -126,7 +126,7 @@ impl Operator<'_> {
                     self.logs(&partition, &[node]).into_iter().flat_map(|log| log.records).collect();
                 history.check_replica(index, &records).map_err(|error| format!("{error}, on node {node}"))?;
             }
-            let Some(restore) = &state.restore else { continue };
+            let Some(restore) = state.restore() else { continue };
             let (key, since) = ((id, partition.partition), LeaderEpoch::new(restore.leader_epoch));
             let leaders = self.leaders.borrow();
             for ((_, epoch), (node, log)) in
