@@ -39,8 +39,9 @@ const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(20);
 /// Expected warnings: a config that only Kafka supports, discovery of the active controller, and Kafka's
 /// retention and cleaner conflicting when both run constantly. Kafka also tries to auto-create a topic once
 /// per concurrent request, and before its metadata shows that the topic exists. The directory changes its owner
-/// without `kastle migrate`, so Kafka's file has no `console.*` keys.
-const HARMLESS: [&str; 6] = [
+/// without `kastle migrate`, so Kafka's file has no `console.*` keys. Kafka renames the trash as a stray log.
+const HARMLESS: [&str; 7] = [
+    "/__kastle_trash-",
     "Kafka last used these directories",
     "without effect in Kastle",
     "the web console relies on the default",

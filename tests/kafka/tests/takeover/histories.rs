@@ -294,7 +294,7 @@ impl OldCluster {
         }
         await_in_sync(&self.server(), "missing")?;
         self.produce("linked")?;
-        self.client("topics delete doomed")?;
+        self.client("topics delete doomed --purge")?;
         eventually(|| {
             ensure!(
                 fs::read_dir(self.path("disks/doomed"))?.next().is_none(),

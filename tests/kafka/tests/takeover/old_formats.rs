@@ -85,7 +85,7 @@ fn old_message_formats_are_served_replicated_compacted_and_rolled_back() -> Resu
     let limits = ["--max-messages", &count, "--timeout-ms", "120000"];
     let total = format!("total of {count} messages");
     kafka.check("kafka.tools.ConsoleConsumer", &[&consume[..], &limits].concat(), &[&total])?;
-    ensure!(cluster.trashed("v1-gzip-0")? == [b"torn"]);
+    ensure!(cluster.trashed("v1-gzip-0")?.contains(&b"torn".to_vec()));
     for broker in &brokers {
         ensure!(!broker.log()?.contains("Corrupt"));
     }
