@@ -157,6 +157,8 @@ impl Fixture {
         let entries =
             fs::read_dir(self.data()).expect("the path exists").map(|entry| entry.expect("an entry").path());
         let logs = entries.filter(|path| path.is_dir() && !path.ends_with("__cluster_metadata-0"));
+        // The tool fails on the empty log that Kafka itself creates in the trash.
+        let logs = logs.filter(|path| !path.to_string_lossy().contains("/__kastle_trash-"));
         let lists: Vec<String> = logs.map(|dir| dumped_files(&dir)).collect();
         let files = || lists.iter().flat_map(|list| list.split(',')).filter(|file| !file.is_empty());
         // A batch that compaction emptied still has a timestamp, which the tool does not see.

@@ -302,7 +302,7 @@ impl OldCluster {
             );
             Ok(())
         })?;
-        let output = self.migrate("verify", 0, "torn-0.00000000000000000020.log")?;
+        let output = self.migrate("verify", 0, "/00000000000000000030.log.damaged (4 bytes, truncated)")?;
         ensure!(!output.contains("warns") && !output.contains("only its files"), "{output}");
         stop(&mut nodes)?;
         self.without(&segment(&self.log(&[1, 2], "single")?, 10), || {
