@@ -63,7 +63,7 @@ pub struct Trash {
     pub(crate) context: Arc<TrashContext>,
     log_dir: PathBuf,
     home: PathBuf,
-    /// By partition and ID. Whoever changes the files of an entry holds the lock, or has taken the entry out.
+    /// By partition and ID. A caller that changes the files of an entry holds the lock, or has taken the entry out.
     entries: Mutex<Entries>,
 }
 

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! One replica moves at a time. After a crash, the log that last had the partition's name is the replica, and
-//! an unfinished copy restarts from the beginning ([`moved::recover`](crate::storage::moved::recover)).
+//! an unfinished copy restarts from the beginning ([`moved`](crate::storage::moved)).
 
 mod copy;
 

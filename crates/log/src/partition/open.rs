@@ -9,7 +9,7 @@
 //! compaction, it may be due to compaction or to a power loss: a follower fetches again from there, and a
 //! leader keeps what it has. Anywhere else records were lost, and the log is truncated at the gap.
 //!
-//! What is removed here goes to the [trash](crate::trash), except for a torn write. During a migration, that does too.
+//! Removed records go to the [trash](crate::trash). A torn write goes there only during a migration.
 
 use std::io;
 use std::ops::Range;

@@ -108,7 +108,7 @@ fn last_entry(trash: &Trash) -> Entry {
     trash.entries(|_| true).into_iter().max_by_key(|it| it.end).expect("an entry")
 }
 
-/// Runs `act` with a power loss after each number of steps, and then `check`, which is told whether `act` completed.
+/// Runs `act` with a power loss after each number of steps, and then `check`, whose flag says whether `act` completed.
 fn with_power_losses(before: &MemDisk, act: impl Fn(&MemDisk) -> Option<()>, check: impl Fn(&MemDisk, bool)) {
     for steps in 0.. {
         let disk = before.deep_copy();
