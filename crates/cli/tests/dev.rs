@@ -145,8 +145,8 @@ fn every_node_has_the_topics_with_their_leaders_once_the_line_is_printed() {
     assert_eq!(servers.len(), 3);
     for (index, server) in servers.into_iter().enumerate() {
         assert_eq!(cluster.ready["nodes"][index], json!({"id": index + 1, "address": server}));
-        let client = tools::client::ClusterClient::new(server, &Default::default()).expect("an address");
-        let checked = tools::client::run_with_existing_client(client, async |mut client| {
+        let client = client::ClusterClient::new(server, &Default::default()).expect("an address");
+        let checked = tools::connection::run_with_existing_client(client, async |mut client| {
             let topics = client.metadata(None, false).await?.topics;
             assert_eq!(topics.iter().map(|topic| topic.partitions.len()).collect::<Vec<_>>(), [5, 2]);
             let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);

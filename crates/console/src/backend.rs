@@ -3,11 +3,11 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use client::{Address, ClusterClient, ConnectFailure, ConnectionPool, Connector};
 use futures_util::future::BoxFuture;
 use net::Connection;
 pub(crate) use server::{Credentials, Identity, LoginError, LoginMethods, LoginPolicy};
 use server::{Node, UserAccess, UserConnectError};
-use tools::client::{Address, ClusterClient, ConnectFailure, ConnectionPool, Connector};
 
 /// The console's only access to the cluster. Clones share the connections.
 #[derive(Clone)]

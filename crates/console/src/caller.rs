@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use tools::client::ClusterClient;
+use client::ClusterClient;
 
 use crate::error::{ApiError, ApiResult};
 use crate::login::Login;

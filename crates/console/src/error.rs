@@ -5,6 +5,7 @@
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use client::{Error, Resource};
 use model::ErrorCode;
 use serde::Serialize;
 use tools::failure::{Failure, FailureKind};
@@ -68,17 +69,7 @@ impl ApiError {
 
     /// Converts an error response of a broker. `action` completes "cannot ...".
     pub(crate) fn kafka(action: &str, code: ErrorCode, message: Option<&str>) -> Self {
-        let cause = match message.filter(|message| !message.is_empty()) {
-            Some(message) => format!("{} ({})", message.trim_end_matches('.'), code.name()),
-            None => code.name().to_owned(),
-        };
-        let status = status_of(code);
-        let advice = match status {
-            StatusCode::FORBIDDEN => "; this user lacks an ACL, which an administrator can grant",
-            StatusCode::SERVICE_UNAVAILABLE => "; retry in a moment",
-            _ => "",
-        };
-        Self::new(status, code.name(), format!("cannot {action}: {cause}{advice}"))
+        Resource::Cluster.error(action, code, message).into()
     }
 
     /// Fails if the error code of a response is not `NONE`.
@@ -93,19 +84,42 @@ impl ApiError {
     }
 }
 
+impl From<Error> for ApiError {
+    fn from(error: Error) -> Self {
+        match &error {
+            Error::Response(response) => {
+                let status = status_of(response.code);
+                let advice = match status {
+                    StatusCode::FORBIDDEN => "; this user lacks an ACL, which an administrator can grant",
+                    StatusCode::SERVICE_UNAVAILABLE => "; retry in a moment",
+                    _ => "",
+                };
+                Self::new(status, response.code.name(), format!("{error}{advice}"))
+            }
+            Error::Retriable(response) => Self {
+                code: response.code.name(),
+                ..Self::unavailable(format!("{error}; retry in a moment"))
+            },
+            Error::Connection(cause) if cause.is_unreachable() => {
+                Self::unavailable(format!("{error}; check that the node is running"))
+            }
+            Error::Unavailable(message) => Self::unavailable(message),
+            Error::Invalid(message) => Self::invalid(message),
+            Error::Connection(_) | Error::Rejected(_) => {
+                Self::new(StatusCode::BAD_REQUEST, "REJECTED", error.to_string())
+            }
+        }
+    }
+}
+
 impl From<Failure> for ApiError {
     fn from(failure: Failure) -> Self {
         let message = failure.to_string();
-        match (failure.kind, error_named_in(&message)) {
-            (FailureKind::Usage, _) => Self::invalid(message),
-            (FailureKind::Unreachable, None) => Self::unavailable(message),
-            (FailureKind::Unreachable, Some(code)) => {
-                Self { code: code.name(), ..Self::unavailable(message) }
-            }
-            (FailureKind::Rejected, Some(code)) => Self::new(status_of(code), code.name(), message),
-            (FailureKind::Rejected, None) if failure.is_security_related => Self::forbidden(message),
-            (FailureKind::Rejected, None) => Self::new(StatusCode::BAD_REQUEST, "REJECTED", message),
-        }
+        Self::from(failure.source.unwrap_or(match failure.kind {
+            FailureKind::Usage => Error::Invalid(message),
+            FailureKind::Unreachable => Error::Unavailable(message),
+            FailureKind::Rejected => Error::Rejected(message),
+        }))
     }
 }
 
@@ -137,12 +151,10 @@ impl From<Failure> for Notice {
     }
 }
 
-/// Finds Kafka's error name in the message of a failure. The name follows the names of resources, which can be
-/// any text, so the last one is used.
-fn error_named_in(message: &str) -> Option<ErrorCode> {
-    let words = message.rsplit(|character: char| !character.is_ascii_alphanumeric() && character != '_');
-    let mut names = words.filter(|word| word.contains('_'));
-    names.find_map(|name| ErrorCode::ALL.iter().copied().find(|code| code.name() == name))
+impl From<Error> for Notice {
+    fn from(error: Error) -> Self {
+        ApiError::from(error).into()
+    }
 }
 
 fn status_of(code: ErrorCode) -> StatusCode {
@@ -170,27 +182,25 @@ fn status_of(code: ErrorCode) -> StatusCode {
 
 #[cfg(test)]
 mod tests {
+    use client::{Error, Resource};
     use model::ErrorCode;
-    use tools::client::response_error;
-    use tools::failure::Failure;
 
     use super::ApiError;
 
-    fn check(failure: Failure, expected: (u16, &str)) {
-        let error = ApiError::from(failure);
+    fn check(error: Error, expected: (u16, &str)) {
+        let error = ApiError::from(error);
         assert_eq!((error.status.as_u16(), error.code), expected, "{}", error.message);
     }
 
     #[test]
-    fn failures_keep_kafkas_error_name() {
-        let denied =
-            response_error("delete INVALID_CONFIG", ErrorCode::TopicAuthorizationFailed, Some("No."));
-        check(denied, (403, "TOPIC_AUTHORIZATION_FAILED"));
-        check(response_error("find a", ErrorCode::GroupIdNotFound, None), (404, "GROUP_ID_NOT_FOUND"));
-        check(response_error("create a", ErrorCode::TopicAlreadyExists, None), (409, "TOPIC_ALREADY_EXISTS"));
-        check(response_error("read a", ErrorCode::NotCoordinator, None), (503, "NOT_COORDINATOR"));
-        check(Failure::unreachable("cannot reach node_1"), (503, "UNAVAILABLE"));
-        check(Failure::usage("invalid name NOT_COORDINATOR"), (400, "INVALID_REQUEST"));
-        check(Failure::rejected("cannot reset the offsets"), (400, "REJECTED"));
+    fn the_status_follows_from_kafkas_error_code_whatever_the_text_says() {
+        let error = |code| Resource::topic("INVALID_CONFIG").error("read", code, Some("NOT_CONTROLLER"));
+        check(error(ErrorCode::TopicAuthorizationFailed), (403, "TOPIC_AUTHORIZATION_FAILED"));
+        check(error(ErrorCode::GroupIdNotFound), (404, "GROUP_ID_NOT_FOUND"));
+        check(error(ErrorCode::TopicAlreadyExists), (409, "TOPIC_ALREADY_EXISTS"));
+        check(error(ErrorCode::NotCoordinator), (503, "NOT_COORDINATOR"));
+        check(Error::Unavailable("cannot reach node_1".into()), (503, "UNAVAILABLE"));
+        check(Error::Invalid("invalid name NOT_COORDINATOR".into()), (400, "INVALID_REQUEST"));
+        check(Error::Rejected("cannot reset the offsets of NOT_COORDINATOR".into()), (400, "REJECTED"));
     }
 }

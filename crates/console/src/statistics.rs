@@ -8,14 +8,16 @@ mod merge;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use client::{Address, ClusterClient, Destination};
 use futures_util::future::join_all;
 use model::ErrorCode;
 use net::{Clock, SystemClock};
 use record_schemas::diagnosis::{
     CommitPosition, DiagnosisRequest, DiagnosisResponse, LagEntry, Statistics, StatisticsQuery, operation,
 };
-use tools::client::{Address, ClusterClient, Destination, unexpected_response, within};
 use tools::failure::{CommandResult, Failure, FailureKind};
+use tools::legacy::unexpected_response;
+use tools::legacy::within;
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
 use wire::messages::{DescribeClusterRequest, ResponseKind};
 

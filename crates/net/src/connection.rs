@@ -104,6 +104,11 @@ impl ConnectError {
     pub fn is_security_related(&self) -> bool {
         matches!(self, Self::Io { source, .. } if SecurityError::find_in(source).is_some())
     }
+
+    /// Whether the peer may be another kind of service, because it did not understand the handshake.
+    pub fn may_be_another_protocol(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if SecurityError::find_in(source).is_none_or(|it| it.is_protocol_mismatch))
+    }
 }
 
 /// Whether a peer rejected the authentication. A firewall's error has the same kind, but no inner error.

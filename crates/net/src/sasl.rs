@@ -173,9 +173,11 @@ impl SaslExchange {
         let request = SaslHandshakeRequest::default().with_mechanism(text(mechanism));
         match self.send(ApiKey::SaslHandshake, HANDSHAKE_VERSION, request.into()).await? {
             Some(ResponseKind::SaslHandshake(response)) => Ok(response),
-            _ => Err(authentication_error(
-                "the server closed the connection during the handshake; does the listener use SASL?",
-            )),
+            _ => {
+                let cause =
+                    "the server closed the connection during the handshake; does the listener use SASL?";
+                Err(SecurityError::denied(format!("SASL authentication failed: {cause}"), true))
+            }
         }
     }
 
@@ -268,7 +270,7 @@ fn not_from_peer(error: io::Error) -> io::Error {
 }
 
 fn authentication_error(cause: impl ToString) -> io::Error {
-    SecurityError::denied(format!("SASL authentication failed: {}", cause.to_string()))
+    SecurityError::denied(format!("SASL authentication failed: {}", cause.to_string()), false)
 }
 
 fn nonce() -> io::Result<String> {

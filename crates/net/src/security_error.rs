@@ -7,19 +7,27 @@ use std::io;
 
 /// The cause of a failure and the setting to change.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct SecurityError(String);
+#[error("{message}")]
+pub struct SecurityError {
+    message: String,
+    /// Whether the peer did not understand the handshake, so that it may be another kind of service.
+    pub(crate) is_protocol_mismatch: bool,
+}
 
 impl SecurityError {
     /// Wraps a message in an IO error.
     pub fn io(message: impl Into<String>) -> io::Error {
-        io::Error::other(Self(message.into()))
+        io::Error::other(Self { message: message.into(), is_protocol_mismatch: false })
     }
 
-    /// Wraps a message in a `PermissionDenied` error, for a peer that rejected the credentials or the
-    /// mechanism.
-    pub(crate) fn denied(message: impl Into<String>) -> io::Error {
-        io::Error::new(io::ErrorKind::PermissionDenied, Self(message.into()))
+    /// Like [`Self::io`], for a peer that did not understand the handshake.
+    pub fn protocol_mismatch(message: String) -> io::Error {
+        io::Error::other(Self { message, is_protocol_mismatch: true })
+    }
+
+    /// Wraps a message in a `PermissionDenied` error, for a failed SASL authentication.
+    pub(crate) fn denied(message: String, is_protocol_mismatch: bool) -> io::Error {
+        io::Error::new(io::ErrorKind::PermissionDenied, Self { message, is_protocol_mismatch })
     }
 
     /// The security error inside `error`, if any.

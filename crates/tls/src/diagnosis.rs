@@ -50,7 +50,7 @@ impl Diagnosed {
             Err(error)
                 if matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) =>
             {
-                Err(SecurityError::io(format!(
+                Err(SecurityError::protocol_mismatch(format!(
                     "the server closed the connection during the TLS handshake: {NOT_TLS}"
                 )))
             }
@@ -104,9 +104,13 @@ fn tls_error(error: &io::Error) -> Option<&Error> {
 }
 
 fn explain(error: io::Error) -> io::Error {
-    match tls_error(&error).and_then(|cause| Some((cause, advice(cause)?))) {
-        Some((cause, advice)) => SecurityError::io(format!("TLS handshake failed ({cause}): {advice}")),
-        None => error,
+    let Some((cause, advice)) = tls_error(&error).and_then(|cause| Some((cause, advice(cause)?))) else {
+        return error;
+    };
+    let message = format!("TLS handshake failed ({cause}): {advice}");
+    match cause {
+        Error::InvalidMessage(_) => SecurityError::protocol_mismatch(message),
+        _ => SecurityError::io(message),
     }
 }
 

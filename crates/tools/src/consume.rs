@@ -24,7 +24,7 @@ use clap::{Args, ValueEnum};
 use regex::Regex;
 
 use crate::change::ChangeArguments;
-use crate::client::{ClusterClient, ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::consume::consumer::Consumer;
 use crate::consume::format::RecordFormat;
 use crate::consume::printer::Printer;
@@ -34,6 +34,7 @@ use crate::consume::subscription::{Routes, Subscription};
 use crate::failure::{CommandResult, Failure, print_note};
 use crate::groups::{description, offsets};
 use crate::{time, units};
+use client::ClusterClient;
 
 /// The numbers that are more likely an age or an offset than milliseconds since 1970.
 const FIRST_DAY: Range<i64> = 1..86_400_000;

@@ -14,18 +14,17 @@ use wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecor
 use wire::messages::{DeleteRecordsRequest, topic};
 
 use crate::change::ChangeArguments;
-use crate::client::{
-    ClusterClient, ConnectionArguments, Destination, RETRY_BACKOFF, RETRY_TIMEOUT, expect_response,
-    response_error, run_with_client,
-};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, FailureKind, print_note};
 use crate::groups::offsets::{self, EARLIEST, LATEST};
 use crate::groups::selection::NamedPartition;
+use crate::legacy::{expect_response, response_error};
 use crate::partition_selection::{PartitionArguments, check_existing, file, summary, topics_of};
 use crate::progress::Progress;
 use crate::reassign::layout;
 use crate::trash::{Estimate, Removal, is_purged_routinely, notes};
 use crate::{configs, output, time, units};
+use client::{ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT};
 
 const ACTION: &str = "delete records";
 const EXAMPLE: &str = r#"{"partitions":[{"topic":"orders","partition":0,"offset":100}]}"#;
@@ -246,10 +245,11 @@ async fn apply(cluster: &mut ClusterClient, deletions: &mut Deletions) -> Comman
         }
         for (leader, topics) in by_leader {
             let request = DeleteRecordsRequest::default().with_topics(topics).with_timeout_ms(TIMEOUT_MS);
-            let response = match cluster.send(Destination::Node(leader.get()), request).await {
-                Err(failure) if failure.kind == FailureKind::Unreachable => continue,
-                response => expect_response!(DeleteRecords, response?),
-            };
+            let response =
+                match cluster.send(Destination::Node(leader.get()), request).await.map_err(Failure::from) {
+                    Err(failure) if failure.kind == FailureKind::Unreachable => continue,
+                    response => expect_response!(DeleteRecords, response?),
+                };
             for topic in &response.topics {
                 for result in &topic.partitions {
                     if let Some(deletion) =

@@ -18,10 +18,11 @@ use diagnosis::health::{
 };
 use serde_json::{Value, json};
 
-use crate::client::{ClusterClient, ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line};
 use crate::progress::Progress;
 use crate::{output, units};
+use client::ClusterClient;
 
 #[derive(Args)]
 pub struct Arguments {

@@ -2,6 +2,8 @@
 //!
 //! Names and error messages from a cluster are untrusted, so printing escapes control characters.
 
+mod client_errors;
+
 use std::fmt;
 use std::io::Write;
 use std::os::fd::AsFd;
@@ -28,8 +30,8 @@ pub enum FailureKind {
 pub struct Failure {
     /// Determines the exit status.
     pub kind: FailureKind,
-    /// Whether the cause is a TLS or SASL setting or a missing ACL, rather than an outage.
-    pub is_security_related: bool,
+    /// The client's error, if it caused the failure.
+    pub source: Option<client::Error>,
     message: String,
     /// Lines of advice after the message.
     hints: Vec<String>,
@@ -55,7 +57,7 @@ impl Failure {
     }
 
     fn new(kind: FailureKind, message: String) -> Self {
-        Self { kind, is_security_related: false, message, hints: Vec::new() }
+        Self { kind, source: None, message, hints: Vec::new() }
     }
 
     /// Adds a line of advice.
@@ -64,9 +66,9 @@ impl Failure {
         self
     }
 
-    /// Marks the failure as caused by a security setting or a missing ACL.
-    pub(crate) fn security_related(self) -> Self {
-        Self { is_security_related: true, ..self }
+    /// Whether the cause is a TLS or SASL setting or a missing ACL, rather than an outage.
+    pub fn is_security_related(&self) -> bool {
+        self.source.as_ref().is_some_and(client::Error::is_security_related)
     }
 
     /// Escapes the line breaks of a message that may quote a server. Other control characters are always escaped.

@@ -7,13 +7,13 @@ use clap::{Args, Subcommand};
 use record_schemas::metadata::MetadataVersion;
 use serde_json::{Value, json};
 
-use crate::client::{ConnectionArguments, run_with_client};
-use crate::cluster_nodes::ClusterNodes;
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_note};
 pub(crate) use crate::features::levels::FeatureLevels;
 use crate::features::levels::{level_name, parse_release, release_levels};
 use crate::features::update::Direction;
 use crate::output;
+use client::nodes::ClusterNodes;
 
 #[derive(Subcommand)]
 pub enum Command {

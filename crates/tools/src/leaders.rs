@@ -12,15 +12,14 @@ use wire::messages::elect_leaders_request::TopicPartitions;
 use wire::messages::{ElectLeadersRequest, topic};
 
 use crate::change::ChangeArguments;
-use crate::client::{
-    ClusterClient, ConnectionArguments, PropagationWait, check, expect_response, response_error,
-    run_with_client,
-};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
+use crate::legacy::{check, response_error};
 use crate::output;
 use crate::partition_selection::{PartitionArguments, by_topic, check_existing, file, summary, topics_of};
 use crate::progress::Progress;
 use crate::reassign::layout;
+use client::{ClusterClient, PropagationWait};
 
 const ACTION: &str = "elect leaders";
 const EXAMPLE: &str = r#"{"partitions":[{"topic":"orders","partition":0}]}"#;
@@ -183,7 +182,7 @@ async fn elect(cluster: &mut ClusterClient, kind: ElectionType, elections: &mut 
             .with_topic_partitions(Some(topics.collect()))
             .with_timeout_ms(TIMEOUT_MS);
         let controller = cluster.controller().await?;
-        let response = expect_response!(ElectLeaders, cluster.send(controller, request).await?);
+        let response = cluster.call(controller, request).await?;
         check(ACTION, response.error_code, None)?;
         for topic in &response.replica_election_results {
             for result in &topic.partition_result {

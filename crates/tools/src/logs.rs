@@ -6,10 +6,12 @@ use model::ErrorCode;
 use record_schemas::diagnosis::{DiagnosisRequest, LOG_LEVELS, LogLine, LogPage, LogQuery, operation};
 use serde_json::{Value, json};
 
-use crate::client::{ClusterClient, ConnectionArguments, check, run_with_client};
-use crate::cluster_nodes::ClusterNodes;
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
+use crate::legacy::check;
 use crate::{output, time};
+use client::ClusterClient;
+use client::nodes::ClusterNodes;
 
 /// Far above any useful search, and below the longest string of a request.
 const SEARCH_BYTES_MAX: usize = 1_000;
@@ -81,7 +83,7 @@ pub async fn read(
             Some(it) => {
                 direct = Some(cluster.for_node((it.host.to_string(), u16::try_from(it.port).unwrap_or(0))))
             }
-            None if nodes.are_controllers => return Err(nodes.unknown(id)),
+            None if nodes.are_controllers => return Err(nodes.unknown(id).into()),
             None => {}
         }
         request.node_id = id;

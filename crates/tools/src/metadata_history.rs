@@ -14,7 +14,7 @@ use diagnosis::history::{Action, Event, MetadataDiff};
 use futures_util::FutureExt;
 use serde_json::Value;
 
-use crate::client::{ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line};
 use crate::metadata_history::log::MetadataLog;
 use crate::metadata_history::selection::Selection;

@@ -24,13 +24,14 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::change::ChangeArguments;
-use crate::client::{ClusterClient, ConnectionArguments, TopicLeaders, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::produce::input::{InputFormat, InputRecord, LineParser};
 use crate::produce::lines::{InputLine, LineReader};
 use crate::produce::sender::{Acks, Batch, Sender, SenderArguments};
 use crate::progress::Progress;
 use crate::{configs, output, time};
+use client::{ClusterClient, TopicLeaders};
 
 /// The size at which a batch is sent. It is well below the usual limit of 1 MiB, and large enough to make the
 /// batch overhead negligible.
@@ -149,7 +150,7 @@ async fn find_or_create_topic(
     let name = &arguments.topic;
     let metadata = cluster.metadata(Some(std::slice::from_ref(name)), false).await?;
     if metadata.topics.iter().all(|topic| topic.error_code != ErrorCode::UnknownTopicOrPartition.code()) {
-        return cluster.partitions(name, false).await;
+        return cluster.partitions(name, false).await.map_err(Failure::from);
     }
     let existing = cluster.metadata(None, false).await?.topics;
     let names = existing.iter().filter_map(|topic| Some(topic.name.as_ref()?.as_str()));
@@ -164,7 +165,7 @@ async fn find_or_create_topic(
         && value == "false"
     {
         tokio::time::sleep(NEW_TOPIC_DELAY).await;
-        return cluster.partitions(name, false).await.map_err(|failure| {
+        return cluster.partitions(name, false).await.map_err(Failure::from).map_err(|failure| {
             failure.with_hint(&format!(
                 "auto.create.topics.enable is false: use `kastle topics create`{suggestion}"
             ))
@@ -172,7 +173,11 @@ async fn find_or_create_topic(
     }
     let verb = arguments.change.verb("creating it", "it would be created");
     print_note(format_args!("topic {name} does not exist{suggestion}; {verb}"));
-    if arguments.change.dry_run { Ok(TopicLeaders::default()) } else { cluster.partitions(name, true).await }
+    if arguments.change.dry_run {
+        Ok(TopicLeaders::default())
+    } else {
+        cluster.partitions(name, true).await.map_err(Failure::from)
+    }
 }
 
 /// The state of a running `produce` command.

@@ -8,8 +8,8 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use crate::change::ChangeArguments;
-use crate::client::PROFILE_VARIABLE;
 use crate::client_config::{BOOTSTRAP_SERVERS, is_public};
+use crate::connection::PROFILE_VARIABLE;
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::output;
 use crate::profile_file::{Profile, ProfileFile};

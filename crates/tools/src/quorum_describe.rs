@@ -9,12 +9,11 @@ use wire::messages::describe_quorum_request::{PartitionData as RequestPartition,
 use wire::messages::describe_quorum_response::{Node, PartitionData, ReplicaState};
 use wire::messages::{DescribeQuorumRequest, from_wire_uuid, topic};
 
-use crate::client::{
-    ClusterClient, ConnectionArguments, Destination, REQUEST_TIMEOUT, check, expect_response,
-    run_with_client, unexpected_response,
-};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
+use crate::legacy::{check, expect_response, unexpected_response};
 use crate::output;
+use client::{ClusterClient, Destination, REQUEST_TIMEOUT};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -49,8 +48,9 @@ pub async fn fetch_with_nodes(cluster: &mut ClusterClient) -> CommandResult<(Par
     let started = tokio::time::Instant::now();
     // Without a leader, a broker holds the request for as long as this client waits.
     let response = cluster.send(Destination::Any, request).await;
-    let response =
-        response.map_err(|it| if started.elapsed() >= REQUEST_TIMEOUT { with_advice(it) } else { it });
+    let response = response
+        .map_err(Failure::from)
+        .map_err(|it| if started.elapsed() >= REQUEST_TIMEOUT { with_advice(it) } else { it });
     let response = expect_response!(DescribeQuorum, response?);
     check("describe the quorum", response.error_code, response.error_message.as_deref())
         .map_err(with_advice)?;
@@ -62,7 +62,7 @@ pub async fn fetch_with_nodes(cluster: &mut ClusterClient) -> CommandResult<(Par
 }
 
 fn with_advice(failure: Failure) -> Failure {
-    if failure.is_security_related {
+    if failure.is_security_related() {
         return failure;
     }
     failure.with_hint(&format!("If the quorum has no leader, {MAJORITY_LOST_ADVICE}."))

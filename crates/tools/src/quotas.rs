@@ -9,9 +9,10 @@ use model::ErrorCode;
 use wire::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use wire::messages::{AlterClientQuotasRequest, text};
 
-use crate::client::{ClusterClient, Destination, expect_response, response_error};
 use crate::failure::{CommandResult, Failure};
+use crate::legacy::response_error;
 pub use crate::quotas::list::describe_quotas;
+use client::{ClusterClient, Destination};
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -93,7 +94,7 @@ pub async fn alter(
     let entry = EntryData::default().with_entity(entity.iter().map(part).collect()).with_ops(ops);
     let request =
         AlterClientQuotasRequest::default().with_entries(vec![entry]).with_validate_only(validate_only);
-    let response = expect_response!(AlterClientQuotas, cluster.send(Destination::Any, request).await?);
+    let response = cluster.call(Destination::Any, request).await?;
     for result in response.entries {
         let code = ErrorCode::from_code(result.error_code);
         if code.is_error() {

@@ -21,8 +21,9 @@ use clap::Args;
 use reassignment::{BrokerAvailability, ClusterLayout, PlanError, ReassignmentGoal};
 
 use crate::change::ChangeArguments;
-use crate::client::{ClusterClient, ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_note};
+use client::ClusterClient;
 
 /// The maximum number of partitions that a message lists.
 const MAX_LISTED_PARTITIONS: usize = 3;

@@ -9,8 +9,9 @@ use clap::Subcommand;
 use wire::messages::describe_delegation_token_response::DescribedDelegationToken;
 use wire::messages::{Bytes, DescribeDelegationTokenRequest};
 
-use crate::client::{ClusterClient, Destination, check, expect_response};
 use crate::failure::{CommandResult, Failure};
+use crate::legacy::check;
+use client::{ClusterClient, Destination};
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -36,7 +37,7 @@ pub fn run(command: Command) -> CommandResult {
 /// Returns all tokens that the principal may describe.
 async fn describe_all(cluster: &mut ClusterClient) -> CommandResult<Vec<DescribedDelegationToken>> {
     let request = DescribeDelegationTokenRequest::default().with_owners(None);
-    let response = expect_response!(DescribeDelegationToken, cluster.send(Destination::Any, request).await?);
+    let response = cluster.call(Destination::Any, request).await?;
     check("list the tokens", response.error_code, None).map(|()| response.tokens)
 }
 

@@ -8,11 +8,12 @@ use clap::Subcommand;
 use model::ErrorCode;
 use wire::messages::AlterUserScramCredentialsRequest;
 
-use crate::client::{ClusterClient, Destination, expect_response, response_error};
 use crate::failure::CommandResult;
+use crate::legacy::response_error;
 pub use crate::users::delete::delete_credentials;
 pub use crate::users::list::{describe_all, mechanism};
 pub use crate::users::set::set_password;
+use client::{ClusterClient, Destination};
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -38,12 +39,11 @@ async fn alter(
     request: AlterUserScramCredentialsRequest,
     action: &str,
 ) -> CommandResult {
-    let mut response =
-        expect_response!(AlterUserScramCredentials, cluster.send(Destination::Any, request.clone()).await?);
+    let mut response = cluster.call(Destination::Any, request.clone()).await?;
     // Kafka's brokers in ZooKeeper mode do not forward this request.
     if response.results.iter().any(|result| result.error_code == ErrorCode::NotController.code()) {
         let controller = cluster.controller().await?;
-        response = expect_response!(AlterUserScramCredentials, cluster.send(controller, request).await?);
+        response = cluster.call(controller, request).await?;
     }
     for result in response.results {
         let code = ErrorCode::from_code(result.error_code);

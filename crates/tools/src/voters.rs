@@ -19,9 +19,10 @@ use wire::messages::{
 };
 
 use crate::change::ChangeArguments;
-use crate::client::{ClusterClient, Destination, RETRY_BACKOFF, check, expect_response};
 use crate::failure::{CommandResult, Failure};
+use crate::legacy::check;
 use crate::{output, quorum_describe};
+use client::{ClusterClient, Destination, RETRY_BACKOFF};
 
 /// The state of the quorum at the start of a command.
 struct QuorumState {
@@ -126,7 +127,7 @@ const ADD_VOTER_TIMEOUT_MS: i32 = 20_000;
 
 async fn add(cluster: &mut ClusterClient, request: AddRaftVoterRequest) -> CommandResult {
     let (node, directory) = (request.voter_id, request.voter_directory_id);
-    let response = expect_response!(AddRaftVoter, cluster.send(Destination::Any, request).await?);
+    let response = cluster.call(Destination::Any, request).await?;
     if response.error_code == ErrorCode::DuplicateVoter.code() && is_voter(cluster, node, directory).await? {
         return Ok(());
     }
@@ -136,7 +137,7 @@ async fn add(cluster: &mut ClusterClient, request: AddRaftVoterRequest) -> Comma
 async fn remove(cluster: &mut ClusterClient, node: i32, directory: WireUuid) -> CommandResult {
     let request = RemoveRaftVoterRequest::default().with_cluster_id(None);
     let request = request.with_voter_id(node).with_voter_directory_id(directory);
-    let response = expect_response!(RemoveRaftVoter, cluster.send(Destination::Any, request).await?);
+    let response = cluster.call(Destination::Any, request).await?;
     if response.error_code == ErrorCode::VoterNotFound.code() && !is_voter(cluster, node, directory).await? {
         return Ok(());
     }

@@ -12,7 +12,7 @@ mod types;
 pub use bytes::Bytes;
 pub use kafka_protocol::protocol::StrBytes;
 
-pub use self::kinds::{ApiKey, RequestKind, ResponseKind};
+pub use self::kinds::{ApiKey, ApiRequest, RequestKind, ResponseKind};
 pub use self::types::*;
 
 /// The UUID type of message fields.

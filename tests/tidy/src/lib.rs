@@ -47,6 +47,7 @@ pub const MAP: &[(&str, Kind)] = &[
     ("coordinator-runtime", Kind::Shell),
     ("zookeeper", Kind::Shell),
     ("zk-mode-runtime", Kind::Shell),
+    ("client", Kind::Shell),
     ("tools", Kind::Shell),
     ("server", Kind::Shell),
     ("observability", Kind::Shell),

@@ -4,7 +4,8 @@
 
 use config::{ClientSecurity, Listener, NodeConfig, TlsConfig};
 
-use tools::client::{ClusterClient, Destination, run_with_existing_client};
+use client::{ClusterClient, Destination};
+use tools::connection::run_with_existing_client;
 use tools::failure::{CommandResult, Failure, print_line};
 
 pub fn run(config: &NodeConfig) -> CommandResult {

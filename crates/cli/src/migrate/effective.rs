@@ -8,13 +8,13 @@ mod machine;
 
 use std::path::{Path, PathBuf};
 
+use client::Address;
 use disk::RealDisk;
 use metadata::Image;
 use migrate::NodeMigrationState::{Finalized, HasRun};
 use migrate::effective::KafkaConfigs;
 use migrate::{ClusterImport, Finding, KafkaNode, PropertyChange};
 use model::NodeId;
-use tools::client::Address;
 use tools::failure::{CommandResult, Failure};
 
 use self::describe::ConfigClient;

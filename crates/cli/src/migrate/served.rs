@@ -11,9 +11,11 @@ use model::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use wire::messages::{BrokerId, ListOffsetsRequest, ResponseKind, topic};
 
-use tools::client::{ClusterClient, Destination, run_with_existing_client, unexpected_response};
+use client::{ClusterClient, Destination};
 use tools::config_file;
+use tools::connection::run_with_existing_client;
 use tools::failure::{CommandResult, Failure};
+use tools::legacy::unexpected_response;
 
 /// The ListOffsets timestamp that selects the end of the log.
 const LATEST: i64 = -1;
@@ -47,7 +49,7 @@ fn client(report: &VerifyReport) -> CommandResult<ClusterClient> {
     let listener = config.advertised.iter().find(|listener| listener.name == config.inter_broker_listener);
     let listener = listener.ok_or_else(|| Failure::usage("it has no inter-broker listener"))?;
     let host = if listener.host.is_empty() { &config.host } else { &listener.host };
-    ClusterClient::new(&format!("{host}:{}", listener.port), &config.security.to_brokers)
+    ClusterClient::new(&format!("{host}:{}", listener.port), &config.security.to_brokers).map_err(Into::into)
 }
 
 async fn query(

@@ -8,8 +8,10 @@ use wire::messages::{CreateAclsRequest, text};
 
 use super::resource::{ResourceArguments, pattern_type};
 use crate::change::ChangeArguments;
-use crate::client::{ConnectionArguments, Destination, expect_response, response_error, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line};
+use crate::legacy::response_error;
+use client::Destination;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -68,7 +70,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
             super::list::describe_acls(&mut cluster, filter).await?;
             return arguments.change.print_result(&format!("would add {count}"), None);
         }
-        let response = expect_response!(CreateAcls, cluster.send(Destination::Any, request).await?);
+        let response = cluster.call(Destination::Any, request).await?;
         for result in response.results {
             let code = ErrorCode::from_code(result.error_code);
             if code.is_error() {

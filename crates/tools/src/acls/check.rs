@@ -11,7 +11,7 @@ use wire::messages::DescribeAclsRequest;
 
 use super::list::{ANY, describe_acls};
 use super::resource::ResourceArguments;
-use crate::client::{ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line};
 
 #[derive(Args)]

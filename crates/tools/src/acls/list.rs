@@ -9,11 +9,11 @@ use serde_json::json;
 use wire::messages::{DescribeAclsRequest, text};
 
 use super::resource::{ResourceArguments, pattern_type};
-use crate::client::{
-    ClusterClient, ConnectionArguments, Destination, expect_response, response_error, run_with_client,
-};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::CommandResult;
+use crate::legacy::response_error;
 use crate::output;
+use client::{ClusterClient, Destination};
 
 /// The filter code that matches any value. As a pattern type, `MATCH` selects all ACLs that apply to a name.
 pub const ANY: i8 = 1;
@@ -84,7 +84,7 @@ pub async fn describe_acl_records(
     cluster: &mut ClusterClient,
     request: DescribeAclsRequest,
 ) -> CommandResult<Vec<AccessControlEntryRecord>> {
-    let response = expect_response!(DescribeAcls, cluster.send(Destination::Any, request).await?);
+    let response = cluster.call(Destination::Any, request).await?;
     let code = ErrorCode::from_code(response.error_code);
     if code.is_error() {
         return Err(response_error("list the ACLs", code, response.error_message.as_deref()));

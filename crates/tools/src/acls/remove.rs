@@ -8,9 +8,11 @@ use wire::messages::{DeleteAclsRequest, text};
 use super::list::{ANY, describe_acls, literal_filter};
 use super::resource::{ResourceArguments, pattern_type};
 use crate::change::ChangeArguments;
-use crate::client::{ConnectionArguments, Destination, expect_response, response_error, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line, print_note};
+use crate::legacy::response_error;
 use crate::output;
+use client::Destination;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -57,7 +59,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
             }
             change.confirm(&format!("Remove the matching ACLs ({})?", acls.len()))?;
         }
-        let response = expect_response!(DeleteAcls, cluster.send(Destination::Any, request).await?);
+        let response = cluster.call(Destination::Any, request).await?;
         let mut removed = 0;
         for result in response.filter_results {
             let code = ErrorCode::from_code(result.error_code);

@@ -5,7 +5,7 @@ use model::NodeId;
 use reassignment::{BrokerAvailability, BrokerLayout, BrokerLoad};
 use serde_json::{Value, json};
 
-use crate::client::{ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::CommandResult;
 use crate::reassign::layout;
 use crate::{output, size};

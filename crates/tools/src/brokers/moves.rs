@@ -6,10 +6,11 @@ use reassignment::PartitionMove;
 use serde_json::json;
 
 use crate::change::{ChangeArguments, describe_names};
-use crate::client::{ClusterClient, ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line};
 use crate::output;
 use crate::reassign::{ongoing, print};
+use client::ClusterClient;
 
 #[derive(Args)]
 pub struct Arguments {

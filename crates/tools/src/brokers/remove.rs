@@ -7,11 +7,11 @@ use serde_json::json;
 use wire::messages::{BrokerId, UnregisterBrokerRequest};
 
 use crate::change::ChangeArguments;
-use crate::client::{
-    ClusterClient, ConnectionArguments, Destination, PropagationWait, check, expect_response, run_with_client,
-};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_note};
+use crate::legacy::check;
 use crate::reassign::{cordon, layout};
+use client::{ClusterClient, Destination, PropagationWait};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -47,7 +47,7 @@ async fn unregister(cluster: &mut ClusterClient, node: NodeId, action: &str) -> 
     }
     let id = BrokerId(node.get());
     let request = UnregisterBrokerRequest::default().with_broker_id(id);
-    let response = expect_response!(UnregisterBroker, cluster.send(Destination::Any, request).await?);
+    let response = cluster.call(Destination::Any, request).await?;
     check(action, response.error_code, response.error_message.as_deref())?;
     let propagation = PropagationWait::start();
     while cluster.registered_brokers().await?.iter().any(|it| it.broker_id == id)

@@ -9,10 +9,11 @@ use model::NodeId;
 use serde_json::json;
 
 use crate::change::ChangeArguments;
-use crate::client::{ClusterClient, ConnectionArguments, Destination, PropagationWait, run_with_client};
 use crate::configs::{self, BROKER};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure};
 use crate::{output, size};
+use client::{ClusterClient, Destination, PropagationWait};
 
 const KEY: &str = "replica.move.max.bytes.per.second";
 

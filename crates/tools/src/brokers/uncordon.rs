@@ -5,7 +5,7 @@ use model::NodeId;
 use serde_json::json;
 
 use crate::change::ChangeArguments;
-use crate::client::{ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure};
 use crate::reassign::cordon;
 

@@ -4,10 +4,10 @@ use clap::Args;
 use serde_json::json;
 use wire::messages::ApiKey;
 
-use crate::client::{ConnectionArguments, run_with_client};
-use crate::cluster_nodes::{ClusterNodes, api_versions};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_note};
 use crate::output;
+use client::nodes::ClusterNodes;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -23,7 +23,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
         let nodes = ClusterNodes::fetch(&mut cluster).await?;
         let (mut apis, mut outcome) = (Vec::new(), Ok(()));
         for id in if arguments.node_id.is_empty() { nodes.running() } else { arguments.node_id.clone() } {
-            match api_versions(&mut nodes.client(&cluster, id)?).await {
+            match nodes.client(&cluster, id)?.api_versions().await.map_err(crate::failure::Failure::from) {
                 Ok(response) => apis.extend(response.api_keys.into_iter().map(|api| (id, api))),
                 Err(failure) => std::mem::replace(&mut outcome, Err(failure)).unwrap_or_else(print_note),
             }

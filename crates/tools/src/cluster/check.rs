@@ -17,11 +17,12 @@ use wire::messages::{
     ResponseKind, text,
 };
 
-use crate::client::{ClusterClient, ConnectionArguments, Destination, expect_response, run_with_client};
 use crate::cluster::problems::{self, BrokerHealth, BrokerStatus};
 use crate::cluster::tiering;
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::{configs, output, quorum_describe};
+use client::{ClusterClient, Destination};
 
 const MIN_ISR: &str = "min.insync.replicas";
 /// The number of topics per DescribeConfigs request.
@@ -56,7 +57,7 @@ async fn check(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResu
         true if controller_id.0 >= 0 => Vec::new(),
         true => vec!["no controller is active: topics and leaders cannot change; check ZooKeeper".to_owned()],
         false => match tokio::time::timeout(timeout, quorum_describe::fetch(&mut cluster)).await {
-            Ok(Err(failure)) if failure.is_security_related => vec![failure.to_string()],
+            Ok(Err(failure)) if failure.is_security_related() => vec![failure.to_string()],
             quorum => problems::quorum_problems(quorum.ok().and_then(Result::ok).as_ref()),
         },
     };
@@ -81,7 +82,7 @@ async fn runs_on_zookeeper(cluster: &mut ClusterClient) -> CommandResult<bool> {
     let request = ApiVersionsRequest::default()
         .with_client_software_name(text("kastle"))
         .with_client_software_version(text(env!("CARGO_PKG_VERSION")));
-    let response = expect_response!(ApiVersions, cluster.send(Destination::Any, request).await?);
+    let response = cluster.call(Destination::Any, request).await?;
     Ok(response.api_keys.iter().any(|api| api.api_key == ApiKey::LeaderAndIsr as i16))
 }
 
@@ -110,7 +111,7 @@ async fn probe_brokers(
             let state = match tokio::time::timeout(timeout, client.send(Destination::Any, request)).await {
                 Ok(Ok(ResponseKind::DescribeLogDirs(_))) if broker.is_fenced => BrokerHealth::Fenced,
                 Ok(Ok(ResponseKind::DescribeLogDirs(dirs))) => BrokerHealth::from_log_dirs(&dirs.results),
-                Ok(Err(failure)) if failure.is_security_related => {
+                Ok(Err(failure)) if failure.is_security_related() => {
                     print_note(format_args!("node {}: {failure}", broker.broker_id.0));
                     BrokerHealth::Unresponsive
                 }
@@ -142,7 +143,7 @@ async fn min_isr(
                 .with_configuration_keys(Some(vec![text(MIN_ISR)]))
         };
         let request = DescribeConfigsRequest::default().with_resources(names.iter().map(resource).collect());
-        let response = expect_response!(DescribeConfigs, cluster.send(Destination::Any, request).await?);
+        let response = cluster.call(Destination::Any, request).await?;
         for result in response.results {
             let value = result.configs.first().and_then(|config| config.value.as_ref()?.parse().ok());
             values.extend(value.map(|value| (result.resource_name.to_string(), value)));

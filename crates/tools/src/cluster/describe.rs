@@ -9,12 +9,13 @@ use clap::Args;
 use quorum::VoterHealth;
 use serde_json::{Value, json};
 
-use crate::client::{ClusterClient, ConnectionArguments, run_with_client};
 use crate::cluster::problems::is_under_replicated;
-use crate::cluster_nodes::ClusterNodes;
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line, print_note};
 use crate::features::FeatureLevels;
 use crate::{output, quorum_describe};
+use client::ClusterClient;
+use client::nodes::ClusterNodes;
 
 /// The time after which the quorum counts as unavailable.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(15);

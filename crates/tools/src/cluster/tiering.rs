@@ -7,7 +7,7 @@ use wire::messages::describe_cluster_response::DescribeClusterBroker;
 use wire::messages::{DescribeLogDirsRequest, ResponseKind};
 use wire::upload_stalls;
 
-use crate::client::{ClusterClient, Destination};
+use client::{ClusterClient, Destination};
 
 /// Collects the stalls of all brokers. Unresponsive brokers are reported by the check of the nodes.
 pub(super) async fn problems(

@@ -7,9 +7,11 @@ use serde_json::json;
 use wire::messages::UnregisterControllerRequest;
 
 use crate::change::ChangeArguments;
-use crate::client::{ConnectionArguments, Destination, check, expect_response, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line};
+use crate::legacy::check;
 use crate::{output, quorum_describe};
+use client::Destination;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -34,8 +36,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
             .confirm(&format!("Unregister controller {id}? Feature upgrades will no longer consider it."))?;
         if !change.dry_run {
             let request = UnregisterControllerRequest::default().with_controller_id(id);
-            let response =
-                expect_response!(UnregisterController, cluster.send(Destination::Any, request).await?);
+            let response = cluster.call(Destination::Any, request).await?;
             if ErrorCode::from_code(response.error_code) == ErrorCode::ControllerIdNotRegistered {
                 return reject("it is not registered; for a broker, use `kastle brokers remove`");
             }

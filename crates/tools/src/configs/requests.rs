@@ -8,8 +8,9 @@ use wire::messages::describe_configs_response::{DescribeConfigsResourceResult, D
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use wire::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest, text};
 
-use crate::client::{ClusterClient, Destination, check, expect_response};
 use crate::failure::CommandResult;
+use crate::legacy::check;
+use client::{ClusterClient, Destination};
 
 /// The resource type of a topic.
 pub const TOPIC: i8 = 2;
@@ -55,7 +56,7 @@ pub async fn alter(
         .with_resource_name(text(name))
         .with_configs(changes);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let response = expect_response!(IncrementalAlterConfigs, cluster.send(to, request).await?);
+    let response = cluster.call(to, request).await?;
     response.responses.iter().try_for_each(|it| check(action, it.error_code, it.error_message.as_deref()))
 }
 
@@ -71,7 +72,7 @@ pub async fn describe(
         .with_resource_name(text(name))
         .with_configuration_keys(key.map(|key| vec![text(key)]));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let response = expect_response!(DescribeConfigs, cluster.send(to, request).await?);
+    let response = cluster.call(to, request).await?;
     let action = format!("describe the configs of {}{name}", if kind == BROKER { "broker " } else { "" });
     let mut configs = Vec::new();
     for result in response.results {
@@ -108,8 +109,7 @@ pub async fn describe_each(
     let weight = if template.include_synonyms || template.include_documentation { 5 } else { 1 };
     for names in names.chunks((CONFIGS_PER_RESPONSE / (configs * weight)).max(1)) {
         let request = template.clone().with_resources(names.iter().map(resource).collect());
-        let mut results =
-            expect_response!(DescribeConfigs, cluster.send(Destination::Any, request).await?).results;
+        let mut results = cluster.call(Destination::Any, request).await?.results;
         results.sort_by(|one, other| one.resource_name.cmp(&other.resource_name));
         results.into_iter().try_for_each(&mut *each)?;
     }
@@ -152,9 +152,7 @@ pub async fn alter_topics(
     };
     for resources in changes.into_iter().map(resource).collect::<Vec<_>>().chunks(TOPICS_PER_CHANGE) {
         let request = IncrementalAlterConfigsRequest::default().with_resources(resources.to_vec());
-        for it in expect_response!(IncrementalAlterConfigs, cluster.send(Destination::Any, request).await?)
-            .responses
-        {
+        for it in cluster.call(Destination::Any, request).await?.responses {
             check(
                 &format!("{action} {}", it.resource_name.as_str()),
                 it.error_code,

@@ -13,17 +13,17 @@ use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, Al
 use wire::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListGroupsRequest, text};
 
 use crate::change::ChangeArguments;
-use crate::client::{
-    ClusterClient, ConnectionArguments, Destination, PropagationWait, check, expect_response, run_with_client,
-};
-use crate::cluster_nodes::ClusterNodes;
 use crate::configs::edits::{Edit, find_key};
 use crate::configs::entity::{Entities, EntityArguments, EntityType};
 use crate::configs::requests::{APPEND, DELETE, SET, SUBTRACT, describe_each};
 use crate::configs::show;
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
+use crate::legacy::{check, expect_response};
 use crate::output;
 use crate::trash::{self, ConfigTarget, Estimate, Removal};
+use client::nodes::ClusterNodes;
+use client::{ClusterClient, Destination, PropagationWait};
 
 const ACTION: &str = "change configs";
 

@@ -9,14 +9,14 @@ use wire::messages::describe_configs_response::{
 };
 use wire::messages::{DescribeConfigsRequest, ListConfigResourcesRequest};
 
-use crate::client::{
-    ClusterClient, ConnectionArguments, Destination, check, expect_response, run_with_client,
-};
-use crate::cluster_nodes::ClusterNodes;
 use crate::configs::entity::{Entities, EntityArguments, EntityType};
 use crate::configs::requests::describe_each;
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
+use crate::legacy::check;
 use crate::output;
+use client::nodes::ClusterNodes;
+use client::{ClusterClient, Destination};
 
 /// The number of rows after which a table is printed and a new one begins.
 const ROWS_MAX: usize = 50_000;
@@ -113,7 +113,7 @@ async fn all_names(cluster: &mut ClusterClient, kind: EntityType) -> CommandResu
     } else {
         // Version 0 lists only subscriptions, and cannot encode a type.
         let mut request = ListConfigResourcesRequest::default();
-        crate::cluster_nodes::api_versions(cluster).await?;
+        cluster.api_versions().await?;
         if cluster.version_for(Destination::Any, &request.clone().into()).await? > 0 {
             request.resource_types.push(kind.resource_type());
         } else if kind == EntityType::Group {
@@ -121,7 +121,7 @@ async fn all_names(cluster: &mut ClusterClient, kind: EntityType) -> CommandResu
                 "cannot list the groups with configs: the broker is too old; use --group",
             ));
         }
-        let response = expect_response!(ListConfigResources, cluster.send(Destination::Any, request).await?);
+        let response = cluster.call(Destination::Any, request).await?;
         check("list the resources with configs", response.error_code, None)?;
         response.config_resources.iter().map(|it| it.resource_name.to_string()).collect()
     };

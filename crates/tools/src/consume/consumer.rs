@@ -12,7 +12,6 @@ use tokio::time::Instant;
 use wire::messages::fetch_response::PartitionData;
 
 use super::Arguments;
-use crate::client::ClusterClient;
 use crate::consume::fetcher::{Fetcher, for_each_record};
 use crate::consume::member::GroupMember;
 use crate::consume::printer::Printer;
@@ -23,6 +22,7 @@ use crate::groups::offsets::{self, EARLIEST, LATEST, Offsets};
 use crate::groups::selection::NamedPartition;
 use crate::interrupt::Interrupt;
 use crate::progress::Progress;
+use client::ClusterClient;
 
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which new topics and partitions are looked for.

@@ -4,11 +4,10 @@ use model::ErrorCode;
 use tokio::time::Instant;
 use wire::messages::{GroupId, RequestKind, ResponseKind, text};
 
-use crate::client::{
-    ClusterClient, Destination, REQUEST_TIMEOUT, RETRY_BACKOFF, RETRY_TIMEOUT, response_error,
-};
-use crate::coordinator::{CoordinatorKeyType, find};
 use crate::failure::{CommandResult, FailureKind, print_note};
+use crate::legacy::response_error;
+use client::coordinator::{CoordinatorKeyType, find};
+use client::{ClusterClient, Destination, REQUEST_TIMEOUT, RETRY_BACKOFF, RETRY_TIMEOUT};
 
 /// The coordinator of one group.
 pub struct GroupCoordinator {
@@ -73,7 +72,7 @@ impl GroupCoordinator {
                 Err(code) => return Ok(Err(code)),
             },
         };
-        cluster.send(Destination::Node(node), request).await.map(Ok)
+        cluster.send(Destination::Node(node), request).await.map_err(crate::failure::Failure::from).map(Ok)
     }
 }
 

@@ -14,13 +14,12 @@ use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::fetch_response::PartitionData;
 use wire::messages::{BrokerId, FetchRequest, ResponseKind, WireUuid, topic};
 
-use crate::client::{
-    ClusterClient, PipelinedConnections, RETRY_BACKOFF, RETRY_TIMEOUT, expect_response, response_error,
-};
 use crate::consume::aborted::AbortedTransactions;
 use crate::failure::{CommandResult, Failure, FailureKind};
 use crate::groups::offsets::{PartitionRoute, partitions_of};
 use crate::groups::selection::NamedPartition;
+use crate::legacy::{expect_response, response_error};
+use client::{ClusterClient, PipelinedConnections, RETRY_BACKOFF, RETRY_TIMEOUT};
 
 /// The size limits of a Fetch response and of one partition in it.
 const FETCH_BYTES: i32 = 8 << 20;
@@ -156,7 +155,12 @@ impl Fetcher {
                 Ok((connection, request)) => connection.send(request.into()).await,
                 Err(failure) => Err(failure),
             };
-            Exchange { leader, requested, latency: start.elapsed(), response }
+            Exchange {
+                leader,
+                requested,
+                latency: start.elapsed(),
+                response: response.map_err(Failure::from),
+            }
         };
         self.in_flight.push(exchange.boxed_local());
         Ok(())

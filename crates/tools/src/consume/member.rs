@@ -17,13 +17,14 @@ use wire::messages::{
     SyncGroupRequest, text, topic,
 };
 
-use crate::client::{ClusterClient, RETRY_BACKOFF, expect_response, response_error};
 use crate::consume::assignor::{self, MemberSubscription};
 use crate::consume::coordinator::GroupCoordinator;
 use crate::failure::{CommandResult, Failure};
 use crate::groups::description;
 use crate::groups::offsets::{Offsets, partitions_of};
 use crate::groups::selection::NamedPartition;
+use crate::legacy::{expect_response, response_error};
+use client::{ClusterClient, RETRY_BACKOFF};
 
 const PROTOCOL_TYPE: &str = "consumer";
 /// The time after which the group continues without a member that was killed, or whose output is blocked during a

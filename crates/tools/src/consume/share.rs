@@ -18,9 +18,6 @@ use wire::messages::{
 };
 
 use super::Arguments;
-use crate::client::{
-    ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT, expect_response, response_error,
-};
 use crate::consume::consumer::REFRESH_INTERVAL;
 use crate::consume::coordinator::GroupCoordinator;
 use crate::consume::fetcher::for_each_record;
@@ -29,7 +26,9 @@ use crate::consume::subscription::{Routes, Subscription, topic_names};
 use crate::failure::{CommandResult, FailureKind, print_note};
 use crate::groups::selection::NamedPartition;
 use crate::interrupt::Interrupt;
+use crate::legacy::{expect_response, response_error};
 use crate::storage::random_id;
+use client::{ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT};
 
 /// The acknowledgement types. A gap is an offset without a record.
 const GAP: i8 = 0;
@@ -278,7 +277,12 @@ impl<'a> ShareConsumer<'a> {
             .with_batch_size(records)
             .with_share_acquire_mode(RECORD_LIMIT)
             .with_topics(topics.collect());
-        let response = match self.cluster.send(Destination::Node(leader), request).await {
+        let response = match self
+            .cluster
+            .send(Destination::Node(leader), request)
+            .await
+            .map_err(crate::failure::Failure::from)
+        {
             Ok(response) => expect_response!(ShareFetch, response),
             Err(failure) if failure.kind == FailureKind::Unreachable => {
                 ShareFetchResponse::default().with_error_code(ErrorCode::NetworkException.code())
@@ -329,7 +333,12 @@ impl<'a> ShareConsumer<'a> {
     async fn acknowledge(&mut self, leader: i32, topics: Vec<AcknowledgeTopic>) -> CommandResult {
         let Some((keys, epoch)) = self.sessions.remove(&leader) else { return Ok(()) };
         let request = self.acknowledgement(epoch).with_topics(topics);
-        let code = match self.cluster.send(Destination::Node(leader), request).await {
+        let code = match self
+            .cluster
+            .send(Destination::Node(leader), request)
+            .await
+            .map_err(crate::failure::Failure::from)
+        {
             Ok(response) => {
                 let response = expect_response!(ShareAcknowledge, response);
                 if response.error_code == 0 {

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::client::ClusterClient;
 use crate::failure::{CommandResult, Failure, print_note};
 use crate::groups::offsets::{self, EARLIEST, LATEST, Offsets};
 use crate::groups::selection::NamedPartition;
+use client::ClusterClient;
 
 /// The number of partitions that get a note of their own.
 const NOTES_MAX: usize = 5;

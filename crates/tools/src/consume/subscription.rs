@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use model::{ErrorCode, is_internal_topic};
 use regex::Regex;
 
-use crate::client::{ClusterClient, response_error};
 use crate::failure::{CommandResult, Failure};
 use crate::groups::offsets::PartitionRoute;
 use crate::groups::selection::NamedPartition;
+use crate::legacy::response_error;
+use client::ClusterClient;
 
 /// Partitions with their leaders.
 pub type Routes = BTreeMap<NamedPartition, PartitionRoute>;

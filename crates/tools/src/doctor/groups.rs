@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use diagnosis::health::{CommitBeyondEnd, Observed};
 
-use crate::client::{ClusterClient, within};
 use crate::doctor::visit;
 use crate::failure::CommandResult;
 use crate::groups::{description, lag, list};
+use crate::legacy::within;
+use client::ClusterClient;
 
 /// Returns such offsets of the groups and topics that the user may describe.
 pub(super) async fn commits_beyond_end(

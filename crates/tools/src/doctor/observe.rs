@@ -23,13 +23,14 @@ use record_schemas::diagnosis::{AdvertisedEndpoint, NodeFacts};
 use record_schemas::metadata::MetadataVersion;
 use wire::messages::{ApiKey, ApiVersionsResponse, MetadataResponse};
 
-use crate::client::{Address, ClusterClient, within};
 use crate::doctor::relay::{Probe, Probed};
 use crate::doctor::transactions;
 use crate::doctor::visit::{self, Visit};
 use crate::failure::{CommandResult, FailureKind};
+use crate::legacy::within;
 use crate::quorum_describe;
 use crate::reassign::ongoing;
+use client::{Address, ClusterClient};
 
 /// The number of nodes that are queried at a time, well below the usual limit on open files.
 const CONCURRENT_MAX: usize = 128;
@@ -337,7 +338,7 @@ async fn observe_quorum(
     let described = match tokio::time::timeout(timeout, quorum_describe::fetch(&mut client)).await {
         Ok(Ok(quorum)) if quorum.leader_id.0 >= 0 => quorum_describe::description(&quorum),
         Ok(Err(failure)) if failure.kind == FailureKind::Unreachable => return Err(visit::cause(&failure)),
-        Ok(Err(failure)) if failure.is_security_related => {
+        Ok(Err(failure)) if failure.is_security_related() => {
             return Err("the principal lacks Describe on the cluster".to_owned());
         }
         _ => return no_leader,

@@ -9,8 +9,9 @@ use model::ErrorCode;
 use net::{Network, TcpNetwork};
 use record_schemas::diagnosis::{AdvertisedEndpoint, DiagnosisRequest, DiagnosisResponse, operation};
 
-use crate::client::{ClusterClient, DiagnosisReply, format_address, within};
 use crate::doctor::visit::{self, CLOCK_SAMPLES_MAX, CLOCK_WIDTH_GOAL_MS, ClockTimer};
+use crate::legacy::within;
+use client::{ClusterClient, DiagnosisReply, format_address};
 
 /// The longest time for which a broker tries an address.
 const PROBE_TIMEOUT_MAX: Duration = Duration::from_secs(25);

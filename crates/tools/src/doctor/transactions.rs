@@ -12,10 +12,11 @@ use diagnosis::health::{NodeObservation, Observed};
 use model::{ErrorCode, TRANSACTIONS_TOPIC};
 use record_schemas::diagnosis::{DiagnosisRequest, NodeFacts, OpenTransaction, fault_kind, operation};
 
-use crate::client::{Address, ClusterClient, within};
 use crate::doctor::visit;
 use crate::failure::{CommandResult, Failure};
+use crate::legacy::within;
 use crate::transactions::{coordinator_states, is_hanging, may_describe_all_ids};
+use client::{Address, ClusterClient};
 
 /// Returns the hanging transactions in the partitions that `brokers` lead.
 pub(super) async fn hanging(

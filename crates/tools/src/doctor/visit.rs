@@ -16,8 +16,9 @@ use wire::messages::describe_configs_response::DescribeConfigsResult;
 use wire::messages::{ApiKey, DescribeConfigsRequest, DescribeLogDirsRequest, DescribeLogDirsResponse, text};
 use wire::upload_stalls;
 
-use crate::client::{ClusterClient, Destination, DiagnosisReply, expect_response, within};
 use crate::failure::{CommandResult, Failure};
+use crate::legacy::within;
+use client::{ClusterClient, Destination, DiagnosisReply};
 
 /// The reason for the missing facts of a node that ignores diagnostic requests.
 pub const NO_DIAGNOSTICS: &str = "Kafka and earlier releases of Kastle do not report this";
@@ -163,7 +164,7 @@ pub(super) async fn describe_configs(
             .with_configuration_keys(Some(keys.iter().map(|key| text(key)).collect()))
     };
     let request = DescribeConfigsRequest::default().with_resources(names.iter().map(resource).collect());
-    Ok(expect_response!(DescribeConfigs, client.send(Destination::Any, request).await?).results)
+    Ok(client.call(Destination::Any, request).await?.results)
 }
 
 /// Returns the configs that have a value. `permission` is the one that the request needs.
@@ -180,7 +181,7 @@ pub(super) fn config_values(
 /// Describes the log directories without their partitions, and the stalled uploads.
 pub async fn describe_log_dirs(client: &mut ClusterClient) -> CommandResult<DescribeLogDirsResponse> {
     let request = upload_stalls::request(DescribeLogDirsRequest::default().with_topics(Some(Vec::new())));
-    Ok(expect_response!(DescribeLogDirs, client.send(Destination::Any, request).await?))
+    Ok(client.call(Destination::Any, request).await?)
 }
 
 /// Extracts the log directories from a response, or the reason why it has none.

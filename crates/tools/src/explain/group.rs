@@ -8,13 +8,14 @@ use diagnosis::history::{Action, Event};
 use record_schemas::rebalances::Rebalance;
 use serde_json::{Value, json};
 
-use crate::client::{ClusterClient, ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::explain::partition::{self, BOOTSTRAP_TIMEOUT, RecentChanges};
 use crate::failure::{CommandResult, print_line};
 use crate::groups::description::{self, GroupSummary};
 use crate::metadata_history::format;
 use crate::metadata_history::selection::parse_time;
 use crate::{output, time};
+use client::ClusterClient;
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// The number of coordinator changes that are shown, which is that of the rebalances that a coordinator keeps.

@@ -11,14 +11,14 @@ use serde_json::{Value, json};
 use wire::messages::BrokerId;
 use wire::messages::metadata_response::MetadataResponsePartition;
 
-use crate::client::{
-    ClusterClient, ConnectionArguments, response_error, run_with_client, unexpected_response,
-};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line};
+use crate::legacy::{response_error, unexpected_response};
 use crate::metadata_history::log::MetadataLog;
 use crate::metadata_history::selection::parse_time;
 use crate::metadata_history::{format, keep_last};
 use crate::{output, time};
+use client::ClusterClient;
 
 /// The time for which a bootstrap server may be silent.
 pub(super) const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(15);

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 
 use record_schemas::metadata::MetadataVersion;
 
-use crate::client::ClusterClient;
-use crate::cluster_nodes::api_versions;
 use crate::failure::CommandResult;
 use crate::storage::features::{KRAFT_VERSION, default_levels};
+use client::ClusterClient;
 
 /// The first `metadata.version` whose release has dynamic quorums (KIP-853), 3.9-IV0.
 const DYNAMIC_QUORUM_LEVEL: i16 = 21;
@@ -23,7 +22,7 @@ pub struct FeatureLevels {
 
 impl FeatureLevels {
     pub async fn fetch(cluster: &mut ClusterClient) -> CommandResult<Self> {
-        let response = api_versions(cluster).await?;
+        let response = cluster.api_versions().await?;
         let supported = response.supported_features.iter();
         let finalized = response.finalized_features.iter();
         Ok(Self {

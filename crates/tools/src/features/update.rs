@@ -13,13 +13,13 @@ use wire::messages::update_features_request::FeatureUpdateKey;
 use wire::messages::{UpdateFeaturesRequest, text};
 
 use crate::change::ChangeArguments;
-use crate::client::{
-    ClusterClient, ConnectionArguments, Destination, PropagationWait, check, expect_response, run_with_client,
-};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::features::levels::{FeatureLevels, level_name, parse_feature, parse_release, release_levels};
+use crate::legacy::check;
 use crate::output;
 use crate::storage::features::KRAFT_VERSION;
+use client::{ClusterClient, Destination, PropagationWait};
 
 /// The timeout in the request, which is below the client's.
 const TIMEOUT_MS: i32 = 25_000;
@@ -172,7 +172,7 @@ async fn send(
         .with_timeout_ms(TIMEOUT_MS)
         .with_feature_updates(steps.iter().map(key).collect())
         .with_validate_only(validate_only);
-    let response = expect_response!(UpdateFeatures, cluster.send(Destination::Any, request).await?);
+    let response = cluster.call(Destination::Any, request).await?;
     let action = format!("{} features", direction.verb());
     let results = response.results.iter().map(|it| (it.error_code, it.error_message.as_deref()));
     for (code, message) in

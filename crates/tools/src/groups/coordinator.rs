@@ -6,11 +6,10 @@ use model::ErrorCode;
 use tokio::time::Instant;
 use wire::messages::{FindCoordinatorRequest, GroupId, RequestKind, ResponseKind, StrBytes, text};
 
-use crate::client::{
-    ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT, expect_response, response_error,
-};
-use crate::coordinator::{CoordinatorKeyType, FIRST_BATCHED_VERSION, find};
 use crate::failure::{CommandResult, Failure, FailureKind};
+use crate::legacy::response_error;
+use client::coordinator::{CoordinatorKeyType, FIRST_BATCHED_VERSION, find};
+use client::{ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT};
 
 /// The number of groups in one request. It bounds the size of a response and the work for a coordinator.
 const GROUPS_PER_REQUEST: usize = 500;
@@ -54,7 +53,7 @@ pub async fn send_all(
             for batch in groups.chunks(GROUPS_PER_REQUEST) {
                 if is_reachable {
                     let request = build(batch.iter().map(|group| GroupId(text(group))).collect());
-                    match cluster.send(Destination::Node(node), request).await {
+                    match cluster.send(Destination::Node(node), request).await.map_err(Failure::from) {
                         Ok(response) => errors.extend(read(node, response)?),
                         Err(failure) if failure.kind == FailureKind::Unreachable => is_reachable = false,
                         Err(failure) => return Err(failure),
@@ -107,7 +106,7 @@ async fn find_all(
     }
     for batch in groups.chunks(GROUPS_PER_REQUEST) {
         let request = request.clone().with_coordinator_keys(batch.iter().map(|group| text(group)).collect());
-        let response = expect_response!(FindCoordinator, cluster.send(Destination::Any, request).await?);
+        let response = cluster.call(Destination::Any, request).await?;
         for found in response.coordinators {
             match found.error_code {
                 0 => by_node.entry(found.node_id.0).or_default().push(found.key.to_string()),
@@ -133,16 +132,18 @@ pub async fn send(
     loop {
         let last_error = match find(cluster, CoordinatorKeyType::Group, group).await? {
             Err(code) => code,
-            Ok(node) => match cluster.send(Destination::Node(node), request.clone()).await {
-                Ok(response) => match code(&response) {
-                    code @ (ErrorCode::NotCoordinator
-                    | ErrorCode::CoordinatorLoadInProgress
-                    | ErrorCode::CoordinatorNotAvailable) => code,
-                    _ => return Ok((node, response)),
-                },
-                Err(failure) if failure.kind == FailureKind::Unreachable => ErrorCode::NetworkException,
-                Err(failure) => return Err(failure),
-            },
+            Ok(node) => {
+                match cluster.send(Destination::Node(node), request.clone()).await.map_err(Failure::from) {
+                    Ok(response) => match code(&response) {
+                        code @ (ErrorCode::NotCoordinator
+                        | ErrorCode::CoordinatorLoadInProgress
+                        | ErrorCode::CoordinatorNotAvailable) => code,
+                        _ => return Ok((node, response)),
+                    },
+                    Err(failure) if failure.kind == FailureKind::Unreachable => ErrorCode::NetworkException,
+                    Err(failure) => return Err(failure),
+                }
+            }
         };
         if Instant::now() >= deadline || !last_error.is_retriable() {
             return Err(response_error(action, last_error, None));

@@ -6,13 +6,13 @@ use serde_json::json;
 use wire::messages::{DeleteGroupsRequest, GroupId, ResponseKind, text};
 
 use crate::change::{ChangeArguments, describe_names};
-use crate::client::{
-    ClusterClient, ConnectionArguments, expect_response, response_error, run_with_client, unexpected_response,
-};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line, record_failure};
 use crate::groups::{coordinator, description};
+use crate::legacy::{expect_response, response_error, unexpected_response};
 use crate::output;
 use crate::progress::Progress;
+use client::ClusterClient;
 
 #[derive(Args)]
 pub struct Arguments {

@@ -9,12 +9,14 @@ use wire::messages::offset_delete_request::{OffsetDeleteRequestPartition, Offset
 use wire::messages::{GroupId, OffsetDeleteRequest, ResponseKind, text, topic};
 
 use crate::change::{ChangeArguments, describe_names};
-use crate::client::{ClusterClient, ConnectionArguments, expect_response, response_error, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note, record_failure};
 use crate::groups::description::GroupSummary;
 use crate::groups::selection::{NamedPartition, TopicSelection};
 use crate::groups::{coordinator, description, offsets, share_offsets};
+use crate::legacy::{expect_response, response_error};
 use crate::output;
+use client::ClusterClient;
 
 #[derive(Args)]
 pub struct Arguments {

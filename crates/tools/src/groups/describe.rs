@@ -5,11 +5,12 @@ use clap::Args;
 use record_schemas::rebalances::Rebalance;
 use serde_json::{Value, json};
 
-use crate::client::{ClusterClient, ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line};
 use crate::groups::description::{self, GroupSummary};
 use crate::groups::lag::{self, PartitionLag};
 use crate::{output, time};
+use client::ClusterClient;
 
 #[derive(Args)]
 pub struct Arguments {

@@ -19,10 +19,11 @@ use wire::messages::{
     ShareGroupDescribeRequest, StrBytes, StreamsGroupDescribeRequest,
 };
 
-use crate::client::{ClusterClient, response_error, unexpected_response};
 use crate::failure::{CommandResult, Failure, FailureKind};
 use crate::groups::coordinator::{self, GroupError};
 use crate::groups::selection::NamedPartition;
+use crate::legacy::{response_error, unexpected_response};
+use client::ClusterClient;
 
 /// Partitions by topic.
 pub type PartitionsByTopic = BTreeMap<String, Vec<i32>>;

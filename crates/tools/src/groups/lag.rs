@@ -11,7 +11,7 @@ use clap::Args;
 use net::{Clock, SystemClock};
 use serde_json::{Value, json};
 
-use crate::client::{ClusterClient, ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line};
 use crate::groups::description::{self, GroupSummary};
 use crate::groups::offsets::{self, LATEST};
@@ -19,6 +19,7 @@ use crate::groups::selection::NamedPartition;
 use crate::groups::{list, share_offsets, time_lag};
 use crate::output;
 use crate::progress::Progress;
+use client::ClusterClient;
 
 #[derive(Args)]
 pub struct Arguments {

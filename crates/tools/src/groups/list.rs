@@ -9,12 +9,11 @@ use tokio::time::Instant;
 use wire::messages::ListGroupsRequest;
 use wire::messages::list_groups_response::ListedGroup;
 
-use crate::client::{
-    ClusterClient, ConnectionArguments, Destination, RETRY_BACKOFF, RETRY_TIMEOUT, expect_response,
-    response_error, run_with_client,
-};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_note};
+use crate::legacy::response_error;
 use crate::output;
+use client::{ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT};
 
 const STATES: [&str; 8] = [
     "Stable",
@@ -95,10 +94,7 @@ async fn list_all(cluster: &mut ClusterClient) -> CommandResult<BTreeMap<String,
     for node in cluster.node_ids() {
         let deadline = Instant::now() + RETRY_TIMEOUT;
         loop {
-            let response = expect_response!(
-                ListGroups,
-                cluster.send(Destination::Node(node), ListGroupsRequest::default()).await?
-            );
+            let response = cluster.call(Destination::Node(node), ListGroupsRequest::default()).await?;
             let code = ErrorCode::from_code(response.error_code);
             if !code.is_error() {
                 let listed = response.groups.into_iter();

@@ -3,10 +3,11 @@
 use clap::Args;
 use serde_json::{Value, json};
 
-use crate::client::{ClusterClient, ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::CommandResult;
 use crate::groups::description::{self, MemberSummary, MemberTasks, PartitionsByTopic};
 use crate::output::{self, list};
+use client::ClusterClient;
 
 #[derive(Args)]
 pub struct Arguments {

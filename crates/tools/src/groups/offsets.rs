@@ -11,13 +11,11 @@ use wire::messages::{
     BrokerId, GroupId, ListOffsetsRequest, OffsetFetchRequest, RequestKind, ResponseKind, text, topic,
 };
 
-use crate::client::{
-    ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT, expect_response, response_error,
-    unexpected_response,
-};
 use crate::failure::{CommandResult, Failure, FailureKind};
 use crate::groups::coordinator::{self, GroupError};
 use crate::groups::selection::NamedPartition;
+use crate::legacy::{expect_response, response_error, unexpected_response};
+use client::{ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT};
 
 /// The ListOffsets timestamps that select the start and the end of the log.
 pub const EARLIEST: i64 = -2;
@@ -170,7 +168,7 @@ async fn list_within(
         remaining.retain(|partition_id| routes.contains_key(partition_id));
         let mut last_error = None;
         for (leader, request) in requests(&remaining, &routes, timestamp, committed_only) {
-            match cluster.send(Destination::Node(leader), request).await {
+            match cluster.send(Destination::Node(leader), request).await.map_err(Failure::from) {
                 Ok(response) => {
                     for topic in expect_response!(ListOffsets, response).topics {
                         for it in topic.partitions {

@@ -17,13 +17,15 @@ use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, Offset
 use wire::messages::{GroupId, OffsetCommitRequest, ResponseKind, text, topic};
 
 use crate::change::ChangeArguments;
-use crate::client::{ClusterClient, ConnectionArguments, expect_response, response_error, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::groups::offsets::{EARLIEST, LATEST, Offsets};
 use crate::groups::reset::plan::{PartitionOffsets, ResetStrategy};
 use crate::groups::selection::{NamedPartition, TopicSelection};
 use crate::groups::{coordinator, description, offsets, offsets_file, share_offsets};
+use crate::legacy::{expect_response, response_error};
 use crate::{output, time, units};
+use client::ClusterClient;
 
 #[derive(Args)]
 #[command(group = ArgGroup::new("strategy").required(true))]

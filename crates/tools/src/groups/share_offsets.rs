@@ -16,11 +16,12 @@ use wire::messages::{
     RequestKind, ResponseKind, text, topic,
 };
 
-use crate::client::{ClusterClient, expect_response, response_error};
 use crate::failure::{CommandResult, Failure};
 use crate::groups::coordinator::{self, GroupError};
 use crate::groups::offsets::Offsets;
 use crate::groups::selection::NamedPartition;
+use crate::legacy::{expect_response, response_error};
+use client::ClusterClient;
 
 /// A share group's start offset and lag in one partition.
 #[derive(Clone, Copy, Debug, PartialEq)]

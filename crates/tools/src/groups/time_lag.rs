@@ -10,11 +10,11 @@ use records::batch::{BatchHeader, Batches};
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::{BrokerId, FetchRequest, WireUuid, topic};
 
-use crate::client::{ClusterClient, Destination, expect_response};
 use crate::failure::{CommandResult, FailureKind};
 use crate::groups::offsets::{self, EARLIEST, partitions_of};
 use crate::groups::selection::NamedPartition;
 use crate::progress::Progress;
+use client::{ClusterClient, Destination};
 
 /// The largest batch that is decompressed.
 const RECORDS_BYTES_MAX: usize = 64 << 20;
@@ -109,7 +109,7 @@ pub async fn advance(
             }
         });
     let request = request.with_topics(topics.collect());
-    let response = expect_response!(Fetch, cluster.send(to, request).await?);
+    let response = cluster.call(to, request).await?;
     let mut resolved = 0;
     let mut results = BTreeMap::new();
     for it in &response.responses {

@@ -5,12 +5,13 @@ use model::{NodeId, TopicPartition};
 use serde_json::{Value, json};
 
 use crate::change::ChangeArguments;
-use crate::client::{ClusterClient, ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::partition_selection::{PartitionArguments, summary};
 use crate::reassign::dir_moves::{self, BrokerDirs, DirMove};
 use crate::reassign::{layout, throttles};
 use crate::{output, size};
+use client::ClusterClient;
 
 #[derive(Args)]
 #[command(group = ArgGroup::new("selection").required(true).multiple(true).args(["topics", "from", "cancel"]))]

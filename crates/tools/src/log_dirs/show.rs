@@ -10,14 +10,14 @@ use serde_json::{Value, json};
 use wire::messages::DescribeLogDirsRequest;
 use wire::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult};
 
-use crate::client::{
-    ClusterClient, ConnectionArguments, Destination, check, expect_response, run_with_client,
-};
-use crate::cluster_nodes::ClusterNodes;
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_note};
+use crate::legacy::{check, expect_response};
 use crate::partition_selection::PartitionArguments;
 use crate::reassign::layout;
 use crate::{output, size};
+use client::nodes::ClusterNodes;
+use client::{ClusterClient, Destination};
 
 #[derive(Args)]
 pub struct ListArguments {
@@ -121,7 +121,7 @@ pub fn describe(arguments: &DescribeArguments) -> CommandResult {
 async fn fetch(cluster: &mut ClusterClient, requested: &[i32]) -> CommandResult<Described> {
     let nodes = ClusterNodes::fetch(cluster).await?;
     if let Some(&id) = requested.iter().find(|id| nodes.get(**id).is_none()) {
-        return Err(nodes.unknown(id));
+        return Err(nodes.unknown(id).into());
     }
     let (mut brokers, mut outcome) = (Vec::new(), Ok(()));
     for node in nodes.nodes.iter().filter(|it| requested.is_empty() || requested.contains(&it.broker_id.0)) {

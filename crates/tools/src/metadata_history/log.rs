@@ -14,9 +14,11 @@ use record_schemas::diagnosis::{
     DiagnosisRequest, DiagnosisResponse, MetadataFile, MetadataListing, MetadataPage, operation,
 };
 
-use crate::client::{ClusterClient, response_error, within};
 use crate::failure::{CommandResult, Failure};
+use crate::legacy::response_error;
+use crate::legacy::within;
 use crate::progress::Progress;
+use client::ClusterClient;
 
 /// The time for which a node may be silent before another one is used.
 const NODE_TIMEOUT: Duration = Duration::from_secs(15);

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use clap::Args;
 use tokio::time::Instant;
 
-use crate::client::{ClusterClient, ConnectionArguments, RETRY_TIMEOUT, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::consume::fetcher::{Fetcher, for_each_record};
 use crate::failure::{CommandResult, Failure};
 use crate::groups::offsets::{self, LATEST};
@@ -18,6 +18,7 @@ use crate::perf::report::{self, DISPLAY_INTERVAL, LimitArguments, LiveDisplay, M
 use crate::perf::topic::{TestTopic, TopicArguments};
 use crate::produce::sender::SenderArguments;
 use crate::storage::random_id;
+use client::{ClusterClient, RETRY_TIMEOUT};
 
 /// The number of records without `--records` and `--duration`.
 const DEFAULT_RECORDS: u64 = 5_000;

@@ -15,12 +15,13 @@ use records::batch::NewRecord;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::client::{ClusterClient, TopicLeaders, run_with_existing_client};
+use crate::connection::run_with_existing_client;
 use crate::failure::{CommandResult, Failure, print_note};
 use crate::interrupt::Interrupt;
 use crate::perf::report::{LimitArguments, Measurements};
 use crate::produce::sender::{Batch, Sender, SenderArguments};
 use crate::{size, time, units};
+use client::{ClusterClient, TopicLeaders};
 
 /// The header with the run's id and the time at which the record was due.
 const MARK_HEADER: &[u8] = b"kastle-perf";

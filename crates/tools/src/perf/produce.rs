@@ -2,13 +2,14 @@
 
 use clap::Args;
 
-use crate::client::{ClusterClient, ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::CommandResult;
 use crate::interrupt::Interrupt;
 use crate::perf::load::{self, Load, Producers};
 use crate::perf::report::{self, DISPLAY_INTERVAL, LimitArguments, LiveDisplay};
 use crate::perf::topic::{TestTopic, TopicArguments};
 use crate::produce::sender::SenderArguments;
+use client::ClusterClient;
 
 /// The amount of data and the number of records that limit a run without `--records` and `--duration`.
 const DEFAULT_BYTES: u64 = 500_000_000;

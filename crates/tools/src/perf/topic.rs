@@ -12,10 +12,11 @@ use wire::messages::delete_topics_request::DeleteTopicState;
 use wire::messages::{CreateTopicsRequest, DeleteTopicsRequest, text, topic};
 
 use crate::change::ChangeArguments;
-use crate::client::{ClusterClient, check, expect_response};
 use crate::failure::{CommandResult, print_line, print_note};
+use crate::legacy::{check, expect_response};
 use crate::output;
 use crate::storage::random_id;
+use client::ClusterClient;
 
 const TIMEOUT_MS: i32 = 25_000;
 /// The retention of a temporary topic, which frees its disk space if the command is killed.
@@ -144,7 +145,7 @@ async fn delete(cluster: &mut ClusterClient, name: &str) -> CommandResult {
             true => request.with_topics(vec![DeleteTopicState::default().with_name(Some(topic(name)))]),
             false => request.with_topic_names(vec![topic(name)]),
         };
-    let results = expect_response!(DeleteTopics, cluster.send(controller, request).await?).responses;
+    let results = cluster.call(controller, request).await?.responses;
     results
         .iter()
         .try_for_each(|it| check(&format!("delete {name}"), it.error_code, it.error_message.as_deref()))

@@ -19,13 +19,13 @@ use tokio::time::Instant;
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::{MetadataRequest, ProduceRequest, ResponseKind, topic};
 
-use crate::client::{
-    ClusterClient, PipelinedConnection, PipelinedConnections, RETRY_BACKOFF, RETRY_TIMEOUT, TopicLeaders,
-    response_error,
-};
 use crate::failure::{CommandResult, Failure, FailureKind};
 use crate::groups::offsets::partitions_of;
+use crate::legacy::response_error;
 use crate::produce::sequences::{self, Sequences};
+use client::{
+    ClusterClient, PipelinedConnection, PipelinedConnections, RETRY_BACKOFF, RETRY_TIMEOUT, TopicLeaders,
+};
 
 /// The time for which the leader may wait for replication.
 const ACKS_TIMEOUT_MS: i32 = 25_000;
@@ -233,7 +233,8 @@ impl Sender {
         }
         let mut requests = Vec::new();
         for (leader, batches) in by_leader {
-            let prepared = match self.connections.get(&mut self.cluster, leader).await {
+            let prepared = match self.connections.get(&mut self.cluster, leader).await.map_err(Failure::from)
+            {
                 Ok(connection) => Ok((self.request(&connection, &batches)?, connection)),
                 Err(_) if leader < 0 => Err((ErrorCode::LeaderNotAvailable, None)),
                 // The leader may have failed. Retry with the next one.
@@ -351,12 +352,18 @@ async fn exchange(
     batches: Vec<SealedBatch>,
 ) -> Vec<Attempt> {
     let response = match prepared {
-        Ok((request, connection)) if request.acks == Acks::None as i16 => {
-            connection.send_one_way(request.into()).await.map(|()| None).map_err(|it| network_error(&it))
-        }
-        Ok((request, connection)) => {
-            connection.send(request.into()).await.map(Some).map_err(|it| network_error(&it))
-        }
+        Ok((request, connection)) if request.acks == Acks::None as i16 => connection
+            .send_one_way(request.into())
+            .await
+            .map_err(Failure::from)
+            .map(|()| None)
+            .map_err(|it| network_error(&it)),
+        Ok((request, connection)) => connection
+            .send(request.into())
+            .await
+            .map_err(Failure::from)
+            .map(Some)
+            .map_err(|it| network_error(&it)),
         Err(error) => Err(error),
     };
     let now = Instant::now();

@@ -11,10 +11,9 @@ use records::batch::BatchProducer;
 use tokio::time::Instant;
 use wire::messages::{self, InitProducerIdRequest};
 
-use crate::client::{
-    ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT, expect_response, response_error,
-};
 use crate::failure::CommandResult;
+use crate::legacy::response_error;
+use client::{ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT};
 
 /// The transaction timeout. It is unused, because this producer has no transactions.
 const NO_TIMEOUT_MS: i32 = i32::MAX;
@@ -36,7 +35,7 @@ impl Sequences {
                 .with_transaction_timeout_ms(NO_TIMEOUT_MS)
                 .with_producer_id(messages::ProducerId(-1))
                 .with_producer_epoch(-1);
-            let response = expect_response!(InitProducerId, cluster.send(Destination::Any, request).await?);
+            let response = cluster.call(Destination::Any, request).await?;
             let code = ErrorCode::from_code(response.error_code);
             if !code.is_error() {
                 let id = ProducerId::new(response.producer_id.0);

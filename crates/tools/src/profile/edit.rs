@@ -7,11 +7,12 @@ use std::path::PathBuf;
 use clap::Args;
 
 use crate::change::ChangeArguments;
-use crate::client::{ClusterClient, parse_addresses};
 use crate::client_config::{BOOTSTRAP_SERVERS, ClientConfig, is_connection_key, is_public};
+use crate::connection::parse_addresses;
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::profile_file::{Profile, ProfileFile};
 use crate::secret_input;
+use client::ClusterClient;
 
 const PROTOCOL: &str = "security.protocol";
 const MECHANISM: &str = "sasl.mechanism";

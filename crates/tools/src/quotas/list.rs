@@ -8,11 +8,11 @@ use wire::messages::describe_client_quotas_response::EntryData;
 use wire::messages::{DescribeClientQuotasRequest, text};
 
 use super::EntityArguments;
-use crate::client::{
-    ClusterClient, ConnectionArguments, Destination, expect_response, response_error, run_with_client,
-};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::CommandResult;
+use crate::legacy::response_error;
 use crate::output;
+use client::{ClusterClient, Destination};
 
 /// The match types of a filter component: an exact name, or the default entity.
 const MATCH_EXACT: i8 = 0;
@@ -58,7 +58,7 @@ pub async fn describe_quotas(
     };
     let components = entity.iter().map(component).collect();
     let request = DescribeClientQuotasRequest::default().with_components(components).with_strict(is_strict);
-    let response = expect_response!(DescribeClientQuotas, cluster.send(Destination::Any, request).await?);
+    let response = cluster.call(Destination::Any, request).await?;
     match ErrorCode::from_code(response.error_code) {
         ErrorCode::None => Ok(response.entries.unwrap_or_default()),
         code => Err(response_error("list the quotas", code, response.error_message.as_deref())),

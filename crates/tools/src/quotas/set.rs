@@ -7,7 +7,7 @@ use wire::messages::text;
 
 use super::EntityArguments;
 use crate::change::ChangeArguments;
-use crate::client::{ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure};
 use crate::units;
 

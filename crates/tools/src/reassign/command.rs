@@ -9,7 +9,7 @@ mod verify;
 
 use clap::{Args, Subcommand};
 
-use crate::client::{ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::CommandResult;
 use crate::reassign::{ongoing, print};
 

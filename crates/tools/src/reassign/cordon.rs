@@ -5,9 +5,9 @@ use std::path::Path;
 use model::NodeId;
 use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
-use crate::client::{ClusterClient, Destination, PropagationWait};
 use crate::configs::{self, BROKER};
 use crate::failure::{CommandResult, Failure};
+use client::{ClusterClient, Destination, PropagationWait};
 
 const KEY: &str = "cordoned.log.dirs";
 const ALL: &str = "*";

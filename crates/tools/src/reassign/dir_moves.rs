@@ -13,15 +13,13 @@ use wire::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterRe
 use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use wire::messages::{AlterReplicaLogDirsRequest, text, topic};
 
-use crate::client::{
-    ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT, UnreachableRetry, expect_response,
-    response_error,
-};
 use crate::failure::{CommandResult, Failure, print_note};
+use crate::legacy::{expect_response, response_error};
 use crate::partition_selection::by_topic;
 use crate::progress::Progress;
 use crate::reassign::{layout, throttles};
 use crate::{configs, output, size};
+use client::{ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT, UnreachableRetry};
 
 const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -209,7 +207,10 @@ pub async fn wait(cluster: &mut ClusterClient, moves: &[DirMove]) -> CommandResu
     loop {
         tokio::time::sleep(interval).await;
         interval = (interval + RETRY_BACKOFF).min(MAX_POLL_INTERVAL);
-        let Some(brokers) = retry.check(read_all(cluster, moves).await).await? else { continue };
+        let Some(brokers) = retry.check(read_all(cluster, moves).await.map_err(crate::legacy::error)).await?
+        else {
+            continue;
+        };
         let (mut total, mut copied, mut remaining, mut is_active) = (0, 0, Vec::new(), false);
         for it in moves {
             let (dirs, unknown) = (&brokers[&it.node], ReplicaLocation::default());

@@ -13,13 +13,12 @@ use tokio::time::Instant;
 use wire::messages::elect_leaders_request::TopicPartitions;
 use wire::messages::{ElectLeadersRequest, topic};
 
-use crate::client::{
-    ClusterClient, PropagationWait, RETRY_BACKOFF, UnreachableRetry, check_retriable, expect_response,
-};
 use crate::failure::{CommandResult, Failure, print_note};
+use crate::legacy::check_retriable;
 use crate::progress::Progress;
 use crate::reassign::progress::ReassignProgress;
 use crate::reassign::{layout, ongoing};
+use client::{ClusterClient, PropagationWait, RETRY_BACKOFF, UnreachableRetry};
 
 /// The poll interval grows to this limit while nothing changes.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -60,10 +59,15 @@ pub async fn run(
     let (mut retry, mut interval) = (UnreachableRetry::default(), Duration::ZERO);
     while execution.schedule.remaining().chain(&execution.awaiting_election).next().is_some() {
         tokio::time::sleep(interval).await;
-        let has_changed = retry.check(execution.round(cluster).await).await.map_err(|failure| {
-            failure
-                .with_hint("reassignments in progress will continue; run the command again to plan the rest")
-        })?;
+        let has_changed = retry
+            .check(execution.round(cluster).await.map_err(crate::legacy::error))
+            .await
+            .map_err(Failure::from)
+            .map_err(|failure| {
+                failure.with_hint(
+                    "reassignments in progress will continue; run the command again to plan the rest",
+                )
+            })?;
         interval = if has_changed == Some(true) {
             Duration::ZERO
         } else {
@@ -151,7 +155,7 @@ async fn elect(cluster: &mut ClusterClient, done: &[PartitionMove]) -> CommandRe
         .with_election_type(PREFERRED)
         .with_topic_partitions(Some(topics.collect()));
     let to = cluster.controller().await?;
-    let response = expect_response!(ElectLeaders, cluster.send(to, request).await?);
+    let response = cluster.call(to, request).await?;
     check_retriable("elect leaders", response.error_code, None)?;
     let propagation = PropagationWait::start();
     loop {

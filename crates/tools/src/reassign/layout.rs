@@ -8,12 +8,11 @@ use reassignment::{BrokerAvailability, BrokerLayout, ClusterLayout, PartitionLay
 use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use wire::messages::{BrokerId, DescribeLogDirsRequest};
 
-use crate::client::{
-    ClusterClient, Destination, UnreachableRetry, check, expect_response, unexpected_response,
-};
-use crate::cluster_nodes::ClusterNodes;
 use crate::failure::{CommandResult, Failure};
+use crate::legacy::{check, unexpected_response};
 use crate::reassign::cordon;
+use client::nodes::ClusterNodes;
+use client::{ClusterClient, Destination, UnreachableRetry};
 
 /// The size of each replica on a broker, in bytes.
 pub type ReplicaSizes = BTreeMap<TopicPartition, u64>;
@@ -24,7 +23,7 @@ pub async fn layout(cluster: &mut ClusterClient) -> CommandResult<ClusterLayout>
     cluster.controller().await?;
     let mut retry = UnreachableRetry::default();
     loop {
-        if let Some(layout) = retry.check(read_layout(cluster).await).await? {
+        if let Some(layout) = retry.check(read_layout(cluster).await.map_err(crate::legacy::error)).await? {
             return Ok(layout);
         }
     }
@@ -96,8 +95,7 @@ pub async fn log_dirs(
     node: NodeId,
 ) -> CommandResult<Vec<DescribeLogDirsResult>> {
     let request = DescribeLogDirsRequest::default().with_topics(None);
-    let mut response =
-        expect_response!(DescribeLogDirs, cluster.send(Destination::Node(node.get()), request).await?);
+    let mut response = cluster.call(Destination::Node(node.get()), request).await?;
     check(&format!("describe the log directories of broker {node}"), response.error_code, None)?;
     response.results.retain(|dir| dir.error_code == ErrorCode::None.code());
     Ok(response.results)

@@ -9,15 +9,16 @@ use wire::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, ListPartitionReassignmentsRequest, topic,
 };
 
-use crate::client::{ClusterClient, check_retriable, expect_response};
 use crate::failure::CommandResult;
+use crate::legacy::check_retriable;
 use crate::reassign::layout::{self, ReplicaSizes, name, nodes};
+use client::ClusterClient;
 
 /// Returns all reassignments in progress, without their sizes.
 pub async fn list(cluster: &mut ClusterClient) -> CommandResult<Vec<PartitionMove>> {
     let (to, request) =
         (cluster.controller().await?, ListPartitionReassignmentsRequest::default().with_topics(None));
-    let response = expect_response!(ListPartitionReassignments, cluster.send(to, request).await?);
+    let response = cluster.call(to, request).await?;
     check_retriable("list the reassignments", response.error_code, response.error_message.as_deref())?;
     let mut moves = Vec::new();
     for topic in &response.topics {
@@ -69,7 +70,7 @@ async fn alter(
     });
     let request = AlterPartitionReassignmentsRequest::default().with_topics(topics.collect());
     let to = cluster.controller().await?;
-    let response = expect_response!(AlterPartitionReassignments, cluster.send(to, request).await?);
+    let response = cluster.call(to, request).await?;
     check_retriable(&format!("{verb} partitions"), response.error_code, response.error_message.as_deref())?;
     let mut altered = Vec::new();
     for topic in &response.responses {

@@ -4,11 +4,11 @@ use model::{NodeId, TopicPartition};
 use reassignment::{BrokerLoad, ClusterLayout, PartitionMove};
 use serde_json::{Value, json};
 
-use crate::client::ClusterClient;
 use crate::failure::{CommandResult, print_line};
 use crate::output::{self, list};
 use crate::reassign::{layout, ongoing};
 use crate::size;
+use client::ClusterClient;
 
 /// Prints the effect of `moves` on `layout`.
 pub fn plan(layout: &ClusterLayout, moves: &[PartitionMove], as_json: bool) -> CommandResult {

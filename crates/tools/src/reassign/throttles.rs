@@ -9,11 +9,11 @@ use model::{NodeId, TopicPartition};
 use reassignment::PartitionMove;
 use wire::messages::incremental_alter_configs_request::AlterableConfig;
 
-use crate::client::{ClusterClient, Destination};
 use crate::configs::{self, BROKER};
 use crate::failure::{CommandResult, print_note};
 use crate::partition_selection::by_topic;
 use crate::reassign::ongoing;
+use client::{ClusterClient, Destination};
 
 const RATES: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";

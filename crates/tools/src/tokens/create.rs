@@ -8,10 +8,12 @@ use wire::messages::describe_delegation_token_response::{
 use wire::messages::{CreateDelegationTokenRequest, text};
 
 use crate::change::ChangeArguments;
-use crate::client::{ConnectionArguments, Destination, check, expect_response, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure};
+use crate::legacy::check;
 use crate::tokens::list;
 use crate::units;
+use client::Destination;
 
 const USER: &str = "User";
 
@@ -48,8 +50,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
             let json = arguments.target.json.then(|| serde_json::json!([]));
             return arguments.change.print_result("would create a token", json);
         }
-        let response =
-            expect_response!(CreateDelegationToken, cluster.send(Destination::Any, request).await?);
+        let response = cluster.call(Destination::Any, request).await?;
         check("create a token", response.error_code, None)?;
         let token = DescribedDelegationToken::default()
             .with_principal_name(response.principal_name)

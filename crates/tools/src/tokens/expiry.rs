@@ -4,10 +4,12 @@ use clap::Args;
 use wire::messages::{ExpireDelegationTokenRequest, RenewDelegationTokenRequest};
 
 use crate::change::ChangeArguments;
-use crate::client::{ConnectionArguments, Destination, check, expect_response, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line};
+use crate::legacy::check;
 use crate::time;
 use crate::tokens::create::parse_duration;
+use client::Destination;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -32,7 +34,7 @@ pub fn renew(arguments: &Arguments) -> CommandResult {
             return arguments.change.print_result(&format!("would renew {}", arguments.token), None);
         }
         let request = RenewDelegationTokenRequest::default().with_hmac(hmac).with_renew_period_ms(period);
-        let renewed = expect_response!(RenewDelegationToken, cluster.send(Destination::Any, request).await?);
+        let renewed = cluster.call(Destination::Any, request).await?;
         check("renew the token", renewed.error_code, None)?;
         print_line(format_args!("{} expires at {}", arguments.token, time::text(renewed.expiry_timestamp_ms)))
     })
@@ -50,7 +52,7 @@ pub fn expire(arguments: &Arguments) -> CommandResult {
             .confirm(&format!("Expire token {}, and disconnect its clients?", arguments.token))?;
         let request =
             ExpireDelegationTokenRequest::default().with_hmac(hmac).with_expiry_time_period_ms(period);
-        let expired = expect_response!(ExpireDelegationToken, cluster.send(Destination::Any, request).await?);
+        let expired = cluster.call(Destination::Any, request).await?;
         check("expire the token", expired.error_code, None)?;
         match period {
             ..0 => print_line(format_args!("{} has expired", arguments.token)),

@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::json;
 use wire::messages::describe_delegation_token_response::DescribedDelegationToken;
 
-use crate::client::{ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::CommandResult;
 use crate::{output, time};
 

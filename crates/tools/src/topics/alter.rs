@@ -6,14 +6,14 @@ use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, Al
 use wire::messages::{CreatePartitionsRequest, IncrementalAlterConfigsRequest, text, topic};
 
 use crate::change::ChangeArguments;
-use crate::client::{
-    ClusterClient, ConnectionArguments, Destination, check, expect_response, run_with_client,
-};
 use crate::configs;
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure};
+use crate::legacy::check;
 use crate::topics::assignment::ReplicaAssignment;
 use crate::topics::{TIMEOUT_MS, split_config};
 use crate::trash::{self, ConfigTarget, Removal, notes};
+use client::{ClusterClient, Destination};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -142,8 +142,7 @@ async fn send(
         let request = IncrementalAlterConfigsRequest::default()
             .with_resources(vec![resource])
             .with_validate_only(validate_only);
-        let response =
-            expect_response!(IncrementalAlterConfigs, cluster.send(Destination::Any, request).await?);
+        let response = cluster.call(Destination::Any, request).await?;
         response
             .responses
             .iter()
@@ -166,7 +165,7 @@ async fn send(
         .with_timeout_ms(TIMEOUT_MS)
         .with_validate_only(validate_only);
     let controller = cluster.controller().await?;
-    let response = expect_response!(CreatePartitions, cluster.send(controller, request).await?);
+    let response = cluster.call(controller, request).await?;
     response.results.iter().try_for_each(|it| check(&action, it.error_code, it.error_message.as_deref()))
 }
 

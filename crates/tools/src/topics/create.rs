@@ -11,11 +11,13 @@ use wire::messages::create_topics_request::{
 use wire::messages::{CreateTopicsRequest, from_wire_uuid, text, topic};
 
 use crate::change::ChangeArguments;
-use crate::client::{ClusterClient, ConnectionArguments, expect_response, response_error, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line, record_failure};
+use crate::legacy::response_error;
 use crate::output;
 use crate::topics::assignment::ReplicaAssignment;
 use crate::topics::{TIMEOUT_MS, split_config};
+use client::ClusterClient;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -80,7 +82,7 @@ async fn create(
     arguments: &Arguments,
 ) -> CommandResult {
     let controller = cluster.controller().await?;
-    let response = expect_response!(CreateTopics, cluster.send(controller, request).await?);
+    let response = cluster.call(controller, request).await?;
     let mut outcome = Ok(());
     let mut created = Vec::new();
     let mut ids = BTreeMap::new();

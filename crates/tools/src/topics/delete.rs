@@ -8,13 +8,13 @@ use wire::messages::delete_topics_request::DeleteTopicState;
 use wire::messages::{DeleteTopicsRequest, from_wire_uuid, topic};
 
 use crate::change::{ChangeArguments, describe_names};
-use crate::client::{
-    ClusterClient, ConnectionArguments, Destination, expect_response, response_error, run_with_client,
-};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note, record_failure};
+use crate::legacy::response_error;
 use crate::topics::TIMEOUT_MS;
 use crate::trash::{self, Estimate, Removal, TrashError, TrashRetention, notes};
 use crate::{configs, output};
+use client::{ClusterClient, Destination};
 
 /// The internal topics, and the state that is lost with each.
 const INTERNAL_TOPICS: [(&str, &str); 3] = [
@@ -176,7 +176,7 @@ async fn send(
     } else {
         request.with_topic_names(names.iter().map(|name| topic(name)).collect())
     };
-    let response = expect_response!(DeleteTopics, cluster.send(controller, request).await?);
+    let response = cluster.call(controller, request).await?;
     let results = response.responses.into_iter().map(|it| {
         let message = it.error_message.map(|message| message.to_string());
         (

@@ -9,11 +9,13 @@ use wire::messages::describe_configs_response::DescribeConfigsResult;
 use wire::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use wire::messages::{DescribeConfigsRequest, from_wire_uuid};
 
-use crate::client::{ClusterClient, ConnectionArguments, check, response_error, run_with_client};
 use crate::configs::{self, TOPIC, TOPIC_SOURCE};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line};
+use crate::legacy::{check, response_error};
 use crate::output::{self, list};
 use crate::topics::filter::{SelectedTopic, TopicFilter};
+use client::ClusterClient;
 
 #[derive(Args)]
 pub struct Arguments {

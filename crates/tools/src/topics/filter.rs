@@ -9,10 +9,11 @@ use wire::messages::describe_configs_response::DescribeConfigsResult;
 use wire::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use wire::messages::{DescribeConfigsRequest, MetadataResponse};
 
-use crate::client::{ClusterClient, check};
 use crate::configs;
 use crate::failure::{CommandResult, print_note};
+use crate::legacy::check;
 use crate::reassign::ongoing;
+use client::ClusterClient;
 
 /// The time after which the controller counts as unavailable, and reassignments are not considered.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(10);

@@ -4,10 +4,11 @@ use clap::Args;
 use regex::Regex;
 use serde_json::json;
 
-use crate::client::{ClusterClient, ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line};
 use crate::output;
 use crate::topics::filter::{TopicFilter, parse_pattern};
+use client::ClusterClient;
 
 #[derive(Args)]
 pub struct Arguments {

@@ -9,11 +9,11 @@ use serde_json::{Value, json};
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use wire::messages::{BrokerId, ListOffsetsRequest, topic};
 
-use crate::client::{
-    ClusterClient, ConnectionArguments, Destination, expect_response, response_error, run_with_client,
-};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::CommandResult;
+use crate::legacy::response_error;
 use crate::output;
+use client::{ClusterClient, Destination};
 
 /// The special ListOffsets timestamp of each column.
 const START: i64 = -2;
@@ -70,7 +70,7 @@ async fn list_offsets(
         let entry = ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(time);
         let entry = ListOffsetsTopic::default().with_name(topic(name)).with_partitions(vec![entry]);
         let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![entry]);
-        let response = expect_response!(ListOffsets, cluster.send(Destination::Node(leader), request).await?);
+        let response = cluster.call(Destination::Node(leader), request).await?;
         for result in response.topics.into_iter().flat_map(|topic| topic.partitions) {
             let code = ErrorCode::from_code(result.error_code);
             if code.is_error() {

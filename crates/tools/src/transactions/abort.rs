@@ -12,12 +12,11 @@ use wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMa
 use wire::messages::{ProducerId, WriteTxnMarkersRequest, topic};
 
 use crate::change::ChangeArguments;
-use crate::client::{
-    ClusterClient, ConnectionArguments, Destination, check, expect_response, response_error, run_with_client,
-    unexpected_response,
-};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure};
+use crate::legacy::{check, response_error, unexpected_response};
 use crate::transactions::producers;
+use client::{ClusterClient, Destination};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -79,7 +78,7 @@ pub async fn write_abort_marker(
     producer: &ProducerState,
 ) -> CommandResult {
     let request = marker(name, partition, producer);
-    let response = expect_response!(WriteTxnMarkers, cluster.send(Destination::Node(leader), request).await?);
+    let response = cluster.call(Destination::Node(leader), request).await?;
     let topics = response.markers.iter().flat_map(|marker| &marker.topics);
     let Some(written) = topics.flat_map(|topic| &topic.partitions).next() else {
         return Err(unexpected_response());

@@ -8,11 +8,10 @@ use wire::messages::describe_transactions_response::TransactionState;
 use wire::messages::list_transactions_response::TransactionState as Listed;
 use wire::messages::{DescribeTransactionsRequest, ListTransactionsRequest, TransactionalId, text};
 
-use crate::client::{
-    ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT, expect_response, response_error,
-};
-use crate::coordinator::{CoordinatorKeyType, find};
 use crate::failure::{CommandResult, Failure};
+use crate::legacy::{expect_response, response_error};
+use client::coordinator::{CoordinatorKeyType, find};
+use client::{ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT};
 
 /// Lists the transactions of all brokers, retrying while a coordinator is loading.
 pub async fn list(
@@ -60,10 +59,7 @@ pub async fn describe(
             Ok(node) => {
                 let request = DescribeTransactionsRequest::default()
                     .with_transactional_ids(vec![TransactionalId(text(id))]);
-                let response = expect_response!(
-                    DescribeTransactions,
-                    cluster.send(Destination::Node(node), request).await?
-                );
+                let response = cluster.call(Destination::Node(node), request).await?;
                 let Some(state) = response.transaction_states.into_iter().next() else { return Ok(None) };
                 match ErrorCode::from_code(state.error_code) {
                     ErrorCode::None => return Ok(Some((node, state))),

@@ -4,10 +4,11 @@ use clap::Args;
 use serde_json::{Value, json};
 use wire::messages::describe_transactions_response::TransactionState;
 
-use crate::client::{ClusterClient, ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line};
 use crate::output;
 use crate::transactions::{coordinator, now};
+use client::ClusterClient;
 
 #[derive(Args)]
 pub struct Arguments {

@@ -16,10 +16,12 @@ use wire::messages::describe_transactions_response::TransactionState;
 use wire::messages::metadata_response::MetadataResponseTopic;
 use wire::messages::{ListTransactionsRequest, ProducerId};
 
-use crate::client::{ClusterClient, ConnectionArguments, response_error, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line};
+use crate::legacy::response_error;
 use crate::output;
 use crate::transactions::{coordinator, now, producers};
+use client::ClusterClient;
 
 #[derive(Args)]
 pub struct Arguments {

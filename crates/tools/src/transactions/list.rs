@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use wire::messages::list_transactions_response::TransactionState;
 use wire::messages::{ListTransactionsRequest, ProducerId, text};
 
-use crate::client::{ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::CommandResult;
 use crate::output;
 use crate::transactions::coordinator;

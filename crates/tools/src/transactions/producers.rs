@@ -6,8 +6,9 @@ use wire::messages::describe_producers_request::TopicRequest;
 use wire::messages::describe_producers_response::{PartitionResponse, ProducerState};
 use wire::messages::topic;
 
-use crate::client::{ClusterClient, Destination, expect_response, response_error};
 use crate::failure::CommandResult;
+use crate::legacy::response_error;
+use client::{ClusterClient, Destination};
 
 /// Returns the active producers of each of these partitions, all of which `leader` must lead.
 pub async fn describe(
@@ -18,8 +19,7 @@ pub async fn describe(
 ) -> CommandResult<Vec<(i32, Vec<ProducerState>)>> {
     let request_topic = TopicRequest::default().with_name(topic(name)).with_partition_indexes(partitions);
     let request = DescribeProducersRequest::default().with_topics(vec![request_topic]);
-    let response =
-        expect_response!(DescribeProducers, cluster.send(Destination::Node(leader), request).await?);
+    let response = cluster.call(Destination::Node(leader), request).await?;
     let partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
     let results = partitions.map(|partition: PartitionResponse| {
         let (index, code) = (partition.partition_index, ErrorCode::from_code(partition.error_code));

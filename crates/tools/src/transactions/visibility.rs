@@ -6,7 +6,7 @@ use wire::messages::{
 };
 
 use crate::acls::ANY;
-use crate::client::{ClusterClient, Destination};
+use client::{ClusterClient, Destination};
 
 /// The code of DescribeAcls for the resource type of transactional ids.
 const TRANSACTIONAL_ID: i8 = 5;

@@ -11,9 +11,9 @@ use std::time::Duration;
 use model::TopicPartition;
 use serde_json::{Value, json};
 
-use crate::client::ClusterClient;
 use crate::trash::survey::{ByPartition, Configs, EARLIEST, LATEST, Survey};
 use crate::{output, size, time};
+use client::ClusterClient;
 
 const BROKER_KEYS: [&str; 5] = [
     model::TRASH_RETENTION_KEY,

@@ -4,7 +4,7 @@ use clap::Args;
 use record_schemas::diagnosis::{TrashEntry, TrashListing};
 use serde_json::{Value, json};
 
-use crate::client::{ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_note};
 use crate::trash::requests;
 use crate::trash::selection::{EntryFilter, parse_name};

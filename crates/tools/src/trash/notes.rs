@@ -4,10 +4,10 @@ use record_schemas::diagnosis::TrashListing;
 use serde_json::Value;
 
 use crate::change::ChangeArguments;
-use crate::client::ClusterClient;
 use crate::failure::print_note;
 use crate::time;
 use crate::trash::estimate::{Estimate, Removal, TrashRetention, estimate, retention};
+use client::ClusterClient;
 
 /// Prints and returns the estimate in a dry run or before a prompt. Other runs do not wait for one.
 pub async fn preview(

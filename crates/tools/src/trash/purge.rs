@@ -5,12 +5,13 @@ use model::TopicId;
 use record_schemas::diagnosis::TrashQuery;
 
 use crate::change::ChangeArguments;
-use crate::client::{ClusterClient, ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line, print_note};
 use crate::trash::selection::{parse_name, parse_topic_id};
 use crate::trash::summary::{TrashGroup, summarize};
 use crate::trash::{list, notes, requests};
 use crate::{output, size};
+use client::ClusterClient;
 
 const ACTION: &str = "purge the trash";
 

@@ -7,8 +7,9 @@ use record_schemas::diagnosis::{
     DiagnosisRequest, DiagnosisResponse, RestorePlan, TrashListing, TrashQuery, operation,
 };
 
-use crate::client::{ClusterClient, response_error};
 use crate::failure::Failure;
+use crate::legacy::response_error;
+use client::ClusterClient;
 
 /// Above the 60 s that a broker may need for the other brokers and the controller.
 const TIMEOUT: Duration = Duration::from_secs(70);
@@ -92,7 +93,8 @@ async fn send(
         return Err(TrashError::Rejected { code: ErrorCode::InvalidRequest, message });
     }
     let request = DiagnosisRequest { node_id: -1, trash: Some(query), ..DiagnosisRequest::new(operation) };
-    let reply = cluster.diagnose_once(&request, TIMEOUT).await.map_err(TrashError::Failed)?;
+    let reply =
+        cluster.diagnose_once(&request, TIMEOUT).await.map_err(Failure::from).map_err(TrashError::Failed)?;
     let response = reply.response.ok_or_else(no_trash)?;
     match ErrorCode::from_code(response.error_code) {
         ErrorCode::None => Ok(response),

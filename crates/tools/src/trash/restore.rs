@@ -12,13 +12,14 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::change::ChangeArguments;
-use crate::client::{ClusterClient, ConnectionArguments, RETRY_BACKOFF, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_note};
 use crate::progress::Progress;
 use crate::trash::requests;
 use crate::trash::selection::{EntryFilter, parse_name, parse_topic_id};
 use crate::trash::survey::{ByPartition, EARLIEST, LATEST, Survey};
 use crate::{output, size};
+use client::{ClusterClient, RETRY_BACKOFF};
 
 /// The longest wait for the leaders to serve the records, which lets the next command of a script read them.
 const SERVING_TIMEOUT: Duration = Duration::from_secs(15);

@@ -17,7 +17,8 @@ use wire::messages::{
     text, topic,
 };
 
-use crate::client::{ClusterClient, Destination, within};
+use crate::legacy::within;
+use client::{ClusterClient, Destination};
 
 /// The ListOffsets timestamps that select the start and the end of the log.
 pub const EARLIEST: i64 = -2;

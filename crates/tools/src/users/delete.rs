@@ -7,8 +7,9 @@ use wire::messages::alter_user_scram_credentials_request::ScramCredentialDeletio
 use wire::messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResult;
 
 use crate::change::{ChangeArguments, describe_names};
-use crate::client::{ClusterClient, ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line};
+use client::ClusterClient;
 
 #[derive(Args)]
 pub struct Arguments {

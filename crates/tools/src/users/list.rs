@@ -6,11 +6,11 @@ use serde_json::json;
 use wire::messages::DescribeUserScramCredentialsRequest;
 use wire::messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResult;
 
-use crate::client::{
-    ClusterClient, ConnectionArguments, Destination, expect_response, response_error, run_with_client,
-};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::CommandResult;
+use crate::legacy::response_error;
 use crate::output;
+use client::{ClusterClient, Destination};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -45,8 +45,7 @@ pub async fn describe_all(
     cluster: &mut ClusterClient,
 ) -> CommandResult<Vec<DescribeUserScramCredentialsResult>> {
     let request = DescribeUserScramCredentialsRequest::default().with_users(None);
-    let response =
-        expect_response!(DescribeUserScramCredentials, cluster.send(Destination::Any, request).await?);
+    let response = cluster.call(Destination::Any, request).await?;
     match ErrorCode::from_code(response.error_code) {
         ErrorCode::None => Ok(response.results),
         code => Err(response_error("list the users", code, response.error_message.as_deref())),

@@ -8,9 +8,10 @@ use wire::messages::alter_user_scram_credentials_request::ScramCredentialUpserti
 use wire::messages::{AlterUserScramCredentialsRequest, text};
 
 use crate::change::ChangeArguments;
-use crate::client::{ClusterClient, ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line};
 use crate::secret_input;
+use client::ClusterClient;
 
 const SALT_BYTES: usize = 24;
 

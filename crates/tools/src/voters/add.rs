@@ -4,7 +4,7 @@ use clap::Args;
 use quorum::VoterHealth;
 
 use crate::change::ChangeArguments;
-use crate::client::{ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure};
 use crate::voters::{QuorumState, add, print_result};
 

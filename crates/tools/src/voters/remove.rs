@@ -6,9 +6,11 @@ use quorum::VoterHealth;
 use wire::messages::UnregisterControllerRequest;
 
 use crate::change::ChangeArguments;
-use crate::client::{ConnectionArguments, Destination, check, expect_response, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure};
+use crate::legacy::check;
 use crate::voters::{QuorumState, print_result, remove};
+use client::Destination;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -41,8 +43,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
         // A stale registration would block upgrades to feature levels that it does not support.
         if !change.dry_run && quorum.health(node) == Some(VoterHealth::Unresponsive) {
             let request = UnregisterControllerRequest::default().with_controller_id(node);
-            let response =
-                expect_response!(UnregisterController, cluster.send(Destination::Any, request).await?);
+            let response = cluster.call(Destination::Any, request).await?;
             let is_unknown =
                 ErrorCode::from_code(response.error_code) == ErrorCode::ControllerIdNotRegistered;
             let code = if is_unknown { 0 } else { response.error_code };

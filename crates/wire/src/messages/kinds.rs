@@ -9,6 +9,15 @@ use bytes::Bytes;
 use super::types::*;
 use crate::codec::Body;
 
+/// The request of one API, with the type of its response.
+pub trait ApiRequest: Into<RequestKind> {
+    /// The response of the same API.
+    type Response;
+
+    /// Returns `None` for the response of another API.
+    fn response(response: ResponseKind) -> Option<Self::Response>;
+}
+
 /// Implements `Clone` by hand. A derived one is inlined, so every crate that clones a message would compile it again.
 macro_rules! impl_clone {
     ($kind:ident $($name:ident)*) => {
@@ -138,6 +147,14 @@ macro_rules! apis {
             impl From<$request> for RequestKind {
                 fn from(body: $request) -> Self {
                     Self::$name(body)
+                }
+            }
+
+            impl ApiRequest for $request {
+                type Response = $response;
+
+                fn response(response: ResponseKind) -> Option<$response> {
+                    if let ResponseKind::$name(body) = response { Some(body) } else { None }
                 }
             }
 

@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use client::{ClusterClient, Destination};
 use kastle_console_tests::{ADMIN, Api, Mode, RESTRICTED, TestCluster, User, eventually, open};
 use model::ErrorCode;
 use record_schemas::diagnosis::{DiagnosisRequest, StatisticsQuery, operation};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
-use tools::client::{ClusterClient, Destination};
 use tools::client_config::ClientConfig;
-use tools::failure::Failure;
 use wire::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use wire::messages::{AlterPartitionReassignmentsRequest, BrokerId, topic};
 
@@ -198,7 +197,7 @@ fn kafka_client(cluster: &TestCluster, user: User) -> Result<(Runtime, ClusterCl
     Ok((runtime, ClusterClient::new(&cluster.bootstrap(), &security).map_err(failed)?))
 }
 
-fn failed(failure: Failure) -> anyhow::Error {
+fn failed(failure: impl std::fmt::Display) -> anyhow::Error {
     anyhow!("{failure}")
 }
 

@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
+use client::{Address, ClusterClient, Destination};
 use config::{Layers, NodeConfig, Overrides, Source};
 use metadata::{ConfigResource, Image};
 use migrate::Finding;
 use migrate::effective::{KafkaConfigs, KafkaValue, TopicDifferences};
 use model::NodeId;
 use tokio::runtime::Runtime;
-use tools::client::{Address, ClusterClient, Destination, check, unexpected_response};
 use tools::client_config::ClientConfig;
 use tools::config_file;
 use tools::failure::{CommandResult, Failure};
+use tools::legacy::{check, unexpected_response};
 use wire::messages::describe_configs_request::DescribeConfigsResource;
 use wire::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
 use wire::messages::{DescribeConfigsRequest, ResponseKind, text};
@@ -60,7 +61,7 @@ impl ConfigClient {
             let bootstrap = overrides.bootstrap_server.clone().unwrap_or_else(|| all.join(","));
             // The key stores of a node on another machine may be missing here.
             let securities = given.iter().chain(configs.iter().map(|config| &config.security.to_brokers));
-            let clients = securities.map(|security| ClusterClient::new(&bootstrap, security));
+            let clients = securities.map(|security| Ok(ClusterClient::new(&bootstrap, security)?));
             let client = clients.reduce(Result::or).unwrap_or_else(|| Err(invalid_file()))?;
             let mut client = client.with_request_timeout(TIMEOUT);
             client.metadata(Some(&[]), false).await?;

@@ -3,10 +3,11 @@
 use auth::acl::{Acl, Host};
 use axum::Json;
 use axum::extract::Query;
+use client::{ClusterClient, Destination, PropagationWait};
 use record_schemas::metadata::AccessControlEntryRecord;
 use serde::{Deserialize, Serialize};
 use tools::acls::parse_principal;
-use tools::client::{ClusterClient, Destination, PropagationWait, unexpected_response};
+use tools::legacy::unexpected_response;
 use wire::messages::create_acls_request::AclCreation;
 use wire::messages::delete_acls_request::DeleteAclsFilter;
 use wire::messages::{CreateAclsRequest, DeleteAclsRequest, ResponseKind, text};

@@ -2,11 +2,11 @@
 
 use auth::Principal;
 use auth::acl::{Acl, AclDecision, Acls};
+use client::ClusterClient;
 use model::Uuid;
 use record_schemas::diagnosis::{DiagnosisRequest, operation};
 use record_schemas::metadata::AccessControlEntryRecord;
 use tools::acls::{ANY, describe_acl_records};
-use tools::client::ClusterClient;
 use wire::messages::{DescribeAclsRequest, text};
 
 use crate::error::{ApiError, ApiResult};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tools::client::ClusterClient;
+use client::ClusterClient;
 
 use crate::caller::Caller;
 

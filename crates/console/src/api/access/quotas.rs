@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::Query;
+use client::{ClusterClient, PropagationWait};
 use serde::{Deserialize, Serialize};
-use tools::client::{ClusterClient, PropagationWait};
 use wire::messages::alter_client_quotas_request::OpData;
 use wire::messages::text;
 

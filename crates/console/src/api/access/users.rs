@@ -5,10 +5,10 @@
 use auth::sasl::{ITERATIONS_MIN, Scram};
 use axum::Json;
 use axum::extract::Query;
+use client::{ClusterClient, PropagationWait};
 use model::Mechanism;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tools::client::{ClusterClient, PropagationWait};
 use wire::messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResult as StoredUser;
 
 use super::change_client::change_client;

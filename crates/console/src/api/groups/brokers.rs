@@ -5,13 +5,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use client::{ClusterClient, Destination};
 use futures_util::future::{BoxFuture, join_all};
 use model::ErrorCode;
 use net::{Clock, SystemClock};
-use tools::client::{ClusterClient, Destination, unexpected_response};
 use tools::failure::{CommandResult, FailureKind};
 use tools::groups::offsets::{self, Offsets, PartitionRoute};
 use tools::groups::selection::NamedPartition;
+use tools::legacy::unexpected_response;
 use wire::messages::metadata_request::MetadataRequestTopic;
 use wire::messages::{MetadataRequest, RequestKind, ResponseKind, topic};
 
@@ -106,7 +107,12 @@ impl Brokers {
         let mut jobs: Vec<Job<ResponseKind>> = Vec::new();
         for (node, request) in requests {
             let mut client = self.client.fork();
-            jobs.push((node, Box::pin(async move { client.send(Destination::Node(node), request).await })));
+            jobs.push((
+                node,
+                Box::pin(
+                    async move { client.send(Destination::Node(node), request).await.map_err(Into::into) },
+                ),
+            ));
         }
         self.run_each(action, jobs).await
     }

@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use client::ClusterClient;
 use model::{ErrorCode, OFFSETS_TOPIC};
-use tools::client::ClusterClient;
 use tools::failure::{CommandResult, Failure};
 use tools::groups::description::{self, Descriptions, GroupSummary};
 use tools::groups::offsets::{self, LATEST};

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use client::ClusterClient;
 use futures_util::future::join_all;
-use tools::client::ClusterClient;
 use tools::groups::selection::NamedPartition;
 use tools::groups::time_lag::{self, Search};
 

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use client::ClusterClient;
 use futures_util::future::join_all;
 use record_schemas::diagnosis::{AuditEntry, AuditPage, AuditQuery, DiagnosisRequest, operation};
 use serde::Serialize;
-use tools::client::{ClusterClient, within};
+use tools::legacy::within;
 
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult, Notice};

@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
+use client::ClusterClient;
 use diagnosis::history::{Event, History, ReadPlan, ResourceFilter, ResourceKind};
 use locks::Mutex;
 use model::ErrorCode;
 use record_schemas::diagnosis::{
     DiagnosisRequest, DiagnosisResponse, MetadataFile, MetadataListing, MetadataPage, operation,
 };
-use tools::client::ClusterClient;
 
 use super::events::EventStore;
 use crate::caller::{CacheKey, Caller};

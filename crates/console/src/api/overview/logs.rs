@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::{Query, State};
 use serde::Deserialize;
 use serde_json::Value;
-use tools::client::within;
+use tools::legacy::within;
 use tools::logs;
 
 use super::broker::NODE_TIMEOUT;

@@ -5,10 +5,11 @@
 use std::sync::PoisonError;
 use std::time::Duration;
 
+use client::ClusterClient;
 use locks::Mutex;
 use serde::Serialize;
 use tokio::time::Instant;
-use tools::client::{ClusterClient, within};
+use tools::legacy::within;
 use wire::messages::ApiKey;
 
 use super::survey::Survey;

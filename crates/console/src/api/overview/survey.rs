@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 
 use auth::Operation;
+use client::{ClusterClient, Destination};
 use diagnosis::health::{LogDirObservation, Observed};
 use futures_util::future::join_all;
 use record_schemas::diagnosis::{ClusterSummary, DiagnosisRequest, NodeFacts, operation};
 use tokio::time::{Instant, timeout};
-use tools::client::{ClusterClient, Destination, within};
 use tools::doctor::visit;
 use tools::failure::{Failure, FailureKind};
+use tools::legacy::within;
 use tools::quorum_describe;
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
 use wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
@@ -160,7 +161,7 @@ impl Survey {
         // A broker holds the request while it knows no active controller.
         match within(BROKER_TIMEOUT, quorum_describe::fetch_with_nodes(&mut client)).await {
             Ok(described) => Ok(Some(described).filter(|it| it.0.leader_id.0 >= 0)),
-            Err(failure) if failure.is_security_related => Err(LACKS_DESCRIBE.to_owned()),
+            Err(failure) if failure.is_security_related() => Err(LACKS_DESCRIBE.to_owned()),
             Err(_) => Ok(None),
         }
     }

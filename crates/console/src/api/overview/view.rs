@@ -1,10 +1,10 @@
 //! The response of the overview: the counts, the brokers with their disks, the quorum and the reassignments.
 
 use auth::Operation;
+use client::format_address;
 use diagnosis::health::{LogDirObservation, VoterState};
 use record_schemas::diagnosis::{ClusterSummary, RunningReassignment};
 use serde::Serialize;
-use tools::client::format_address;
 use tools::doctor::observe;
 use tools::quorum_describe;
 use wire::messages::describe_quorum_response::PartitionData;

@@ -7,12 +7,13 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use client::{ClusterClient, Destination, RETRY_BACKOFF};
 use futures_util::future::join_all;
 use model::ErrorCode;
 use records::batch::{BatchError, Batches};
 use tokio::time::Instant;
-use tools::client::{ClusterClient, Destination, RETRY_BACKOFF, unexpected_response};
 use tools::failure::CommandResult;
+use tools::legacy::unexpected_response;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::fetch_response::PartitionData;
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -429,12 +430,12 @@ impl TopicReader {
             .with_isolation_level(i8::from(self.is_read_committed))
             .with_session_epoch(-1)
             .with_topics(vec![fetched]);
-        client.send(to, request).await
+        client.send(to, request).await.map_err(Into::into)
     }
 
     async fn send(&self, leader: i32, request: RequestKind) -> CommandResult<ResponseKind> {
         let (mut client, to) = self.client_for(leader)?;
-        client.send(to, request).await
+        client.send(to, request).await.map_err(Into::into)
     }
 
     /// Returns a client of its own for a request to a leader, so that requests can run concurrently.

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use auth::Operation;
 use axum::Json;
+use client::Destination;
 use config::{Overrides, Source};
 use serde::{Deserialize, Serialize};
-use tools::client::Destination;
 use tools::configs::BROKER;
 use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use wire::messages::{CreateTopicsRequest, ResponseKind, from_wire_uuid, text, topic};

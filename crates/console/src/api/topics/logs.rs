@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use auth::Operation;
+use client::Destination;
 use model::ErrorCode;
-use tools::client::Destination;
 use wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use wire::messages::metadata_response::MetadataResponsePartition;

@@ -2,9 +2,9 @@
 
 use auth::Operation;
 use axum::http::StatusCode;
+use client::Destination;
 use model::ErrorCode;
 use serde::Deserialize;
-use tools::client::Destination;
 use wire::messages::metadata_request::MetadataRequestTopic;
 use wire::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use wire::messages::{MetadataRequest, ResponseKind, WireUuid, from_wire_uuid, topic};

@@ -2,9 +2,9 @@
 
 use auth::Operation;
 use axum::http::StatusCode;
+use client::{Destination, PropagationWait};
 use futures_util::future::join_all;
 use model::ErrorCode;
-use tools::client::{Destination, PropagationWait};
 use tools::failure::CommandResult;
 use wire::messages::{RequestKind, ResponseKind};
 
@@ -22,7 +22,9 @@ pub(super) async fn send_each(
     let mut responses = Vec::new();
     for (broker, request) in requests {
         let mut client = caller.client();
-        responses.push(async move { (broker, client.send(Destination::Node(broker), request).await) });
+        responses.push(async move {
+            (broker, client.send(Destination::Node(broker), request).await.map_err(Into::into))
+        });
     }
     join_all(responses).await
 }
@@ -73,7 +75,7 @@ pub(super) fn check(
 
 /// Returns the error for a response of the wrong type, or without the requested item.
 pub(super) fn unexpected() -> ApiError {
-    tools::client::unexpected_response().into()
+    tools::legacy::unexpected_response().into()
 }
 
 /// Whether the authorized operations of a response include `operation`.

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use auth::Operation;
+use client::Destination;
 use serde::Serialize;
-use tools::client::Destination;
 use tools::configs::TOPIC;
 use wire::messages::describe_configs_request::DescribeConfigsResource;
 use wire::messages::describe_configs_response::DescribeConfigsResult;

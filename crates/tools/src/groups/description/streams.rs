@@ -9,10 +9,10 @@ use wire::messages::streams_group_describe_response::{
 };
 
 use super::{GroupSummary, MemberSummary, PartitionsByTopic, rebalances};
-use crate::client::ClusterClient;
 use crate::failure::CommandResult;
 use crate::groups::offsets;
 use crate::groups::selection::NamedPartition;
+use client::ClusterClient;
 
 /// A member's tasks, by subtopology.
 #[derive(Debug, Default, PartialEq)]

@@ -8,13 +8,14 @@ use model::TopicPartition;
 use serde_json::json;
 
 use crate::change::ChangeArguments;
-use crate::client::{ClusterClient, ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line};
 use crate::output;
 use crate::partition_selection::{PartitionArguments, summary};
 use crate::reassign::command::targets::{self, Targets};
 use crate::reassign::dir_moves::{self, DirMove};
 use crate::reassign::{layout, ongoing, throttles};
+use client::ClusterClient;
 
 #[derive(Args)]
 #[command(group = ArgGroup::new("selection").required(true).args(["topics", "plan", "all"]))]

@@ -13,7 +13,7 @@ use reassignment::{ClusterLayout, PartitionMove};
 use serde_json::{Value, json};
 
 use crate::change::ChangeArguments;
-use crate::client::{ClusterClient, ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::partition_selection::{summary, topics_of};
 use crate::reassign::command::placement::PlacementArguments;
@@ -21,6 +21,7 @@ use crate::reassign::command::targets::{self, ACTION, Targets};
 use crate::reassign::dir_moves::{self, DirMove};
 use crate::reassign::{execute, layout, ongoing, print, throttles};
 use crate::{configs, output};
+use client::ClusterClient;
 
 /// The number of reassignments that one request starts. Kafka's controller rejects more than 10,000.
 const MOVES_PER_REQUEST: usize = 5_000;

@@ -7,12 +7,12 @@ use std::path::Path;
 use model::{NodeId, TopicPartition};
 use reassignment::{BrokerAvailability, ClusterLayout, PartitionMove};
 
-use crate::client::ClusterClient;
 use crate::failure::{CommandResult, Failure};
 use crate::partition_selection::check_existing;
 use crate::partition_selection::file::{self, FileEntry};
 use crate::reassign::dir_moves::{BrokerDirs, DirMove};
 use crate::size;
+use client::ClusterClient;
 
 pub const ACTION: &str = "reassign partitions";
 const EXAMPLE: &str = r#"{"partitions":[{"topic":"orders","partition":0,"replicas":[1,2]}]}"#;

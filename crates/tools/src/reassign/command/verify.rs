@@ -9,12 +9,13 @@ use model::{NodeId, TopicPartition};
 use serde_json::{Value, json};
 
 use crate::change::ChangeArguments;
-use crate::client::{ClusterClient, ConnectionArguments, run_with_client};
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, list};
 use crate::partition_selection::{summary, topics_of};
 use crate::reassign::command::targets::{self, Targets};
 use crate::reassign::{dir_moves, layout, ongoing, throttles};
+use client::ClusterClient;
 
 #[derive(Args)]
 pub struct Arguments {

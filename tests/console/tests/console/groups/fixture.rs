@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::{Result, anyhow, bail, ensure};
+use client::ClusterClient;
 use kastle_console_tests::{Api, Mode, TIMEOUT, TestCluster, eventually};
 use model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use net::{ConnectOptions, Connection, Network, TcpNetwork};
 use records::batch::{BatchBuilder, BatchProducer, NewRecord};
 use serde_json::Value;
-use tools::client::ClusterClient;
 use tools::client_config::ClientConfig;
-use tools::failure::CommandResult;
 use tools::groups::selection::NamedPartition;
 use tools::groups::{offsets, reset};
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -182,6 +181,6 @@ pub fn expect_rejection(api: &Api, path: &str, body: &Value, status: u16, words:
     })
 }
 
-fn convert<T>(outcome: CommandResult<T>) -> Result<T> {
+fn convert<T>(outcome: Result<T, impl std::fmt::Display>) -> Result<T> {
     outcome.map_err(|failure| anyhow!("{failure}"))
 }

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use client::{Address, ClusterClient};
 use config::{ClientSecurity, NodeConfig, Properties};
 use disk::RealDisk;
 use log::dirs::identity::MetaProperties;
@@ -19,7 +20,7 @@ use quorum::migration::{ControllerProbe, RemoteControllers, RemoteLog, RemotePro
 use quorum::{VoterHealth, Voters};
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
-use tools::client::{Address, ClusterClient, ConnectionArguments, run_with_client};
+use tools::connection::{ConnectionArguments, run_with_client};
 use tools::failure::{CommandResult, Failure};
 use tools::{config_file, quorum_describe};
 
@@ -266,7 +267,9 @@ fn voters_from_broker(
     });
     match described {
         // Without an active controller, a broker cannot describe the quorum.
-        Err(failure) if failure.kind == tools::failure::FailureKind::Usage || failure.is_security_related => {
+        Err(failure)
+            if failure.kind == tools::failure::FailureKind::Usage || failure.is_security_related() =>
+        {
             Err(failure)
         }
         Err(failure) => {

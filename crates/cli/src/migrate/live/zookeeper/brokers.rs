@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use client::{Address, ClusterClient, Destination};
 use config::NodeConfig;
 use migrate::live::zookeeper::{BROKER_KEYS, BrokerSettings};
 use model::{ErrorCode, NodeId};
 use net::{Network, TcpNetwork};
 use tokio::task::JoinSet;
-use tools::client::{Address, ClusterClient, Destination, check, unexpected_response};
 use tools::client_config::ClientConfig;
 use tools::failure::{CommandResult, Failure};
+use tools::legacy::{check, unexpected_response};
 use wire::api::ApiKey;
 use wire::messages::describe_configs_request::DescribeConfigsResource;
 use wire::messages::{ApiVersionsRequest, DescribeConfigsRequest, ResponseKind, text};
@@ -34,6 +35,7 @@ pub fn client(
         None => config.security.to_brokers.clone(),
     };
     ClusterClient::new(overrides.bootstrap_server.as_deref().unwrap_or(&addresses.join(",")), &security)
+        .map_err(Into::into)
 }
 
 /// Returns those of `addresses` that accept a connection.

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use ::zookeeper::ClientOptions;
+use client::Address;
 use disk::RealDisk;
 use migrate::live::Software;
 use migrate::live::zookeeper::{BrokerSettings, JoinOptions, JoinSurvey, ZooKeeperCluster};
 use migrate::{Finding, Severity, SourceRelease, check_behavior, random_id};
 use model::NodeId;
-use tools::client::Address;
 use tools::config_file;
 use tools::failure::{CommandResult, Failure, print_line, print_note};
 use tools::output;

@@ -1,8 +1,8 @@
 //! The state of the cluster: from ZooKeeper until the switch, and from the brokers afterward.
 
+use client::{Address, ClusterClient};
 use migrate::live::ClusterStatus;
 use migrate::live::zookeeper::{ZooKeeperCluster, switched_status};
-use tools::client::{Address, ClusterClient};
 use tools::config_file;
 use tools::failure::{CommandResult, Failure};
 

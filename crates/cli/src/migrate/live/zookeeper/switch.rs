@@ -228,7 +228,7 @@ fn await_quorum(machine: &Machine, overrides: &ConnectionOverrides) {
         let reason = match status::on_quorum(machine, overrides) {
             Ok(status) if status.nodes.iter().all(|node| node.is_running) => return,
             Ok(status) => status.waiting_for.join("; "),
-            Err(failure) if failure.kind == FailureKind::Usage || failure.is_security_related => {
+            Err(failure) if failure.kind == FailureKind::Usage || failure.is_security_related() => {
                 break failure.to_string();
             }
             Err(failure) => failure.to_string(),

@@ -2,15 +2,16 @@
 //!
 //! As in Kafka, a listener name before an address, such as `PLAINTEXT://`, is accepted and has no effect.
 
-use crate::failure::{CommandResult, Failure, print_note};
+use crate::error::{Error, Result};
 
 /// Host and port.
 pub type Address = (String, u16);
 
 const EXPECTED: &str = "expected HOST:PORT, such as localhost:9092";
 
-/// Parses `HOST:PORT,...`. `source` names the option, variable or profile in errors.
-pub fn parse_addresses(list: &str, source: &str) -> CommandResult<Vec<Address>> {
+/// Parses `HOST:PORT,...`. `source` names the option, variable or profile in errors. Also returns a message for
+/// each address that is skipped.
+pub fn parse_addresses(list: &str, source: &str) -> Result<(Vec<Address>, Vec<String>)> {
     let (mut addresses, mut skipped) = (Vec::new(), Vec::new());
     for text in list.split(',').map(str::trim).filter(|text| !text.is_empty()) {
         match parse(text) {
@@ -22,19 +23,18 @@ pub fn parse_addresses(list: &str, source: &str) -> CommandResult<Vec<Address>> 
                 // An unusable host is like an unreachable one: the other servers may work.
                 match text.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok()) {
                     true => skipped.push(message),
-                    false => return Err(Failure::usage(message)),
+                    false => return Err(Error::Invalid(message)),
                 }
             }
         }
     }
     if addresses.is_empty() {
         let message = skipped.into_iter().next();
-        return Err(Failure::usage(
+        return Err(Error::Invalid(
             message.unwrap_or_else(|| format!("invalid {source}: it is empty; {EXPECTED}")),
         ));
     }
-    skipped.into_iter().for_each(print_note);
-    Ok(addresses)
+    Ok((addresses, skipped))
 }
 
 /// Formats an address so that it can be parsed again.
@@ -45,7 +45,7 @@ pub fn format_address((host, port): &Address) -> String {
 fn parse(text: &str) -> Result<Address, String> {
     let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
     if rest.contains('@') {
-        return Err("it contains credentials; put them in --command-config or in a profile".to_owned());
+        return Err("it contains credentials; put them in the client settings".to_owned());
     }
     if ["http", "https"].contains(&scheme) {
         return Err(format!("it is an HTTP URL, but the Kafka protocol does not use HTTP; {EXPECTED}"));
@@ -74,7 +74,7 @@ mod tests {
 
     fn check(list: &str, expected: &str) {
         let actual = match parse_addresses(list, "-b") {
-            Ok(addresses) => addresses.iter().map(format_address).collect::<Vec<_>>().join(" "),
+            Ok((addresses, _)) => addresses.iter().map(format_address).collect::<Vec<_>>().join(" "),
             Err(failure) => failure.to_string(),
         };
         assert!(actual.starts_with(expected), "{list}: {actual}");

@@ -9,8 +9,9 @@ use futures_util::stream::FuturesUnordered;
 use record_schemas::diagnosis::{DiagnosisRequest, DiagnosisResponse, TAG};
 use wire::messages::{ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest, text};
 
-use crate::client::{Address, ClusterClient, Destination, expect_response, format_address};
-use crate::failure::{CommandResult, Failure};
+use super::{ClusterClient, Destination};
+use crate::address::{Address, format_address};
+use crate::error::{Error, Resource, Result};
 
 /// The time for which a bootstrap server is preferred over the next one.
 const HEAD_START: Duration = Duration::from_millis(500);
@@ -25,7 +26,7 @@ pub struct DiagnosisReply {
 
 impl ClusterClient {
     /// Returns the first bootstrap server that responds, and prefers it from now on.
-    pub async fn find_responsive(&mut self, timeout: Duration) -> CommandResult<Address> {
+    pub async fn find_responsive(&mut self, timeout: Duration) -> Result<Address> {
         self.skip_startup_wait();
         let attempt = |(index, address): (u32, &Address)| {
             let mut client = self.for_node(address.clone());
@@ -51,7 +52,7 @@ impl ClusterClient {
             return result.map(|_| self.bootstrap[0].clone());
         }
         let addresses: Vec<String> = self.bootstrap.iter().map(format_address).collect();
-        Err(Failure::unreachable(format!(
+        Err(Error::Unavailable(format!(
             "cannot reach the cluster: no response from {} within {} ms; the node may be frozen, overloaded or \
              waiting for a controller, so try another broker's address",
             addresses.join(", "),
@@ -60,11 +61,13 @@ impl ClusterClient {
     }
 
     /// Fetches a node's APIs and features.
-    pub async fn api_versions(&mut self) -> CommandResult<ApiVersionsResponse> {
+    pub async fn api_versions(&mut self) -> Result<ApiVersionsResponse> {
         let request = ApiVersionsRequest::default()
             .with_client_software_name(text("kastle"))
             .with_client_software_version(text(env!("CARGO_PKG_VERSION")));
-        Ok(expect_response!(ApiVersions, self.send(Destination::Any, request).await?))
+        let response = self.call(Destination::Any, request).await?;
+        Resource::Cluster.check("list the API versions", response.error_code, None)?;
+        Ok(response)
     }
 
     /// Sends a diagnostic request that takes long or changes something. It is not sent to a second node, because the
@@ -73,7 +76,7 @@ impl ClusterClient {
         &mut self,
         request: &DiagnosisRequest,
         timeout: Duration,
-    ) -> CommandResult<DiagnosisReply> {
+    ) -> Result<DiagnosisReply> {
         self.await_startup().await?;
         let address = self.connect_to_first(Destination::Any).await.map_err(|error| self.failure(error))?;
         let mut node = self.for_node(address.clone()).with_request_timeout(timeout);
@@ -84,14 +87,14 @@ impl ClusterClient {
     }
 
     /// Sends a diagnostic request. The caller checks the error code of the response.
-    pub async fn diagnose(&mut self, request: &DiagnosisRequest) -> CommandResult<DiagnosisReply> {
+    pub async fn diagnose(&mut self, request: &DiagnosisRequest) -> Result<DiagnosisReply> {
         let request =
             DescribeClusterRequest::default().with_unknown_tagged_field(TAG, request.to_bytes().into());
-        let response = expect_response!(DescribeCluster, self.send(Destination::Any, request).await?);
+        let response = self.call(Destination::Any, request).await?;
         let decoded =
             response.unknown_tagged_fields.get(&TAG).map(|bytes| DiagnosisResponse::from_bytes(bytes));
         let decoded = decoded.transpose().map_err(|error| {
-            Failure::rejected(format!(
+            Error::Rejected(format!(
                 "cannot read the node's diagnostics: {error}; use tools of the node's release"
             ))
         })?;
@@ -100,12 +103,9 @@ impl ClusterClient {
 }
 
 /// Fails as an unreachable node does if `request` takes longer than `timeout`.
-pub async fn within<T>(
-    timeout: Duration,
-    request: impl Future<Output = CommandResult<T>>,
-) -> CommandResult<T> {
+pub async fn within<T>(timeout: Duration, request: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::time::timeout(timeout, request).await.unwrap_or_else(|_| {
-        Err(Failure::unreachable(format!(
+        Err(Error::Unavailable(format!(
             "cannot reach the cluster: no response within {} ms; the node may be frozen or overloaded",
             timeout.as_millis()
         )))

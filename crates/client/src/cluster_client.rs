@@ -1,25 +1,21 @@
-//! The tools' Kafka client: metadata, one connection per node, and retries.
+//! The connections to one cluster: metadata, one connection per node, and failover.
 //!
-//! Each request uses the highest version that both sides support. An unreachable node gives exit status 3,
-//! and an error response gives 1. Retriable errors are retried for up to [`RETRY_TIMEOUT`].
+//! Each request uses the highest version that both sides support.
 
-mod address;
 mod diagnosis;
-mod node_error;
 mod pipelined;
 mod pool;
 mod probe;
-mod retry;
 mod route;
-mod target;
 mod timeouts;
 
 use std::collections::BTreeMap;
-use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
 use config::ClientSecurity;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use model::{ErrorCode, NodeId};
 use net::{ConnectOptions, Connection, Network, SendError, TcpNetwork};
 use tokio::time::Instant;
@@ -27,35 +23,24 @@ use wire::api::{Api, ApiKey};
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
 use wire::messages::metadata_request::MetadataRequestTopic;
 use wire::messages::{
-    ApiVersionsRequest, DescribeClusterRequest, MetadataRequest, MetadataResponse, RequestKind, ResponseKind,
-    WireUuid, text, topic,
+    ApiRequest, ApiVersionsRequest, DescribeClusterRequest, MetadataRequest, MetadataResponse, RequestKind,
+    ResponseKind, WireUuid, text, topic,
 };
 
-pub use crate::client::address::{Address, format_address, parse_addresses};
-pub use crate::client::diagnosis::{DiagnosisReply, within};
-use crate::client::node_error::NodeError;
-pub use crate::client::pipelined::{PipelinedConnection, PipelinedConnections};
-pub use crate::client::pool::{ConnectFailure, ConnectionPool, Connector};
-use crate::client::pool::{Lease, PooledTransport};
-pub use crate::client::retry::{PropagationWait, RETRY_BACKOFF, RETRY_TIMEOUT, UnreachableRetry};
-use crate::client::route::Route;
-pub use crate::client::target::{ConnectionArguments, PROFILE_VARIABLE, Target};
-use crate::client::timeouts::Timeouts;
-use crate::failure::{CommandResult, Failure};
+pub use self::diagnosis::{DiagnosisReply, within};
+pub use self::pipelined::{PipelinedConnection, PipelinedConnections};
+pub use self::pool::{ConnectFailure, ConnectionPool, Connector};
+use self::pool::{Lease, PooledTransport};
+use self::route::Route;
+pub use self::route::UnreachableAddresses;
+use self::timeouts::Timeouts;
+use crate::address::{Address, parse_addresses};
+use crate::connection_error::{ConnectionError, ConnectionErrorKind as Kind};
+use crate::error::{Error, Resource, Result};
+use crate::retry::{PropagationWait, RETRY_BACKOFF};
 
 /// The timeout of one request. It is longer than a broker's wait for its replicas.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Extracts the expected variant from a response.
-macro_rules! expect_response {
-    ($kind:ident, $response:expr) => {
-        match $response {
-            wire::messages::ResponseKind::$kind(response) => response,
-            _ => return Err($crate::client::unexpected_response()),
-        }
-    };
-}
-pub(crate) use expect_response;
 
 /// The destination of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,55 +77,21 @@ struct NodeConnection {
     _lease: Option<Lease>,
 }
 
-/// Runs a command against the cluster that `target` names.
-pub fn run_with_client<F>(
-    target: &ConnectionArguments,
-    command: impl FnOnce(ClusterClient) -> F,
-) -> CommandResult
-where
-    F: Future<Output = CommandResult>,
-{
-    run_with_existing_client(target.client()?, command)
-}
-
-/// Runs a command against an existing [`ClusterClient`].
-pub fn run_with_existing_client<F>(
-    cluster: ClusterClient,
-    command: impl FnOnce(ClusterClient) -> F,
-) -> CommandResult
-where
-    F: Future<Output = CommandResult>,
-{
-    let unreachable = cluster.route.unreachable.clone();
-    block_on(pin!(command(cluster))).map_err(|failure| unreachable.add_cause(failure))
-}
-
-/// Not generic, so that the runtime's code is compiled once rather than for each command.
-fn block_on(command: Pin<&mut dyn Future<Output = CommandResult>>) -> CommandResult {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| {
-        Failure::rejected(format!("cannot start the runtime: {error}; too many threads?"))
-    })?;
-    let outcome = runtime.block_on(command);
-    // A thread that still reads stdin must not delay the exit.
-    runtime.shutdown_background();
-    outcome.map_err(Failure::single_line)
-}
-
 impl ClusterClient {
     /// Parses `HOST:PORT,...`. Does not connect yet.
-    pub fn new(bootstrap: &str, security: &ClientSecurity) -> CommandResult<Self> {
-        Self::with_addresses(parse_addresses(bootstrap, "--bootstrap-server")?, security, None)
+    pub fn new(bootstrap: &str, security: &ClientSecurity) -> Result<Self> {
+        Self::with_addresses(parse_addresses(bootstrap, "bootstrap server")?.0, security, None)
     }
 
     /// Loads the key stores. `source` names the origin of `security` in errors.
-    pub(crate) fn with_addresses(
+    pub fn with_addresses(
         addresses: Vec<Address>,
         security: &ClientSecurity,
         source: Option<&str>,
-    ) -> CommandResult<Self> {
-        let source = source.unwrap_or("--command-config");
+    ) -> Result<Self> {
+        let settings = source.map_or("client settings".to_owned(), |source| format!("settings in {source}"));
         let network = tls::secure_network(Arc::new(TcpNetwork), security)
-            .map_err(|error| Failure::usage(format!("cannot apply the settings in {source}: {error}")))?
+            .map_err(|error| Error::Invalid(format!("cannot apply the {settings}: {error}")))?
             .network;
         Ok(Self {
             transport: Transport::Direct { network, uses_sasl: security.login.is_some() },
@@ -148,7 +99,7 @@ impl ClusterClient {
             bootstrap: addresses,
             nodes: BTreeMap::new(),
             connections: BTreeMap::new(),
-            route: Route::default(),
+            route: Route::new(source),
         })
     }
 
@@ -194,21 +145,34 @@ impl ClusterClient {
     }
 
     /// Sends a request and awaits its response.
+    pub fn call<R: ApiRequest>(
+        &mut self,
+        to: Destination,
+        request: R,
+    ) -> impl Future<Output = Result<R::Response>> {
+        let response = self.send_with_failover(to, request.into());
+        response.map(|response| R::response(response?).ok_or_else(Error::unexpected_response))
+    }
+
+    /// Like [`Self::call`], for callers that handle several APIs.
     pub fn send(
         &mut self,
         to: Destination,
         request: impl Into<RequestKind>,
-    ) -> impl Future<Output = CommandResult<ResponseKind>> {
+    ) -> impl Future<Output = Result<ResponseKind>> {
         self.send_with_failover(to, request.into())
     }
 
-    async fn send_with_failover(
+    /// Boxed, so that the future of each operation stays small.
+    fn send_with_failover(
         &mut self,
         to: Destination,
         request: RequestKind,
-    ) -> CommandResult<ResponseKind> {
-        self.await_startup().await?;
-        self.send_to_first(self.candidates(to), &request).await
+    ) -> BoxFuture<'_, Result<ResponseKind>> {
+        Box::pin(async move {
+            self.await_startup().await?;
+            self.send_to_first(self.candidates(to), &request).await
+        })
     }
 
     /// Sends a request to the first of `addresses` that is reachable.
@@ -216,7 +180,7 @@ impl ClusterClient {
         &mut self,
         addresses: Vec<Address>,
         request: &RequestKind,
-    ) -> CommandResult<ResponseKind> {
+    ) -> Result<ResponseKind> {
         let (mut failures, started) = (Vec::new(), Instant::now());
         for address in addresses {
             if started.elapsed() >= self.timeouts.failover {
@@ -231,18 +195,18 @@ impl ClusterClient {
                 Err(error) => return Err(self.failure(error)),
             }
         }
-        Err(self.failure(NodeError::combine(&failures)))
+        Err(self.failure(ConnectionError::combine(&failures)))
     }
 
     /// Returns the version that would be used for a request to this node.
-    pub async fn version_for(&mut self, to: Destination, request: &RequestKind) -> CommandResult<i16> {
+    pub async fn version_for(&mut self, to: Destination, request: &RequestKind) -> Result<i16> {
         self.await_startup().await?;
         let address = self.connect_to_first(to).await.map_err(|error| self.failure(error))?;
         self.connections[&address].version(request).map_err(|error| self.failure(error))
     }
 
     /// Connects to the first candidate that is reachable, and returns its address.
-    async fn connect_to_first(&mut self, to: Destination) -> Result<Address, NodeError> {
+    async fn connect_to_first(&mut self, to: Destination) -> Result<Address, ConnectionError> {
         let mut failures = Vec::new();
         for address in self.candidates(to) {
             match self.connection(&address).await {
@@ -251,15 +215,11 @@ impl ClusterClient {
                 Err(error) => return Err(error),
             }
         }
-        Err(NodeError::combine(&failures))
+        Err(ConnectionError::combine(&failures))
     }
 
     /// Fetches the metadata of these topics, or of all, and updates the nodes' addresses.
-    pub async fn metadata(
-        &mut self,
-        topics: Option<&[String]>,
-        create: bool,
-    ) -> CommandResult<MetadataResponse> {
+    pub async fn metadata(&mut self, topics: Option<&[String]>, create: bool) -> Result<MetadataResponse> {
         let request_topics = topics.map(|names| {
             let to_request_topic =
                 |name: &String| MetadataRequestTopic::default().with_name(Some(topic(name)));
@@ -267,7 +227,7 @@ impl ClusterClient {
         });
         let request =
             MetadataRequest::default().with_topics(request_topics).with_allow_auto_topic_creation(create);
-        let response = expect_response!(Metadata, self.send(Destination::Any, request).await?);
+        let response = self.call(Destination::Any, request).await?;
         for broker in &response.brokers {
             if let Ok(port) = u16::try_from(broker.port) {
                 self.nodes.insert(broker.node_id.0, (broker.host.to_string(), port));
@@ -278,7 +238,7 @@ impl ClusterClient {
 
     /// Returns the destination for topic changes. With ZooKeeper only the controller accepts them; other
     /// clusters name a broker that forwards them.
-    pub async fn controller(&mut self) -> CommandResult<Destination> {
+    pub async fn controller(&mut self) -> Result<Destination> {
         if self.route.uses_controllers {
             return Ok(Destination::Any);
         }
@@ -287,17 +247,17 @@ impl ClusterClient {
     }
 
     /// Returns the ids of the unfenced brokers.
-    pub async fn unfenced_brokers(&mut self) -> CommandResult<Vec<NodeId>> {
+    pub async fn unfenced_brokers(&mut self) -> Result<Vec<NodeId>> {
         let brokers = self.metadata(Some(&[]), false).await?.brokers;
         let is_unfenced = |id: &&i32| brokers.iter().any(|broker| broker.node_id.0 == **id);
         Ok(self.nodes.keys().filter(is_unfenced).copied().map(NodeId::new).collect())
     }
 
     /// Returns all registered brokers, including fenced ones.
-    pub async fn registered_brokers(&mut self) -> CommandResult<Vec<DescribeClusterBroker>> {
+    pub async fn registered_brokers(&mut self) -> Result<Vec<DescribeClusterBroker>> {
         let request =
             DescribeClusterRequest::default().with_endpoint_type(1).with_include_fenced_brokers(true);
-        Ok(expect_response!(DescribeCluster, self.send(Destination::Any, request).await?).brokers)
+        Ok(self.call(Destination::Any, request).await?.brokers)
     }
 
     /// Returns the ids of the nodes known so far.
@@ -306,16 +266,18 @@ impl ClusterClient {
     }
 
     /// Returns the partitions of a topic with their leaders. Waits for leader elections and topic creation.
-    pub async fn partitions(&mut self, name: &str, create: bool) -> CommandResult<TopicLeaders> {
+    pub async fn partitions(&mut self, name: &str, create: bool) -> Result<TopicLeaders> {
         let deadline = Instant::now() + self.timeouts.retry;
         loop {
             let response = self.metadata(Some(&[name.to_owned()]), create).await?;
-            let Some(found) = response.topics.into_iter().next() else { return Err(unexpected_response()) };
+            let Some(found) = response.topics.into_iter().next() else {
+                return Err(Error::unexpected_response());
+            };
             let code = ErrorCode::from_code(found.error_code);
             let leaderless = found.partitions.iter().any(|partition| partition.leader_id.0 < 0);
             let missing = code == ErrorCode::UnknownTopicOrPartition && !create;
             if code.is_error() && (missing || !code.is_retriable()) {
-                return Err(response_error(&format!("find the topic {name}"), code, None));
+                return Err(Resource::topic(name).error("find the topic", code, None));
             }
             if !code.is_error() && !leaderless {
                 let leaders = found
@@ -326,7 +288,7 @@ impl ClusterClient {
             }
             if Instant::now() >= deadline {
                 let cause = if leaderless { ErrorCode::LeaderNotAvailable } else { code };
-                return Err(response_error(&format!("find the leaders of {name}"), cause, None));
+                return Err(Resource::topic(name).error("find the leaders of", cause, None));
             }
             tokio::time::sleep(RETRY_BACKOFF).await;
         }
@@ -334,7 +296,7 @@ impl ClusterClient {
 
     /// Waits until new topics appear in a broker's metadata, which lags the controller's and may still hold older
     /// topics of the same names. A timeout is not an error: the topics exist.
-    pub async fn await_created(&mut self, created: &BTreeMap<String, WireUuid>) -> CommandResult {
+    pub async fn await_created(&mut self, created: &BTreeMap<String, WireUuid>) -> Result {
         let names: Vec<String> = created.keys().cloned().collect();
         // Kafka before 2.8 has no topic ids.
         let has_ids = created.values().all(|id| !id.is_nil());
@@ -370,25 +332,29 @@ impl ClusterClient {
         }
     }
 
-    async fn send_to(&mut self, address: &Address, request: &RequestKind) -> Result<ResponseKind, NodeError> {
+    async fn send_to(
+        &mut self,
+        address: &Address,
+        request: &RequestKind,
+    ) -> Result<ResponseKind, ConnectionError> {
         let timeout = self.timeouts.for_request(request);
         let link = self.connection(address).await?;
         let version = link.version(request)?;
         let response = link.connection.send(version, request.clone(), timeout).await;
         match (response, &self.transport) {
             (Err(error @ SendError::Closed { .. }), Transport::Direct { network, uses_sasl: false }) => {
-                Err(NodeError::after_close(network.as_ref(), address, &error).await)
+                Err(ConnectionError::after_close(network.as_ref(), address, &error).await)
             }
-            (response, _) => response.map_err(|error| NodeError::Unreachable(error.to_string())),
+            (response, _) => response.map_err(|error| Kind::Unreachable.error(error.to_string())),
         }
     }
 
-    async fn connection(&mut self, address: &Address) -> Result<&NodeConnection, NodeError> {
+    async fn connection(&mut self, address: &Address) -> Result<&NodeConnection, ConnectionError> {
         let is_open = self.connections.get(address).is_some_and(NodeConnection::is_usable);
         if !is_open {
             let opened = match &self.transport {
                 Transport::Direct { network, .. } => {
-                    NodeConnection::open(network.as_ref(), address, self.timeouts).await
+                    Box::pin(NodeConnection::open(network.as_ref(), address, self.timeouts)).await
                 }
                 Transport::Pooled(pool) => pool.borrow(address, self.timeouts).await,
             };
@@ -417,14 +383,17 @@ impl NodeConnection {
         network: &dyn Network,
         (host, port): &Address,
         timeouts: Timeouts,
-    ) -> Result<Self, NodeError> {
+    ) -> Result<Self, ConnectionError> {
         let options = ConnectOptions { connect_timeout: timeouts.connect, ..ConnectOptions::default() };
         Self::negotiate(Connection::connect(network, host, *port, &options).await?, timeouts.read).await
     }
 
     /// Fetches the node's API versions.
-    async fn negotiate(connection: Connection, timeout: Duration) -> Result<Self, NodeError> {
-        let unreachable = |cause: String| NodeError::Unreachable(cause);
+    async fn negotiate(connection: Connection, timeout: Duration) -> Result<Self, ConnectionError> {
+        let unreachable = |cause: String| ConnectionError {
+            may_be_another_protocol: true,
+            ..Kind::Unreachable.error(cause)
+        };
         let mut version = 3;
         loop {
             let request = ApiVersionsRequest::default()
@@ -433,7 +402,7 @@ impl NodeConnection {
             let response = connection
                 .send(version, request, timeout)
                 .await
-                .map_err(|error| NodeError::from_send_error(&connection, &error))?;
+                .map_err(|error| ConnectionError::from_handshake(&connection, &error))?;
             let ResponseKind::ApiVersions(response) = response else {
                 return Err(unreachable("the server does not use the Kafka protocol".to_owned()));
             };
@@ -455,107 +424,32 @@ impl NodeConnection {
         !self.connection.is_closed() && !self.connection.expires_soon()
     }
 
-    fn version(&self, request: &RequestKind) -> Result<i16, NodeError> {
+    fn version(&self, request: &RequestKind) -> Result<i16, ConnectionError> {
         let api = wire::request::api_of(request).and_then(Api::of);
         let Some(api) = api else {
-            return Err(NodeError::Unsupported("cannot send the request: unknown API".to_owned()));
+            return Err(Kind::Unsupported.error("cannot send the request: unknown API".to_owned()));
         };
         let &(min, max) = self.versions.get(&(api.key as i16)).ok_or_else(|| {
             let (peer, name) = (self.connection.peer(), api.name);
-            NodeError::Unsupported(match self.versions.contains_key(&(ApiKey::Produce as i16)) {
-                true => format!("cannot send the request: {peer} does not support {name}; use a newer node"),
-                false => format!(
-                    "cannot send the request: {peer} is a controller listener, which does not support {name}; \
-                     set --bootstrap-server to a broker's listener"
-                ),
-            })
+            match self.versions.contains_key(&(ApiKey::Produce as i16)) {
+                true => Kind::Unsupported.error(format!(
+                    "cannot send the request: {peer} does not support {name}; use a newer node"
+                )),
+                false => Kind::NotBroker.error(format!(
+                    "cannot send the request: {peer} is a controller listener, which does not support {name}"
+                )),
+            }
         })?;
         let version = max.min(api.client_max());
         if version < min.max(api.min) {
             let (own_min, own_max) = (api.min, api.client_max());
             let peer = self.connection.peer();
-            return Err(NodeError::Unsupported(format!(
+            return Err(Kind::Unsupported.error(format!(
                 "cannot send the request: {peer} supports {} in versions {min} to {max}, this tool {own_min} to {own_max}; use \
                  tools and nodes of closer releases",
                 api.name
             )));
         }
         Ok(version)
-    }
-}
-
-/// Returns the failure for a response of the wrong type.
-pub fn unexpected_response() -> Failure {
-    Failure::rejected("cannot read the response: its type does not match the request; is this a Kafka port?")
-}
-
-/// Fails if `code` is an error. `action` completes "cannot ...".
-pub fn check(action: &str, code: i16, message: Option<&str>) -> CommandResult {
-    let code = ErrorCode::from_code(code);
-    if code.is_error() { Err(response_error(action, code, message)) } else { Ok(()) }
-}
-
-/// Like [`check`], but reports a retriable error as an unreachable cluster, which [`UnreachableRetry`] retries.
-pub fn check_retriable(action: &str, code: i16, message: Option<&str>) -> CommandResult {
-    let is_retriable = ErrorCode::from_code(code).is_retriable();
-    check(action, code, message)
-        .map_err(|failure| if is_retriable { Failure::unreachable(failure.to_string()) } else { failure })
-}
-
-/// Returns the failure for an error response, with advice.
-pub fn response_error(action: &str, code: ErrorCode, message: Option<&str>) -> Failure {
-    let cause = message.filter(|message| !message.is_empty()).map_or_else(
-        || code.name().to_owned(),
-        |message| format!("{} ({})", message.trim_end_matches('.'), code.name()),
-    );
-    match required_acl(code) {
-        Some(acl) => Failure::rejected(format!(
-            "cannot {action}: {cause}; this principal lacks an ACL on {acl}: check its permissions with \
-             `kastle acls check`, or have an administrator grant them with `kastle acls add`"
-        ))
-        .security_related(),
-        None => Failure::rejected(format!("cannot {action}: {cause}; {}", advice(code))),
-    }
-}
-
-/// Returns the resource that lacks an ACL, if `code` is an authorization error.
-fn required_acl(code: ErrorCode) -> Option<&'static str> {
-    match code {
-        ErrorCode::TopicAuthorizationFailed => Some("the topic"),
-        ErrorCode::GroupAuthorizationFailed => Some("the group"),
-        ErrorCode::TransactionalIdAuthorizationFailed => Some("the transactional id"),
-        ErrorCode::ClusterAuthorizationFailed => Some("the cluster"),
-        _ => None,
-    }
-}
-
-fn advice(code: ErrorCode) -> &'static str {
-    match code {
-        ErrorCode::UnknownTopicOrPartition => "see `kastle topics list`",
-        ErrorCode::TopicAlreadyExists => "choose another name, or use --if-not-exists",
-        ErrorCode::InvalidReplicationFactor => "lower the replication factor, or start more brokers",
-        ErrorCode::InvalidConfig => "see `kastle topics describe --configs` for keys and values",
-        ErrorCode::NotEnoughReplicas | ErrorCode::NotEnoughReplicasAfterAppend => {
-            "start the missing brokers, or lower min.insync.replicas"
-        }
-        ErrorCode::MessageTooLarge => "send smaller records, or raise max.message.bytes",
-        ErrorCode::GroupIdNotFound => "see `kastle groups list`",
-        ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId => "stop the group's members first",
-        ErrorCode::GroupSubscribedToTopic => "stop the members that subscribe to the topic first",
-        ErrorCode::DelegationTokenAuthDisabled => {
-            "set delegation.token.secret.key to the same secret on all nodes, and restart them"
-        }
-        ErrorCode::DelegationTokenRequestNotAllowed => {
-            "authenticate with SASL or mTLS: anonymous clients and clients that use a delegation token cannot manage tokens"
-        }
-        ErrorCode::DelegationTokenAuthorizationFailed => "add an ACL that allows CreateTokens on that user",
-        ErrorCode::SecurityDisabled => "set authorizer.class.name, and restart the nodes",
-        ErrorCode::OffsetOutOfRange => "start at an offset within the log",
-        ErrorCode::CoordinatorNotAvailable => {
-            "retry in a moment; if it persists, check that the coordinator's internal topic has leaders, and that \
-             enough brokers are running and not cordoned for its replication factor"
-        }
-        code if code.is_retriable() => "retry in a moment",
-        _ => "correct the request",
     }
 }

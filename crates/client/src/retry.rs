@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::failure::{CommandResult, FailureKind};
+use crate::error::Result;
 
 /// The time for which retriable errors, such as those of elections and restarts, are retried.
 pub const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -24,10 +24,10 @@ pub struct PropagationWait {
 
 impl UnreachableRetry {
     /// Returns the result of an attempt, or backs off and returns `None` if the caller should retry.
-    pub async fn check<T>(&mut self, outcome: CommandResult<T>) -> CommandResult<Option<T>> {
+    pub async fn check<T>(&mut self, outcome: Result<T>) -> Result<Option<T>> {
         let since = self.0.take().unwrap_or_else(Instant::now);
         match outcome {
-            Err(failure) if failure.kind == FailureKind::Unreachable && since.elapsed() < RETRY_TIMEOUT => {
+            Err(error) if error.is_unreachable() && since.elapsed() < RETRY_TIMEOUT => {
                 self.0 = Some(since);
                 tokio::time::sleep(RETRY_BACKOFF).await;
                 Ok(None)

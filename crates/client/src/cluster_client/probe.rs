@@ -9,7 +9,7 @@ use net::{Network, TcpNetwork};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout_at};
 
-use crate::client::address::Address;
+use crate::address::Address;
 
 /// Enough for the beginning of each known response.
 const RESPONSE_BYTES: u64 = 9;

@@ -5,10 +5,13 @@
 //! Invariant: a profile's credentials go to an address from elsewhere only if `--profile` names the profile.
 
 use std::path::{Path, PathBuf};
+use std::pin::{Pin, pin};
 
 use clap::Args;
+use client::{Address, ClusterClient, format_address};
 use config::ClientSecurity;
 
+use crate::change;
 use crate::client_config::ClientConfig;
 use crate::failure::{CommandResult, Failure, print_note};
 use crate::profile_file::ProfileFile;
@@ -52,7 +55,60 @@ pub struct Target {
     pub security_source: Option<String>,
 }
 
+/// Runs a command against the cluster that `target` names.
+pub fn run_with_client<F>(
+    target: &ConnectionArguments,
+    command: impl FnOnce(ClusterClient) -> F,
+) -> CommandResult
+where
+    F: Future<Output = CommandResult>,
+{
+    run_with_existing_client(target.client()?, command)
+}
+
+/// Runs a command against an existing [`ClusterClient`].
+pub fn run_with_existing_client<F>(
+    cluster: ClusterClient,
+    command: impl FnOnce(ClusterClient) -> F,
+) -> CommandResult
+where
+    F: Future<Output = CommandResult>,
+{
+    let unreachable = cluster.unreachable_addresses();
+    block_on(pin!(command(cluster))).map_err(|failure| failure.with_connection_error(unreachable.first()))
+}
+
+/// Not generic, so that the runtime's code is compiled once rather than for each command.
+fn block_on(command: Pin<&mut dyn Future<Output = CommandResult>>) -> CommandResult {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| {
+        Failure::rejected(format!("cannot start the runtime: {error}; too many threads?"))
+    })?;
+    let outcome = runtime.block_on(command);
+    // A thread that still reads stdin must not delay the exit.
+    runtime.shutdown_background();
+    outcome.map_err(Failure::single_line)
+}
+
+/// Parses `HOST:PORT,...`, and prints a note for each address that is skipped. `source` names the list in errors.
+pub fn parse_addresses(list: &str, source: &str) -> CommandResult<Vec<Address>> {
+    let (addresses, skipped) = client::parse_addresses(list, source)?;
+    skipped.into_iter().for_each(print_note);
+    Ok(addresses)
+}
+
 impl ConnectionArguments {
+    /// Creates a client for the selected cluster. Does not connect yet.
+    pub fn client(&self) -> CommandResult<ClusterClient> {
+        let Target { bootstrap, security, address_source, security_source } = self.resolve()?;
+        let addresses = parse_addresses(&bootstrap, address_source.as_deref().unwrap_or_default())?;
+        let list = addresses.iter().map(format_address).collect::<Vec<_>>().join(",");
+        let source = address_source.as_deref().unwrap_or("the default address");
+        change::set_cluster_description(format!("{list} ({source})"));
+        let client = ClusterClient::with_addresses(addresses, &security, security_source.as_deref())?;
+        let source = address_source.unwrap_or_else(|| "--bootstrap-server".to_owned());
+        Ok(client.selected_by_user(source, self.bootstrap_controller.is_some()))
+    }
+
     /// Reads the variables and files that apply.
     pub fn resolve(&self) -> CommandResult<Target> {
         // With `--profile`, variables that were set for another cluster must not apply.

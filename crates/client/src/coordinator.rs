@@ -3,8 +3,8 @@
 use model::ErrorCode;
 use wire::messages::{FindCoordinatorRequest, text};
 
-use crate::client::{ClusterClient, Destination, expect_response, unexpected_response};
-use crate::failure::CommandResult;
+use crate::cluster_client::{ClusterClient, Destination};
+use crate::error::{Error, Result};
 
 /// The first FindCoordinator version that takes a batch of keys.
 pub const FIRST_BATCHED_VERSION: i16 = 4;
@@ -21,7 +21,7 @@ pub async fn find(
     cluster: &mut ClusterClient,
     kind: CoordinatorKeyType,
     key: &str,
-) -> CommandResult<Result<i32, ErrorCode>> {
+) -> Result<Result<i32, ErrorCode>> {
     let request = FindCoordinatorRequest::default().with_key_type(kind as i8);
     let version = cluster.version_for(Destination::Any, &request.clone().into()).await?;
     let request = if version >= FIRST_BATCHED_VERSION {
@@ -29,9 +29,9 @@ pub async fn find(
     } else {
         request.with_key(text(key))
     };
-    let response = expect_response!(FindCoordinator, cluster.send(Destination::Any, request).await?);
+    let response = cluster.call(Destination::Any, request).await?;
     let (code, node) = if version >= FIRST_BATCHED_VERSION {
-        let Some(found) = response.coordinators.first() else { return Err(unexpected_response()) };
+        let Some(found) = response.coordinators.first() else { return Err(Error::unexpected_response()) };
         (found.error_code, found.node_id.0)
     } else {
         (response.error_code, response.node_id.0)

@@ -17,9 +17,9 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use super::NodeConnection;
-use super::address::{Address, format_address};
-use super::node_error::NodeError;
 use super::timeouts::Timeouts;
+use crate::address::{Address, format_address};
+use crate::connection_error::{ConnectionError, ConnectionErrorKind as Kind};
 
 /// The maximum number of borrowed connections to one node, which also needs file descriptors for its other clients.
 const BORROWED_MAX: usize = 128;
@@ -95,9 +95,9 @@ impl PooledTransport {
         &'a self,
         address: &'a Address,
         timeouts: Timeouts,
-    ) -> BoxFuture<'a, Result<NodeConnection, NodeError>> {
+    ) -> BoxFuture<'a, Result<NodeConnection, ConnectionError>> {
         let failed = move |cause: String| {
-            NodeError::Unreachable(format!("cannot connect to {}: {cause}", format_address(address)))
+            Kind::Unreachable.error(format!("cannot connect to {}: {cause}", format_address(address)))
         };
         Box::pin(async move {
             let borrowed = self.pool.borrowed(address);
@@ -117,10 +117,10 @@ impl PooledTransport {
         })
     }
 
-    async fn open(&self, address: &Address, timeouts: Timeouts) -> Result<NodeConnection, NodeError> {
+    async fn open(&self, address: &Address, timeouts: Timeouts) -> Result<NodeConnection, ConnectionError> {
         let connection = self.connector.connect(address).await.map_err(|failure| match failure {
-            ConnectFailure::Unreachable(cause) => NodeError::Unreachable(cause),
-            ConnectFailure::Refused(message) => NodeError::Refused(message),
+            ConnectFailure::Unreachable(cause) => Kind::Unreachable.error(cause),
+            ConnectFailure::Refused(message) => Kind::Refused.error(message),
         })?;
         NodeConnection::negotiate(connection, timeouts.read).await
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use wire::messages::RequestKind;
 
 use super::REQUEST_TIMEOUT;
+use crate::retry::RETRY_TIMEOUT;
 
 /// The timeouts of one client.
 #[derive(Clone, Copy)]
@@ -26,7 +27,7 @@ impl Timeouts {
         read: REQUEST_TIMEOUT,
         change: REQUEST_TIMEOUT,
         failover: Duration::MAX,
-        retry: super::RETRY_TIMEOUT,
+        retry: RETRY_TIMEOUT,
     };
 
     /// One unresponsive node leaves time to try a second one.

@@ -1,0 +1,24 @@
+//! The Kafka client under the CLI, the console and the operator.
+//!
+//! [`ClusterClient`] connects, authenticates and routes requests. Each other module has the operations on one kind of
+//! resource, as functions that take the client and return typed results.
+//!
+//! This crate has no presentation: it does not print, and knows no options, JSON shapes or exit codes. A front end
+//! chooses those, and its advice, from the fields of an [`Error`].
+
+mod address;
+mod cluster_client;
+mod connection_error;
+pub mod coordinator;
+mod error;
+pub mod nodes;
+mod retry;
+
+pub use address::{Address, format_address, parse_addresses};
+pub use cluster_client::{
+    ClusterClient, ConnectFailure, ConnectionPool, Connector, Destination, DiagnosisReply,
+    PipelinedConnection, PipelinedConnections, REQUEST_TIMEOUT, TopicLeaders, UnreachableAddresses, within,
+};
+pub use connection_error::{ConnectionError, ConnectionErrorKind, Sources};
+pub use error::{Error, Resource, ResponseError, Result};
+pub use retry::{PropagationWait, RETRY_BACKOFF, RETRY_TIMEOUT, UnreachableRetry};
