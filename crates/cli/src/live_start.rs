@@ -23,7 +23,7 @@ const RESTART_TIMEOUT: Duration = Duration::from_millis(200);
 /// Adjusts the configuration in `file` for a node that `kastle migrate join` has split, or should have checked.
 pub fn adjust(config: &mut NodeConfig, file: &std::path::Path) -> CommandResult {
     if config.zookeeper.is_some() {
-        crate::migrate::check_removed_dirs(config, file)?;
+        tools::migrate::check_removed_dirs(config, file)?;
         if let Err(error) = migrate::restore_lost_journal(&RealDisk, file) {
             config
                 .warnings

@@ -1,6 +1,6 @@
 //! The `kastle` binary: the server and its admin commands.
 //!
-//! This crate has the commands that run a node or migrate a Kafka cluster. All others are in `tools`.
+//! This crate has the commands that run a node. All others are in `tools`.
 
 mod container;
 #[cfg(test)]
@@ -12,7 +12,6 @@ mod log_levels;
 mod log_recent;
 mod log_repeats;
 mod manual;
-mod migrate;
 mod os;
 #[cfg(test)]
 mod reference;
@@ -53,7 +52,7 @@ enum Command {
     /// Start a node or a cluster for development and tests, without any configuration.
     Dev(dev::Arguments),
     /// Migrate a stopped Kafka cluster to Kastle in place.
-    Migrate(migrate::Arguments),
+    Migrate(tools::migrate::Arguments),
     /// Manage topics.
     #[command(subcommand)]
     Topics(topics::Command),
@@ -170,7 +169,7 @@ fn main() -> ExitCode {
         Command::Storage(command) => storage::run(command),
         Command::Start(arguments) => start::run(&arguments),
         Command::Dev(arguments) => dev::run(arguments),
-        Command::Migrate(arguments) => migrate::run(&arguments),
+        Command::Migrate(arguments) => tools::migrate::run(&arguments),
         Command::Topics(command) => topics::run(command),
         Command::Transactions(command) => transactions::run(command),
         Command::Produce(arguments) => produce::run(&arguments),

@@ -9,7 +9,7 @@ use log::dirs::identity::{META_PROPERTIES, MetaProperties};
 use migrate::NodeMigrationState;
 use server::Node;
 
-use tools::config_file;
+use node_setup::config_file;
 use tools::failure::{CommandResult, Failure};
 
 use crate::{live_start, run};
@@ -25,7 +25,7 @@ pub struct Arguments {
 
 pub fn run(arguments: &Arguments) -> CommandResult {
     let mut config = config_file::load(&arguments.file, &arguments.overrides, "start the node")
-        .map_err(|failure| with_rollback_hint(failure, &arguments.file))?;
+        .map_err(|error| with_rollback_hint(error.into(), &arguments.file))?;
     check_formatted(&config, arguments)?;
     check_not_interrupted(&arguments.file)?;
     check_trial_is_current(&config)?;

@@ -4,8 +4,6 @@ use std::time::Duration;
 
 use net::{ConnectError, Connection, Network, SendError};
 
-use crate::address::Address;
-
 /// The timeout for finding out whether a listener requires SASL.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -81,7 +79,7 @@ impl ConnectionError {
     /// Classifies a close of a connection without SASL, which is how a SASL listener rejects its first request.
     pub(crate) async fn after_close(
         network: &dyn Network,
-        (host, port): &Address,
+        (host, port): &(String, u16),
         error: &SendError,
     ) -> Self {
         match tokio::time::timeout(PROBE_TIMEOUT, net::required_mechanisms(network, host, *port)).await {

@@ -71,6 +71,7 @@ pub use node::{
 };
 pub use problem::{ConfigErrors, Problem};
 pub use properties::{Entry, EntryLocation, Properties, SyntaxError, escape_value};
+pub use providers::has_builtin_providers;
 pub use quorum::{QuorumConfig, QuorumVoter};
 pub use quota::QuotaConfig;
 pub use remote::{

@@ -23,6 +23,7 @@ use crate::{security, table};
 /// The key that lists the providers' names, and the prefix of their settings.
 pub(crate) const PROVIDERS: &str = "config.providers";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
+const CLASSES: [&str; 3] = ["FileConfigProvider", "DirectoryConfigProvider", "EnvVarConfigProvider"];
 /// Prefixes of the ZooKeeper mode keys that a migration reads.
 const MIGRATION_PREFIXES: [&str; 2] = ["zookeeper.", "password.encoder."];
 
@@ -51,6 +52,14 @@ pub(crate) fn resolve(properties: &mut Properties, host: &dyn Host) -> Vec<Probl
         properties.set_resolved(&key, value);
     }
     problems
+}
+
+/// Whether Kastle can run all providers that the value of `key` uses, so that resolving it depends only on the machine.
+pub fn has_builtin_providers(properties: &Properties, key: &str) -> bool {
+    let settings = properties.to_overrides();
+    let used = settings.get(key).into_iter().flat_map(|value| split(value)).filter_map(|(_, it)| it);
+    let mut classes = used.filter_map(|it| settings.get(&format!("{PROVIDERS}.{}.class", it.provider)));
+    classes.all(|class| class.trim().strip_prefix(PACKAGE).is_some_and(|name| CLASSES.contains(&name)))
 }
 
 /// Whether `key` is `config.providers` or a provider's setting.

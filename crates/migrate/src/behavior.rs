@@ -264,7 +264,7 @@ mod tests {
     #[test]
     fn an_ordinary_cluster_is_only_warned_of_old_clients() {
         let file = "metric.reporters=org.apache.kafka.common.metrics.JmxReporter confluent.tier.enable=false";
-        assert_eq!(found(Kafka3, &[file, "num.partitions=1"], "retention.ms=5"), ["warns old clients"]);
+        assert_eq!(found(Kafka3, &[file, "num.partitions=1"], "retention.ms=5"), ["warning old clients"]);
         assert_eq!(found(Kafka4, &[file], ""), [""; 0]);
     }
 
@@ -273,9 +273,9 @@ mod tests {
         assert_eq!(
             found(Kafka4, &["confluent.tier.feature=true"; 2], "confluent.tier.enable=TRUE retention.ms=-5"),
             [
-                "refuses confluent.tier.enable of topic t",
-                "refuses confluent.tier.feature of node 1, node 2",
-                "refuses retention.ms of topic t"
+                "error confluent.tier.enable of topic t",
+                "error confluent.tier.feature of node 1, node 2",
+                "error retention.ms of topic t"
             ]
         );
     }
@@ -295,17 +295,17 @@ mod tests {
             let key = line.split('=').next().expect("a key");
             assert_eq!(
                 found(Kafka4, &[&format!("{cluster} {line}")], ""),
-                [format!("refuses {key} of node 1")]
+                [format!("error {key} of node 1")]
             );
             let accepted =
                 found(Kafka4, &[&format!("{cluster} {line} migration.accepted.configs={key}")], "");
-            assert!(accepted.iter().all(|finding| finding.starts_with("tells")), "{accepted:?}");
+            assert!(accepted.iter().all(|finding| finding.starts_with("info")), "{accepted:?}");
         }
         let harmless = "authorizer.zookeeper.url=b:1/k authorizer.zookeeper.session.timeout.ms=5 super.users=User:a \
                         listener.name.a.plain.sasl.jaas.config=x zookeeper.ssl.crl.enable=false team.name=a";
         assert_eq!(
             found(Kafka4, &[&format!("{cluster} {harmless}")], "a.retention=1"),
-            ["refuses a.retention of topic t"]
+            ["error a.retention of topic t"]
         );
     }
 
@@ -318,11 +318,11 @@ mod tests {
         assert_eq!(
             found,
             [
-                "tells confluent.* of node 1",
-                "warns confluent.value.schema.validation of topic t",
-                "warns metric.reporters of node 1",
-                "warns num.partitions",
-                "warns segment.bytes of topic t"
+                "info confluent.* of node 1",
+                "warning confluent.value.schema.validation of topic t",
+                "warning metric.reporters of node 1",
+                "warning num.partitions",
+                "warning segment.bytes of topic t"
             ]
         );
     }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use config::Properties;
 use disk::{DirLock, Disk, read_file};
 use log::dirs::identity::{self, IdentityError, META_PROPERTIES, MetaProperties};
-use model::{ClusterId, DirectoryId, NodeId, TopicPartition, Uuid};
+use model::{ClusterId, DirectoryId, NodeId, TopicPartition};
 
 use crate::inventory::{self, Inventory, ReplicaInventory};
 use crate::node::KafkaNode;
@@ -143,17 +143,6 @@ fn with_directory_id(text: &str, generate_id: &mut dyn FnMut() -> DirectoryId) -
     let end = if text.ends_with('\n') { "" } else { "\n" };
     let version = if has("version") { "" } else { "version=0\n" };
     format!("{text}{end}{version}directory.id={}\n", generate_id())
-}
-
-/// Generates a random ID from the system's random source.
-pub fn random_id() -> Uuid {
-    loop {
-        let mut bytes = [0; 16];
-        getrandom::fill(&mut bytes).expect("the system has a random source");
-        if let Some(id) = Uuid::from_random(bytes) {
-            return id;
-        }
-    }
 }
 
 /// Returns the first log directory, which contains the node's journal.

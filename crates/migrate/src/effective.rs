@@ -4,6 +4,7 @@
 //! migration until the file has Kafka's value or accepts its own. The file then serves every step, and a rollback.
 
 mod kafka_log;
+pub mod machine;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -29,13 +29,17 @@ mod lost_journal;
 mod migrating_node;
 mod migration;
 mod node;
+pub mod ownership;
 mod release_changes;
 mod replicas;
 mod rewrite;
 mod roles;
 mod rollback;
+pub mod running;
 mod split;
+pub mod startup;
 mod status;
+mod step_error;
 mod survey;
 mod topic_ids;
 mod trial;
@@ -49,7 +53,6 @@ pub use broker_ids::stored_id;
 pub use dead_brokers::DeadBrokers;
 pub use deletions::started::{check_settings_applied, prepare_held_start};
 pub use deletions::{DeletionSurvey, DueDeletion, confirm_deletions};
-pub use directories::random_id;
 pub use finalize::Finalization;
 pub use from_zookeeper::{
     LISTENER_KEYS, ZooKeeperSource, ZooKeeperSurvey, import_zookeeper, running_brokers, secrets,
@@ -68,6 +71,7 @@ pub use rollback::{
     check_kraft_metadata, topic_id_writes,
 };
 pub use status::{NodeMigrationState, NodeMigrationStatus, migration_state, read_journal, status};
+pub use step_error::{StepError, StepResult};
 pub use survey::{KraftSurvey, is_running, survey_kraft};
 pub use trial::{end_trial, prepare_trial, trial_dirs};
 pub use trial_copy::changed_trial_segment;

@@ -139,12 +139,12 @@ impl NodeMigrationState {
     /// Returns the name used in output.
     pub fn name(self) -> &'static str {
         match self {
-            Self::NotMigrated => "untouched",
-            Self::MigrationInterrupted => "half-taken",
-            Self::Migrated => "taken",
+            Self::NotMigrated => "not-migrated",
+            Self::MigrationInterrupted => "migration-interrupted",
+            Self::Migrated => "migrated",
             Self::HasRun => "has-run",
-            Self::RollbackInterrupted => "half-returned",
-            Self::Finalized => "final",
+            Self::RollbackInterrupted => "rollback-interrupted",
+            Self::Finalized => "finalized",
         }
     }
 }

@@ -10,11 +10,11 @@ use config::Properties;
 use disk::{Disk, RealDisk};
 use log::dirs::identity::LOCK;
 
-use crate::directories::random_id;
 use crate::migration::{OfflineMigrationError, io as at, read_nodes, remove};
 use crate::node::KafkaNode;
 use crate::rewrite::{self, PropertyChange, rewrite};
 use crate::trial_copy::copy_log_dir;
+use node_setup::format::random_id;
 
 /// The suffix of trial directories.
 const SUFFIX: &str = ".trial";

@@ -9,8 +9,8 @@ use std::path::Path;
 
 use config::{ClientSecurity, EntryLocation, Properties};
 
-use crate::config_file;
 use crate::failure::{CommandResult, Failure};
+use node_setup::config_file;
 
 /// The key of the bootstrap servers.
 pub const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";

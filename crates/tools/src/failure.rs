@@ -104,6 +104,15 @@ impl Failure {
     }
 }
 
+impl From<node_setup::Error> for Failure {
+    fn from(error: node_setup::Error) -> Self {
+        match error {
+            node_setup::Error::Format(_) => Self::rejected(error.to_string()),
+            _ => Self::usage(error.to_string()),
+        }
+    }
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)?;

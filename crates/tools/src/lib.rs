@@ -3,15 +3,12 @@
 //! Each command is one file with its arguments, output and tests. Errors have the form
 //! `cannot <action>: <cause>; <advice>`. The exit status is 0 on success, 1 if the operation was rejected, 2
 //! for invalid arguments or configuration, and 3 if the cluster is unreachable.
-//!
-//! This crate does not depend on the server, so the two compile in parallel.
 
 pub mod acls;
 pub mod brokers;
 pub mod change;
 pub mod client_config;
 pub mod cluster;
-pub mod config_file;
 pub mod configs;
 pub mod connection;
 pub mod consume;
@@ -29,6 +26,7 @@ pub mod log_dirs;
 pub mod log_output;
 pub mod logs;
 pub mod metadata_history;
+pub mod migrate;
 mod os;
 pub mod output;
 mod partition_selection;

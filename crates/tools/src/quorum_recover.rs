@@ -25,9 +25,10 @@ use serde_json::json;
 
 use crate::change::ChangeArguments;
 use crate::failure::{CommandResult, Failure, print_line, print_note};
+use crate::output;
 use crate::quorum_recover::report::{RecoveryReport, ReplacedLog};
 use crate::quorum_recover::sources::{Sources, restore_owner};
-use crate::{config_file, output};
+use node_setup::config_file;
 
 const ACTION: &str = "recover the quorum";
 

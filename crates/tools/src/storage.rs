@@ -1,17 +1,12 @@
 //! `kastle storage`: the equivalent of `kafka-storage.sh`, with the same exit statuses.
 
-pub(crate) mod features;
 mod format;
 mod info;
-mod random_uuid;
 mod scram;
 
 use clap::Subcommand;
 
-use crate::failure::{CommandResult, FailureKind};
-
-pub use format::{FormatPlan, InitialVoters, format as format_dirs};
-pub use random_uuid::random_id;
+use crate::failure::{CommandResult, FailureKind, print_line};
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -26,7 +21,7 @@ pub enum Command {
 /// Runs the command. As with Kafka's tool, every failure has exit status 1.
 pub fn run(command: Command) -> CommandResult {
     let outcome = match command {
-        Command::RandomUuid => random_uuid::run(),
+        Command::RandomUuid => print_line(node_setup::format::random_id()),
         Command::Format(arguments) => format::run(&arguments),
         Command::Info(arguments) => info::run(&arguments),
     };

@@ -70,9 +70,9 @@ pub fn summarize(names: &[String]) -> String {
 impl fmt::Display for Severity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
-            Self::Blocker => "refuses",
-            Self::Warning => "warns",
-            Self::Info => "tells",
+            Self::Blocker => "error",
+            Self::Warning => "warning",
+            Self::Info => "info",
         })
     }
 }

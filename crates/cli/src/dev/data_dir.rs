@@ -17,12 +17,12 @@ use disk::RealDisk;
 use log::dirs::identity::{META_PROPERTIES, MetaProperties};
 use metadata::{Image, MetadataDelta};
 use model::ClusterId;
+use node_setup::format::{FormatPlan, format, random_id};
 use quorum::recovery::MetadataLogCopy;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tempfile::TempDir;
 use tools::failure::{CommandResult, Failure};
-use tools::storage::{self, FormatPlan};
 
 use super::{dev_error, usage_error};
 
@@ -143,7 +143,7 @@ impl DataDir {
             marker.write(&self.path.join(MARKER)).map_err(|error| self.unusable(error))?;
         }
         for config in configs {
-            storage::format_dirs(&RealDisk, &FormatPlan::latest(config, cluster.clone()))?;
+            format(&RealDisk, &FormatPlan::latest(config, cluster.clone()))?;
         }
         Ok(lock)
     }
@@ -187,7 +187,7 @@ impl DataDir {
                 );
             }
         }
-        Ok((storage::random_id()?.into(), self.nodes))
+        Ok((random_id().into(), self.nodes))
     }
 
     /// Whether the metadata has exactly this node, with the addresses and directory that `kastle dev` gives it.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use config::{EntryLocation, NodeConfig, Overrides, Properties};
-use tools::config_file;
+use node_setup::config_file;
 use tools::failure::CommandResult;
 
 use super::data_dir::DataDir;

@@ -34,9 +34,9 @@ fn each_difference_is_refused_until_the_file_accepts_it() {
         ("", "broker.session.timeout.ms", Set("9000".into())),
         ("", "log.message.timestamp.difference.max.ms", Effective("5".into())),
     ] {
-        assert!(found(file, key, value.clone()).starts_with(&format!("refuses {key}")), "{key}");
+        assert!(found(file, key, value.clone()).starts_with(&format!("error {key}")), "{key}");
         let accepting = format!("{file}\nmigration.accepted.configs=a, {key}");
-        assert!(found(&accepting, key, value).starts_with("warns"), "{key}");
+        assert!(found(&accepting, key, value).starts_with("warning"), "{key}");
     }
 }
 
@@ -67,7 +67,7 @@ fn a_peer_need_not_have_the_keys_of_the_controller_listener() {
 fn secrets_are_not_shown() {
     for key in ["listener.name.a.ssl.key.password", "password.encoder.secret", "plugin.credentials"] {
         let text = found(&format!("{key}=hunter1"), key, Set("hunter2".into()));
-        assert!(text.starts_with("refuses") && !text.contains("hunter"), "{text}");
+        assert!(text.starts_with("error") && !text.contains("hunter"), "{text}");
     }
 }
 
@@ -110,6 +110,6 @@ fn edits_of_the_kastle_file_are_found_before_a_rollback() {
         findings.iter().map(|it| format!("{} {}", it.severity, &it.description[..19])).collect();
     assert_eq!(
         found,
-        ["refuses log.retention.bytes", "refuses log.retention.hours", "warns min.insync.replicas"]
+        ["error log.retention.bytes", "error log.retention.hours", "warning min.insync.replicas"]
     );
 }

@@ -9,7 +9,6 @@ use disk::Disk;
 use quorum::migration::read_for_switch;
 
 use super::kraft_cluster::KraftCluster;
-use crate::directories::random_id;
 use crate::import::ClusterImport;
 use crate::journal::LiveStage;
 use crate::kraft::{self, KraftError};
@@ -22,6 +21,7 @@ use crate::rewrite::PropertyChange;
 use crate::split::{controller_file, is_split, is_split_controller};
 use crate::status::read_journal;
 use crate::upgrade::{SourceRelease, upgrade_changes};
+use node_setup::format::random_id;
 
 /// Returns Kafka's configuration of each process that the nodes of `files` run. A split node has two: its broker, and
 /// then its controller.

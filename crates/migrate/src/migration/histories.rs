@@ -11,7 +11,8 @@ use zookeeper::{Severity, Znode, ZnodeTree, ZnodeWrite};
 use super::{OfflineMigration, read_nodes};
 use crate::from_zookeeper::{ZooKeeperSource, import_zookeeper, survey_zookeeper};
 use crate::inventory::segment_path;
-use crate::{random_id, topic_id_writes, verify};
+use crate::{topic_id_writes, verify};
+use node_setup::format::random_id;
 
 const FILES: [&str; 2] = ["/e/1.properties", "/e/2.properties"];
 const ID: TopicId = Uuid::from_u128(9_000);
@@ -293,29 +294,29 @@ fn damaged_partition_metadata_is_rewritten() {
 fn verify_finds_missing_records() {
     let (cluster, both) = (Cluster::new("1"), &["log", "index"]);
     check_verify(&cluster, |_| {}, "");
-    check_verify(&cluster, |it| it.remove("/d1/t-0"), "refuses node 1 no longer has it");
-    check_verify(&cluster, |it| it.set_id(1, OTHER_ID), "refuses node 1 has another topic");
-    check_verify(&cluster, |it| it.segment("/d1/t-0", 20, 9, 1), "refuses on node 1 it ends at offset 29");
-    check_verify(&cluster, |it| it.segment("/d2/t-0", 20, 9, 1), "refuses on node 2 it ends at offset 29");
+    check_verify(&cluster, |it| it.remove("/d1/t-0"), "error node 1 no longer has it");
+    check_verify(&cluster, |it| it.set_id(1, OTHER_ID), "error node 1 has another topic");
+    check_verify(&cluster, |it| it.segment("/d1/t-0", 20, 9, 1), "error on node 1 it ends at offset 29");
+    check_verify(&cluster, |it| it.segment("/d2/t-0", 20, 9, 1), "error on node 2 it ends at offset 29");
     check_verify(
         &cluster,
         |it| it.segment("/d1/t-0", 20, 12, 5),
-        "refuses on node 1 its batch before offset 30",
+        "error on node 1 its batch before offset 30",
     );
     check_verify(
         &cluster,
         |it| it.segment("/d1/t-0", 10, 9, 1),
-        "refuses on node 1 /d1/t-0/00000000000000000010.log has",
+        "error on node 1 /d1/t-0/00000000000000000010.log has",
     );
     check_verify(
         &cluster,
         |it| it.remove_segment("/d1/t-0", 10, both),
-        "refuses on node 1 /d1/t-0/00000000000000000010.log is",
+        "error on node 1 /d1/t-0/00000000000000000010.log is",
     );
     check_verify(
         &cluster,
         |it| it.remove_segment("/d1/t-0", 0, &["log"]),
-        "refuses on node 1 /d1/t-0/00000000000000000000.log is",
+        "error on node 1 /d1/t-0/00000000000000000000.log is",
     );
     // Only Kafka's checkpoint shows this loss.
     cluster.disk.remove_file(Path::new("/d1/.kafka_cleanshutdown")).expect("it exists");
@@ -323,7 +324,7 @@ fn verify_finds_missing_records() {
     check_verify(
         &cluster,
         |it| it.checkpoint("/d1", [30, 30]),
-        "refuses on node 1 it ends at offset 30, but had records up to 35",
+        "error on node 1 it ends at offset 30, but had records up to 35",
     );
 }
 
@@ -342,12 +343,12 @@ fn verify_accepts_retention_compaction_and_a_followers_truncation() {
     check_verify(
         &cluster,
         |it| it.segment("/d2/t-0", 20, 10, 1),
-        "tells node 2 has truncated its offsets 30 to 32",
+        "info node 2 has truncated its offsets 30 to 32",
     );
     check_verify(&cluster, |it| it.segment("/d2/t-0", 20, 15, 5), "");
     // They were committed, but Kafka elected node 1 uncleanly.
     cluster.checkpoint("/d2", [32, 32]);
-    check_verify(&cluster, |it| it.segment("/d2/t-0", 20, 10, 1), "tells node 2 has truncated");
+    check_verify(&cluster, |it| it.segment("/d2/t-0", 20, 10, 1), "info node 2 has truncated");
 }
 
 #[test]
@@ -362,7 +363,7 @@ fn verify_reads_the_inventory_of_earlier_releases() {
         shorten(it);
         it.segment("/d1/t-0", 20, 9, 1);
     };
-    check_verify(&Cluster::new("1"), shorten_and_truncate, "refuses on node 1 it ends at offset 29");
+    check_verify(&Cluster::new("1"), shorten_and_truncate, "error on node 1 it ends at offset 29");
 }
 
 #[test]

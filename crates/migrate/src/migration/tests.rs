@@ -272,7 +272,8 @@ fn recreated_topic_is_not_reported_as_corrupt() {
     put(&disk, "/d1/orders-0/partition.metadata", &format!("version: 0\ntopic_id: {other}"));
     let messages = messages();
     assert!(
-        messages.len() == 1 && messages[0].starts_with("warns partition orders-0: node 1 has another topic"),
+        messages.len() == 1
+            && messages[0].starts_with("warning partition orders-0: node 1 has another topic"),
         "{messages:?}"
     );
 }

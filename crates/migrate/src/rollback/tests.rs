@@ -161,9 +161,9 @@ fn a_machine_needs_the_exports_of_the_others_even_if_kastle_never_ran_on_it() {
     );
     check(
         &plan(&disk, 1, &tree, &[], &[]).findings,
-        &["refuses node 2: it was not", "refuses node 3: it was not"],
+        &["error node 2: it was not", "error node 3: it was not"],
     );
-    check(&plan(&disk, 2, &tree, &[], &[1, 3]).findings, &["refuses the controllers: only 1 of 3"]);
+    check(&plan(&disk, 2, &tree, &[], &[1, 3]).findings, &["error the controllers: only 1 of 3"]);
     check(&plan(&disk, 2, &tree, &[export(&disk, 3)], &[1]).findings, &[]);
     let plan = plan(&disk, 1, &tree, &[export(&disk, 3), export(&disk, 2)], &[]);
     check(&plan.findings, &[]);
@@ -179,10 +179,7 @@ fn an_export_from_before_the_last_start_of_its_broker_is_not_used() {
     let registered = [RegisterBrokerRecord { broker_id: 3, broker_epoch: 20, ..Default::default() }.into()];
     (1..=3).for_each(|id| run_kastle(&disk, id, 21, &registered));
     let exports = [export(&disk, 2), outdated, export(&disk, 3)];
-    check(
-        &plan(&disk, 1, &tree, &exports[..2], &[]).findings,
-        &["refuses node 3: it was not inspected since"],
-    );
+    check(&plan(&disk, 1, &tree, &exports[..2], &[]).findings, &["error node 3: it was not inspected since"]);
     check(&plan(&disk, 1, &tree, &exports, &[]).findings, &[]);
 }
 
@@ -198,7 +195,7 @@ fn the_metadata_is_written_once_unless_kastle_runs_again() {
     assert_eq!(plan(&disk, 2, &after_one, &[], &[]).writes, None);
 
     (2..=3).for_each(|id| run_kastle(&disk, id, 40, &[config(2, "t", "retention.ms", "77")]));
-    check(&plan(&disk, 2, &after_one, &old, &[]).findings, &["refuses the exports: Kastle has run since"]);
+    check(&plan(&disk, 2, &after_one, &old, &[]).findings, &["error the exports: Kastle has run since"]);
     let again = plan(&disk, 2, &after_one, &[old[0].clone(), export(&disk, 3)], &[]);
     assert!(again.blockers() == 0 && written(&again).contains("77"));
     let mut progress = again.progress.expect("it has changed");
@@ -219,7 +216,7 @@ fn a_broker_that_was_added_on_kastle_must_give_up_its_replicas() {
     (1..=3).for_each(|id| run_kastle(&disk, id, 20, &[config(2, "t", "remote.storage.enable", "true")]));
     disk.remove_file(Path::new("/d3/kastle-migration.json")).expect("it exists");
     let plan = plan(&disk, 1, &tree(None), &[export(&disk, 2), export(&disk, 3)], &[]);
-    check(&plan.findings, &["refuses topic t: it uses tiered storage", "refuses node 3: it was added"]);
+    check(&plan.findings, &["error topic t: it uses tiered storage", "error node 3: it was added"]);
 }
 
 #[test]
@@ -239,11 +236,9 @@ fn directories_that_stop_kafka_are_set_aside_even_if_the_rollback_is_interrupted
         &format!("version: 0\ntopic_id: {}", Uuid::from_u128(9_001)),
     );
     put(&disk, "/d1/lost+found/file", "");
-    let warning = "warns node 1: /";
-    let refusals = [
-        "refuses node 1: /added has 1 partitions",
-        "refuses node 1: Kafka does not start with /d1/lost+found",
-    ];
+    let warning = "warning node 1: /";
+    let refusals =
+        ["error node 1: /added has 1 partitions", "error node 1: Kafka does not start with /d1/lost+found"];
     check_node(&disk, KafkaRelease::OLDEST, &[&refusals[..], &[warning; 3]].concat());
 
     disk.remove_dir_all(Path::new("/d1/lost+found")).expect("it exists");
@@ -304,9 +299,9 @@ fn newer_records_in_the_internal_topics_need_a_release_that_loads_them() {
     }
     append(&disk, "__transaction_state-0", &[0, 0], Some(1));
     let expected = [
-        "refuses topic __consumer_offsets: the partitions 0, 7 ",
-        "refuses topic __transaction_state: the partitions 0 ",
-        "warns consumer group g:",
+        "error topic __consumer_offsets: the partitions 0, 7 ",
+        "error topic __transaction_state: the partitions 0 ",
+        "warning consumer group g:",
     ];
     check_node(&disk, KafkaRelease::new(3, 4), &expected);
     check_node(&disk, KafkaRelease::new(3, 5), &expected[2..]);
@@ -326,7 +321,7 @@ fn raised_features_need_a_kraft_release_that_has_them() {
         image.replay(Offset::ZERO, record, &mut MetadataDelta::default()).expect("a valid record");
     }
     let levels = [("metadata.version".to_owned(), 21)].into();
-    let expected = ["refuses feature group.version", "refuses feature metadata.version", "warns group g"];
+    let expected = ["error feature group.version", "error feature metadata.version", "warning group g"];
     check(&check_kraft_metadata(&image, &levels, KafkaRelease::new(3, 9)), &expected);
     check(&check_kraft_metadata(&image, &levels, KafkaRelease::new(4, 0)), &[]);
 }

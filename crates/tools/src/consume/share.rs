@@ -27,8 +27,8 @@ use crate::failure::{CommandResult, FailureKind, print_note};
 use crate::groups::selection::NamedPartition;
 use crate::interrupt::Interrupt;
 use crate::legacy::{expect_response, response_error};
-use crate::storage::random_id;
 use client::{ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT};
+use node_setup::format::random_id;
 
 /// The acknowledgement types. A gap is an offset without a record.
 const GAP: i8 = 0;
@@ -85,7 +85,7 @@ impl<'a> ShareConsumer<'a> {
             routes,
             printer,
             coordinator: GroupCoordinator::new(group),
-            member_id: text(&random_id()?.to_string()),
+            member_id: text(&random_id().to_string()),
             member_epoch: 0,
             next_heartbeat: Instant::now(),
             assigned: Vec::new(),

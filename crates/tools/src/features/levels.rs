@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use record_schemas::metadata::MetadataVersion;
 
 use crate::failure::CommandResult;
-use crate::storage::features::{KRAFT_VERSION, default_levels};
 use client::ClusterClient;
+use node_setup::features::{KRAFT_VERSION, default_levels};
 
 /// The first `metadata.version` whose release has dynamic quorums (KIP-853), 3.9-IV0.
 const DYNAMIC_QUORUM_LEVEL: i16 = 21;

@@ -18,8 +18,8 @@ use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::features::levels::{FeatureLevels, level_name, parse_feature, parse_release, release_levels};
 use crate::legacy::check;
 use crate::output;
-use crate::storage::features::KRAFT_VERSION;
 use client::{ClusterClient, Destination, PropagationWait};
+use node_setup::features::KRAFT_VERSION;
 
 /// The timeout in the request, which is below the client's.
 const TIMEOUT_MS: i32 = 25_000;

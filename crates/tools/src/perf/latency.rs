@@ -17,8 +17,8 @@ use crate::perf::load::{self, Load, Marker, Producers};
 use crate::perf::report::{self, DISPLAY_INTERVAL, LimitArguments, LiveDisplay, Measurements};
 use crate::perf::topic::{TestTopic, TopicArguments};
 use crate::produce::sender::SenderArguments;
-use crate::storage::random_id;
 use client::{ClusterClient, RETRY_TIMEOUT};
+use node_setup::format::random_id;
 
 /// The number of records without `--records` and `--duration`.
 const DEFAULT_RECORDS: u64 = 5_000;
@@ -53,7 +53,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
     if limits.duration.is_none() {
         limits.records.get_or_insert(DEFAULT_RECORDS);
     }
-    let marker = Marker { run_id: *random_id()?.as_bytes(), origin: Instant::now() };
+    let marker = Marker { run_id: *random_id().as_bytes(), origin: Instant::now() };
     let load = Load {
         limits,
         rate: Some(arguments.rate),

@@ -15,8 +15,8 @@ use crate::change::ChangeArguments;
 use crate::failure::{CommandResult, print_line, print_note};
 use crate::legacy::{check, expect_response};
 use crate::output;
-use crate::storage::random_id;
 use client::ClusterClient;
+use node_setup::format::random_id;
 
 const TIMEOUT_MS: i32 = 25_000;
 /// The retention of a temporary topic, which frees its disk space if the command is killed.
@@ -55,7 +55,7 @@ impl TestTopic {
         is_json: bool,
     ) -> CommandResult<Option<Self>> {
         let (change, is_temporary) = (arguments.change, arguments.topic.is_none());
-        let random_name = format!("kastle-perf-{}", hex::encode(&random_id()?.as_bytes()[..6]));
+        let random_name = format!("kastle-perf-{}", hex::encode(&random_id().as_bytes()[..6]));
         let name = arguments.topic.clone().unwrap_or(random_name);
         let metadata = cluster.metadata(Some(std::slice::from_ref(&name)), false).await?;
         let is_unknown =

@@ -13,9 +13,9 @@ use quorum::recovery::log_dir;
 use quorum_recovery::{NodeDirs, Survivor, export};
 
 use super::{ACTION, rejected, usage};
-use crate::config_file;
 use crate::failure::CommandResult;
 use crate::progress::Progress;
+use node_setup::config_file;
 
 /// Larger than any properties file. A segment or an archive that was passed by mistake is not parsed as one.
 const PROPERTIES_BYTES_MAX: u64 = 1 << 20;

@@ -6,8 +6,8 @@ use clap::Args;
 use disk::{Disk, RealDisk};
 use log::dirs::identity::MetaProperties;
 
-use crate::config_file;
 use crate::failure::{CommandResult, Failure, print_lines};
+use node_setup::config_file;
 
 #[derive(Args)]
 pub struct Arguments {

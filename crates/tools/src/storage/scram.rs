@@ -14,10 +14,9 @@ use base64::Engine;
 use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use model::Mechanism;
+use node_setup::format::SALT_BYTES;
 use record_schemas::metadata::UserScramCredentialRecord;
 
-/// The length of a generated salt.
-pub const SALT_BYTES: usize = 24;
 /// Base64 with optional padding, as Java decodes it.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &STANDARD,

@@ -261,32 +261,32 @@ fn metadata_that_the_old_kafka_lacks_is_dropped_with_a_warning() {
         acl(3, "g\u{1f600}", 3, "User:a"),
     ];
     let expected = [
-        "warns topic again: Kafka 2.8 does not have the config compression.lz4.level",
-        "warns all brokers: Kafka 2.8 does not have",
-        "warns broker 9: its dynamic config listeners",
-        "warns group g:",
-        "warns client metrics subscription s:",
-        "warns ACL of User:a on User User:b",
-        "warns ACL of User:a on TransactionalId t",
-        "warns znode \"/kafka-acl/Group/..",
-        "warns znode \"/kafka-acl/Group/g",
+        "warning topic again: Kafka 2.8 does not have the config compression.lz4.level",
+        "warning all brokers: Kafka 2.8 does not have",
+        "warning broker 9: its dynamic config listeners",
+        "warning group g:",
+        "warning client metrics subscription s:",
+        "warning ACL of User:a on User User:b",
+        "warning ACL of User:a on TransactionalId t",
+        "warning znode \"/kafka-acl/Group/..",
+        "warning znode \"/kafka-acl/Group/g",
     ];
     assert_eq!(check_added(added, &expected), "");
 }
 
 #[test]
 fn metadata_that_would_stop_kafka_or_a_write_blocks_the_rollback() {
-    check_added(vec![config(2, "again", "message.format.version", "3.9")], &["refuses topic again"]);
+    check_added(vec![config(2, "again", "message.format.version", "3.9")], &["error topic again"]);
     let password = config(4, "9", "listener.name.a.ssl.key.password", "p");
-    check_added(vec![password], &["refuses znode /config/brokers/9"]);
+    check_added(vec![password], &["error znode /config/brokers/9"]);
     let acls = (0..15_000).map(|user| acl(2, "popular", 3, &format!("User:{user}")));
-    check_added(acls.collect(), &["refuses znode /kafka-acl/Topic/popular"]);
+    check_added(acls.collect(), &["error znode /kafka-acl/Topic/popular"]);
 }
 
 #[test]
 fn a_token_is_written_in_the_version_that_the_old_kafka_reads() {
     let (owner, requester) = ("User:a".to_owned(), "User:b".to_owned());
     let token = DelegationTokenRecord { owner, requester, token_id: "t".to_owned(), ..Default::default() };
-    let written = check_added(vec![token.into()], &["warns delegation token t"]);
+    let written = check_added(vec![token.into()], &["warning delegation token t"]);
     assert!(written.contains(r#""version":1"#) && !written.contains("tokenRequester"), "{written}");
 }

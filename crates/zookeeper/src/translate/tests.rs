@@ -75,7 +75,7 @@ fn offline_recovering_and_reassigning_partitions_keep_their_state() {
             "1: [2] isr=[2] leader=2 epoch=6/3 recovering",
             "10: [3, 4] isr=[3] leader=3 epoch=7/3 adding=[4] removing=[3]",
         ],
-        &["warns partitions: being reassigned: t-10"],
+        &["warning partitions: being reassigned: t-10"],
     );
 }
 
@@ -96,7 +96,7 @@ fn a_topic_without_an_id_gets_a_deterministic_one() {
         znodes,
         expected,
         &[
-            "tells topics: their znodes have no topic ID, so the migration takes it from their logs or assigns one: t",
+            "info topics: their znodes have no topic ID, so the migration takes it from their logs or assigns one: t",
         ],
     );
     assert_eq!(translation, translated(znodes));
@@ -115,15 +115,16 @@ fn findings_are_grouped_and_partition_health_is_checked_only_while_brokers_run()
         /elsewhere"#
         .to_owned();
     let partitions = ["0: [1, 2] isr=[1] leader=-1 epoch=5/3", "1: [2, 1] isr=[2] leader=2 epoch=6/3"];
-    let blocker = "refuses topics: tiered storage is enabled, and its migration is not supported: t";
+    let blocker = "error topics: tiered storage is enabled, and its migration is not supported: t";
     let warnings = [
-        "warns znode /admin/reassign_partitions",
-        "warns znodes: unknown to Kafka and not migrated: /brokers/topics/t/priority",
+        "warning znode /admin/reassign_partitions",
+        "warning znodes: unknown to Kafka and not migrated: /brokers/topics/t/priority",
     ];
-    let infos = ["tells znodes: not owned by Kafka and left unchanged: /elsewhere"];
+    let infos = ["info znodes: not owned by Kafka and left unchanged: /elsewhere"];
     check(&znodes, &partitions, &[blocker, warnings[0], warnings[1], infos[0]]);
     znodes += "\n/brokers/ids/2 {\"version\":1,\"host\":\"h\",\"port\":9092}";
-    let running = ["warns partitions: without a leader: t-0", "warns partitions: under-replicated: t-0, t-1"];
+    let running =
+        ["warning partitions: without a leader: t-0", "warning partitions: under-replicated: t-0, t-1"];
     check(&znodes, &partitions, &[blocker, running[0], running[1], warnings[0], warnings[1], infos[0]]);
 }
 
@@ -132,8 +133,8 @@ fn a_cluster_in_kafkas_own_migration_is_rejected() {
     let migration = |offset: i64| {
         format!(r#"/migration {{"version":0,"kraft_controller_id":3000,"kraft_metadata_offset":{offset}}}"#)
     };
-    check(&migration(-1), &[], &["warns cluster: Kafka's own migration to KRaft was prepared"]);
-    check(&migration(900), &[], &["refuses cluster: Kafka's own migration to KRaft has copied"]);
+    check(&migration(-1), &[], &["warning cluster: Kafka's own migration to KRaft was prepared"]);
+    check(&migration(900), &[], &["error cluster: Kafka's own migration to KRaft has copied"]);
 }
 
 #[test]
@@ -142,7 +143,7 @@ fn a_topic_marked_for_deletion_is_skipped() {
         r#"/admin/delete_topics/gone
            /brokers/topics/gone {"version":1,"partitions":{"0":[1]}}"#,
         &[],
-        &["warns topic gone: it is marked for deletion"],
+        &["warning topic gone: it is marked for deletion"],
     );
 }
 
@@ -160,15 +161,15 @@ fn each_invalid_znode_is_reported_and_the_rest_is_translated() {
            /latest_producer_id_block {"version":1,"broker":1,"block_start":"0","block_end":"many"}"#,
         &["0: [1] isr=[1] leader=1 epoch=0/0"],
         &[
-            "refuses znode /brokers/ids/x: its data cannot be read: 'x' is not a broker id",
-            "refuses znode /config/topics/good: its data cannot be read: the value of 'a'",
-            "refuses znode /brokers/topics/id: its data cannot be read: 'short' has 5 characters",
-            "refuses znode /brokers/topics/json: its data cannot be read: EOF",
-            "refuses znode /config/users/alice: its data cannot be read: SCRAM-SHA-256",
-            "refuses znode /config/users/alice: its data cannot be read: producer_byte_rate is 'fast'",
-            "refuses znode /config/clients/%zz: its data cannot be read: its name",
-            "refuses znode /latest_producer_id_block: its data cannot be read: 'many'",
-            "refuses znode /kafka-acl/Topic/t: its data cannot be read: Entry",
+            "error znode /brokers/ids/x: its data cannot be read: 'x' is not a broker id",
+            "error znode /config/topics/good: its data cannot be read: the value of 'a'",
+            "error znode /brokers/topics/id: its data cannot be read: 'short' has 5 characters",
+            "error znode /brokers/topics/json: its data cannot be read: EOF",
+            "error znode /config/users/alice: its data cannot be read: SCRAM-SHA-256",
+            "error znode /config/users/alice: its data cannot be read: producer_byte_rate is 'fast'",
+            "error znode /config/clients/%zz: its data cannot be read: its name",
+            "error znode /latest_producer_id_block: its data cannot be read: 'many'",
+            "error znode /kafka-acl/Topic/t: its data cannot be read: Entry",
         ],
     );
 }

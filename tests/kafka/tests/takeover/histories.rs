@@ -303,7 +303,7 @@ impl OldCluster {
             Ok(())
         })?;
         let output = self.migrate("verify", 0, "/00000000000000000030.log.damaged (4 bytes, truncated)")?;
-        ensure!(!output.contains("warns") && !output.contains("only its files"), "{output}");
+        ensure!(!output.contains("warning ") && !output.contains("only its files"), "{output}");
         stop(&mut nodes)?;
         self.without(&segment(&self.log(&[1, 2], "single")?, 10), || {
             self.migrate("verify", 1, "10.log is missing")

@@ -20,7 +20,7 @@ const OVERRIDES: [&str; 4] = [
 /// Checks that a step is refused for exactly the keys of `overrides`.
 fn check_refused(arguments: &[&str], file: &Path, overrides: &[&str]) -> Result<()> {
     let text = migrate(arguments, &[file], 1, &[])?;
-    let refused = text.lines().filter_map(|line| line.strip_prefix("refuses ")?.split(' ').next());
+    let refused = text.lines().filter_map(|line| line.strip_prefix("error   ")?.split(' ').next());
     let mut keys: Vec<&str> = overrides.iter().filter_map(|pair| pair.split('=').next()).collect();
     keys.sort_unstable();
     ensure!(refused.eq(keys) && !text.contains("hunter"), "{arguments:?}: {text}");

@@ -123,7 +123,7 @@ fn check_refusals(file: &Path, server: &str) -> Result<()> {
         holder.local_addr()?
     );
     let expected =
-        ["cannot configure TLS for listener SSL", "(http.listener)", "refuses confluent.tier.enable"];
+        ["cannot configure TLS for listener SSL", "(http.listener)", "error   confluent.tier.enable"];
     migrate(&["preflight"], &[&with_lines(file, &faults)?], 1, &expected).map(drop)
 }
 
@@ -205,7 +205,7 @@ fn plan_beside(kafka: Kafka) -> Result<String> {
     // Files that were edited after the start.
     let edited =
         [with_lines(files[0], "delete.topic.enable=false\n")?, with_lines(files[1], "log.retention.ms=5\n")?];
-    let expected = ["refuses delete.topic.enable of node", "refuses log.retention.ms of node"];
+    let expected = ["error   delete.topic.enable of node", "error   log.retention.ms of node"];
     migrate(&["preflight"], &[&edited[0], &edited[1]], 1, &expected)?;
     // A broker's machine has only its own copy of the metadata.
     migrate(&["plan"], &files[1..], 0, &[id.trim()])

@@ -242,7 +242,12 @@ fn offsets_in_a_newer_format_are_kept_through_a_second_migration_and_a_later_rel
     clients.kastle("groups reset-offsets g --topic old --to-offset 5 --execute")?;
     let expected = brokers.snapshot(&["old", "again"])?;
     nodes[0].stop()?;
-    brokers.migrate(1, "rollback --json", 1, &[r#""severity":"refuses""#, "topic __consumer_offsets"])?;
+    brokers.migrate(
+        1,
+        "rollback --json",
+        1,
+        &[r#""severity":"refuses""#, r#""level":"error""#, "topic __consumer_offsets"],
+    )?;
     brokers.migrate(1, "status", 0, &["has-run"])?;
     brokers.migrate(
         1,

@@ -10,10 +10,10 @@ use zookeeper::{Finding, summarize};
 
 use super::cluster::ZooKeeperCluster;
 use crate::broker_ids::stored_identity;
-use crate::directories::random_id;
 use crate::lost_journal::zookeeper_identity;
 use crate::migration::{OfflineMigrationError, io};
 use crate::node::KafkaNode;
+use node_setup::format::random_id;
 
 /// The directories of one broker that have no `meta.properties`.
 pub struct NewDirectories {
