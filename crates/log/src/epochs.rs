@@ -97,6 +97,7 @@ impl LeaderEpochCache {
         if !self.dirty {
             return Ok(());
         }
+        self.check_invariants(self.starts.len());
         let mut text = format!("0\n{}\n", self.starts.len());
         for (epoch, start) in &self.starts {
             text.push_str(&format!("{epoch} {start}\n"));
@@ -127,6 +128,7 @@ impl LeaderEpochCache {
             self.starts.push((epoch, start));
         }
         self.dirty = true;
+        self.check_invariants(2);
     }
 
     /// Returns the start offset of each epoch.
@@ -183,6 +185,14 @@ impl LeaderEpochCache {
     pub fn clear(&mut self) {
         self.dirty |= !self.starts.is_empty();
         self.starts.clear();
+    }
+
+    /// Asserts the order of the last `count` entries. An append checks two, and a checkpoint all of them.
+    fn check_invariants(&self, count: usize) {
+        for pair in self.starts[self.starts.len().saturating_sub(count)..].windows(2) {
+            assert!(pair[0].0 < pair[1].0, "the leader epochs do not ascend: {pair:?}");
+            assert!(pair[0].1 < pair[1].1, "the start offsets of the leader epochs do not ascend: {pair:?}");
+        }
     }
 }
 

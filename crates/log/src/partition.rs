@@ -7,6 +7,7 @@
 //! ```
 //!
 //! Invariants:
+//! - The offsets are ordered as in the diagram, and a batch never starts below the log end offset.
 //! - Segment files contain only complete batches; anything else is truncated.
 //! - Records below the recovery point are synced. Later records may be lost in a power failure.
 //! - After a failed write or sync, the log is poisoned and rejects writes, because the state on disk is
@@ -478,29 +479,21 @@ impl Log {
         }
     }
 
-    /// Asserts the invariants that hold between calls.
+    /// Asserts the invariants that hold between calls. Runs after every append, so it takes constant time.
     fn check_invariants(&self) {
-        let last = self.active_segment();
-        assert!(
-            self.start_offset <= self.end_offset,
-            "{}: the log start offset is above the log end offset",
-            self.dir.display()
-        );
-        assert!(
-            last.base_offset <= self.end_offset,
-            "{}: the active segment starts above the log end offset",
-            self.dir.display()
-        );
-        assert!(
-            self.recovery_point <= self.end_offset,
-            "{}: the recovery point is above the log end offset",
-            self.dir.display()
-        );
-        assert!(
-            self.segments[0].base_offset <= self.start_offset,
-            "{}: the log start offset is below the first segment",
-            self.dir.display()
-        );
+        let (dir, start, end) = (self.dir.display(), self.start_offset, self.end_offset);
+        let (first, active) = (self.segments[0].base_offset, self.active_segment().base_offset);
+        assert!(first <= start, "{dir}: the log start offset is below the first segment");
+        assert!(start <= end, "{dir}: the log start offset is above the log end offset");
+        assert!(active <= end, "{dir}: the active segment starts above the log end offset");
+        assert!(self.recovery_point <= end, "{dir}: the recovery point is above the log end offset");
+    }
+
+    /// Like `check_invariants`, after segments were removed, replaced or restored. Takes linear time.
+    fn check_segments(&self) {
+        let dir = self.dir.display();
+        assert!(self.segments.is_sorted_by_key(|it| it.base_offset), "{dir}: the segments are out of order");
+        self.check_invariants();
     }
 }
 

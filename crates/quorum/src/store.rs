@@ -112,8 +112,9 @@ impl RaftLogStore {
                 let mut state = store.lock();
                 state.check_not_poisoned()?;
                 let done = work(&mut state);
-                if let Err(error) = &done {
-                    state.poison(error);
+                match &done {
+                    Ok(_) => state.check_invariants(),
+                    Err(error) => state.poison(error),
                 }
                 done
             })
@@ -238,6 +239,11 @@ impl State {
         self.poisoned.get_or_insert_with(|| error.to_string());
     }
 
+    /// Asserts the invariants that hold between writes.
+    fn check_invariants(&self) {
+        assert!(self.first_visible() <= self.log.map.next_index(), "the purge point is above the log end");
+    }
+
     /// Index of the first entry that Raft sees.
     fn first_visible(&self) -> u64 {
         let after_purged = self.purged.as_ref().map_or(0, |purged| purged.index() + 1);
@@ -255,6 +261,7 @@ impl State {
 
     /// Writes `entries` at the log end. The flusher syncs them and reports completion.
     fn append(&mut self, entries: Vec<Entry>, node: NodeId, now: Timestamp) -> io::Result<()> {
+        assert!(self.poisoned.is_none(), "a poisoned metadata log is written to");
         for entry in entries {
             let bytes = self.batch_of(&entry, node, now)?;
             let header = batch::check(&bytes).map_err(io::Error::other)?;
@@ -286,6 +293,7 @@ impl State {
                 self.dirty.push(file);
             }
         }
+        self.check_invariants();
         Ok(())
     }
 

@@ -3,6 +3,9 @@
 //! No method waits. Callers that wait for replication or a sync retry when [`Waiters`] wakes them. The lock
 //! is never held across an await, nor during a file sync, except for the log's identity file before its first
 //! record.
+//!
+//! Invariant: a leader's log is never truncated, so it contains its high watermark and the start of its epoch. A
+//! follower's high watermark may be above its log after a failed truncation.
 
 mod tiered;
 
@@ -352,6 +355,7 @@ impl PartitionState {
         if let Some(leader) = self.replica.leader_mut() {
             leader.step(now, LeaderInput::Synced { end: synced }, &mut effects);
         }
+        self.check_invariants();
         (transition, PartitionActions::from_effects(effects))
     }
 
@@ -479,7 +483,16 @@ impl PartitionState {
         let Some(leader) = self.replica.leader_mut() else { return PartitionActions::default() };
         let mut effects = Vec::new();
         leader.step(now, input, &mut effects);
+        self.check_invariants();
         PartitionActions::from_effects(effects)
+    }
+
+    /// Asserts that the leader state agrees with the log.
+    fn check_invariants(&self) {
+        let (ReplicaRole::Leader(leader), Some(log)) = (self.replica.role(), &self.log) else { return };
+        let (dir, end) = (log.dir().display(), log.end_offset());
+        assert!(leader.high_watermark() <= end, "{dir}: the high watermark is above the log end offset");
+        assert!(leader.epoch_start() <= end, "{dir}: the leader epoch starts above the log end offset");
     }
 
     /// Returns the largest epoch not above `epoch`, and its end offset.

@@ -267,10 +267,11 @@ impl Log {
         let last = headers.last().expect("at least one batch");
         let has_markers = headers.iter().any(BatchHeader::is_control);
         assert!(!has_markers || parts.len() == 1, "control batches must be contiguous");
-        let first_part = parts[0];
+        let (first_part, bytes) = (parts[0], parts.iter().map(|part| part.len()).sum());
+        self.check_append(headers, bytes);
         self.persist_topic_id()?;
         self.load_active_start_time(now)?;
-        if self.should_roll(parts.iter().map(|part| part.len()).sum(), last, now) {
+        if self.should_roll(bytes, last, now) {
             // Roll at the log end offset even if compaction on the leader left a gap there. Segments must be
             // contiguous, or recovery would mistake the gap for lost records.
             let fits = last.last_offset().since(self.end_offset) <= i64::from(i32::MAX);
@@ -295,6 +296,19 @@ impl Log {
         }
         (self.end_offset, self.assumed_epoch) = (last.next_offset(), None);
         Ok(())
+    }
+
+    /// Asserts that the batches with `headers`, which take `bytes` bytes, may be written to the end of the log.
+    fn check_append(&self, headers: &[BatchHeader], bytes: usize) {
+        let dir = self.dir.display();
+        assert!(!self.poisoned, "{dir}: a poisoned log is written to");
+        assert!(self.pending_truncation.is_none(), "{dir}: an append precedes the sync of a truncation");
+        let (mut end, mut batch_bytes) = (self.end_offset, 0);
+        for header in headers {
+            assert!(end <= header.base_offset, "{dir}: a batch starts below the log end offset");
+            (end, batch_bytes) = (header.next_offset(), batch_bytes + header.size_bytes);
+        }
+        assert_eq!(batch_bytes, bytes, "{dir}: a write does not consist of complete batches");
     }
 
     /// Determines the creation time of an active segment from an earlier run. Uses the first batch's
@@ -378,8 +392,15 @@ impl Log {
 
     /// Closes the active segment and starts a new one at `base`, the offset of the next batch.
     pub(super) fn roll(&mut self, base: Offset) -> Result<(), LogError> {
-        if self.active_segment().size == 0 {
-            // The active segment is empty, so the new one replaces it.
+        assert!(
+            self.end_offset <= base,
+            "{}: a new segment starts below the log end offset",
+            self.dir.display()
+        );
+        // The new segment replaces an empty one, unless the log start offset would be left without a segment.
+        let replaces =
+            self.active_segment().size == 0 && (self.segments.len() > 1 || base <= self.start_offset);
+        if replaces {
             let clearance = Clearance::for_empty(self.active_segment());
             self.poison_on_error(
                 |log| remove::segment(log.disk.as_ref(), &log.dir, log.active_segment(), &clearance),
@@ -390,6 +411,11 @@ impl Log {
                 |log| {
                     let disk = log.disk.clone();
                     let dir = log.dir.clone();
+                    if log.active_segment().size == 0 {
+                        // Files are otherwise created by the first append.
+                        log.active_segment().file(disk.as_ref(), &dir)?;
+                        log.active_segment().create_index_file(disk.as_ref(), &dir)?;
+                    }
                     log.active_segment_mut().persist_indexes(disk.as_ref(), &dir, true)
                 },
                 "write",
@@ -403,7 +429,7 @@ impl Log {
         let segment = LogSegment::new(base, 0);
         let path = segment.path(&self.dir);
         segment.file(self.disk.as_ref(), &self.dir).map_err(LogError::io("create", &path))?;
-        if self.active_segment().size == 0 {
+        if replaces {
             self.segments.pop();
         }
         self.segments
@@ -411,6 +437,9 @@ impl Log {
             .into_iter()
             .for_each(|closed| closed.recent_writes = RecentWrites::default());
         self.segments.push(segment);
+        // The log now includes any gap before the segment, even if the write that follows fails.
+        self.end_offset = base;
+        self.check_invariants();
         Ok(())
     }
 }

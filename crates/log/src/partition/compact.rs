@@ -228,7 +228,7 @@ impl Log {
         self.segments.splice(range, [cleaned.segment]);
         let is_merged = |base: Offset| cleaned.sources[1..].iter().any(|source| source.base_offset == base);
         self.remove_snapshots(|snapshot, _| is_merged(snapshot))?;
-        self.check_invariants();
+        self.check_segments();
         Ok(true)
     }
 

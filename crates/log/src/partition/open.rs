@@ -160,7 +160,7 @@ impl Log {
         }
         // Close the files, because a node may have more logs than file descriptors. They are reopened on use.
         log.release();
-        log.check_invariants();
+        log.check_segments();
         Ok((log, report))
     }
 

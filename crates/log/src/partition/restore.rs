@@ -42,7 +42,7 @@ impl Log {
         self.truncations += 1;
         self.lowest_truncation = self.lowest_truncation.min(self.start_offset);
         self.rebuild_epochs(None)?;
-        self.check_invariants();
+        self.check_segments();
         self.write_epochs()
     }
 

@@ -66,6 +66,7 @@ impl Log {
         if start <= self.start_offset {
             return Ok(0);
         }
+        assert!(start <= high_watermark, "{}: retention deletes uncommitted records", self.dir.display());
         let mut before = self.segments.len();
         if start == self.end_offset && self.active_segment().size > 0 {
             before += 1;
@@ -161,6 +162,11 @@ impl Log {
     fn delete_leading_segments(&mut self) -> Result<(), LogError> {
         self.abandon_swap()?;
         let count = self.segment_index(self.start_offset);
+        assert!(
+            self.segments[count].base_offset <= self.start_offset,
+            "{}: a segment above the log start offset is deleted",
+            self.dir.display()
+        );
         let clearance = self.clear_first(count)?;
         for _ in 0..count {
             let segment = self.segments.remove(0);
@@ -178,7 +184,7 @@ impl Log {
         }
         self.recovery_point = self.recovery_point.max(self.segments[0].base_offset.min(self.end_offset));
         self.persist_epochs_unless_full()?;
-        self.check_invariants();
+        self.check_segments();
         Ok(())
     }
 

@@ -19,6 +19,7 @@ mod corruption;
 mod descriptors;
 mod disk_full;
 mod no_timestamp;
+mod offsets;
 mod old_formats;
 mod overlap;
 mod quorum_recovery;

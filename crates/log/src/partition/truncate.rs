@@ -93,6 +93,10 @@ impl Log {
         self.abandon_swap()?;
         let index = self.segment_index(end);
         let (position, new_end) = self.find_truncation_point(index, end)?;
+        let (dir, segment) = (self.dir.display(), &self.segments[index]);
+        assert!(new_end <= end, "{dir}: a truncation leaves offsets above its target");
+        assert!(segment.base_offset <= new_end, "{dir}: a truncation ends below its segment");
+        assert!(position <= segment.size, "{dir}: a truncation extends a segment");
         let clearance = self.clear_end(index..self.segments.len(), Some(position), new_end, disposal)?;
         let old_recovery_point = self.recovery_point;
         self.recovery_point = old_recovery_point.min(self.segments[index].base_offset);
@@ -144,7 +148,7 @@ impl Log {
         if finished.as_ref().is_err_and(LogError::is_exhausted) {
             self.pending_truncation = Some(pending);
         }
-        self.check_invariants();
+        self.check_segments();
         finished
     }
 
@@ -243,7 +247,15 @@ impl Log {
         let segment = &self.segments[index];
         while let Some(file_batch) = cursor.next().map_err(|error| self.scan_error(segment, error))? {
             if file_batch.header.next_offset() > end {
-                return Ok((file_batch.position, end.min(self.first_offset_of(index, &file_batch)?)));
+                let (position, first) = (file_batch.position, self.first_offset_of(index, &file_batch)?);
+                if first < segment.base_offset {
+                    // No checksum covers a base offset.
+                    let reason = format!(
+                        "the batch at position {position} starts at offset {first}, below its segment"
+                    );
+                    return Err(LogError::Corrupt { path: segment.path(&self.dir), reason });
+                }
+                return Ok((position, end.min(first)));
             }
         }
         // `end` is in the gap after the last batch, so the log ends exactly there.

@@ -178,7 +178,11 @@ impl ObserverReplica {
         }
         let before = self.applied;
         while let Some(next) = self.log.map.index_of(self.applied).filter(|next| *next < upper) {
-            let Some((extent, _)) = self.log.extent(next, upper, CHUNK_BYTES) else { break };
+            let Some((extent, after)) = self.log.extent(next, upper, CHUNK_BYTES) else { break };
+            assert!(
+                self.log.map.end_of(after - 1) <= Some(high_watermark),
+                "an observer applies uncommitted metadata"
+            );
             let mut rest = extent.read()?;
             while !rest.is_empty() {
                 let length = total_length(&rest).map_err(io::Error::other)?;
@@ -237,10 +241,12 @@ impl ObserverReplica {
                  one of the two nodes belongs to another cluster or lost its disk"
             )));
         }
-        match self.log.map.index_of(to) {
-            Some(index) => self.log.truncate_from(index),
-            None => Ok(()),
-        }
+        let Some(index) = self.log.map.index_of(to) else { return Ok(()) };
+        assert!(
+            self.log.map.index_ending_at(self.applied) < Some(index),
+            "an observer truncates applied metadata"
+        );
+        self.log.truncate_from(index)
     }
 
     /// Checks the snapshot that was fetched to `path`.
@@ -267,7 +273,8 @@ impl ObserverReplica {
         let file = self.blocking.run(move || directory.adopt(&received)).await.map_err(io::Error::other)?;
         self.record_committed(CommittedBatchId::from_snapshot(&file));
         self.record_epoch(file.id.epoch);
-        self.log.reset_to(file.anchor.index + 1, file.id.end_offset)?;
+        // Even a full disk is fatal here, because only a restart completes the reset.
+        self.log.reset_to(file.anchor.index + 1, file.id.end_offset).map_err(io::Error::other)?;
         self.restore(&file).map_err(io::Error::other)
     }
 

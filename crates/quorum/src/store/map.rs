@@ -64,6 +64,11 @@ impl BatchMap {
     /// Adds a batch of `records` records at the log end.
     pub(crate) fn push(&mut self, slot: BatchEntry, records: i32) {
         assert_eq!(slot.base_offset, self.end_offset, "a batch must be appended at the log end");
+        assert!(
+            self.last().is_none_or(|last| last.epoch <= slot.epoch),
+            "the epochs of the metadata log decrease"
+        );
+        assert!(records > 0, "a batch of the metadata log has no records");
         self.end_offset = self.end_offset.plus(i64::from(records));
         self.slots.push_back(slot);
     }

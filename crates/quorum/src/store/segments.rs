@@ -125,6 +125,7 @@ impl MetadataSegments {
         if log.segments.is_empty() {
             log.create_segment(start).map_err(io)?;
         }
+        log.check_invariants();
         log.sync_recovered().map_err(io)?;
         Ok(log)
     }
@@ -166,6 +167,7 @@ impl MetadataSegments {
 
     /// Records a successful sync: everything written before it began, and not truncated since, is durable.
     pub(crate) fn end_sync(&mut self) -> io::Result<()> {
+        self.check_invariants();
         match &mut self.recovery_point {
             Some(point) => point.advance(self.syncing_to),
             None => Ok(()),
@@ -220,6 +222,14 @@ impl MetadataSegments {
         bytes: &[u8],
         header: &batch::MetadataBatchHeader,
     ) -> io::Result<Arc<dyn DiskFile>> {
+        assert_eq!(header.base_offset, self.map.end_offset(), "a batch must be written at the log end");
+        if let Some(last) = self.map.last().filter(|last| header.epoch < last.epoch) {
+            // No checksum covers the epoch, and the log could not be opened with this batch.
+            return Err(io::Error::other(format!(
+                "the batch at offset {} has epoch {}, but the log ends in epoch {}; the leader's log may be corrupt",
+                header.base_offset, header.epoch, last.epoch
+            )));
+        }
         let mut last = self.segments.back().expect("there is always a segment");
         if last.len > 0 && last.len + bytes.len() as u64 > self.segment_bytes {
             last.file.sync()?;
@@ -232,6 +242,7 @@ impl MetadataSegments {
         let slot = BatchEntry { base_offset: header.base_offset, epoch: header.epoch, position };
         self.map.push(slot, header.records);
         self.segments.back_mut().expect("written to").len += bytes.len() as u64;
+        self.check_invariants();
         Ok(file)
     }
 
@@ -281,6 +292,7 @@ impl MetadataSegments {
     pub(crate) fn truncate_from(&mut self, index: u64) -> io::Result<()> {
         let Some(slot) = self.map.get(index) else { return Ok(()) };
         self.lower_recovery_point(slot.base_offset)?;
+        assert!(self.synced() <= slot.base_offset, "the metadata log is truncated below its recovery point");
         while self.segments.back().is_some_and(|last| last.base_offset > slot.base_offset) {
             let last = self.segments.pop_back().expect("just seen");
             self.disk.remove_file(&segment_path(&self.dir, last.base_offset))?;
@@ -292,6 +304,7 @@ impl MetadataSegments {
         last.file.sync()?;
         last.len = len;
         self.map.truncate_from(index);
+        self.check_invariants();
         Ok(())
     }
 
@@ -300,17 +313,20 @@ impl MetadataSegments {
         let mut deleted = false;
         while self.segments.get(1).is_some_and(|second| second.base_offset <= offset) {
             let first = self.segments.pop_front().expect("there are two");
+            // An observer continues after a full disk, so the map must follow before anything can fail.
+            self.map.remove_before(self.segments[0].base_offset);
             self.disk.remove_file(&segment_path(&self.dir, first.base_offset))?;
             deleted = true;
         }
         if deleted {
             self.disk.sync_dir(&self.dir)?;
-            self.map.remove_before(self.segments[0].base_offset);
         }
+        self.check_invariants();
         Ok(())
     }
 
-    /// Deletes all segments and restarts the log with batch `index` at `offset`, after a snapshot.
+    /// Deletes all segments and restarts the log with batch `index` at `offset`, after a snapshot. After
+    /// an error the log may have no segment, and must be reopened.
     pub(crate) fn reset_to(&mut self, index: u64, offset: Offset) -> io::Result<()> {
         self.lower_recovery_point(Offset::ZERO)?;
         // Delete from the end, so that a crash leaves no gap.
@@ -319,7 +335,23 @@ impl MetadataSegments {
         }
         self.disk.sync_dir(&self.dir)?;
         self.map = BatchMap::starting_at(index, offset);
-        self.create_segment(offset)
+        self.create_segment(offset)?;
+        self.check_invariants();
+        Ok(())
+    }
+
+    /// Asserts the invariants that hold between calls, in constant time.
+    fn check_invariants(&self) {
+        let (dir, end) = (self.dir.display(), self.map.end_offset());
+        let last = self.segments.back().expect("there is always a segment");
+        assert_eq!(
+            self.segments[0].base_offset,
+            self.map.start_offset(),
+            "{dir}: the log start offset is not that of the first segment"
+        );
+        assert!(last.base_offset <= end, "{dir}: the last segment starts above the log end offset");
+        assert!(self.synced() <= end, "{dir}: the recovery point is above the log end offset");
+        assert!(self.syncing_to <= end, "{dir}: a sync covers offsets above the log end offset");
     }
 }
 

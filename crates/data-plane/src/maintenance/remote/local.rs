@@ -40,6 +40,10 @@ pub fn retain(
         return Ok(0);
     }
     let start = log.start_after_retention(&local, wall, uploaded)?;
+    assert!(
+        start <= uploaded.max(log.start_offset()),
+        "local retention deletes records that are not uploaded"
+    );
     log.record_last_deleted_batch(start);
     let mut count = log.delete_old_segments(&local, wall, start, &Disposal::Routine)?;
     for (total, disposal) in [(rules.routine, Disposal::Routine)].into_iter().chain(changed) {

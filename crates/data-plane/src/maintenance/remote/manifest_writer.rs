@@ -207,7 +207,7 @@ impl ManifestWriter<'_> {
             })
         };
         // On failure, the next commit deletes them.
-        if let Err(error) = self.delete(&listing, pending.generation, obsolete).await {
+        if let Err(error) = self.delete(&listing, &pending, obsolete).await {
             self.plane.stalls.errors.add(1);
             tracing::warn!(partition = %self.partition.name, %error, "cannot delete obsolete objects in the remote storage");
         }
@@ -242,7 +242,7 @@ impl ManifestWriter<'_> {
         };
         let listing = self.put(&pending).await?;
         let segments = listing.segments().difference(&pending.manifest.ids()).copied().collect();
-        self.delete(&listing, pending.generation, segments).await?;
+        self.delete(&listing, &pending, segments).await?;
         Ok(pending.manifest)
     }
 
@@ -317,9 +317,14 @@ impl ManifestWriter<'_> {
     async fn delete(
         &self,
         listing: &Listing,
-        current: ManifestGeneration,
+        committed: &PendingManifest,
         segments: Vec<SegmentId>,
     ) -> io::Result<()> {
+        let (current, named) = (committed.generation, committed.manifest.ids());
+        assert!(
+            segments.iter().all(|id| !named.contains(id)),
+            "a segment of the committed manifest is deleted"
+        );
         let manifests: Vec<_> = listing.obsolete_manifests(current).collect();
         for generation in manifests {
             self.objects.remove_manifest(generation).await?;

@@ -234,6 +234,7 @@ fn next_upload(
         return Err(TieringError::Unstable(policy.last_stable));
     }
     let Some(mut range) = next else { return Ok(None) };
+    assert!(range.end <= committed, "an upload includes records above the high watermark");
     // Records below the log start offset are deleted, and are not uploaded.
     range.start = range.start.max(log_start).max(manifest.start());
     let max_timestamp =

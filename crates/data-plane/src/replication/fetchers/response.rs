@@ -216,6 +216,7 @@ fn truncate(
     theirs: EpochEnd,
     cleaned_end: impl FnOnce() -> Option<Offset>,
 ) -> Result<(), AppendError> {
+    assert!(state.replica.follower_mut().is_some(), "only a follower may truncate its log");
     let committed = state.replica.high_watermark();
     let Some(log) = &mut state.log else { return Ok(()) };
     // If all local epochs are later than the leader's, no local record is shared.
@@ -246,6 +247,7 @@ fn append(
     state: &mut PartitionState,
     data: &PartitionData,
 ) -> Result<(), AppendError> {
+    assert!(state.replica.follower_mut().is_some(), "only a follower may append fetched batches");
     let Some(log) = &mut state.log else { return Ok(()) };
     if let Some(records) =
         data.records.as_ref().filter(|records| !records.is_empty() && state.discarded_at.is_none())

@@ -46,3 +46,18 @@ fn voter_with_one_corrupt_file_is_intact_or_fails_to_start() {
         }
     });
 }
+
+#[test]
+fn batch_with_a_lower_epoch_is_rejected_before_it_is_written() {
+    run(async {
+        let disk = MemDisk::new();
+        let mut store = open(&disk);
+        store.blocking_append([records(2, 0, 1)]).await.expect("the disk works");
+        let before = contents(&mut store).await;
+        let error =
+            store.append([records(1, 1, 1)], IOFlushed::noop()).await.expect_err("the epoch decreases");
+        assert!(error.to_string().contains("has epoch 1, but the log ends in epoch 2"), "{error}");
+        drop(store);
+        assert_eq!(contents(&mut reopen(&disk, 300).expect("the log is intact")).await, before);
+    });
+}
