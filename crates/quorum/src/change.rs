@@ -103,7 +103,7 @@ pub enum VoterError {
     },
     /// The new voter set would have no live majority.
     #[error(
-        "the remaining voters {voters} would have no live majority; unresponsive: {silent}. Start them \
+        "the remaining voters {voters} would have no live majority; unresponsive: {unresponsive}. Start them \
          first, or remove the failed voters before the others. If a majority is lost for good, rebuild the quorum \
          with `kastle quorum recover`"
     )]
@@ -111,7 +111,7 @@ pub enum VoterError {
         /// The voter set after the change.
         voters: Voters,
         /// The unresponsive voters, formatted for display.
-        silent: String,
+        unresponsive: String,
     },
     /// The change was not committed in time, but may still be.
     #[error("the change was not committed in time, but may still be; describe the quorum before retrying")]
@@ -193,11 +193,11 @@ pub(crate) fn validate_change(
             voters.0.insert(*node, voter.clone());
         }
     }
-    let silent: Vec<NodeId> = voters.0.keys().filter(|id| !alive.contains(id)).copied().collect();
+    let unresponsive: Vec<NodeId> = voters.0.keys().filter(|id| !alive.contains(id)).copied().collect();
     let majority = voters.0.len() / 2 + 1;
-    if voters.0.len() < silent.len() + majority {
-        let silent = silent.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
-        return Err(VoterError::NoMajority { voters, silent });
+    if voters.0.len() < unresponsive.len() + majority {
+        let unresponsive = unresponsive.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
+        return Err(VoterError::NoMajority { voters, unresponsive });
     }
     Ok(voters)
 }

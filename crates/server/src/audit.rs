@@ -174,13 +174,13 @@ impl AuditLog {
     }
 
     fn summarize(&self) {
-        let Summary { repeated: again, suppressed: beyond } = self.state().repeats.take_summary();
-        for (event, times) in again {
+        let Summary { repeated, suppressed } = self.state().repeats.take_summary();
+        for (event, times) in repeated {
             self.emit(&event, times, None);
         }
-        if beyond > 0 {
-            tracing::info!(target: "kastle::audit", times = beyond, "audit: further failures were suppressed");
-            self.write(file::suppressed_line(self.node, self.clock.wall(), beyond));
+        if suppressed > 0 {
+            tracing::info!(target: "kastle::audit", times = suppressed, "audit: further failures were suppressed");
+            self.write(file::suppressed_line(self.node, self.clock.wall(), suppressed));
         }
     }
 

@@ -424,7 +424,7 @@ fn is_short(load_options: &LoadOptions, job: &LoadJob, log: &Log) -> bool {
 
 /// Logs the corrupt files of a log that were rebuilt since the last call.
 pub fn log_rebuilt_files(partition: &TopicPartition, log: &mut Log) {
-    for what in log.take_repairs() {
-        tracing::warn!(%partition, what, "rebuilt a corrupt file");
+    for repair in log.take_repairs() {
+        tracing::warn!(%partition, repair, "rebuilt a corrupt file");
     }
 }

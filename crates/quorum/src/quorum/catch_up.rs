@@ -101,12 +101,12 @@ impl VoterCatchUp {
             && index(other.last) < index(self.store.last())
     }
 
-    fn log_unresponsive(&self, silent: Vec<String>) {
+    fn log_unresponsive(&self, unresponsive: Vec<String>) {
         if self.is_switched {
-            return tracing::info!(node = %self.options.node, silent = silent.join(","),
+            return tracing::info!(node = %self.options.node, unresponsive = unresponsive.join(","),
                 "waiting for the other controllers; the first election after `kastle migrate switch` needs all of them");
         }
-        tracing::warn!(node = %self.options.node, silent = silent.join(","),
+        tracing::warn!(node = %self.options.node, unresponsive = unresponsive.join(","),
             "this controller has no metadata log and does not participate in elections until enough of the \
              other voters have reported their logs; start the unresponsive voters. A new cluster needs \
              every voter once, unless its directories were formatted with --new-cluster. If a majority of the \
@@ -121,13 +121,13 @@ impl VoterCatchUp {
         }) {
             return;
         }
-        let upto = limits.min_last_entry.map(|last| last.to_string()).unwrap_or_default();
+        let target_entry = limits.min_last_entry.map(|last| last.to_string()).unwrap_or_default();
         if limits.is_loss && !self.is_switched {
-            tracing::error!(node = %self.options.node, upto,
+            tracing::error!(node = %self.options.node, target_entry,
                 "a majority of the controllers has lost its metadata log; continuing with the longest \
                  remaining log; records that only the others had are lost");
         } else {
-            tracing::info!(node = %self.options.node, upto, "catching up with the metadata log before voting again");
+            tracing::info!(node = %self.options.node, target_entry, "catching up with the metadata log before voting again");
         }
         self.eligibility.start_catch_up(limits);
     }

@@ -99,10 +99,12 @@ fn change_sasl(server: &SocketServer, started: &NodeConfig, to: &NodeConfig) {
 }
 
 fn change_tls(server: &SocketServer, clients: &TlsClients, to: &SecurityConfig) {
-    let log = |of: &str, changed: Result<bool, tls::TlsError>| match changed {
-        Ok(true) => tracing::info!(of, "updated the TLS settings"),
+    let log = |scope: &str, changed: Result<bool, tls::TlsError>| match changed {
+        Ok(true) => tracing::info!(scope, "updated the TLS settings"),
         Ok(false) => {}
-        Err(error) => tracing::error!(of, %error, "cannot update the TLS settings; the previous ones stay"),
+        Err(error) => {
+            tracing::error!(scope, %error, "cannot update the TLS settings; the previous ones stay")
+        }
     };
     for (listener, tls) in server.tls_servers() {
         if let Some(to) = to.listeners.get(&listener).and_then(|protection| protection.tls.as_ref()) {
@@ -113,9 +115,9 @@ fn change_tls(server: &SocketServer, clients: &TlsClients, to: &SecurityConfig) 
         ("connections to brokers", &clients.to_brokers, &to.to_brokers),
         ("connections to controllers", &clients.to_controllers, &to.to_controllers),
     ];
-    for (of, client, to) in outgoing {
+    for (scope, client, to) in outgoing {
         if let (Some(client), Some(to)) = (client, &to.tls) {
-            log(of, client.change(to));
+            log(scope, client.change(to));
         }
     }
 }
