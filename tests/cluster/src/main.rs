@@ -31,10 +31,10 @@ enum Scenario {
         records: u64,
         /// Fault to inject.
         #[arg(long, value_enum, default_value_t = Fault::Kill)]
-        trouble: Fault,
+        fault: Fault,
         /// Number of times to inject the fault.
         #[arg(long, default_value_t = 10)]
-        strikes: u32,
+        rounds: u32,
         /// Seconds between faults.
         #[arg(long, default_value_t = 5)]
         interval: u64,
@@ -43,18 +43,18 @@ enum Scenario {
         upgrade_from: Option<PathBuf>,
     },
     /// Kill a node that leads a third of the partitions, and measure the time until all of them have a new
-    /// leader. With --silent, pause or isolate a node in each role instead, and measure the time until the
+    /// leader. With --unresponsive, pause or isolate a node in each role instead, and measure the time until the
     /// next acknowledged record.
     Failover {
         /// Number of topics, with 10 partitions each.
         #[arg(long, default_value_t = 1_000)]
         topics: usize,
         /// Kill the node of the active controller.
-        #[arg(long, conflicts_with = "silent")]
+        #[arg(long, conflicts_with = "unresponsive")]
         controller: bool,
         /// Make a node unresponsive instead of killing it.
         #[arg(long, conflicts_with = "topics")]
-        silent: bool,
+        unresponsive: bool,
         /// Number of rounds, each on a new cluster.
         #[arg(long, default_value_t = 3)]
         rounds: usize,
@@ -67,7 +67,7 @@ enum Scenario {
         rounds: usize,
         /// Seconds without a quorum.
         #[arg(long, default_value_t = 300)]
-        away: u64,
+        outage: u64,
     },
     /// Fail the metadata log's disk on a voter or a broker-only node, and verify that the node exits and
     /// names the directory.
@@ -97,7 +97,7 @@ enum Scenario {
         records: u64,
         /// Number of kills.
         #[arg(long, default_value_t = 12)]
-        strikes: u32,
+        rounds: u32,
         /// Seconds between kills.
         #[arg(long, default_value_t = 5)]
         interval: u64,
@@ -122,27 +122,27 @@ fn main() -> Result<()> {
     // Only the async scenarios use this runtime; the others run on threads.
     let runtime = tokio::runtime::Runtime::new()?;
     match Arguments::parse().work {
-        Scenario::Chaos { records, trouble, strikes, interval, upgrade_from } => {
+        Scenario::Chaos { records, fault, rounds, interval, upgrade_from } => {
             let interval = Duration::from_secs(interval);
             run_chaos(
-                &chaos::ChaosParams { records, fault: trouble, rounds: strikes, interval, idempotent: true },
+                &chaos::ChaosParams { records, fault, rounds, interval, idempotent: true },
                 upgrade_from.as_deref(),
             )
         }
-        Scenario::ExactlyOnce { records, strikes, interval } => {
+        Scenario::ExactlyOnce { records, rounds, interval } => {
             let interval = Duration::from_secs(interval);
-            run_exactly_once(&exactly_once::ExactlyOnceParams { records, rounds: strikes, interval })
+            run_exactly_once(&exactly_once::ExactlyOnceParams { records, rounds, interval })
         }
         Scenario::Copier { bootstrap, partition } => {
             copier::copy(exactly_once::CopierJob { bootstrap: &bootstrap, partition })
         }
-        Scenario::Failover { silent: true, rounds, .. } => runtime.block_on(run_unresponsive(rounds)),
+        Scenario::Failover { unresponsive: true, rounds, .. } => runtime.block_on(run_unresponsive(rounds)),
         Scenario::Failover { topics, controller, rounds, .. } => {
             runtime.block_on(run_failover(topics, controller, rounds))
         }
-        Scenario::QuorumLost { rounds, away } => {
-            let away = Duration::from_secs(away);
-            println!("{:#?}", quorum_lost::run(quorum_lost::QuorumLostParams { rounds, outage: away })?);
+        Scenario::QuorumLost { rounds, outage } => {
+            let outage = Duration::from_secs(outage);
+            println!("{:#?}", quorum_lost::run(quorum_lost::QuorumLostParams { rounds, outage })?);
             Ok(())
         }
         Scenario::MetadataDisk { rounds } => run_metadata_disk(rounds),

@@ -57,7 +57,7 @@ fn nothing_acknowledged_is_lost_during_kills_and_reassignments() {
 
 #[test]
 fn nothing_acknowledged_is_lost_during_pauses_restarts_partitions_and_full_disks() {
-    check(&[(Fault::Pause, 2), (Fault::Restart, 3), (Fault::Partition, 3), (Fault::NoRoom, 2)]);
+    check(&[(Fault::Pause, 2), (Fault::Restart, 3), (Fault::Partition, 3), (Fault::LowDiskSpace, 2)]);
 }
 
 #[test]

@@ -21,7 +21,7 @@ fn effect(kind: FaultKind, outcome: &RunOutcome) -> u64 {
         FaultKind::KillOne | FaultKind::KillMajority | FaultKind::KillAll => {
             sum_over_disks(outcome, |disk| disk.process_crashes)
         }
-        FaultKind::LongAway => {
+        FaultKind::LongOutage => {
             outcome.coverage.get(Event::SnapshotInstalled) + outcome.coverage.get(Event::Fence)
         }
         FaultKind::PowerOne | FaultKind::PowerMany => {
@@ -49,7 +49,7 @@ fn effect(kind: FaultKind, outcome: &RunOutcome) -> u64 {
         FaultKind::VoterLeaves => outcome.effects.leaves,
         FaultKind::VoterChanges => outcome.effects.voter_changes,
         FaultKind::VoterMoves => outcome.effects.moves,
-        FaultKind::StoreAway => outcome.effects.store.rejected,
+        FaultKind::StoreOutage => outcome.effects.store.rejected,
         FaultKind::StoreFails => outcome.effects.store.failed_but_applied.min(outcome.effects.store.late),
         FaultKind::StoreLies => outcome.effects.store.lies,
         FaultKind::StoreMisplaced => outcome.effects.store.misplaced,

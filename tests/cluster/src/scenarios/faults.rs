@@ -50,7 +50,7 @@ pub enum Fault {
     /// Perform a rolling restart with controlled shutdowns.
     Restart,
     /// Put one node at a time below its disk space reserve for a while.
-    NoRoom,
+    LowDiskSpace,
     /// Fail one of a node's two disks and replace it with an empty one, one node at a time.
     BadDisk,
     /// Reassign every partition to the next nodes while one node is killed.
@@ -95,7 +95,7 @@ impl Fault {
                 ensure!(status.success(), "a controlled shutdown exited with {status}");
                 cluster.nodes[index].start()?;
             }
-            Self::NoRoom => exhaust_disk_space(cluster, index, interval / 2)?,
+            Self::LowDiskSpace => exhaust_disk_space(cluster, index, interval / 2)?,
             Self::BadDisk => bad_disk::inject(cluster, round, interval / 2)?,
             Self::Drain => drain::inject(cluster, index, interval / 4)?,
             Self::Reassign => {

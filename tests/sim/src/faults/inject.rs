@@ -94,7 +94,7 @@ impl Nemesis {
             FaultKind::StoreLies => Some(Vec::new()),
             // The first broker that uploads decides which location is the right one.
             FaultKind::StoreMisplaced if !crate::remote_storage::is_bound(&self.cluster) => None,
-            FaultKind::StoreAway if self.rng.bool() => Some(self.running()),
+            FaultKind::StoreOutage if self.rng.bool() => Some(self.running()),
             _ => single(self.random_node()),
         }
     }
@@ -145,7 +145,7 @@ impl Nemesis {
                 cluster.cut_power(node, torn);
                 format!("{torn:?}")
             }
-            FaultKind::LongAway => {
+            FaultKind::LongOutage => {
                 cluster.kill(node);
                 self.restart_others(node).await;
                 String::new()
@@ -228,7 +228,7 @@ impl Nemesis {
             FaultKind::VoterLeaves => self.remove_voter(node).await?,
             FaultKind::VoterChanges => self.change_voters(node).await,
             FaultKind::VoterMoves => self.move_voters(node).await,
-            FaultKind::StoreAway => {
+            FaultKind::StoreOutage => {
                 cluster.store.disconnect(&machine.name);
                 String::new()
             }
@@ -431,7 +431,7 @@ impl Nemesis {
             FaultKind::KillOne
             | FaultKind::KillMajority
             | FaultKind::KillAll
-            | FaultKind::LongAway
+            | FaultKind::LongOutage
             | FaultKind::PowerOne
             | FaultKind::PowerMany => {
                 if matches!(machine.state(), MachineState::Down | MachineState::Off) {
@@ -440,7 +440,7 @@ impl Nemesis {
             }
             FaultKind::Pause => self.cluster.resume(node),
             FaultKind::ClockJump | FaultKind::ClockDrift => self.cluster.correct_clock(node),
-            FaultKind::StoreAway => cluster.store.reconnect(&machine.name),
+            FaultKind::StoreOutage => cluster.store.reconnect(&machine.name),
             FaultKind::StoreMisplaced => cluster.store.set_misplaced(&machine.name, false),
             FaultKind::DiskSlow => machine.disk.set_latency(None),
             FaultKind::DiskFull => machine.disk.set_full(false),

@@ -17,7 +17,7 @@ pub enum FaultKind {
     PowerMany,
     /// One process is down for long, while the others do a rolling restart. It returns to a leader whose log
     /// starts after its own end.
-    LongAway,
+    LongOutage,
     /// One process is paused for a while.
     Pause,
     /// One process or all of them are paused for up to 1 s, as on an overloaded machine.
@@ -70,7 +70,7 @@ pub enum FaultKind {
     /// Some or all voters restart with new controller listener addresses. Needs a dynamic quorum.
     VoterMoves,
     /// One node or all of them cannot reach the remote storage. Needs tiered topics.
-    StoreAway,
+    StoreOutage,
     /// Remote storage requests are slow, fail, take effect despite an error, or take effect much later.
     StoreFails,
     /// The remote storage returns empty, truncated and stale listings, and drops writes that it acknowledged.
@@ -87,7 +87,7 @@ impl FaultKind {
         Self::KillAll,
         Self::PowerOne,
         Self::PowerMany,
-        Self::LongAway,
+        Self::LongOutage,
         Self::Pause,
         Self::Stall,
         Self::PartitionOne,
@@ -113,7 +113,7 @@ impl FaultKind {
         Self::VoterLeaves,
         Self::VoterChanges,
         Self::VoterMoves,
-        Self::StoreAway,
+        Self::StoreOutage,
         Self::StoreFails,
         Self::StoreLies,
         Self::StoreMisplaced,
@@ -121,7 +121,7 @@ impl FaultKind {
 
     /// Kinds that affect the remote storage.
     pub const STORE_FAULTS: [Self; 4] =
-        [Self::StoreAway, Self::StoreFails, Self::StoreLies, Self::StoreMisplaced];
+        [Self::StoreOutage, Self::StoreFails, Self::StoreLies, Self::StoreMisplaced];
 
     /// Kinds that need a dynamic quorum.
     pub const VOTER_FAULTS: [Self; 3] = [Self::VoterLeaves, Self::VoterChanges, Self::VoterMoves];
@@ -134,7 +134,7 @@ impl FaultKind {
         Self::KillOne,
         Self::KillMajority,
         Self::KillAll,
-        Self::LongAway,
+        Self::LongOutage,
         Self::Pause,
         Self::Stall,
         Self::PartitionOne,
@@ -159,7 +159,7 @@ impl FaultKind {
         Self::SlowLinks,
         Self::FormattedStandalone,
         Self::MajorityLost,
-        Self::StoreAway,
+        Self::StoreOutage,
         Self::StoreFails,
         Self::StoreLies,
         Self::StoreMisplaced,
@@ -174,7 +174,7 @@ impl FaultKind {
         Self::PartitionClients,
         Self::ClockJump,
         Self::ClockDrift,
-        Self::StoreAway,
+        Self::StoreOutage,
         Self::StoreFails,
         Self::StoreLies,
         Self::StoreMisplaced,
@@ -201,7 +201,7 @@ impl FaultKind {
 
     /// Whether a run with an operator can have this kind.
     pub fn suits_operator(self) -> bool {
-        Self::LOSSLESS.contains(&self) || matches!(self, Self::StoreAway | Self::StoreFails)
+        Self::LOSSLESS.contains(&self) || matches!(self, Self::StoreOutage | Self::StoreFails)
     }
 
     /// Chooses the kinds of a run in ZooKeeper mode or with an operator.
@@ -219,7 +219,7 @@ impl FaultKind {
             Self::KillAll => "kill-all",
             Self::PowerOne => "power-one",
             Self::PowerMany => "power-many",
-            Self::LongAway => "long-away",
+            Self::LongOutage => "long-outage",
             Self::Pause => "pause",
             Self::Stall => "stall",
             Self::PartitionOne => "partition-one",
@@ -245,7 +245,7 @@ impl FaultKind {
             Self::VoterLeaves => "voter-leaves",
             Self::VoterChanges => "voter-changes",
             Self::VoterMoves => "voter-moves",
-            Self::StoreAway => "store-away",
+            Self::StoreOutage => "store-outage",
             Self::StoreFails => "store-fails",
             Self::StoreLies => "store-lies",
             Self::StoreMisplaced => "store-misplaced",
