@@ -6,8 +6,10 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
 use needs::ports::free_ports;
+use needs::wait::{Wait, eventually, require};
 use tempfile::TempDir;
 
+const WAIT: Wait = Wait::secs(900).every_ms(100);
 const KASTLE: &str = env!("CARGO_BIN_EXE_kastle");
 
 fn run(dir: &Path, arguments: &str, input: &str) -> Output {
@@ -310,10 +312,12 @@ fn node_serves_when_its_output_is_not_writable() {
         .spawn()
         .expect("the binary runs");
     let mut node = RunningNode { child, ready_line: format!("at {address}") };
-    while run(cwd, &format!("topics create t -b {address}"), "").status.code() != Some(0) {
+    let created = eventually(WAIT, || {
         assert!(node.child.try_wait().expect("the child can be polled").is_none(), "the node exited");
-        std::thread::sleep(Duration::from_millis(100));
-    }
+        let is_met = run(cwd, &format!("topics create t -b {address}"), "").status.success();
+        require(is_met, "the topic is created")
+    });
+    created.expect("the node serves");
     check_with(cwd, &format!("produce t -b {address}"), "a\n", 0, &["1 records acknowledged"]);
     node.stop("-TERM");
 }
@@ -336,13 +340,9 @@ fn missing_log_directory_goes_offline_and_is_not_recreated() {
     };
     let node = RunningNode::start(cwd, "start server.properties");
     check(cwd, &format!("topics create t -p 2 -b {}", node.address()), 0, &["created t"]);
-    while leaders(&node) < 2 {
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    eventually(WAIT, || require(leaders(&node) >= 2, "two leaders")).expect("both directories are online");
     std::fs::rename(&second, &aside).expect("the rename succeeds");
-    while leaders(&node) == 2 {
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    eventually(WAIT, || require(leaders(&node) != 2, "fewer leaders")).expect("a directory is offline");
     node.stop("-TERM");
     let node = RunningNode::start(cwd, "start server.properties");
     check(cwd, &format!("topics create u -p 4 -b {}", node.address()), 0, &["created u"]);
@@ -352,9 +352,7 @@ fn missing_log_directory_goes_offline_and_is_not_recreated() {
     assert!(!second.exists(), "a recreated directory would be on the wrong disk");
     std::fs::rename(&aside, &second).expect("the rename succeeds");
     let node = RunningNode::start(cwd, "start server.properties");
-    while leaders(&node) < 2 {
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    eventually(WAIT, || require(leaders(&node) >= 2, "two leaders")).expect("both directories are online");
     node.stop("-TERM");
 }
 

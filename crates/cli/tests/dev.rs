@@ -6,6 +6,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
+use needs::wait::{Wait, eventually, require};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -39,15 +40,15 @@ impl Sandbox {
         assert!(self.command(program, words).status().expect("it starts").success(), "{program} {words}");
     }
 
-    fn start(&self, options: &str) -> Cluster {
-        let cluster = Cluster::spawn(&mut self.command(KASTLE, &format!("{DEV} {options}")));
+    fn start(&self, options: &str) -> DevProcess {
+        let cluster = DevProcess::spawn(&mut self.command(KASTLE, &format!("{DEV} {options}")));
         assert!(cluster.ready.is_object(), "{options}: no line of JSON");
         cluster
     }
 
     fn assert_refused(&self, options: &str, status: i32, cause: &str) {
         let mut cluster =
-            Cluster::spawn(self.command(KASTLE, &format!("{DEV} {options}")).stderr(Stdio::piped()));
+            DevProcess::spawn(self.command(KASTLE, &format!("{DEV} {options}")).stderr(Stdio::piped()));
         assert!(cluster.ready.is_null(), "{options} was accepted");
         let log = read_all(cluster.child.stderr.take().expect("piped"));
         assert!(log.contains(cause), "{options}: {log}");
@@ -60,15 +61,15 @@ impl Sandbox {
     }
 }
 
-/// A process that is killed on drop.
-struct Cluster {
+/// A `kastle dev` process that is killed on drop.
+struct DevProcess {
     child: Child,
     stdout: BufReader<ChildStdout>,
     /// The first line of stdout, or null if that is not JSON.
     ready: Value,
 }
 
-impl Cluster {
+impl DevProcess {
     fn spawn(command: &mut Command) -> Self {
         let mut child = command.stdout(Stdio::piped()).spawn().expect("it starts");
         let (mut stdout, mut line) = (BufReader::new(child.stdout.take().expect("piped")), String::new());
@@ -103,7 +104,7 @@ impl Cluster {
     }
 }
 
-impl Drop for Cluster {
+impl Drop for DevProcess {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
@@ -172,16 +173,14 @@ fn the_history_names_who_deleted_a_topic_and_the_open_console_is_no_warning() {
     assert_eq!(client(servers, "logs --search console.changes.enable", ""), "");
     let address = cluster.field("console_url").trim_start_matches("http://").trim_end_matches('/');
     // The audit log is written after the response.
-    let has_principal = (0..600).any(|_| {
+    let audited = eventually(Wait::secs(120).every_ms(100), || {
         let mut stream = TcpStream::connect(address).expect("the console listens");
         stream
             .write_all(b"GET /api/v1/history?topic=orders HTTP/1.0\r\nHost: localhost\r\n\r\n")
             .expect("writable");
-        let is_found = read_all(stream).contains("User:ANONYMOUS");
-        std::thread::sleep(std::time::Duration::from_millis(if is_found { 0 } else { 100 }));
-        is_found
+        require(read_all(stream).contains("User:ANONYMOUS"), "the history has the principal")
     });
-    assert!(has_principal);
+    audited.expect("the deletion is audited");
 }
 
 #[test]
@@ -205,7 +204,7 @@ fn instances_start_at_once_and_outlive_the_threads_that_spawned_them() {
 #[test]
 fn a_killed_parent_stops_the_cluster_and_its_data_is_removed() {
     let sandbox = Sandbox::new();
-    let mut parent = Cluster::spawn(sandbox.command("sh", "-c").arg(format!("kastle {DEV} & wait")));
+    let mut parent = DevProcess::spawn(sandbox.command("sh", "-c").arg(format!("kastle {DEV} & wait")));
     assert!(Path::new(parent.field("data_dir")).exists());
     parent.child.kill().expect("it runs");
     assert_eq!(read_all(&mut parent.stdout), "");
@@ -262,7 +261,7 @@ fn a_topic_with_another_partition_count_is_served_with_a_warning() {
     sandbox.start("--data data --topic orders").produce("one\n");
     let log = sandbox.0.path().join("log");
     let mut command = sandbox.command(KASTLE, &format!("{DEV} --data data --topic orders:6"));
-    let cluster = Cluster::spawn(command.stderr(fs::File::create(&log).expect("writable")));
+    let cluster = DevProcess::spawn(command.stderr(fs::File::create(&log).expect("writable")));
     assert_eq!(cluster.consume(), "one\n");
     assert!(fs::read_to_string(log).expect("readable").contains("partition count of 1 instead of 6"));
 }
@@ -363,7 +362,7 @@ fn a_stop_or_a_closed_terminal_replicates_the_records_that_only_the_leader_ackno
 #[test]
 fn a_cluster_under_nohup_outlives_its_terminal() {
     let sandbox = Sandbox::new();
-    let cluster = Cluster::spawn(&mut sandbox.command("nohup", &format!("kastle {DEV} --topic orders")));
+    let cluster = DevProcess::spawn(&mut sandbox.command("nohup", &format!("kastle {DEV} --topic orders")));
     cluster.signal(Signal::HUP);
     cluster.produce("one\n");
     assert_eq!(cluster.consume(), "one\n");

@@ -10,9 +10,10 @@ use std::io::Write;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use needs::ports::free_ports;
+use needs::wait::{eventually, require};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Time for a node to start, even on a busy machine.
@@ -73,11 +74,9 @@ impl Installed<'_> {
     }
 
     fn await_serving(&self) {
-        let deadline = Instant::now() + START_TIMEOUT;
-        while !self.client(&["topics", "list"]).output().expect("the command starts").status.success() {
-            assert!(Instant::now() < deadline, "the node did not start serving in time");
-            std::thread::sleep(Duration::from_millis(100));
-        }
+        let is_serving =
+            || self.client(&["topics", "list"]).output().expect("the command starts").status.success();
+        eventually(START_TIMEOUT, || require(is_serving(), "the node serves")).expect("the node starts");
     }
 
     fn client(&self, arguments: &[&str]) -> Command {

@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::Sender;
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
+use needs::wait::{Wait, eventually, unmet};
 
 use crate::checker::MemberId;
 use crate::output::{Kcat, OutputFormat};
@@ -96,16 +97,10 @@ impl MemberProcess {
     /// Shuts the process down cleanly and waits until all its output has been forwarded.
     pub fn stop(&mut self) -> Result<()> {
         self.request_stop()?;
-        let deadline = Instant::now() + TIMEOUT;
-        let status = loop {
-            if let Some(status) = self.process.try_wait()? {
-                break status;
-            }
-            if Instant::now() > deadline {
-                bail!("member {} does not exit: {}", self.id, self.stderr_text());
-            }
-            std::thread::sleep(Duration::from_millis(20));
-        };
+        let wait = Wait::from(TIMEOUT).every_ms(20).fail_fast();
+        let status =
+            eventually(wait, || self.process.try_wait()?.ok_or_else(|| unmet("the process has exited")));
+        let status = status.with_context(|| format!("member {}: {}", self.id, self.stderr_text()))?;
         ensure!(status.success(), "member {} exited with {status}: {}", self.id, self.stderr_text());
         self.join_readers()
     }

@@ -12,8 +12,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use cluster::{Cluster, ClusterSpec};
+use needs::wait::{Wait, eventually, unmet};
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, Consumer};
@@ -243,8 +244,7 @@ impl<'a> Scenario<'a> {
 
     /// Processes member output and keeps producing until `is_done` holds.
     fn wait(&mut self, failure_message: &str, is_done: impl Fn(&Self) -> Result<bool>) -> Result<()> {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
+        eventually(Wait::from(TIMEOUT).every_ms(0).fail_fast(), || {
             self.process_output()?;
             if is_done(self)? {
                 return Ok(());
@@ -257,8 +257,9 @@ impl<'a> Scenario<'a> {
                 self.write(self.records / CHUNKS)?;
                 self.next_chunk = Instant::now() + PAUSE;
             }
-            ensure!(Instant::now() < deadline, "{failure_message}: {}", self.checker.progress());
-        }
+            Err(unmet(self.checker.progress()))
+        })
+        .with_context(|| failure_message.to_owned())
     }
 
     /// Processes member output for 50 ms.

@@ -2,11 +2,10 @@
 //! while clients produce, as described in `docs/operations/security.md`.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::process::{Child, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use cluster::{Node, certify, create_ca, free_ports, run};
+use cluster::{Cluster, ClusterSpec, Node, certify, create_ca, run};
 use kastle_clients::{Client, python};
 
 /// The stages of the rollout. Nodes at adjacent stages can still connect to each other.
@@ -20,19 +19,15 @@ enum Stage {
     Secured,
 }
 
-/// A node's ports: plaintext client, plaintext controller, secured client and secured controller.
-type Ports = [u16; 4];
-
-struct RollingCluster {
-    dir: tempfile::TempDir,
-    ports: Vec<Ports>,
-    nodes: Vec<Node>,
+/// Returns a node's ports: plaintext client, plaintext controller, secured client and secured controller.
+fn ports(node: &Node) -> [u16; 4] {
+    [node.client_port, node.controller_port, node.client_port + 1, node.controller_port + 1]
 }
 
-fn node_config(dir: &Path, ports: &[Ports], index: usize, step: Stage) -> String {
+fn node_config(cluster: &Cluster, node: &Node, step: Stage) -> String {
     let (open, secured) = (step < Stage::Secured, step > Stage::Plain);
     let is_used = step > Stage::BothOpen;
-    let [clients, controllers, safe_clients, safe_controllers] = ports[index];
+    let [clients, controllers, safe_clients, safe_controllers] = ports(node);
     let mut listeners = Vec::new();
     if open {
         listeners.push(format!("OPEN://localhost:{clients},VOTERS://localhost:{controllers}"));
@@ -40,15 +35,17 @@ fn node_config(dir: &Path, ports: &[Ports], index: usize, step: Stage) -> String
     if secured {
         listeners.push(format!("SAFE://localhost:{safe_clients},SAFE_VOTERS://localhost:{safe_controllers}"));
     }
-    let voters =
-        (1..).zip(ports).map(|(id, ports)| format!("{id}@localhost:{}", ports[if is_used { 3 } else { 1 }]));
+    let voters = cluster
+        .nodes
+        .iter()
+        .map(|it| format!("{}@localhost:{}", it.id, ports(it)[if is_used { 3 } else { 1 }]));
     let controllers = match step {
         Stage::Plain => "VOTERS",
         Stage::BothOpen => "VOTERS,SAFE_VOTERS",
         Stage::BothUsed => "SAFE_VOTERS,VOTERS",
         Stage::Secured => "SAFE_VOTERS",
     };
-    let (id, dir_path) = (index + 1, dir.display());
+    let (id, dir_path) = (node.id, cluster.dir().display());
     let mut text = format!(
         "process.roles=broker,controller\nnode.id={id}\nlog.dirs={dir_path}/d{id}\nmin.insync.replicas=2\n\
          default.replication.factor=3\nlisteners={}\ncontroller.quorum.voters={}\n\
@@ -77,41 +74,32 @@ fn node_config(dir: &Path, ports: &[Ports], index: usize, step: Stage) -> String
     text
 }
 
-impl RollingCluster {
-    fn start() -> Result<Self> {
-        let dir = tempfile::tempdir()?;
-        create_ca(dir.path())?;
-        let ports: Vec<Ports> = (0..3).map(|_| free_ports()).collect::<Result<_>>()?;
-        let mut nodes = Vec::new();
-        for index in 0..3 {
-            let config = dir.path().join(format!("n{index}.properties"));
-            std::fs::write(&config, node_config(dir.path(), &ports, index, Stage::Plain))?;
-            run(&["storage", "format", "-t", "AAAAAAAAQACAAAAAAAAAAA", "-c", &config.display().to_string()])?;
-            nodes.push(Node::from_config(i32::try_from(index)? + 1, config, ports[index][0]));
-        }
-        nodes.iter_mut().try_for_each(Node::spawn)?;
-        nodes.iter_mut().try_for_each(Node::await_serving)?;
-        Ok(Self { dir, ports, nodes })
+fn start() -> Result<Cluster> {
+    let mut cluster = Cluster::prepare(ClusterSpec::new(3))?;
+    create_ca(cluster.dir())?;
+    for node in &cluster.nodes {
+        std::fs::write(node.config(), node_config(&cluster, node, Stage::Plain))?;
     }
+    cluster.format()?;
+    cluster.spawn_all()?;
+    Ok(cluster)
+}
 
-    fn server(&self, listener: usize) -> String {
-        let all = self.ports.iter().map(|ports| format!("localhost:{}", ports[listener]));
-        all.collect::<Vec<_>>().join(",")
-    }
+fn server(cluster: &Cluster, listener: usize) -> String {
+    let all = cluster.nodes.iter().map(|node| format!("localhost:{}", ports(node)[listener]));
+    all.collect::<Vec<_>>().join(",")
+}
 
-    /// Restarts the nodes one at a time with the configuration of `step`.
-    fn roll(&mut self, step: Stage) -> Result<()> {
-        for index in 0..self.nodes.len() {
-            let status = self.nodes[index].stop()?;
-            ensure!(status.success(), "{}", self.nodes[index].log());
-            std::fs::write(
-                self.nodes[index].config(),
-                node_config(self.dir.path(), &self.ports, index, step),
-            )?;
-            self.nodes[index].start()?;
-        }
-        Ok(())
+/// Restarts the nodes one at a time with the configuration of `step`.
+fn roll(cluster: &mut Cluster, step: Stage) -> Result<()> {
+    for index in 0..cluster.nodes.len() {
+        let config = node_config(cluster, &cluster.nodes[index], step);
+        let node = &mut cluster.nodes[index];
+        ensure!(node.stop()?.success(), "{}", node.log());
+        std::fs::write(node.config(), config)?;
+        node.start()?;
     }
+    Ok(())
 }
 
 /// Stops a producer and returns the values that were acknowledged.
@@ -130,27 +118,27 @@ fn lines(output: Vec<u8>) -> Result<Vec<String>> {
 #[ignore = "needs openssl and confluent-kafka (apt-get install openssl; pip install confluent-kafka); run with --include-ignored"]
 fn security_is_enabled_by_rolling_restarts_without_data_loss() -> Result<()> {
     let python = python()?;
-    let mut rolling = RollingCluster::start()?;
+    let mut cluster = start()?;
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/python/steady.py");
     let write = |python: &Client, args: &[&str]| {
         let mut command = python.command(&[&[script, "write"], args].concat());
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()
     };
-    let (open, secured_servers) = (rolling.server(0), rolling.server(2));
-    let ca = rolling.dir.path().join("ca.pem");
+    let (open, secured_servers) = (server(&cluster, 0), server(&cluster, 2));
+    let ca = cluster.dir().join("ca.pem");
     let secured_args =
         [secured_servers.as_str(), "t", ca.to_str().context("a UTF-8 path")?, "admin", "adm1n"];
     run(&["topics", "create", "t", "--partitions", "6", "--bootstrap-server", &open])?;
     let kastle = Client::find(cluster::binary()?, &["--version"], "build it")?;
     kastle.run(&["users", "set", "admin", "--bootstrap-server", &open], b"adm1n\n")?;
     let before = write(&python, &[&open, "t"])?;
-    rolling.roll(Stage::BothOpen)?;
+    roll(&mut cluster, Stage::BothOpen)?;
     let after = write(&python, &secured_args)?;
-    rolling.roll(Stage::BothUsed)?;
+    roll(&mut cluster, Stage::BothUsed)?;
     let mut acknowledged = stop_writer(before)?;
-    rolling.roll(Stage::Secured)?;
-    certify(rolling.dir.path())?;
-    rolling.roll(Stage::Secured)?;
+    roll(&mut cluster, Stage::Secured)?;
+    certify(cluster.dir())?;
+    roll(&mut cluster, Stage::Secured)?;
     acknowledged.extend(stop_writer(after)?);
     let read = lines(python.run(&[&[script, "read"], &secured_args[..]].concat(), b"")?)?;
     let count = read.len();

@@ -1,7 +1,7 @@
 //! A cluster of `kastle` processes on this machine.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -24,6 +24,16 @@ pub struct ClusterSpec {
     /// Number of dedicated controllers, with the IDs after the brokers. If 0, every broker is also a
     /// controller.
     pub controllers: i32,
+    /// Without dedicated controllers, limits the controller role to this number of brokers.
+    pub voters: Option<i32>,
+    /// The host of the controller listeners.
+    pub host: &'static str,
+    /// The listeners of a broker in a [custom](Self::custom) cluster.
+    pub listeners: Option<&'static str>,
+    /// The cluster ID, instead of a random one.
+    pub id: Option<&'static str>,
+    /// Additional arguments for `kastle storage format`.
+    pub format_options: Vec<String>,
     /// Whether traffic between nodes goes through relays that can simulate a network partition.
     pub has_links: bool,
     /// Whether each node has a second log directory, on a disk that can be made to fail.
@@ -36,7 +46,24 @@ impl ClusterSpec {
     /// Returns a cluster of combined nodes with Kafka's defaults, except for replication: the replication
     /// factor is up to 3, and `min.insync.replicas` is a majority of it.
     pub fn new(nodes: i32) -> Self {
-        Self { nodes, controllers: 0, has_links: false, has_disks: false, extra: Vec::new() }
+        Self {
+            nodes,
+            controllers: 0,
+            voters: None,
+            host: "127.0.0.1",
+            listeners: None,
+            id: None,
+            format_options: Vec::new(),
+            has_links: false,
+            has_disks: false,
+            extra: Vec::new(),
+        }
+    }
+
+    /// Returns a cluster with its own broker `listeners`, which can have the placeholders of [`Self::with`]. Its
+    /// files have no protocol map and no replication settings.
+    pub fn custom(nodes: i32, listeners: &'static str) -> Self {
+        Self { listeners: Some(listeners), ..Self::new(nodes) }
     }
 
     /// Adds dedicated controllers.
@@ -57,8 +84,9 @@ impl ClusterSpec {
         self
     }
 
-    /// Adds a line to each `server.properties`. `{id}` is replaced by the node ID, and `{disk}` by its last
-    /// log directory.
+    /// Adds lines to each `server.properties`. `{id}` is replaced by the node ID, `{dir}` by the cluster's directory,
+    /// `{disk}` by the node's last log directory, `{port}` by its client port, `{port+1}` and `{port+2}` by the ports
+    /// after it, and `{listeners}` by its listeners.
     pub fn with(mut self, line: &str) -> Self {
         self.extra.push(line.to_owned());
         self
@@ -67,7 +95,7 @@ impl ClusterSpec {
     /// Returns `process.roles` of node `id`.
     fn roles(&self, id: i32) -> &'static str {
         match (self.controllers, id > self.nodes) {
-            (0, _) => "broker,controller",
+            (0, _) if self.voters.is_none_or(|voters| id <= voters) => "broker,controller",
             (_, true) => "controller",
             (_, false) => "broker",
         }
@@ -109,7 +137,10 @@ impl Cluster {
         let links = if spec.has_links { Some(Links::start(ports)?) } else { None };
         let with_disks = nodes.iter().filter(|_| spec.has_disks);
         let disks = with_disks.map(|node| Disk::new(&disk_dir(&dir, node))).collect::<Result<_>>()?;
-        let id = run(&["storage", "random-uuid"])?.trim().to_owned();
+        let id = match spec.id {
+            Some(id) => id.to_owned(),
+            None => run(&["storage", "random-uuid"])?.trim().to_owned(),
+        };
         let cluster = Self { nodes, links, disks, spec, id, dir };
         for node in &cluster.nodes {
             fs::write(node.config(), cluster.properties(node))?;
@@ -125,8 +156,10 @@ impl Cluster {
     /// Formats a node's directories, skipping those that are already formatted.
     fn format_node(&self, node: &Node) -> Result<()> {
         let config = node.config().to_str().context("the path is not UTF-8")?;
-        run(&["storage", "format", "--ignore-formatted", "--cluster-id", &self.id, "--config", config])?;
-        Ok(())
+        let mut arguments =
+            vec!["storage", "format", "--ignore-formatted", "--cluster-id", &self.id, "--config", config];
+        arguments.extend(self.spec.format_options.iter().map(String::as_str));
+        run(&arguments).map(drop)
     }
 
     /// Replaces the disk of a stopped node with an empty one. `index` is its position in `nodes`.
@@ -161,6 +194,16 @@ impl Cluster {
             .iter_mut()
             .find(|node| node.id == id)
             .expect("node IDs range from 1 to the number of nodes")
+    }
+
+    /// Returns the cluster ID.
+    pub fn id(&self) -> &str {
+        &self.id
+    }
+
+    /// Returns the directory of the nodes' files.
+    pub fn dir(&self) -> &Path {
+        self.dir.path()
     }
 
     /// Returns the first log directory of node `id`.
@@ -198,18 +241,23 @@ impl Cluster {
         let mut log_dirs = vec![self.data_dir(node.id).display().to_string()];
         let disks = self.nodes.iter().zip(&self.disks).filter(|(owner, _)| owner.id == node.id);
         log_dirs.extend(disks.map(|(_, disk)| disk.dir().display().to_string()));
+        let listeners = self.listeners(node, |port| port);
         let mut lines = vec![
             format!("process.roles={}", self.spec.roles(node.id)),
             format!("node.id={}", node.id),
             format!("controller.quorum.voters={}", self.voters()),
-            format!("listeners={}", self.listeners(node, |port| port)),
+            format!("listeners={listeners}"),
             "controller.listener.names=CONTROLLER".to_owned(),
-            "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PEERS:PLAINTEXT"
-                .to_owned(),
             format!("log.dirs={}", log_dirs.join(",")),
-            format!("default.replication.factor={replicas}"),
-            format!("min.insync.replicas={}", (replicas + 1) / 2),
         ];
+        if self.spec.listeners.is_none() {
+            lines.extend([
+                "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PEERS:PLAINTEXT"
+                    .to_owned(),
+                format!("default.replication.factor={replicas}"),
+                format!("min.insync.replicas={}", (replicas + 1) / 2),
+            ]);
+        }
         if let Some(links) = &self.links {
             lines.push(format!(
                 "advertised.listeners={}",
@@ -217,32 +265,41 @@ impl Cluster {
             ));
             lines.push("inter.broker.listener.name=PEERS".to_owned());
         }
-        let id = node.id.to_string();
-        let last_dir = log_dirs.last().expect("each node has one");
-        let substitute = |line: &String| line.replace("{id}", &id).replace("{disk}", last_dir);
-        lines.extend(self.spec.extra.iter().map(substitute));
-        lines.join("\n") + "\n"
+        lines.extend(self.spec.extra.iter().cloned());
+        (lines.join("\n") + "\n")
+            .replace("{listeners}", &listeners)
+            .replace("{id}", &node.id.to_string())
+            .replace("{port}", &node.client_port.to_string())
+            .replace("{port+1}", &(node.client_port + 1).to_string())
+            .replace("{port+2}", &(node.client_port + 2).to_string())
+            .replace("{disk}", log_dirs.last().expect("each node has one"))
+            .replace("{dir}", &self.dir().to_string_lossy())
     }
 
-    fn voters(&self) -> String {
+    /// Returns the value of `controller.quorum.voters`.
+    pub fn voters(&self) -> String {
         let voters = self.nodes.iter().filter(|node| self.spec.roles(node.id).contains("controller"));
         let advertised_port = |port| self.links.as_ref().map_or(port, |links| links.advertised_port(port));
-        let voters =
-            voters.map(|node| format!("{}@127.0.0.1:{}", node.id, advertised_port(node.controller_port)));
+        let voters = voters
+            .map(|node| format!("{}@{}:{}", node.id, self.spec.host, advertised_port(node.controller_port)));
         voters.collect::<Vec<_>>().join(",")
     }
 
     /// Returns a node's listeners, with each port translated by `map_port`.
     fn listeners(&self, node: &Node, map_port: impl Fn(u16) -> u16) -> String {
         let roles = self.spec.roles(node.id);
-        let listeners = [
-            ("PLAINTEXT", node.client_port, roles.contains("broker")),
-            ("PEERS", node.peer_port, roles.contains("broker") && self.links.is_some()),
-            ("CONTROLLER", node.controller_port, roles.contains("controller")),
-        ];
-        let enabled = listeners.iter().filter(|(_, _, is_enabled)| *is_enabled);
-        let enabled = enabled.map(|(name, port, _)| format!("{name}://127.0.0.1:{}", map_port(*port)));
-        enabled.collect::<Vec<_>>().join(",")
+        let listener = |name: &str, port: u16| format!("{name}://{}:{}", self.spec.host, map_port(port));
+        let mut listeners = Vec::new();
+        if roles.contains("broker") {
+            listeners.push(
+                self.spec.listeners.map_or_else(|| listener("PLAINTEXT", node.client_port), str::to_owned),
+            );
+            listeners.extend(self.links.as_ref().map(|_| listener("PEERS", node.peer_port)));
+        }
+        if roles.contains("controller") {
+            listeners.push(listener("CONTROLLER", node.controller_port));
+        }
+        listeners.join(",")
     }
 }
 

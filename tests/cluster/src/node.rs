@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use needs::ports::free_port;
+use needs::wait::{Wait, eventually, unmet};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::binary::binary;
@@ -15,13 +16,13 @@ use crate::binary::binary;
 /// Time limit for a start, including metadata replay and log recovery.
 const START_TIMEOUT: Duration = Duration::from_secs(300);
 /// Time limit for a controlled shutdown, which first moves leadership to other nodes.
-const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+const STOP: Wait = Wait::secs(30).every_ms(10).fail_fast();
 
 /// A node of a cluster.
 pub struct Node {
     /// `node.id`.
     pub id: i32,
-    /// Port of the client listener.
+    /// Port of the client listener. The next seven ports are free as well.
     pub client_port: u16,
     /// Port of the controller listener.
     pub controller_port: u16,
@@ -38,21 +39,10 @@ pub struct Node {
 
 impl Node {
     /// Creates a node with currently free ports and its files in `dir`.
-    pub fn new(id: i32, dir: &Path) -> Result<Self> {
-        let (client_port, controller_port, peer_port) = (free_port()?, free_port()?, free_port()?);
-        let config = dir.join(format!("node{id}.properties"));
-        let log = dir.join(format!("node{id}.log"));
-        Ok(Self {
-            id,
-            client_port,
-            controller_port,
-            peer_port,
-            config,
-            log,
-            environment: Vec::new(),
-            release: None,
-            process: None,
-        })
+    pub(crate) fn new(id: i32, dir: &Path) -> Result<Self> {
+        let mut node = Self::from_config(id, dir.join(format!("node{id}.properties")), free_port()?);
+        (node.controller_port, node.peer_port) = (free_port()?, free_port()?);
+        Ok(node)
     }
 
     /// Creates a node from an existing `server.properties` whose client listener is on `client_port`.
@@ -169,18 +159,12 @@ impl Node {
         let mut process = self.process.take().context("the node is not running")?;
         let pid = Pid::from_child(&process);
         kill_process(pid, Signal::TERM)?;
-        let deadline = Instant::now() + STOP_TIMEOUT;
-        loop {
-            if let Some(status) = process.try_wait()? {
-                return Ok(status);
-            }
-            if Instant::now() > deadline {
-                process.kill()?;
-                process.wait()?;
-                bail!("node {} did not stop within {STOP_TIMEOUT:?}:\n{}", self.id, self.log());
-            }
-            std::thread::sleep(Duration::from_millis(10));
+        let status = eventually(STOP, || process.try_wait()?.ok_or_else(|| unmet("the process has exited")));
+        if status.is_err() {
+            process.kill()?;
+            process.wait()?;
         }
+        status.with_context(|| format!("node {} did not stop:\n{}", self.id, self.log()))
     }
 
     /// Returns the resident memory in bytes.

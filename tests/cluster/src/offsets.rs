@@ -1,9 +1,10 @@
 //! Commits the offsets of thousands of groups, for which a client per group would be too slow.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use model::ErrorCode;
+use needs::wait::{Wait, eventually_async, unmet};
 use net::{ConnectOptions, Connection, TcpNetwork};
 use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use wire::messages::{GroupId, OffsetCommitRequest, ResponseKind, text, topic};
@@ -43,8 +44,7 @@ pub fn commit_offsets(
 
 /// Retries while the coordinator is loading.
 async fn commit(connection: &Connection, request: OffsetCommitRequest) -> Result<()> {
-    let start = Instant::now();
-    loop {
+    eventually_async(Wait::from(TIMEOUT).every_ms(100).fail_fast(), async || {
         let response = connection.send(VERSION, request.clone(), TIMEOUT).await?;
         let ResponseKind::OffsetCommit(response) = response else { bail!("{response:?}") };
         let mut codes = response
@@ -53,7 +53,8 @@ async fn commit(connection: &Connection, request: OffsetCommitRequest) -> Result
             .flat_map(|it| &it.partitions)
             .map(|it| ErrorCode::from_code(it.error_code));
         let Some(code) = codes.find(|code| code.is_error()) else { return Ok(()) };
-        ensure!(code.is_retriable() && start.elapsed() < TIMEOUT, "cannot commit: {}", code.name());
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+        ensure!(code.is_retriable(), "cannot commit: {}", code.name());
+        Err(unmet(format!("the commit succeeds, but it fails with {}", code.name())))
+    })
+    .await
 }

@@ -7,16 +7,14 @@
 //! the user `prometheus` with [its password](SecureCluster::SCRAPE_PASSWORD).
 
 use std::fs;
+use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use needs::ports::free_ports;
-use tempfile::TempDir;
 
-use crate::cluster::run;
+use crate::cluster::{Cluster, ClusterSpec, run};
 use crate::issuer;
-use crate::node::Node;
 
 const CREATE_CA: &str =
     "openssl req -x509 -newkey rsa:2048 -nodes -days 9 -subj /CN=ca -keyout ca.key -out ca.pem";
@@ -48,62 +46,64 @@ fn run_in(dir: &Path, command: &str) -> Result<()> {
     Ok(())
 }
 
-/// A secured cluster, and a directory with `ca.pem`, `node.crt` and `node.key`.
-pub struct SecureCluster {
-    dir: TempDir,
-    nodes: Vec<Node>,
-    /// Each node's ports: the three client listeners, then the controller listener.
-    ports: Vec<[u16; 4]>,
+/// The secured [`Cluster`] and its clients' credentials. Its directory has `ca.pem`, `node.crt` and `node.key`.
+pub struct SecureCluster(Cluster);
+
+impl Deref for SecureCluster {
+    type Target = Cluster;
+
+    fn deref(&self) -> &Cluster {
+        &self.0
+    }
+}
+
+impl DerefMut for SecureCluster {
+    fn deref_mut(&mut self) -> &mut Cluster {
+        &mut self.0
+    }
 }
 
 impl SecureCluster {
-    /// The cluster ID.
-    pub const CLUSTER_ID: &str = "AAAAAAAAQACAAAAAAAAAAA";
-    /// Index of the listener with TLS and SASL.
-    pub const SASL_SSL: usize = 0;
-    /// Index of the listener with SASL but no TLS.
-    pub const SASL_PLAINTEXT: usize = 1;
-    /// Index of the mTLS listener. The certificate's principal is `User:CN=node`.
-    pub const SSL: usize = 2;
+    /// Port offset of the listener with TLS and SASL.
+    pub const SASL_SSL: u16 = 0;
+    /// Port offset of the listener with SASL but no TLS.
+    pub const SASL_PLAINTEXT: u16 = 1;
+    /// Port offset of the mTLS listener. The certificate's principal is `User:CN=node`.
+    pub const SSL: u16 = 2;
 
     /// Password of the HTTP user `prometheus`.
     pub const SCRAPE_PASSWORD: &str = "r3ads";
 
     /// Starts the cluster.
     pub fn start() -> Result<Self> {
-        let dir = tempfile::tempdir()?;
-        create_ca(dir.path())?;
-        issuer::create_key(dir.path())?;
-        let ports = (0..3).map(|_| free_ports()).collect::<Result<Vec<_>>>()?;
-        let mut cluster = Self { dir, nodes: Vec::new(), ports };
-        for id in 1..=3 {
-            let config = cluster.path(&format!("n{id}.properties"));
-            fs::write(&config, cluster.properties(id))?;
-            let path = config.to_str().context("the path is not UTF-8")?;
-            let admin = "SCRAM-SHA-256=[name=admin,password=adm1n]";
-            run(&["storage", "format", "-t", Self::CLUSTER_ID, "-c", path, "--add-scram", admin])?;
-            let port = cluster.ports[id - 1][Self::SASL_SSL];
-            cluster.nodes.push(Node::from_config(i32::try_from(id)?, config, port));
-        }
-        cluster.nodes.iter_mut().try_for_each(Node::spawn)?;
-        cluster.nodes.iter_mut().try_for_each(Node::await_serving)?;
-        Ok(cluster)
+        let listeners = "CLIENTS://localhost:{port},OPEN://localhost:{port+1},CERTIFIED://localhost:{port+2}";
+        let mut cluster = Cluster::prepare(ClusterSpec {
+            host: "localhost",
+            id: Some("AAAAAAAAQACAAAAAAAAAAA"),
+            format_options: vec!["--add-scram".into(), "SCRAM-SHA-256=[name=admin,password=adm1n]".into()],
+            ..ClusterSpec::custom(3, listeners).with(&Self::properties())
+        })?;
+        create_ca(cluster.dir())?;
+        issuer::create_key(cluster.dir())?;
+        cluster.format()?;
+        cluster.spawn_all()?;
+        Ok(Self(cluster))
     }
 
     /// Returns the bootstrap servers for a listener.
-    pub fn server(&self, listener: usize) -> String {
-        let addresses = self.ports.iter().map(|ports| format!("localhost:{}", ports[listener]));
+    pub fn server(&self, listener: u16) -> String {
+        let addresses = self.nodes.iter().map(|node| format!("localhost:{}", node.client_port + listener));
         addresses.collect::<Vec<_>>().join(",")
     }
 
     /// Returns the path of a file in the cluster's directory.
     pub fn path(&self, name: &str) -> PathBuf {
-        self.dir.path().join(name)
+        self.dir().join(name)
     }
 
     /// Returns an OAuth token for `user`.
     pub fn token(&self, user: &str) -> Result<String> {
-        issuer::token(self.dir.path(), user)
+        issuer::token(self.dir(), user)
     }
 
     /// Writes the properties of a client that authenticates as `user` with OAUTHBEARER over TLS. Returns the
@@ -146,19 +146,9 @@ impl SecureCluster {
         Ok(path.to_str().context("the path is not UTF-8")?.to_owned())
     }
 
-    /// Returns the first node.
-    pub fn first(&self) -> &Node {
-        &self.nodes[0]
-    }
-
-    /// Returns the first node mutably, for example to stop it.
-    pub fn first_mut(&mut self) -> &mut Node {
-        &mut self.nodes[0]
-    }
-
     /// Returns the first node's port for a listener.
-    pub fn port(&self, listener: usize) -> u16 {
-        self.ports[0][listener]
+    pub fn port(&self, listener: u16) -> u16 {
+        self.nodes[0].client_port + listener
     }
 
     /// Runs a `kastle` command as `admin`.
@@ -172,20 +162,9 @@ impl SecureCluster {
         run(&[arguments, &["--command-config", &config, "--bootstrap-server", server]].concat())
     }
 
-    /// Returns the value of `controller.quorum.voters`.
-    pub fn voters(&self) -> String {
-        let voter = |(id, ports): (i32, &[u16; 4])| format!("{id}@localhost:{}", ports[3]);
-        (1..).zip(&self.ports).map(voter).collect::<Vec<_>>().join(",")
-    }
-
-    fn properties(&self, id: usize) -> String {
-        let dir = self.dir.path().display();
-        let [sasl_ssl, sasl, ssl, controller] = self.ports[id - 1];
-        let mut text = format!(
-            "process.roles=broker,controller\nnode.id={id}\nlog.dirs={dir}/d{id}\ncontroller.quorum.voters={}\n\
-             controller.listener.names=CONTROLLER\ninter.broker.listener.name=CLIENTS\n\
-             listeners=CLIENTS://localhost:{sasl_ssl},OPEN://localhost:{sasl},CERTIFIED://localhost:{ssl},\
-             CONTROLLER://localhost:{controller}\n\
+    fn properties() -> String {
+        let mut text = String::from(
+            "inter.broker.listener.name=CLIENTS\n\
              listener.security.protocol.map=CLIENTS:SASL_SSL,OPEN:SASL_PLAINTEXT,CERTIFIED:SSL,CONTROLLER:SASL_SSL\n\
              ssl.keystore.location={dir}/node.pem\nssl.truststore.location={dir}/ca.pem\n\
              listener.name.controller.ssl.client.auth=required\nlistener.name.certified.ssl.client.auth=required\n\
@@ -193,11 +172,9 @@ impl SecureCluster {
              sasl.mechanism.inter.broker.protocol=SCRAM-SHA-256\nsasl.mechanism.controller.protocol=SCRAM-SHA-256\n\
              authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:admin\n\
              delegation.token.secret.key=shared\ngroup.initial.rebalance.delay.ms=0\n\
-             http.listener.ssl.keystore.location={dir}/node.pem\nhttp.listener.users=prometheus:{}\n",
-            self.voters(),
-            Self::SCRAPE_PASSWORD
+             http.listener.ssl.keystore.location={dir}/node.pem\nhttp.listener.users=prometheus:",
         );
-        text += &issuer::NODE_SETTINGS.replace("{dir}", &dir.to_string());
+        text += &format!("{}\n{}", Self::SCRAPE_PASSWORD, issuer::NODE_SETTINGS);
         for listener in ["clients", "open", "controller"] {
             for (mechanism, module) in [("scram-sha-256", "scram.Scram"), ("plain", "plain.Plain")] {
                 text += &format!(

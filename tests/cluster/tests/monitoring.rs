@@ -10,13 +10,13 @@ use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use kastle_cluster::{
     Cluster, ClusterSpec, Disk, Node, SecureCluster, certify_for, free_port, get, http_address, run,
 };
+use needs::wait::{Wait, eventually, require};
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
@@ -26,6 +26,7 @@ use self::prometheus::{INSTALL_HINT, MOST_ALERTS, Prometheus, deployed, jmx_dash
 
 /// Time limit for elections, scrapes and alerts.
 const TIMEOUT: Duration = Duration::from_secs(60);
+const WAIT: Wait = Wait::secs(60).fail_fast();
 
 /// Returns the sum of a series over all running brokers.
 fn sum(cluster: &Cluster, series: &str) -> Result<i64> {
@@ -39,29 +40,17 @@ fn sum(cluster: &Cluster, series: &str) -> Result<i64> {
     Ok(sum)
 }
 
-/// Polls `probe` until it returns `None`. `Some` describes the current state, for the timeout message.
-fn until(expected: &str, mut probe: impl FnMut() -> Result<Option<String>>) -> Result<()> {
-    let start = Instant::now();
-    while let Some(actual) = probe()? {
-        if start.elapsed() > TIMEOUT {
-            bail!("timed out waiting for `{expected}`; last state: {actual}");
-        }
-        thread::sleep(Duration::from_millis(200));
-    }
-    Ok(())
-}
-
 fn until_sum(cluster: &Cluster, series: &str, expected: i64) -> Result<()> {
-    until(&format!("{series} {expected}"), || {
+    eventually(WAIT, || {
         let actual = sum(cluster, series)?;
-        Ok((actual != expected).then(|| actual.to_string()))
+        require(actual == expected, format!("{series} is {expected}, not {actual}"))
     })
 }
 
 fn until_above(cluster: &Cluster, series: &str, min: i64) -> Result<()> {
-    until(&format!("{series} above {min}"), || {
+    eventually(WAIT, || {
         let actual = sum(cluster, series)?;
-        Ok((actual <= min).then(|| actual.to_string()))
+        require(actual > min, format!("{series} is above {min}, not {actual}"))
     })
 }
 
@@ -150,10 +139,10 @@ fn endpoints_report_replicas_groups_and_why_a_node_is_not_ready() -> Result<()> 
         until_sum(&cluster, "kafka_controller_kafkacontroller_activecontrollercount", 1)?;
         cluster.node(killed).kill()?;
         let address = http_address(cluster.node(survivor))?;
-        until("no quorum leader", || {
+        eventually(WAIT, || {
             let (status, reason) = get(&address, "/readyz")?;
             let is_reported = status == 503 && reason.starts_with("the metadata quorum has no known leader");
-            Ok((!is_reported).then_some(reason))
+            require(is_reported, format!("the quorum has no leader: {reason}"))
         })?;
         cluster.node(killed).start()?;
     }
@@ -164,22 +153,26 @@ fn endpoints_report_replicas_groups_and_why_a_node_is_not_ready() -> Result<()> 
 fn a_voter_that_the_majority_needs_cannot_be_stopped() -> Result<()> {
     let mut cluster = Cluster::start(ClusterSpec::new(3))?;
     let first = http_address(cluster.node(1))?;
-    let can_stop = || Ok(Some(get(&first, "/readyz?for=restart")?).filter(|it| it.0 != 200).map(|it| it.1));
-    until("ready for a restart", can_stop)?;
+    let can_stop = || {
+        let (status, reason) = get(&first, "/readyz?for=restart")?;
+        require(status == 200, format!("ready for a restart: {reason}"))
+    };
+    eventually(WAIT, can_stop)?;
     until_sum(&cluster, "kastle_quorum_spare_voters", 1)?;
     cluster.node(3).kill()?;
     let (status, reason) = get(&first, "/readyz?for=restart")?;
     assert!(status == 503 && reason.contains("the metadata quorum would lose its majority"), "{reason}");
     let down = r#"kastle_quorum_voter_in_sync{replica="3"} 0"#;
-    until(down, || {
+    eventually(WAIT, || {
         let mut metrics = String::new();
         for node in [1, 2] {
             metrics += &get(&http_address(cluster.node(node))?, "/metrics")?.1;
         }
-        Ok((!metrics.contains(down) || !metrics.contains("kastle_quorum_spare_voters 0")).then_some(metrics))
+        let is_met = metrics.contains(down) && metrics.contains("kastle_quorum_spare_voters 0");
+        require(is_met, format!("{down} in {metrics}"))
     })?;
     cluster.node(3).start()?;
-    until("ready for a restart again", can_stop)
+    eventually(WAIT, can_stop)
 }
 
 /// Returns the value of the first series on any broker that starts with `prefix`.
@@ -204,7 +197,7 @@ fn cause_errors(server: &str) -> Result<()> {
     let mut assignment = TopicPartitionList::new();
     assignment.add_partition_offset("orders", 0, Offset::Offset(1_000))?;
     consumer.assign(&assignment)?;
-    until("refused", || Ok((!matches!(consumer.poll(TIMEOUT), Some(Err(_)))).then(String::new)))
+    eventually(WAIT, || require(matches!(consumer.poll(TIMEOUT), Some(Err(_))), "the fetch is rejected"))
 }
 
 #[test]
@@ -231,9 +224,9 @@ fn log_flushes_and_compaction_are_counted() -> Result<()> {
     until_above(&cluster, &format!("{SYNCS}{{log=\"partitions\"}}"), 0)?;
     until_above(&cluster, "kastle_cleaner_pass_duration_seconds_count", 0)?;
     let bytes = |direction: &str| sum(&cluster, &format!("kastle_cleaner_{direction}_bytes_total"));
-    until("shrunk", || {
+    eventually(WAIT, || {
         let (read, written) = (bytes("read")?, bytes("written")?);
-        Ok((written == 0 || written >= read).then(|| format!("{written} of {read}")))
+        require(written != 0 && written < read, format!("the log shrinks: {written} of {read}"))
     })?;
     until_above(&cluster, "kastle_cleaner_dirty_bytes", 5_000)?;
     let above = |line: &str| Ok::<_, anyhow::Error>(value(&cluster, line)? > Some(0.0));
@@ -351,13 +344,14 @@ fn cluster_check_prints_the_output_shown_in_the_docs() -> Result<()> {
         "--bootstrap-server",
         &cluster.bootstrap(),
     ])?;
-    until("well", || {
-        Ok(Some(cluster_check(&cluster)?).filter(|(is_healthy, _)| !is_healthy).map(|(_, text)| text))
+    eventually(WAIT, || {
+        let (is_healthy, text) = cluster_check(&cluster)?;
+        require(is_healthy, format!("the cluster is healthy: {text}"))
     })?;
     cluster.node(3).kill()?;
-    until("the output shown in the docs", || {
+    eventually(WAIT, || {
         let (is_healthy, text) = cluster_check(&cluster)?;
-        Ok((is_healthy || normalize(&text) != documented).then_some(text))
+        require(!is_healthy && normalize(&text) == documented, format!("the documented output: {text}"))
     })
 }
 
@@ -446,7 +440,7 @@ fn prometheus_authenticates_over_https_and_alerts_until_a_certificate_is_renewed
     needs::program(Path::new("prometheus"), &["--version"], INSTALL_HINT)?;
     let mut cluster = SecureCluster::start()?;
     let (dir, certificates) = (tempfile::tempdir()?, cluster.path(""));
-    let target = http_address(cluster.first())?.replace("127.0.0.1", "localhost");
+    let target = http_address(&cluster.nodes[0])?.replace("127.0.0.1", "localhost");
     let prometheus = Prometheus::start_with(dir.path(), &secure_scrape_config(&certificates)?, &[target])?;
     prometheus.until(r#"up{job="kastle"} == 1"#, true)?;
     prometheus.until(r#"up{job="stranger"} == 0"#, true)?;
@@ -457,7 +451,7 @@ fn prometheus_authenticates_over_https_and_alerts_until_a_certificate_is_renewed
     prometheus.until_alert("KastleCertificateExpires", false)?;
     // A wrong password arrives every second. The log has the first failure, and a repeat count at shutdown.
     prometheus.until(r#"count_over_time(up{job="stranger"}[1m]) > 3"#, true)?;
-    cluster.first_mut().stop()?;
+    cluster.node(1).stop()?;
     let failure_lines = |text: &str| {
         let lines = text.lines().filter(|line| line.contains("authentication failed on http.listener"));
         let mut lines: Vec<String> = lines.map(normalize).collect();
@@ -465,7 +459,7 @@ fn prometheus_authenticates_over_https_and_alerts_until_a_certificate_is_renewed
         lines.dedup();
         lines
     };
-    assert_eq!(failure_lines(&cluster.first().log()), failure_lines(&monitoring_doc()?));
+    assert_eq!(failure_lines(&cluster.nodes[0].log()), failure_lines(&monitoring_doc()?));
     Ok(())
 }
 
@@ -492,10 +486,9 @@ fn an_alert_fires_when_a_disk_is_filling_up() -> Result<()> {
     let disk_alert = format!("ALERTS{{alertname=\"KastleDiskFillsUp\",dir=\"{}\"}}", disk.display());
     let large = disk.join("large");
     let mut file = fs::File::create(&large)?;
-    until("foreseen", || {
+    eventually(WAIT, || {
         file.write_all(&vec![1; 1 << 20])?;
-        let actual = prometheus.has_result(&disk_alert);
-        Ok((actual != Some(true)).then(|| format!("{actual:?}")))
+        require(prometheus.has_result(&disk_alert) == Some(true), "the disk alert fires")
     })?;
     fs::remove_file(large)?;
     drop(file);

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use kastle_cluster::{Cluster, ClusterSpec, binary};
+use needs::wait::{Wait, eventually, require};
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::message::{Header, OwnedHeaders};
@@ -18,6 +19,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
+const WAIT: Wait = Wait::secs(120).fail_fast();
 
 /// A cluster, and a directory for the input and output of commands.
 struct Tools {
@@ -224,5 +226,5 @@ fn perf_counts_the_records_in_the_topic_and_deletes_only_its_temporary_topics() 
         );
     }
     tools.check("perf produce -n 1 -s 2MB", "", (1, "", "MESSAGE_TOO_LARGE"))?;
-    groups::until("only the named topic is left", || Ok(tools.stdout("topics list")? == "t\n"))
+    eventually(WAIT, || require(tools.stdout("topics list")? == "t\n", "only the named topic is left"))
 }

@@ -3,10 +3,10 @@
 use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use kastle_cluster::{Cluster, ClusterSpec, run};
+use needs::wait::{Wait, eventually};
 use tempfile::TempDir;
 
 /// Three nodes with the tiered topic `t`, whose one partition has the number of each offset as its value.
@@ -89,17 +89,10 @@ impl Site {
         })
     }
 
+    /// Adds the nodes' logs to a timeout.
     fn await_that(&self, condition: impl Fn() -> Result<()>) -> Result<()> {
-        let deadline = Instant::now() + Duration::from_secs(90);
-        loop {
-            match condition() {
-                Err(_) if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(200)),
-                result => {
-                    return result
-                        .with_context(|| self.cluster.nodes.iter().map(|it| it.log()).collect::<String>());
-                }
-            }
-        }
+        let logs = || self.cluster.nodes.iter().map(|it| it.log()).collect::<String>();
+        eventually(Wait::secs(90), condition).with_context(logs)
     }
 
     fn kill_all(&mut self) -> Result<()> {

@@ -8,13 +8,15 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::ops::Range;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use kastle_cluster::{Cluster, ClusterSpec, binary};
+use needs::wait::{Wait, eventually};
 use serde_json::Value;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
+const WAIT: Wait = Wait::secs(90).every_ms(100);
 
 /// The committed records of a topic, each as `PARTITION OFFSET KEY VALUE`.
 type Records = BTreeSet<String>;
@@ -77,7 +79,7 @@ impl Operator {
     }
 
     fn await_count(&self, name: &str, count: usize) -> Result<Records> {
-        eventually(|| {
+        eventually(WAIT, || {
             let records = self.read(name)?;
             ensure!(records.len() == count, "{name} has {} records, not {count}", records.len());
             Ok(records)
@@ -102,7 +104,7 @@ impl Operator {
 
     /// Waits until the brokers with entries of a topic, in any row, are `expected`.
     fn await_entries(&self, name: &str, expected: &[i64]) -> Result<()> {
-        eventually(|| {
+        eventually(WAIT, || {
             let listing = self.json(&format!("trash list {name} --entries"))?;
             let entries = listing["entries"].as_array().context("the listing has entries")?;
             let brokers: BTreeSet<i64> = entries.iter().filter_map(|it| it["broker"].as_i64()).collect();
@@ -116,7 +118,7 @@ impl Operator {
 
     /// Waits until all brokers run and all replicas are in sync.
     fn await_healthy(&self) -> Result<()> {
-        eventually(|| self.run("cluster check").map(drop))
+        eventually(WAIT, || self.run("cluster check").map(drop))
     }
 
     fn kill_and_start_all(&mut self) -> Result<()> {
@@ -136,15 +138,4 @@ fn kastle(servers: &str, arguments: &str, input: &str, status: i32) -> Result<(S
     let [stdout, stderr] = [output.stdout, output.stderr].map(|it| String::from_utf8_lossy(&it).into_owned());
     ensure!(output.status.code() == Some(status), "{arguments}: {}\n{stdout}{stderr}", output.status);
     Ok((stdout, stderr))
-}
-
-/// Polls a condition that the cluster reaches in the background.
-fn eventually<T>(mut condition: impl FnMut() -> Result<T>) -> Result<T> {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        match condition() {
-            Err(_) if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(100)),
-            outcome => return outcome,
-        }
-    }
 }

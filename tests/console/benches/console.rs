@@ -15,7 +15,8 @@ use std::{env, fs, thread};
 
 use anyhow::{Context, Result, ensure};
 use cluster::{Cluster, ClusterSpec, commit_offsets, http_address, run};
-use kastle_console_tests::{Api, eventually};
+use kastle_console_tests::{Api, TIMEOUT};
+use needs::wait::eventually;
 use rdkafka::config::ClientConfig;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::producer::{BaseProducer, BaseRecord, FutureProducer, FutureRecord, Producer};
@@ -113,7 +114,7 @@ fn populate(cluster: &Cluster, api: &Api, sizes: &Sizes) -> Result<()> {
     };
     commit_offsets(cluster, (1..sizes.groups).map(group))?;
     eprintln!("waiting for the first sample of the lag");
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let topic = api.get(&format!("topic?name={LARGE_TOPIC}"))?;
         let is_complete =
             topic["records"] == sizes.records && topic["group_count"] == sizes.groups.div_ceil(10);

@@ -3,14 +3,14 @@
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
+use needs::wait::{Wait, eventually, unmet};
 
 use crate::TestCluster;
 
 /// Time limit for a program. `browser/run.js` has shorter limits of its own, which give a better message.
-const PROGRAM_TIMEOUT: Duration = Duration::from_secs(1200);
+const PROGRAM: Wait = Wait::secs(1200).every_ms(50).fail_fast();
 
 /// Runs all browser scripts against `cluster` in one Chromium.
 pub fn run_scripts(cluster: &TestCluster) -> Result<()> {
@@ -31,16 +31,14 @@ pub fn node(arguments: &[&str]) -> Result<()> {
     // Cargo's library path would make kcat load the librdkafka of this build.
     command.args(arguments).current_dir(dir).env_remove("LD_LIBRARY_PATH").stdin(Stdio::null());
     let mut child = command.stdout(log.as_file().try_clone()?).stderr(log.as_file().try_clone()?).spawn()?;
-    let deadline = Instant::now() + PROGRAM_TIMEOUT;
-    while child.try_wait()?.is_none() && Instant::now() < deadline {
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    let status =
+        eventually(PROGRAM, || child.try_wait()?.ok_or_else(|| unmet(format!("node {arguments:?} exits"))));
     println!("{}", String::from_utf8_lossy(&fs::read(log.path())?));
-    let Some(status) = child.try_wait()? else {
+    if status.is_err() {
         child.kill()?;
         child.wait()?;
-        bail!("node {arguments:?} did not finish within {PROGRAM_TIMEOUT:?}");
-    };
+    }
+    let status = status?;
     ensure!(status.success(), "node {arguments:?} failed with {status}; its output is above");
     Ok(())
 }

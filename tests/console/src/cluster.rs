@@ -4,17 +4,18 @@
 
 use std::fs;
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::ops::{Deref, DerefMut};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::LazyLock;
 
-use anyhow::{Context, Result, ensure};
-use cluster::{Node, binary, free_port, free_ports, run};
+use anyhow::{Result, ensure};
+use cluster::{Cluster, ClusterSpec, Node, binary, free_port, free_ports};
+use needs::wait::eventually;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
+use crate::TIMEOUT;
 use crate::api::Api;
-use crate::eventually;
 
 /// A SCRAM-SHA-256 user of the secured cluster.
 #[derive(Clone, Copy, Debug)]
@@ -58,33 +59,26 @@ pub fn secured() -> &'static TestCluster {
     &CLUSTER
 }
 
-/// A running cluster of combined nodes.
+/// A running [`Cluster`] with its consoles. The audit log of node N is `auditN.log` in its directory.
 pub struct TestCluster {
     /// Its security configuration.
     pub mode: Mode,
-    /// The nodes, ordered by ID from 1. The watchdog does not know the process of a restarted node.
-    pub nodes: Vec<Node>,
     /// The port of `console.schema.registry.url`. Nothing listens there until a browser script does.
     pub registry_port: u16,
-    http_ports: Vec<u16>,
-    watchdog: Option<Child>,
-    dir: TempDir,
+    /// The watchdog does not know the process of a restarted node.
+    watchdog: Child,
+    cluster: Cluster,
 }
 
 impl TestCluster {
     /// Starts a cluster for a test that stops nodes or needs other `settings`. In those, `{id}` is the node ID,
     /// `{dir}` the cluster's directory, and `{listeners}` the usual listeners.
     pub fn start(mode: Mode, size: i32, settings: &[&str]) -> Result<Self> {
-        let dir = tempfile::tempdir()?;
-        let nodes = (1..=size).map(|id| Node::new(id, dir.path())).collect::<Result<Vec<_>>>()?;
-        let http_ports = nodes.iter().map(|_| free_port()).collect::<Result<_>>()?;
-        let mut cluster = Self { mode, nodes, registry_port: free_port()?, http_ports, watchdog: None, dir };
-        for node in &cluster.nodes {
-            fs::write(node.config(), cluster.properties(node, settings))?;
-            cluster.format(node)?;
-        }
+        let registry_port = free_port()?;
+        let mut cluster = Cluster::prepare(spec(mode, size, registry_port).with(&settings.join("\n")))?;
+        cluster.format()?;
         cluster.nodes.iter_mut().try_for_each(Node::spawn)?;
-        cluster.watchdog = Some(cluster.spawn_watchdog()?);
+        let mut cluster = Self { mode, registry_port, watchdog: spawn_watchdog(&cluster)?, cluster };
         cluster.nodes.iter_mut().try_for_each(Node::await_serving)?;
         if mode == Mode::Secured {
             let client = format!(
@@ -103,27 +97,15 @@ impl TestCluster {
                     resource,
                     "public-",
                 ];
-                eventually(|| cluster.kastle(&acl))?;
+                eventually(TIMEOUT, || cluster.kastle(&acl))?;
             }
         }
         Ok(cluster)
     }
 
-    /// Returns the value for a client's `bootstrap.servers`.
-    pub fn bootstrap(&self) -> String {
-        let addresses: Vec<_> =
-            self.nodes.iter().map(|node| format!("127.0.0.1:{}", node.client_port)).collect();
-        addresses.join(",")
-    }
-
     /// Returns `HOST:PORT` of the console of node `id`.
     pub fn http_address(&self, id: i32) -> String {
-        format!("127.0.0.1:{}", self.http_ports[id as usize - 1])
-    }
-
-    /// Returns the cluster's directory. The audit log of node N is `auditN.log` in it.
-    pub fn dir(&self) -> &Path {
-        self.dir.path()
+        format!("127.0.0.1:{}", self.nodes[id as usize - 1].client_port + 1)
     }
 
     /// Returns an API client for node 1, logged in as [`ADMIN`] if the cluster is secured.
@@ -181,79 +163,71 @@ impl TestCluster {
     fn admin_config(&self) -> PathBuf {
         self.dir().join("admin.properties")
     }
+}
 
-    fn format(&self, node: &Node) -> Result<()> {
-        let config = node.config().to_str().context("the path is not UTF-8")?;
-        let users = [ADMIN, RESTRICTED]
-            .map(|user| format!("SCRAM-SHA-256=[name={},password={}]", user.name, user.password));
-        let mut arguments = vec!["storage", "format", "--cluster-id", CLUSTER_ID, "--config", config];
-        if self.mode == Mode::Secured {
-            arguments.extend(users.iter().flat_map(|user| ["--add-scram", user.as_str()]));
-        }
-        run(&arguments).map(drop)
+impl Deref for TestCluster {
+    type Target = Cluster;
+
+    fn deref(&self) -> &Cluster {
+        &self.cluster
     }
+}
 
-    fn spawn_watchdog(&self) -> Result<Child> {
-        let pids = self.nodes.iter().filter_map(Node::pid).map(|pid| pid.to_string());
-        let mut command = Command::new("sh");
-        command.args(["-c", WATCHDOG, "sh"]).arg(self.dir()).args(pids);
-        Ok(command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?)
-    }
-
-    fn properties(&self, node: &Node, settings: &[&str]) -> String {
-        let voters: Vec<_> =
-            self.nodes.iter().map(|node| format!("{}@127.0.0.1:{}", node.id, node.controller_port)).collect();
-        let protocol = if self.mode == Mode::Open { "PLAINTEXT" } else { "SASL_PLAINTEXT" };
-        let replicas = self.nodes.len().min(3);
-        // The long session keeps a stalled node from being fenced, and few internal partitions save CPU time.
-        let mut text = format!(
-            "process.roles=broker,controller\nnode.id={{id}}\nlog.dirs={{dir}}/data{{id}}\n\
-             controller.quorum.voters={}\ncontroller.listener.names=CONTROLLER\ninter.broker.listener.name=CLIENTS\n\
-             listeners={{listeners}}\n\
-             listener.security.protocol.map=CLIENTS:{protocol},CONTROLLER:{protocol}\n\
-             http.listener={}\nconsole.schema.registry.url=http://127.0.0.1:{}\n\
-             default.replication.factor={replicas}\nmin.insync.replicas={}\n\
-             broker.session.timeout.ms=60000\ngroup.initial.rebalance.delay.ms=0\n\
-             offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\n\
-             share.coordinator.state.topic.num.partitions=3\n",
-            voters.join(","),
-            self.http_address(node.id),
-            self.registry_port,
-            replicas.div_ceil(2),
-        );
-        for topic in ["offsets.topic", "transaction.state.log", "share.coordinator.state.topic"] {
-            text += &format!("{topic}.replication.factor={replicas}\n");
-        }
-        text += "transaction.state.log.min.isr=1\nshare.coordinator.state.topic.min.isr=1\n";
-        if self.mode == Mode::Secured {
-            text += "sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512\n\
-                     sasl.mechanism.inter.broker.protocol=SCRAM-SHA-256\nsasl.mechanism.controller.protocol=SCRAM-SHA-256\n\
-                     authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
-                     super.users=User:admin\ndelegation.token.secret.key=token-secret\naudit.log.file={dir}/audit{id}.log\n";
-            for listener in ["clients", "controller"] {
-                text +=
-                    &format!("listener.name.{listener}.scram-sha-256.sasl.jaas.config={}\n", admin_jaas());
-            }
-        }
-        text += &settings.join("\n");
-        let listeners = format!(
-            "CLIENTS://127.0.0.1:{},CONTROLLER://127.0.0.1:{}",
-            node.client_port, node.controller_port
-        );
-        text.replace("{listeners}", &listeners)
-            .replace("{id}", &node.id.to_string())
-            .replace("{dir}", &self.dir().to_string_lossy())
+impl DerefMut for TestCluster {
+    fn deref_mut(&mut self) -> &mut Cluster {
+        &mut self.cluster
     }
 }
 
 impl Drop for TestCluster {
     fn drop(&mut self) {
         // The nodes stop themselves when dropped, and the watchdog must not signal process IDs that are free again.
-        if let Some(watchdog) = &mut self.watchdog {
-            let _ = watchdog.kill();
-            let _ = watchdog.wait();
+        let _ = self.watchdog.kill();
+        let _ = self.watchdog.wait();
+    }
+}
+
+fn spawn_watchdog(cluster: &Cluster) -> Result<Child> {
+    let pids = cluster.nodes.iter().filter_map(Node::pid).map(|pid| pid.to_string());
+    let mut command = Command::new("sh");
+    command.args(["-c", WATCHDOG, "sh"]).arg(cluster.dir()).args(pids);
+    Ok(command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?)
+}
+
+fn spec(mode: Mode, size: i32, registry_port: u16) -> ClusterSpec {
+    let mut spec =
+        ClusterSpec { id: Some(CLUSTER_ID), ..ClusterSpec::custom(size, "CLIENTS://127.0.0.1:{port}") };
+    let protocol = if mode == Mode::Open { "PLAINTEXT" } else { "SASL_PLAINTEXT" };
+    let replicas = size.min(3);
+    // The long session keeps a stalled node from being fenced, and few internal partitions save CPU time.
+    let mut text = format!(
+        "inter.broker.listener.name=CLIENTS\n\
+         listener.security.protocol.map=CLIENTS:{protocol},CONTROLLER:{protocol}\n\
+         http.listener=127.0.0.1:{{port+1}}\nconsole.schema.registry.url=http://127.0.0.1:{registry_port}\n\
+         default.replication.factor={replicas}\nmin.insync.replicas={}\n\
+         broker.session.timeout.ms=60000\ngroup.initial.rebalance.delay.ms=0\n\
+         offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\n\
+         share.coordinator.state.topic.num.partitions=3\n",
+        (replicas + 1) / 2,
+    );
+    for topic in ["offsets.topic", "transaction.state.log", "share.coordinator.state.topic"] {
+        text += &format!("{topic}.replication.factor={replicas}\n");
+    }
+    text += "transaction.state.log.min.isr=1\nshare.coordinator.state.topic.min.isr=1\n";
+    if mode == Mode::Secured {
+        text += "sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512\n\
+                 sasl.mechanism.inter.broker.protocol=SCRAM-SHA-256\nsasl.mechanism.controller.protocol=SCRAM-SHA-256\n\
+                 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+                 super.users=User:admin\ndelegation.token.secret.key=token-secret\naudit.log.file={dir}/audit{id}.log\n";
+        for listener in ["clients", "controller"] {
+            text += &format!("listener.name.{listener}.scram-sha-256.sasl.jaas.config={}\n", admin_jaas());
+        }
+        for User { name, password } in [ADMIN, RESTRICTED] {
+            let user = format!("SCRAM-SHA-256=[name={name},password={password}]");
+            spec.format_options.extend(["--add-scram".to_owned(), user]);
         }
     }
+    spec.with(&text)
 }
 
 fn admin_jaas() -> String {

@@ -8,23 +8,10 @@ mod api;
 pub mod browser;
 mod cluster;
 
-use std::time::{Duration, Instant};
-
-use anyhow::Result;
+use std::time::Duration;
 
 pub use crate::api::{Api, Response};
 pub use crate::cluster::{ADMIN, Mode, RESTRICTED, TestCluster, User, open, secured};
 
 /// Time limit for one request or condition. It is long because a busy machine can stall a process for seconds.
 pub const TIMEOUT: Duration = Duration::from_secs(90);
-
-/// Repeats `attempt` until it succeeds. After [`TIMEOUT`], returns its last error.
-pub fn eventually<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        match attempt() {
-            Err(_) if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(200)),
-            result => return result,
-        }
-    }
-}

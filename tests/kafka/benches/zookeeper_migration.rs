@@ -18,11 +18,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use kastle_kafka_tests::{JavaServer, Kafka};
+use kastle_kafka_tests::{JavaServer, Kafka, KafkaSpec, cluster_id};
+use needs::wait::{eventually, require};
 use rdkafka::ClientConfig;
 use rdkafka::producer::{FutureProducer, FutureRecord};
 
-use self::cluster::{IDS, ZooKeeperCluster, block_on, eventually};
+use self::cluster::{IDS, LiveMigration, WAIT, block_on, spec};
 
 const ROUNDS: usize = 3;
 const TOPIC: &str = "measured";
@@ -32,7 +33,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 const PARTITIONS_PER_TOPIC: usize = 1_000;
 const DUAL_WRITE: &str = "zookeeper.metadata.migration.enable=true\n";
 
-type Procedure = fn(&mut ZooKeeperCluster) -> Result<Vec<JavaServer>>;
+type Procedure = fn(&mut LiveMigration) -> Result<Vec<JavaServer>>;
 
 fn main() -> Result<()> {
     let selected: Vec<String> =
@@ -74,7 +75,7 @@ fn compare_waits() -> Result<()> {
 /// Runs `procedure` on a new cluster while a producer writes to all partitions of a topic. Returns its longest wait.
 fn measure_wait(procedure: Procedure) -> Result<Duration> {
     let dir = tempfile::tempdir()?;
-    let mut cluster = ZooKeeperCluster::start(Kafka::find_3()?, dir.path())?;
+    let mut cluster = LiveMigration::start(Kafka::find_3()?, dir.path())?;
     cluster.kastle(1, &format!("topics create {TOPIC} -p {PARTITIONS} -c min.insync.replicas=2"))?;
     let mut config = ClientConfig::new();
     config
@@ -117,31 +118,30 @@ async fn produce_round(producer: &FutureProducer) -> Result<()> {
 }
 
 /// Restarts each Kafka broker with the file that `edit` returns.
-fn roll(cluster: &mut ZooKeeperCluster, edit: impl Fn(String) -> String) -> Result<()> {
+fn roll(cluster: &mut LiveMigration, edit: impl Fn(String) -> String) -> Result<()> {
     for id in IDS {
         cluster.stop(id)?;
         fs::write(cluster.file(id), edit(fs::read_to_string(cluster.file(id))?))?;
-        cluster.start_kafka(id)?;
-        eventually("all replicas are in sync", || {
+        cluster.start_kafka([id])?;
+        eventually(WAIT, || {
             let topics = requests::metadata(cluster, id)?.topics;
             let mut partitions = topics.iter().flat_map(|topic| &topic.partitions).peekable();
-            Ok(partitions.peek().is_some()
-                && partitions.all(|partition| partition.isr_nodes.len() == IDS.len()))
+            let is_met = partitions.peek().is_some()
+                && partitions.all(|partition| partition.isr_nodes.len() == IDS.len());
+            require(is_met, "all replicas are in sync")
         })?;
         requests::elect_preferred_leaders(cluster)?;
     }
     Ok(())
 }
 
-fn restart_kafka(cluster: &mut ZooKeeperCluster) -> Result<Vec<JavaServer>> {
+fn restart_kafka(cluster: &mut LiveMigration) -> Result<Vec<JavaServer>> {
     roll(cluster, |lines| lines).map(|()| Vec::new())
 }
 
 /// Adds three controllers, restarts each broker twice, and then each controller. Returns the controllers.
-fn migrate_to_kraft(cluster: &mut ZooKeeperCluster) -> Result<Vec<JavaServer>> {
-    let meta = fs::read_to_string(cluster.data(1).join("meta.properties"))?;
-    let cluster_id =
-        meta.lines().find_map(|line| line.strip_prefix("cluster.id=")).context("no cluster.id")?;
+fn migrate_to_kraft(cluster: &mut LiveMigration) -> Result<Vec<JavaServer>> {
+    let cluster_id = cluster_id(&cluster.data(1))?;
     let voters = IDS.map(|id| format!("10{id}@127.0.0.1:{}", cluster.port(id) + 1)).join(",");
     let quorum = format!(
         "controller.quorum.voters={voters}\ncontroller.listener.names=CONTROLLER\n\
@@ -154,14 +154,15 @@ fn migrate_to_kraft(cluster: &mut ZooKeeperCluster) -> Result<Vec<JavaServer>> {
         let own =
             format!("process.roles=controller\nnode.id=10{id}\nlisteners=CONTROLLER://127.0.0.1:{port}\n");
         fs::write(file, format!("{own}log.dirs={}\n{quorum}{zookeeper}{DUAL_WRITE}", data.display()))?;
-        cluster.kafka.format(file, cluster_id)?;
+        cluster.kafka.format(file, &cluster_id, &[])?;
     }
-    let mut controllers = cluster.kafka.brokers(&files)?;
+    let mut controllers = cluster.kafka.brokers(&[], &files)?;
     roll(cluster, |lines| lines + &quorum + DUAL_WRITE)?;
-    eventually("the metadata is copied", || {
-        Ok(controllers
+    eventually(WAIT, || {
+        let is_met = controllers
             .iter()
-            .any(|it| it.log().is_ok_and(|log| log.contains("Completed migration of metadata"))))
+            .any(|it| it.log().is_ok_and(|log| log.contains("Completed migration of metadata")));
+        require(is_met, "the metadata is copied")
     })?;
     let without_zookeeper = |lines: String| lines.replace(&zookeeper, "").replace(DUAL_WRITE, "");
     roll(cluster, |lines| {
@@ -176,24 +177,24 @@ fn migrate_to_kraft(cluster: &mut ZooKeeperCluster) -> Result<Vec<JavaServer>> {
     Ok(controllers)
 }
 
-fn migrate_to_kastle(cluster: &mut ZooKeeperCluster) -> Result<Vec<JavaServer>> {
+fn migrate_to_kastle(cluster: &mut LiveMigration) -> Result<Vec<JavaServer>> {
     IDS.into_iter().try_for_each(|id| cluster.join(id))?;
     cluster.migrate(1, "switch")?;
     IDS.into_iter().try_for_each(|id| cluster.migrate(id, "finalize").map(drop))?;
-    cluster.stop_zookeeper().map(|()| Vec::new())
+    cluster.kill_zookeeper();
+    Ok(Vec::new())
 }
 
 /// Creates the partitions once all brokers run Kastle, because Kafka would need more memory maps than Linux allows
 /// by default. Each partition has three replicas.
 fn measure_scale(partitions: usize) -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let kafka = Kafka::find_3()?;
-    let port = ::cluster::free_port()?;
-    let lines = [format!("clientPortAddress=127.0.0.1\nclientPort={port}\nmaxSessionTimeout=18000")];
-    let zookeeper = kafka.zookeeper_with(&dir.path().join("zookeeper"), port, &lines, &["-Xmx2g"])?;
-    let listeners = |port| format!("listeners=PLAINTEXT://127.0.0.1:{port}\n");
-    let mut cluster =
-        ZooKeeperCluster::configure(kafka, dir.path(), zookeeper, format!("127.0.0.1:{port}"), listeners)?;
+    let spec = KafkaSpec {
+        zookeeper_properties: "maxSessionTimeout=18000",
+        zookeeper_flag: Some("-Xmx2g".to_owned()),
+        ..spec(dir.path(), "")
+    };
+    let mut cluster = LiveMigration::prepare(Kafka::find_3()?, spec)?;
     cluster.start_all_kafka()?;
     IDS.into_iter().try_for_each(|id| cluster.join(id))?;
     println!("{partitions} partitions");
@@ -210,13 +211,14 @@ fn measure_scale(partitions: usize) -> Result<()> {
     let other = controller % 3 + 1;
     cluster.kill(controller);
     timed("fail over from the killed controller, with a session timeout of 18 s", || {
-        eventually("all partitions have another leader", || {
-            Ok(requests::leaders(&cluster, other)?
+        eventually(WAIT, || {
+            let is_met = requests::leaders(&cluster, other)?
                 .values()
-                .all(|(leader, _)| *leader >= 0 && *leader != controller))
+                .all(|(leader, _)| *leader >= 0 && *leader != controller);
+            require(is_met, "all partitions have another leader")
         })
     })?;
-    timed("start the killed node, until it is ready", || cluster.start_kastle(controller))?;
+    timed("start the killed node, until it is ready", || cluster.start_kastle([controller]))?;
     timed("then, until all replicas are in sync", || cluster.await_phase(controller).map(drop))?;
     timed("switch, including the command's checks", || cluster.migrate(1, "switch").map(drop))
 }

@@ -1,29 +1,37 @@
-//! Harness that runs Kafka's tools and brokers against real Kastle nodes.
+//! Harness that runs Kafka's tools and brokers against real Kastle nodes. [`KafkaCluster`] runs the cluster that a
+//! [`KafkaSpec`] describes.
 //!
 //! `cargo run -p kastle-needs` fetches the jars (46 MB from Maven Central); `KASTLE_KAFKA_LIBS` can name a
 //! directory with them instead. A JVM takes a second to start, so each test starts few. The ZooKeeper tests
 //! use separate Kafka 3 jars.
 
-pub mod extra_broker;
+mod cluster;
+mod machine;
 pub mod page;
 pub mod snapshot;
+mod spec;
 pub mod tool_runner;
 pub mod word_count;
 mod zookeeper;
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use needs::jars::{FAST_STARTUP_FLAGS, KAFKA, KAFKA_2, KAFKA_3, Release};
+use needs::wait::{Wait, eventually, unmet};
+
+pub use crate::cluster::{KafkaCluster, cluster_id};
+pub use crate::machine::Machine;
+pub use crate::spec::{KafkaSpec, PLAINTEXT, Quorum, Role};
 
 /// The startup timeout of a server.
-const STARTUP_TIMEOUT: Duration = Duration::from_secs(180);
+const STARTUP: Wait = Wait::secs(180).every_ms(100).fail_fast();
 /// The number of trailing log lines shown when a server fails to start.
 const LAST_LINES: usize = 20;
 
 /// A Kafka release's jars, plus any classes that a test compiled against them.
+#[derive(Clone)]
 pub struct Kafka {
     classpath: String,
     /// JVM flags that speed up startup.
@@ -116,13 +124,13 @@ impl Kafka {
         Ok(BackgroundTool { process, output: output.to_owned() })
     }
 
-    /// Formats the log directories of the `server.properties` at `config`.
-    pub fn format(&self, config: &Path, cluster: &str) -> Result<()> {
+    /// Formats the log directories of the `server.properties` at `config`, with additional `options` for the tool.
+    pub fn format(&self, config: &Path, cluster: &str, options: &[&str]) -> Result<()> {
         let path = config.to_str().context("a UTF-8 path")?;
         // The id of a ZooKeeper cluster may start with `-`.
         let cluster = format!("--cluster-id={cluster}");
         let format = ["format", &cluster, "--config", path];
-        self.check("kafka.tools.StorageTool", &format, &[]).map(drop)
+        self.check("kafka.tools.StorageTool", &[&format[..], options].concat(), &[]).map(drop)
     }
 
     /// Starts a Kafka broker with the `server.properties` at `config` and waits until it is ready.
@@ -153,10 +161,10 @@ impl Kafka {
     }
 
     /// Starts one node per file in parallel, because controllers become ready only once a majority runs.
-    pub fn brokers(&self, configs: &[impl AsRef<Path> + Sync]) -> Result<Vec<JavaServer>> {
+    pub fn brokers(&self, flags: &[&str], configs: &[PathBuf]) -> Result<Vec<JavaServer>> {
         std::thread::scope(|scope| {
             let starting: Vec<_> =
-                configs.iter().map(|config| scope.spawn(|| self.broker(config.as_ref()))).collect();
+                configs.iter().map(|config| scope.spawn(|| self.broker_with(flags, config))).collect();
             starting.into_iter().map(|broker| broker.join().expect("the thread does not panic")).collect()
         })
     }
@@ -258,28 +266,18 @@ impl JavaServer {
     }
 
     fn await_serving(&mut self, is_ready: impl Fn(&str) -> bool) -> Result<()> {
-        let deadline = Instant::now() + STARTUP_TIMEOUT;
-        loop {
-            let log = self.log()?;
-            if is_ready(&log) {
+        let ready = eventually(STARTUP, || {
+            if is_ready(&self.log()?) {
                 return Ok(());
             }
-            let exit_status = self.process.try_wait()?;
-            if exit_status.is_some() || Instant::now() > deadline {
-                let (path, excerpt) = (self.log.display(), log_excerpt(&log));
-                match exit_status {
-                    Some(status) => {
-                        bail!("the server that logs to {path} exited during startup ({status}):\n{excerpt}")
-                    }
-                    None => {
-                        bail!(
-                            "the server that logs to {path} is not ready after {STARTUP_TIMEOUT:?}:\n{excerpt}"
-                        )
-                    }
-                }
+            match self.process.try_wait()? {
+                Some(status) => bail!("the server exited during startup ({status})"),
+                None => Err(unmet("the server is ready")),
             }
-            std::thread::sleep(Duration::from_millis(100));
-        }
+        });
+        ready.with_context(|| {
+            format!("{}:\n{}", self.log.display(), log_excerpt(&self.log().unwrap_or_default()))
+        })
     }
 
     /// Kills the process with SIGKILL.

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result};
+use needs::wait::{eventually, require};
 
 use crate::{BackgroundTool, Kafka};
 
@@ -14,7 +15,6 @@ pub const APPLICATION: &str = "words";
 /// The application is run from source.
 const SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/java/WordCount.java");
 const TIMEOUT: Duration = Duration::from_secs(120);
-const PAUSE: Duration = Duration::from_millis(200);
 
 /// The word count application and the input written so far.
 pub struct WordCount {
@@ -68,13 +68,9 @@ impl WordCount {
                 *expected.entry(format!("w{word}")).or_default() += 1;
             }
         }
-        await_until(|| {
-            let counts = self.counts().map_err(|error| format!("{error:#}"))?;
-            if counts == expected {
-                Ok(())
-            } else {
-                Err(format!("counted {counts:?}, expected {expected:?}"))
-            }
+        eventually(TIMEOUT, || {
+            let counts = self.counts()?;
+            require(counts == expected, format!("the counts are {expected:?}, not {counts:?}"))
         })
     }
 
@@ -91,20 +87,8 @@ impl WordCount {
     }
 }
 
-/// Polls until `condition` succeeds. On timeout, returns its last error.
-pub fn await_until(condition: impl Fn() -> Result<(), String>) -> Result<()> {
-    let deadline = Instant::now() + TIMEOUT;
-    while let Err(error) = condition() {
-        ensure!(Instant::now() < deadline, "{error}");
-        std::thread::sleep(PAUSE);
-    }
-    Ok(())
-}
-
 /// Waits until an instance reaches the RUNNING state.
 pub fn await_running(instance: &BackgroundTool) -> Result<()> {
-    await_until(|| match instance.text() {
-        text if text.contains("state RUNNING") => Ok(()),
-        text => Err(format!("the instance is not running:\n{text}")),
-    })
+    eventually(TIMEOUT, || require(instance.text().contains("state RUNNING"), "the instance is running"))
+        .with_context(|| instance.text())
 }

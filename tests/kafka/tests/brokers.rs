@@ -1,9 +1,8 @@
 //! Adding, draining and removing brokers with the commands of `docs/operations/brokers.md`, including their error cases.
 
-use std::time::{Duration, Instant};
-
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use kastle_kafka_tests::Kafka;
+use needs::wait::{Wait, eventually, require};
 
 use crate::shell::DocShell;
 
@@ -29,15 +28,10 @@ fn unbalanced_cluster() -> Result<DocShell> {
 }
 
 fn await_output(shell: &mut DocShell, command: &str, part: &str) -> Result<()> {
-    let deadline = Instant::now() + Duration::from_secs(120);
-    loop {
+    eventually(Wait::secs(120).every_ms(100).fail_fast(), || {
         let output = shell.run_command(command)?;
-        if output.contains(part) {
-            return Ok(());
-        }
-        ensure!(Instant::now() < deadline, "`{command}` does not print '{part}':\n{output}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
+        require(output.contains(part), format!("`{command}` prints '{part}':\n{output}"))
+    })
 }
 
 #[track_caller]

@@ -6,14 +6,15 @@ mod history;
 
 use std::fs;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster::{ClusterSpec, Node, binary};
+use needs::wait::Wait;
 use serde_json::Value;
 
 /// Makes `doctor` independent of this machine's disk and limits, and patient with its load.
 const DOCTOR: &str = "doctor --min-free-disk 0 --min-open-files 600 --timeout 60s";
+const WAIT: Wait = Wait::secs(180).every_ms(300);
 
 /// Three nodes in which nothing changes by itself, however slow the machine is.
 fn steady_cluster() -> ClusterSpec {
@@ -59,17 +60,6 @@ fn kastle(bootstrap: &str, arguments: &str) -> Result<Output> {
         command.args(arguments.split(' ')).args(["-b", bootstrap]).env("KASTLE_PROFILE", "").output()?;
     let (stdout, stderr) = (String::from_utf8(output.stdout)?, String::from_utf8(output.stderr)?);
     Ok(Output { status: output.status.code().context("the command was killed")?, stdout, stderr })
-}
-
-/// Repeats `attempt` until it succeeds.
-fn eventually<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let deadline = Instant::now() + Duration::from_secs(180);
-    loop {
-        match attempt() {
-            Err(_) if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(300)),
-            outcome => return outcome,
-        }
-    }
 }
 
 /// Returns the elements of the array `key`.

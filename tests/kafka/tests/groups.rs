@@ -3,10 +3,10 @@
 //! Like all tests here, these need Kafka's jars.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
 
 use cluster::{Cluster, ClusterSpec};
 use kastle_kafka_tests::{BackgroundTool, Kafka};
+use needs::wait::{Wait, eventually, require};
 use serde_json::Value;
 
 const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
@@ -16,7 +16,7 @@ const PRODUCER: &str = "org.apache.kafka.tools.VerifiableProducer";
 const CONSUMER: &str = "org.apache.kafka.tools.VerifiableConsumer";
 const CONFIGS: &str = "org.apache.kafka.tools.ConfigCommand";
 /// The time that a consumer gets to make progress.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const WAIT: Wait = Wait::secs(60).every_ms(100);
 const RECORDS: u32 = 6_000;
 
 /// Starts three nodes with short session timeouts.
@@ -40,14 +40,6 @@ fn check(kafka: &Kafka, class: &str, server: &str, arguments: &str, expected: &[
 /// Collapses each run of spaces.
 fn columns(text: &str) -> String {
     text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ") + "\n").collect()
-}
-
-fn wait(failure_message: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !condition() {
-        assert!(Instant::now() < deadline, "{failure_message}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
 }
 
 /// Returns the consumer's JSON events with the given name.
@@ -142,7 +134,8 @@ fn java_consumers_migrate_protocols_lose_a_member_and_read_every_record() {
     let consumer = |name: &str, protocol: &str| {
         let arguments = format!("--topic t --group-id g --verbose --group-protocol {protocol}");
         let consumer = start(CONSUMER, name, &arguments);
-        wait("the consumer gets no partitions", || has_partitions(&consumer));
+        eventually(WAIT, || require(has_partitions(&consumer), "the consumer has partitions"))
+            .expect("the clients make progress");
         consumer
     };
     let sent = format!("--topic t --acks -1 --throughput 200 --max-messages {RECORDS}");
@@ -157,18 +150,23 @@ fn java_consumers_migrate_protocols_lose_a_member_and_read_every_record() {
     let second = consumer("second", "CONSUMER");
     let members = columns(&check(&kafka, GROUP, &server, "--describe --group g --members --verbose", &[]));
     assert!(members.contains("t:"), "{members}");
-    wait("the producer does not finish", || producer.text().contains(&format!("\"acked\":{RECORDS}")));
+    eventually(WAIT, || {
+        require(producer.text().contains(&format!("\"acked\":{RECORDS}")), "the producer has finished")
+    })
+    .expect("the clients make progress");
     let all = [&classic, &first, &victim, &second];
     let every: BTreeSet<u32> = (0..RECORDS).collect();
     let consumed = || all.iter().flat_map(|consumer| read(consumer)).collect::<BTreeSet<u32>>();
-    wait("records are missing", || consumed() == every);
-    wait("offsets are missing", || {
+    eventually(WAIT, || require(consumed() == every, "all records are consumed"))
+        .expect("the clients make progress");
+    eventually(WAIT, || {
         let described = columns(&check(&kafka, GROUP, &server, "--describe --group g", &[]));
         let committed: u32 =
             described.lines().filter_map(|line| line.split(' ').nth(3)?.parse::<u32>().ok()).sum();
         assert!(committed <= RECORDS, "{described}");
-        committed == RECORDS
-    });
+        require(committed == RECORDS, "all offsets are committed")
+    })
+    .expect("the clients make progress");
     for text in all.map(BackgroundTool::text) {
         assert!(!text.contains("Exception"), "{text}");
     }

@@ -6,11 +6,11 @@ use std::io::Write;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster::{Node, binary, free_port, free_ports, run};
 use kastle_kafka_tests::Kafka;
+use needs::wait::{Wait, eventually};
 use tempfile::TempDir;
 
 const PAGE: &str = include_str!("../../../docs/operations/security.md");
@@ -66,11 +66,9 @@ impl Realm {
         run_with_input(&mut command("kadmin.local"), &names.iter().map(make).collect::<String>())?;
         let server = command("krb5kdc").arg("-n").stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
         let realm = Self { dir, server };
-        let started_at = Instant::now();
-        while TcpStream::connect(("127.0.0.1", port)).is_err() {
-            ensure!(started_at.elapsed() < Duration::from_secs(20), "the KDC does not listen");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        eventually(Wait::secs(20).every_ms(20), || {
+            TcpStream::connect(("127.0.0.1", port)).context("the KDC does not listen")
+        })?;
         Ok(realm)
     }
 

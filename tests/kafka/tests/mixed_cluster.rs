@@ -2,10 +2,11 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use cluster::{Cluster, ClusterSpec, free_port};
-use kastle_kafka_tests::{Kafka, extra_broker};
+use cluster::{Cluster, ClusterSpec};
+use kastle_kafka_tests::{Kafka, KafkaCluster, KafkaSpec};
+use needs::wait::{Wait, eventually, require};
 
 const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
 const PRODUCER: &str = "org.apache.kafka.tools.VerifiableProducer";
@@ -15,30 +16,24 @@ const KAFKA: i32 = 10;
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Three Kastle nodes and one Kafka broker.
-struct MixedCluster {
-    kafka: Kafka,
+struct Brokers {
+    extra: KafkaCluster,
     cluster: Cluster,
-    dir: tempfile::TempDir,
-    _broker: kastle_kafka_tests::JavaServer,
 }
 
-impl MixedCluster {
+impl Brokers {
     fn start(kafka: Kafka, cluster: Cluster) -> Self {
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let config = dir.path().join("kafka.properties");
-        let port = free_port().expect("a free port");
-        let lines = extra_broker::properties(&cluster, KAFKA, port, &dir.path().join("data"));
-        fs::write(&config, lines).expect("writable");
-        let id = extra_broker::cluster_id(&cluster).expect("the cluster is formatted");
-        kafka.format(&config, &id).expect("a new directory");
-        let broker = kafka.broker(&config).expect("the Kafka broker registers");
-        Self { kafka, cluster, dir, _broker: broker }
+        let spec = KafkaSpec::joining(&cluster, KAFKA, "");
+        let mut extra = KafkaCluster::prepare(kafka, spec).expect("the file is written");
+        extra.format(cluster.id()).expect("a new directory");
+        extra.start_all_kafka().expect("the Kafka broker registers");
+        Self { extra, cluster }
     }
 
     fn topic(&self, arguments: &[&str], expected: &[&str]) -> String {
         let server = self.cluster.bootstrap();
         let arguments = [&["--bootstrap-server", &server], arguments].concat();
-        self.kafka.check(TOPICS, &arguments, expected).expect("the tool succeeds")
+        self.extra.kafka.check(TOPICS, &arguments, expected).expect("the tool succeeds")
     }
 
     /// Creates a topic with `replicas`, one of which is the Kafka broker, and produces to it. Checks that the
@@ -49,7 +44,7 @@ impl MixedCluster {
         let server = self.cluster.bootstrap();
         let sent = ["--bootstrap-server", &server, "--topic", name, "--max-messages", "5000", "--acks", "-1"];
         let acked = "\"sent\":5000,\"acked\":5000";
-        self.kafka.check(PRODUCER, &sent, &[acked]).expect("all records are acknowledged");
+        self.extra.kafka.check(PRODUCER, &sent, &[acked]).expect("all records are acknowledged");
         let segment = Path::new(&format!("{name}-0")).join("00000000000000000000.log");
         for &id in kastle_nodes {
             wait_until_identical(&self.data().join(&segment), &self.cluster.data_dir(id).join(&segment));
@@ -57,7 +52,7 @@ impl MixedCluster {
     }
 
     fn data(&self) -> PathBuf {
-        self.dir.path().join("data")
+        self.extra.dir.join("data")
     }
 }
 
@@ -65,7 +60,7 @@ impl MixedCluster {
 #[ignore = "needs Java and Kafka's jars (cargo run -p kastle-needs); run with --include-ignored"]
 fn kafka_broker_replicates_with_kastle_brokers() {
     let kafka = Kafka::find().expect("Kafka's jars, and Java");
-    let mixed = MixedCluster::start(kafka, Cluster::start(ClusterSpec::new(3)).expect("three nodes"));
+    let mixed = Brokers::start(kafka, Cluster::start(ClusterSpec::new(3)).expect("three nodes"));
     // Kastle leads one topic and Kafka the other.
     mixed.fill("ours", "1:10:2", &[1, 2]);
     mixed.fill("theirs", "10:1:2", &[1, 2]);
@@ -86,7 +81,7 @@ fn kafka_broker_replicates_with_kastle_brokers() {
         ["--consumer-group", "copiers"],
         ["--transactional-id", "copier"],
     ];
-    let copied = mixed.kafka.check(COPIER, args.as_flattened(), &["\"totalProcessed\":1000"]);
+    let copied = mixed.extra.kafka.check(COPIER, args.as_flattened(), &["\"totalProcessed\":1000"]);
     copied.expect("transactions complete on a partition that Kafka leads");
 }
 
@@ -100,7 +95,7 @@ fn kafka_broker_loads_a_snapshot_and_survives_a_controller_failover() {
         .with("metadata.max.retention.bytes=2000000");
     let cluster = Cluster::start(shape).expect("three nodes");
     let log_start = grow_metadata(&cluster);
-    let mut mixed = MixedCluster::start(kafka, cluster);
+    let mut mixed = Brokers::start(kafka, cluster);
     let fetched = checkpoints(&mixed.data());
     assert!(
         fetched.last().is_some_and(|end| *end >= log_start),
@@ -116,20 +111,18 @@ fn kafka_broker_loads_a_snapshot_and_survives_a_controller_failover() {
 fn grow_metadata(cluster: &Cluster) -> i64 {
     let server = cluster.bootstrap();
     kastle(&["topics", "create", "--bootstrap-server", &server, "large", "--partitions", "1"]);
-    let deadline = Instant::now() + Duration::from_secs(300);
-    for round in 0.. {
+    let mut round = 0;
+    let start = eventually(Wait::secs(300).every_ms(0), || {
         let replicas: Vec<String> = (0..4_000).map(|index| format!("{index}:{}", round % 10)).collect();
         let config = |side: &str| format!("{side}.replication.throttled.replicas={}", replicas.join(","));
         let (leaders, followers) = (config("leader"), config("follower"));
         let set = ["--set", &leaders, "--set", &followers];
         kastle(&[&["topics", "alter", "--bootstrap-server", &server, "large"], &set[..]].concat());
         let start = (1..=3).map(|id| log_start(&cluster.data_dir(id))).min().expect("three nodes");
-        if start > 0 {
-            return start;
-        }
-        assert!(Instant::now() < deadline, "the metadata log still starts at 0 after {round} changes");
-    }
-    unreachable!("the loop returns or panics")
+        round += 1;
+        require(start > 0, format!("the metadata log starts after 0 within {round} changes")).map(|()| start)
+    });
+    start.expect("the first segment is deleted")
 }
 
 fn kastle(arguments: &[&str]) {
@@ -166,19 +159,10 @@ fn active_controller(cluster: &Cluster) -> i32 {
 
 /// Waits until two segments are identical. The last acknowledged bytes may not be in the file yet.
 fn wait_until_identical(kafka_segment: &Path, kastle_segment: &Path) {
-    let deadline = Instant::now() + REPLICATION_TIMEOUT;
-    loop {
-        let (kafka_segment, kastle_segment) =
-            (fs::read(kafka_segment).unwrap_or_default(), fs::read(kastle_segment).unwrap_or_default());
-        if !kafka_segment.is_empty() && kafka_segment == kastle_segment {
-            return;
-        }
-        assert!(
-            Instant::now() < deadline,
-            "Kafka has {} bytes, Kastle {}",
-            kafka_segment.len(),
-            kastle_segment.len()
-        );
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    let identical = eventually(REPLICATION_TIMEOUT, || {
+        let (kafka, kastle) = (fs::read(kafka_segment)?, fs::read(kastle_segment)?);
+        let expected = format!("Kafka's {} bytes equal Kastle's {}", kafka.len(), kastle.len());
+        require(!kafka.is_empty() && kafka == kastle, expected)
+    });
+    identical.expect("the segment is replicated");
 }

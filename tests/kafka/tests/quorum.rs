@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use disk::{Disk, RealDisk};
 use kastle_kafka_tests::Kafka;
 use model::{NodeId, Timestamp, Uuid};
+use needs::wait::{Wait, eventually_async, require};
 use net::{Faults, SystemClock, TcpNetwork};
 use quorum::{
     Blocking, CommittedBatch, LoadedSnapshot, Quorum, QuorumOptions, QuorumTuning, StateMachine, VoterSource,
@@ -85,12 +85,10 @@ async fn write(dir: &Path) {
     }
     quorum.snapshot().await;
     let log_dir = dir.join("__cluster_metadata-0");
-    for _ in 0..200 {
-        if checkpoints(&log_dir).len() > 1 {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let written = eventually_async(Wait::secs(60).every_ms(10), async || {
+        require(checkpoints(&log_dir).len() > 1, "a second snapshot")
+    });
+    written.await.expect("the snapshot is written");
     quorum.append(epoch, None, vec![topic(100)]).await.expect("appends");
     quorum.shutdown().await;
 }

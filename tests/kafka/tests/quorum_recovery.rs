@@ -1,9 +1,9 @@
 //! `kastle quorum recover` with real processes. The procedure in `docs/operations/controllers.md` runs in `controllers`.
 
 use std::fs;
-use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
+use needs::wait::{Wait, eventually, require};
 use serde_json::{Value, json};
 
 use crate::shell::DocShell;
@@ -13,15 +13,10 @@ const READ: &str = "--from-beginning --exit-at-end";
 
 /// Repeats a command until its output contains `expected`.
 fn await_output(shell: &mut DocShell, command: &str, expected: &str) -> Result<()> {
-    let deadline = Instant::now() + Duration::from_secs(90);
-    loop {
+    eventually(Wait::secs(90), || {
         let output = shell.run_command(command).unwrap_or_else(|error| error.to_string());
-        if output.contains(expected) {
-            return Ok(());
-        }
-        ensure!(Instant::now() < deadline, "{command}: expected {expected:?} in: {output}");
-        std::thread::sleep(Duration::from_millis(200));
-    }
+        require(output.contains(expected), format!("`{command}` prints {expected:?}: {output}"))
+    })
 }
 
 fn failure(shell: &mut DocShell, command: &str) -> String {

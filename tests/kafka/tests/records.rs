@@ -3,19 +3,19 @@
 
 use std::collections::BTreeSet;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster::{Cluster, ClusterSpec, binary};
 use kastle_kafka_tests::Kafka;
 use kastle_kafka_tests::page::steps;
+use needs::wait::{Wait, eventually, require};
 
 const CONSUMER: &str = "org.apache.kafka.tools.consumer.ConsoleConsumer";
 const GROUPS: &str = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand";
 const SHARE_CONSUMER: &str = "org.apache.kafka.tools.consumer.ConsoleShareConsumer";
 const PERFORMANCE: &str = "org.apache.kafka.tools.ProducerPerformance";
 const PAGE: &str = include_str!("../../../docs/guides/records.md");
-const TIMEOUT: Duration = Duration::from_secs(120);
+const WAIT: Wait = Wait::secs(120).every_ms(300).fail_fast();
 
 fn one_node() -> Result<Cluster> {
     let settings = [
@@ -40,15 +40,6 @@ fn shell(cluster: &Cluster, command: &str) -> Result<String> {
     let output = shell.output()?;
     eprint!("{}", String::from_utf8_lossy(&output.stderr));
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-}
-
-fn until(expected: &str, mut is_true: impl FnMut() -> Result<bool>) -> Result<()> {
-    let start = Instant::now();
-    while !is_true()? {
-        ensure!(start.elapsed() < TIMEOUT, "timed out waiting until {expected}");
-        std::thread::sleep(Duration::from_millis(300));
-    }
-    Ok(())
 }
 
 #[test]
@@ -82,10 +73,9 @@ fn record_commands_have_the_effects_of_kafkas_tools() -> Result<()> {
     let arguments = format!("{server} --topic t --group g --from-beginning {}", printed.join(" "));
     let mut member =
         kafka.start(CONSUMER, &arguments.split(' ').collect::<Vec<_>>(), &dir.path().join("member"))?;
-    until(
-        "the Java member has both partitions",
-        || Ok(kastle("kastle groups members g")?.contains("t:0,1")),
-    )?;
+    eventually(WAIT, || {
+        require(kastle("kastle groups members g")?.contains("t:0,1"), "the Java member has both partitions")
+    })?;
     let format = r"--format 'CreateTime:%T\tPartition:%p\t%h\t%k\t%v\n'";
     let line =
         |it: i32| format!(r#"{{"key":"k{it}","value":"{it}","partition":{},"timestamp":{it}}}"#, it % 2);
@@ -93,9 +83,9 @@ fn record_commands_have_the_effects_of_kafkas_tools() -> Result<()> {
     let own = std::thread::scope(|scope| {
         let own = scope
             .spawn(|| kastle(&format!("kastle consume t -g g --from-beginning -n 4 --timeout 2m {format}")));
-        until("the partitions are shared", || {
+        eventually(WAIT, || {
             let members = kastle("kastle groups members g")?;
-            Ok(members.contains("t:0 ") && members.contains("t:1 "))
+            require(members.contains("t:0 ") && members.contains("t:1 "), "the partitions are shared")
         })?;
         kastle(&format!("echo '{lines}' | kastle produce t --format json -H h=v"))?;
         own.join().expect("the thread does not panic")
@@ -103,7 +93,7 @@ fn record_commands_have_the_effects_of_kafkas_tools() -> Result<()> {
     let java_records = |text: String| {
         text.lines().filter(|it| it.starts_with("CreateTime")).map(str::to_owned).collect::<Vec<_>>()
     };
-    until("the Java member has the rest", || Ok(java_records(member.text()).len() >= 6))?;
+    eventually(WAIT, || require(java_records(member.text()).len() >= 6, "the Java member has the rest"))?;
     member.stop()?;
     let mut consumed = [java_records(member.text()), java_records(own.replace("h=v", "h:v"))].concat();
     let mut expected: Vec<_> =

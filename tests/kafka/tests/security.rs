@@ -284,7 +284,7 @@ fn kafka_broker_joins_over_tls_with_sasl() -> Result<()> {
     let secured = SecureCluster::start()?;
     let config = secured.path("kafka.properties");
     fs::write(&config, kafka_config(&secured, free_port()?))?;
-    kafka.format(&config, SecureCluster::CLUSTER_ID)?;
+    kafka.format(&config, secured.id(), &[])?;
     let (_, token) = secured.oauth_client("admin")?;
     let (allowed, token, keys) =
         ("-Dorg.apache.kafka.sasl.oauthbearer.allowed", token.display(), secured.path("keys.json"));

@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use cluster::{Cluster, ClusterSpec};
 use kastle_kafka_tests::{BackgroundTool, Kafka};
+use needs::wait::{Wait, eventually, require};
 use serde_json::Value;
 
 const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
@@ -15,7 +15,7 @@ const PRODUCER: &str = "org.apache.kafka.tools.VerifiableProducer";
 const CONSUMER: &str = "org.apache.kafka.tools.VerifiableShareConsumer";
 const CONSOLE: &str = "org.apache.kafka.tools.consumer.ConsoleShareConsumer";
 /// The time that a consumer gets to make progress.
-const TIMEOUT: Duration = Duration::from_secs(90);
+const WAIT: Wait = Wait::secs(90).every_ms(100);
 const RECORDS: usize = 4_000;
 /// Kafka's default delivery count limit, which a record reaches if it is always released.
 const DELIVERIES_MAX: usize = 5;
@@ -49,14 +49,11 @@ fn consumer(kafka: &Kafka, server: &str, arguments: &str, output: &Path) -> Back
     kafka.start(CONSUMER, &args, output).expect("the process starts")
 }
 
+/// Shows the last output of the `consumers` on a timeout.
 fn wait(failure_message: &str, consumers: &[&BackgroundTool], mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !condition() {
-        if Instant::now() > deadline {
-            let last = |it: &&BackgroundTool| it.text().lines().rev().take(20).collect::<Vec<_>>().join("\n");
-            panic!("{failure_message}\n{}", consumers.iter().map(last).collect::<Vec<_>>().join("\n\n"));
-        }
-        std::thread::sleep(Duration::from_millis(100));
+    let last = |it: &&BackgroundTool| it.text().lines().rev().take(20).collect::<Vec<_>>().join("\n");
+    if eventually(WAIT, || require(condition(), "progress")).is_err() {
+        panic!("{failure_message}\n{}", consumers.iter().map(last).collect::<Vec<_>>().join("\n\n"));
     }
 }
 

@@ -9,8 +9,9 @@ use std::sync::Mutex;
 
 use cluster::{Cluster, ClusterSpec, binary};
 use kastle_kafka_tests::page::steps;
-use kastle_kafka_tests::word_count::{APPLICATION, WordCount, await_running, await_until};
+use kastle_kafka_tests::word_count::{APPLICATION, WordCount, await_running};
 use kastle_kafka_tests::{BackgroundTool, Kafka};
+use needs::wait::{Wait, eventually, require};
 use serde_json::Value;
 
 const GROUPS: &str = "org.apache.kafka.tools.GroupsCommand";
@@ -21,9 +22,9 @@ const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/java/");
 
 /// Waits until the members have the `expected` numbers of active tasks.
 fn await_tasks(server: &str, expected: &[usize]) {
-    let awaited = await_until(|| match tasks(server) {
-        actual if actual == expected => Ok(()),
-        actual => Err(format!("members run {actual:?} tasks, expected {expected:?}")),
+    let awaited = eventually(Wait::secs(120), || {
+        let actual = tasks(server);
+        require(actual == expected, format!("the members run {expected:?} tasks, not {actual:?}"))
     });
     awaited.expect("the tasks are assigned");
 }

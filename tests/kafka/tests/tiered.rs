@@ -4,12 +4,13 @@
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use cluster::{Cluster, ClusterSpec, binary};
 use kastle_kafka_tests::Kafka;
 use kastle_kafka_tests::page::{section_steps, steps};
+use needs::wait::{Wait, eventually, require, unmet};
 
+const WAIT: Wait = Wait::secs(60);
 const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
 const PRODUCER: &str = "org.apache.kafka.tools.VerifiableProducer";
 const CONSUMER: &str = "org.apache.kafka.tools.consumer.ConsoleConsumer";
@@ -43,10 +44,8 @@ fn java_consumer_reads_records_that_are_only_in_remote_storage() {
     let configs = "--config remote.storage.enable=true --config local.retention.ms=1000";
     tool(TOPICS, &format!("--create --topic t --partitions 1 {configs}"));
     tool(PRODUCER, "--topic t --max-messages 20000 --acks -1");
-    let start = Instant::now();
-    while !tool(OFFSETS, "--topic t --time earliest-local").contains("t:0:20000") {
-        assert!(start.elapsed() < Duration::from_secs(60), "the local segments are not deleted");
-    }
+    let is_deleted = || tool(OFFSETS, "--topic t --time earliest-local").contains("t:0:20000");
+    eventually(WAIT, || require(is_deleted(), "no local segments")).expect("the local segments are deleted");
     assert!(tool(OFFSETS, "--topic t --time earliest").contains("t:0:0"));
     assert!(tool(OFFSETS, "--topic t --time latest-tiered").contains("t:0:19999"));
     let read = tool(CONSUMER, "--topic t --from-beginning --max-messages 20000 --timeout-ms 30000");
@@ -92,15 +91,6 @@ fn files(dir: &Path) -> Vec<PathBuf> {
     paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
 
-/// Retries until `problem` returns `None`.
-fn eventually(problem: impl Fn() -> Option<String>) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while let Some(problem) = problem() {
-        assert!(Instant::now() < deadline, "{problem}");
-        std::thread::sleep(Duration::from_millis(200));
-    }
-}
-
 #[test]
 fn documented_steps_recover_orphaned_segments() {
     let (mut cluster, store) = one_node();
@@ -108,10 +98,11 @@ fn documented_steps_recover_orphaned_segments() {
     let configs = "--config remote.storage.enable=true --config local.retention.ms=1000";
     shell(&server, &format!("kastle topics create audit --partitions 1 {configs}"));
     shell(&server, "printf 'a\\nb\\nc\\n' | kastle produce audit");
-    eventually(|| {
+    let uploaded = eventually(WAIT, || {
         let offsets = shell(&server, "kastle topics offsets audit");
-        (!offsets.split_whitespace().skip(5).eq(["0", "0", "3", "3", "3"])).then_some(offsets)
+        require(offsets.split_whitespace().skip(5).eq(["0", "0", "3", "3", "3"]), &offsets)
     });
+    uploaded.expect("the segment is uploaded");
     cluster.node(1).stop().expect("the process stops");
     let manifests =
         files(store.path()).into_iter().filter(|path| path.extension() == Some("manifest".as_ref()));
@@ -119,7 +110,8 @@ fn documented_steps_recover_orphaned_segments() {
     cluster.node(1).start().expect("the process starts");
     for step in section_steps(sections().1) {
         let command = step.command.replace("/mnt/tier/kastle", &store.path().to_string_lossy());
-        eventually(|| step.difference(&shell(&server, &command.replace("sleep 40", "true"))));
+        let difference = || step.difference(&shell(&server, &command.replace("sleep 40", "true")));
+        eventually(WAIT, || difference().map_or(Ok(()), |it| Err(unmet(it)))).expect("the documented output");
     }
     assert!(cluster.node(1).log().contains("uploads to the remote storage are stalled"));
     assert_eq!(shell(&server, "kastle cluster check > /dev/null; echo $?"), "0\n");

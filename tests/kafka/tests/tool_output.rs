@@ -4,12 +4,10 @@
 //! Like all tests here, these need Kafka's jars.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use cluster::Node;
-use kastle_kafka_tests::{Kafka, ToolOutput};
+use kastle_kafka_tests::{Kafka, KafkaCluster, KafkaSpec, PLAINTEXT, ToolOutput};
+use needs::wait::{eventually, require};
 use serde_json::Value;
 
 const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
@@ -52,39 +50,25 @@ const COMMANDS: [(&str, &str); 22] = [
 /// The time that a consumer gets to receive its assignment.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Returns a single-node configuration that is valid for both Kafka and Kastle.
-fn properties(node: &Node, data: &Path) -> String {
-    let (client, controller) = (node.client_port, node.controller_port);
-    format!(
-        "process.roles=broker,controller
-node.id=1
-controller.quorum.voters=1@127.0.0.1:{controller}
-listeners=PLAINTEXT://127.0.0.1:{client},CONTROLLER://127.0.0.1:{controller}
-controller.listener.names=CONTROLLER
-listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
-log.dirs={}
+/// The properties of a single node, valid for both Kafka and Kastle.
+const PROPERTIES: &str = "log.dirs={dir}/data
 offsets.topic.num.partitions=1
 offsets.topic.replication.factor=1
 transaction.state.log.num.partitions=1
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
 group.initial.rebalance.delay.ms=0
-",
-        data.display()
-    )
-}
+";
 
 /// Runs all commands against one node. Returns each command with its normalized output.
 fn run_commands(kafka: &Kafka, is_kastle: bool) -> Vec<(String, String)> {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut node = Node::new(1, dir.path()).expect("free ports");
-    fs::write(node.config(), properties(&node, &dir.path().join("data"))).expect("writable");
-    kafka.format(node.config(), "AAAAAAAAAAAAAAAAAAAAAQ").expect("a new directory");
-    let _broker = match is_kastle {
-        true => node.start().map(|_| None).expect("the node starts"),
-        false => Some(kafka.broker(node.config()).expect("the node starts")),
-    };
-    let server = format!("127.0.0.1:{}", node.client_port);
+    let spec = KafkaSpec::combined(&format!("{PLAINTEXT}{PROPERTIES}"));
+    let mut cluster = KafkaCluster::prepare(kafka.clone(), spec).expect("the file is written");
+    cluster.format("AAAAAAAAAAAAAAAAAAAAAQ").expect("a new directory");
+    let started =
+        if is_kastle { cluster.start_kastle_with([1], "properties") } else { cluster.start_kafka([1]) };
+    started.expect("the node starts");
+    let server = cluster.bootstrap();
     let run = |class: &str, arguments: &str| {
         let option = if class == COPIER { "--broker-list" } else { "--bootstrap-server" };
         let args: Vec<&str> = [option, &server].into_iter().chain(arguments.split_whitespace()).collect();
@@ -94,12 +78,9 @@ fn run_commands(kafka: &Kafka, is_kastle: bool) -> Vec<(String, String)> {
         assert!(run(TOPICS, &format!("--create --topic {topic}")).ok);
     }
     let live = ["--bootstrap-server", &server, "--topic", "t", "--group-id", "live"];
-    let live = kafka.start(CONSUMER, &live, &dir.path().join("live")).expect("the process starts");
-    let deadline = Instant::now() + TIMEOUT;
-    while !live.text().contains("partitions_assigned") {
-        assert!(Instant::now() < deadline, "the consumer gets no partitions: {}", live.text());
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    let live = kafka.start(CONSUMER, &live, &cluster.dir.join("live")).expect("the process starts");
+    eventually(TIMEOUT, || require(live.text().contains("partitions_assigned"), live.text()))
+        .expect("the consumer gets partitions");
     let outputs = COMMANDS.iter().map(|(class, arguments)| {
         let ToolOutput { text, ok } = run(class, arguments);
         let text = text.replace(&server, "SERVER");

@@ -2,10 +2,10 @@
 
 use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow};
+use needs::wait::{Wait, eventually, require, unmet};
 use serde_json::{Value, json};
 
 use crate::cluster::Kubernetes;
@@ -15,7 +15,7 @@ use crate::operator::Operator;
 /// Time for a condition, even on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(600);
 /// Each poll usually starts `kubectl`, which costs about 0.1 s of CPU time.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const WAIT: Wait = Wait::secs(TIMEOUT.as_secs()).every_ms(1000);
 
 /// A namespace, and the operator in it.
 pub struct Namespace {
@@ -103,15 +103,12 @@ impl Namespace {
         let connection =
             ["--bootstrap-server", "localhost:9091", "--command-config", "/etc/kastle/admin.properties"];
         let command = [&["exec", pod, "--", "kastle"], arguments, &connection].concat();
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            match self.kubectl(&command) {
-                Err(error) if error.to_string().contains("exit code 3") && Instant::now() < deadline => {
-                    sleep(POLL_INTERVAL);
-                }
-                result => return result,
+        eventually(WAIT.fail_fast(), || match self.kubectl(&command) {
+            Err(error) if error.to_string().contains("exit code 3") => {
+                Err(unmet(format!("a connection: {error:#}")))
             }
-        }
+            result => result,
+        })
     }
 
     /// Applies objects in YAML or JSON.
@@ -139,19 +136,8 @@ impl Namespace {
 
     /// Polls until `is_done` returns true. An error counts as false.
     pub fn wait(&self, description: &str, mut is_done: impl FnMut() -> Result<bool>) -> Result<()> {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            match is_done() {
-                Ok(true) => return Ok(()),
-                last if Instant::now() > deadline => {
-                    bail!(
-                        "timed out waiting for {description}; last result: {last:?}\n{}",
-                        self.diagnostics()
-                    )
-                }
-                _ => sleep(POLL_INTERVAL),
-            }
-        }
+        eventually(WAIT, || require(is_done()?, description))
+            .with_context(|| format!("waiting for {description}\n{}", self.diagnostics()))
     }
 
     /// Describes the namespace's state, for the message of a failed test.

@@ -1,4 +1,4 @@
-//! Test prerequisites: external programs, Kafka's jars and free ports.
+//! Test prerequisites: external programs, Kafka's jars, free ports, and waiting for a condition.
 //!
 //! A test that needs more than Rust and a C compiler is marked `#[ignore = "needs ..."]` and runs with
 //! `--include-ignored`. If a prerequisite is missing then, the test fails with the command that installs it.
@@ -8,6 +8,7 @@ pub mod classes;
 pub mod jars;
 pub mod mutation;
 pub mod ports;
+pub mod wait;
 
 use std::path::Path;
 use std::process::{Command, Stdio};

@@ -14,8 +14,7 @@ mod readme;
 mod support;
 mod trash;
 
-use std::time::{Duration, Instant};
-
+use needs::wait::{Wait, eventually, require};
 use support::TestSite;
 
 /// Checks a command's exit status, and that its output contains `part`.
@@ -35,13 +34,9 @@ fn kastle(site: &TestSite, arguments: &str) -> (i32, String) {
 
 /// Waits until a command's output contains `part`, because a broker applies a change after the controller.
 fn await_output(site: &TestSite, arguments: &str, part: &str) {
-    let deadline = Instant::now() + Duration::from_secs(120);
-    loop {
+    let printed = eventually(Wait::secs(120).every_ms(50), || {
         let (_, text) = kastle(site, arguments);
-        if text.contains(part) {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{arguments}: {text}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+        require(text.contains(part), format!("'{part}' in: {text}"))
+    });
+    printed.expect(arguments);
 }

@@ -1,6 +1,6 @@
 //! Tools and nodes name the setting that keeps them from connecting.
 
-use std::time::{Duration, Instant};
+use needs::wait::{Wait, eventually, require};
 
 use crate::support::{FORMAT, Node, PLAIN, TestSite, sasl};
 
@@ -106,10 +106,11 @@ fn a_node_logs_why_it_cannot_connect_to_another() {
         broker.configure(&[], &settings);
         broker.succeed(FORMAT.trim_end_matches(" -s"));
         let _broker = broker.spawn(&mut broker.command("start server.properties"));
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while !broker.read("node.log").lines().any(|line| line.contains("WARN") && line.contains(expected)) {
-            assert!(Instant::now() < deadline, "{}", broker.read("node.log"));
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        let warned = eventually(Wait::secs(60).every_ms(50), || {
+            let log = broker.read("node.log");
+            let has_warning = log.lines().any(|line| line.contains("WARN") && line.contains(expected));
+            require(has_warning, format!("a warning in: {log}"))
+        });
+        warned.expect(expected);
     }
 }

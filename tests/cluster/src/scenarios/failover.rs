@@ -2,15 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
+use needs::wait::{Wait, eventually_async, require};
 use net::{ConnectOptions, Connection, TcpNetwork};
 use wire::messages::MetadataResponse;
 
 use crate::cluster::{Cluster, ClusterSpec, metadata};
 use crate::scenarios::scale::{TopicsSpec, create};
 
-const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+const ELECTION: Wait = Wait::secs(60).every_ms(5).fail_fast();
 
 /// Result of a run.
 #[derive(Clone, Copy, Debug)]
@@ -35,20 +35,13 @@ pub async fn run(topics: TopicsSpec, kill_controller: bool) -> Result<FailoverOu
     let connection = Connection::connect(&TcpNetwork, "127.0.0.1", port, &ConnectOptions::default()).await?;
     let start = Instant::now();
     cluster.node(victim).kill()?;
-    loop {
+    eventually_async(ELECTION, async || {
         let current = metadata(&connection).await?;
-        let elapsed = start.elapsed();
-        if led_by(&current, victim) == 0 && led_by(&current, -1) == 0 {
-            return Ok(FailoverOutcome { led, elapsed });
-        }
-        if elapsed > ELECTION_TIMEOUT {
-            bail!(
-                "{} partitions have no new leader after {elapsed:?}",
-                led_by(&current, victim) + led_by(&current, -1)
-            );
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+        let (elapsed, left) = (start.elapsed(), led_by(&current, victim) + led_by(&current, -1));
+        require(left == 0, format!("{left} more partitions have a new leader"))?;
+        Ok(FailoverOutcome { led, elapsed })
+    })
+    .await
 }
 
 fn led_by(metadata: &MetadataResponse, node: i32) -> usize {

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::ValueEnum;
+use needs::wait::{Wait, eventually, require};
 use net::{ConnectOptions, Connection, TcpNetwork};
 use wire::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -33,8 +34,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// Limit on retries and polls. A request can go to a node that was just killed, and is then retried on the
 /// next.
 const ATTEMPTS: usize = 40;
-/// Interval between metadata polls.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const WAIT: Wait = Wait::secs(60).every_ms(500).fail_fast();
 
 /// The fault to inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -143,18 +143,8 @@ fn await_metadata(
     condition: impl Fn(&MetadataResponse) -> bool,
 ) -> Result<()> {
     let metadata = || block_on(cluster.metadata_of(witness));
-    await_condition(description, || Ok(condition(&metadata()?)))
+    eventually(WAIT, || require(condition(&metadata()?), description))
         .with_context(|| format!("node {witness} sees {:?}", metadata()))
-}
-
-fn await_condition(description: &str, condition: impl Fn() -> Result<bool>) -> Result<()> {
-    for _ in 0..ATTEMPTS {
-        if condition()? {
-            return Ok(());
-        }
-        std::thread::sleep(POLL_INTERVAL);
-    }
-    bail!("timed out waiting until {description}");
 }
 
 fn partitions(metadata: &MetadataResponse) -> impl Iterator<Item = &MetadataResponsePartition> {
@@ -204,18 +194,13 @@ fn reassign(cluster: &Cluster, name: &str, partitions: i32, round: usize) -> Res
     let request =
         AlterPartitionReassignmentsRequest::default().with_topics(vec![reassignment]).with_timeout_ms(10_000);
     // The topic is auto-created by its first record, which may still be in flight.
-    let mut last_failure = String::new();
-    for _ in 0..ATTEMPTS {
+    eventually(WAIT.every_ms(250), || {
         let kind = send_to_any(cluster, 0, request.clone())?;
         let ResponseKind::AlterPartitionReassignments(response) = &kind else { bail!("{kind:?}") };
         let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
-        if response.error_code == 0 && partitions.all(|it| it.error_code == 0) {
-            return Ok(());
-        }
-        last_failure = format!("{kind:?}");
-        std::thread::sleep(Duration::from_millis(250));
-    }
-    bail!("cannot reassign the partitions: {last_failure}")
+        let is_accepted = response.error_code == 0 && partitions.all(|it| it.error_code == 0);
+        require(is_accepted, format!("the reassignment is accepted: {kind:?}"))
+    })
 }
 
 /// Sends a request to each broker in turn until one responds.

@@ -1,17 +1,14 @@
 //! Fails the disk of a node's metadata log. The node must exit and name the directory.
 
-use std::time::{Duration, Instant};
-
 use anyhow::{Result, ensure};
+use needs::wait::{Wait, eventually, unmet};
 
 use crate::cluster::{Cluster, ClusterSpec};
 use crate::disk::DiskFailure;
 use crate::scenarios::quorum_lost::create;
 
 /// Time limit for the node to exit.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
-/// Interval between metadata changes.
-const CHANGE_INTERVAL: Duration = Duration::from_millis(100);
+const EXIT: Wait = Wait::secs(60).every_ms(100).fail_fast();
 
 /// Runs the scenario on a voter, or on a broker-only node.
 pub fn run(failure: DiskFailure, is_voter: bool) -> Result<()> {
@@ -19,20 +16,19 @@ pub fn run(failure: DiskFailure, is_voter: bool) -> Result<()> {
     let mut cluster = Cluster::start(spec.with_disks().with("metadata.log.dir={disk}"))?;
     let dir = cluster.disks[0].dir().display().to_string();
     cluster.disks[0].fail(failure)?;
-    let start = Instant::now();
-    for round in 0.. {
+    let mut topics = 0;
+    eventually(EXIT, || {
         if !cluster.nodes[0].is_running()? {
-            break;
+            return Ok(());
         }
         // A metadata change makes the node write to the disk.
-        create(&cluster, &format!("topic-{round}"))?;
-        let log = cluster.nodes[0].log();
-        ensure!(
-            start.elapsed() < EXIT_TIMEOUT,
-            "{failure:?}: the node is still running after {round} new topics:\n{log}"
-        );
-        std::thread::sleep(CHANGE_INTERVAL);
-    }
+        create(&cluster, &format!("topic-{topics}"))?;
+        topics += 1;
+        Err(unmet(format!(
+            "{failure:?}: the node exits after {topics} new topics:\n{}",
+            cluster.nodes[0].log()
+        )))
+    })?;
     let log = cluster.nodes[0].log();
     let last = log.lines().last().unwrap_or_default();
     ensure!(last.contains(&dir), "{failure:?}: the node's last log line does not name {dir}: {last}");

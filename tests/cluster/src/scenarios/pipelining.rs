@@ -5,9 +5,10 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use needs::wait::{Wait, eventually, require};
 
 use crate::cluster::{Cluster, ClusterSpec};
 
@@ -16,7 +17,6 @@ const CLIENTS: usize = 6;
 const WINDOW: i32 = 64;
 /// Time limit for the node to move a connection.
 const TIMEOUT: Duration = Duration::from_secs(60);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Name of the node's second network thread, as set by `net`.
 const SECOND_THREAD: &str = "connections-1";
 
@@ -44,12 +44,8 @@ fn await_spread(pid: u32) -> Result<()> {
         std::thread::sleep(Duration::from_secs(1));
         return Ok(());
     }
-    let deadline = Instant::now() + TIMEOUT;
-    while !second_thread_is_active(pid)? {
-        ensure!(Instant::now() < deadline, "no connection was moved within {TIMEOUT:?}");
-        std::thread::sleep(POLL_INTERVAL);
-    }
-    Ok(())
+    let wait = Wait::from(TIMEOUT).every_ms(100).fail_fast();
+    eventually(wait, || require(second_thread_is_active(pid)?, "a connection is moved"))
 }
 
 /// Whether the second thread has used 50 ms of CPU time. It does nothing but serve connections.

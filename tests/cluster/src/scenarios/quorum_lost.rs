@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use needs::wait::{Wait, eventually, require};
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::BaseConsumer;
 use rdkafka::message::Message;
@@ -105,12 +106,9 @@ fn expect_changes_to_fail(cluster: &Cluster, round: usize, outage: Duration) -> 
 fn restore_quorum(cluster: &mut Cluster, round: usize) -> Result<Duration> {
     let start = Instant::now();
     cluster.spawn_all()?;
-    while !create(cluster, &format!("again-{round}"))? {
-        ensure!(
-            start.elapsed() < RECOVERY_TIMEOUT,
-            "cannot create a topic {RECOVERY_TIMEOUT:?} after the controllers were restarted"
-        );
-    }
+    eventually(Wait::from(RECOVERY_TIMEOUT).every_ms(0).fail_fast(), || {
+        require(create(cluster, &format!("again-{round}"))?, "the restarted controllers create a topic")
+    })?;
     Ok(start.elapsed())
 }
 

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use needs::wait::{Wait, eventually_async, require, unmet};
 use net::{ConnectOptions, Connection, TcpNetwork};
 use wire::messages::create_topics_request::CreatableTopic;
 use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -19,7 +20,7 @@ const CREATE_TIMEOUT: Duration = Duration::from_secs(60);
 const COMMIT_VERSION: i16 = 8;
 const FIND_VERSION: i16 = 4;
 const SCRAPES: usize = 9;
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+const WAIT: Wait = Wait::secs(CREATE_TIMEOUT.as_secs()).every_ms(5).fail_fast();
 
 /// The topics to create.
 #[derive(Clone, Copy, Debug)]
@@ -88,25 +89,24 @@ async fn commit(cluster: &Cluster, groups: usize) -> Result<()> {
     let partition = OffsetCommitRequestPartition::default().with_committed_offset(1);
     let topic =
         OffsetCommitRequestTopic::default().with_name(topic("topic-0")).with_partitions(vec![partition]);
-    let start = Instant::now();
     for number in 0..groups {
         let id = text(&format!("group-{number}"));
         let commit =
             OffsetCommitRequest::default().with_group_id(id.clone().into()).with_topics(vec![topic.clone()]);
-        loop {
+        eventually_async(WAIT, async || {
             let response = connection.send(COMMIT_VERSION, commit.clone(), CREATE_TIMEOUT).await?;
             let ResponseKind::OffsetCommit(response) = response else { bail!("{response:?}") };
             let code =
                 response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code).max();
             if code == Some(0) {
-                break;
+                return Ok(());
             }
             // FindCoordinator triggers the creation of the offsets topic.
-            ensure!(start.elapsed() < CREATE_TIMEOUT, "OffsetCommit keeps failing with error {code:?}");
             let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![id.clone()]);
             connection.send(FIND_VERSION, find, CREATE_TIMEOUT).await?;
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+            Err(unmet(format!("OffsetCommit succeeds, but it fails with error {code:?}")))
+        })
+        .await?;
     }
     Ok(())
 }
@@ -136,18 +136,13 @@ pub async fn create(cluster: &Cluster, topics: TopicsSpec) -> Result<Duration> {
         create_batch(&connection, call, topics.partitions).await?;
     }
     let expected = topics.count * usize::try_from(topics.partitions)?;
-    loop {
+    eventually_async(WAIT, async || {
         let current = metadata(&connection).await?;
         let partitions = current.topics.iter().flat_map(|topic| &topic.partitions);
-        if partitions.filter(|partition| partition.leader_id.0 >= 0).count() == expected {
-            return Ok(start.elapsed());
-        }
-        ensure!(
-            start.elapsed() < CREATE_TIMEOUT,
-            "not every partition has a leader after {CREATE_TIMEOUT:?}"
-        );
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+        let led = partitions.filter(|partition| partition.leader_id.0 >= 0).count();
+        require(led == expected, "every partition has a leader").map(|()| start.elapsed())
+    })
+    .await
 }
 
 /// Produces one record to every partition.
@@ -168,20 +163,13 @@ async fn connect(cluster: &Cluster) -> Result<Connection> {
 /// Waits until the only node has a directory for every partition.
 async fn await_logs(cluster: &Cluster, topics: TopicsSpec) -> Result<()> {
     let expected = topics.count * usize::try_from(topics.partitions)?;
-    let start = Instant::now();
-    loop {
+    eventually_async(WAIT, async || {
         let entries = std::fs::read_dir(cluster.data_dir(1))?
             .filter_map(|entry| entry.ok()?.file_name().into_string().ok());
         let logs = entries.filter(|name| name.starts_with("topic-")).count();
-        if logs >= expected {
-            return Ok(());
-        }
-        ensure!(
-            start.elapsed() < CREATE_TIMEOUT,
-            "only {logs} of {expected} logs exist after {CREATE_TIMEOUT:?}"
-        );
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+        require(logs >= expected, format!("{expected} logs exist, but there are {logs}"))
+    })
+    .await
 }
 
 async fn create_batch(connection: &Connection, numbers: &[usize], partitions: i32) -> Result<()> {

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use model::{LeaderEpoch, Offset, Timestamp};
+use needs::wait::{Wait, eventually_async};
 use net::{ConnectOptions, Connection, TcpNetwork};
 use records::batch::{BatchBuilder, NewRecord};
 use wire::messages::metadata_request::MetadataRequestTopic;
@@ -16,7 +17,6 @@ use crate::cluster::{Cluster, ClusterSpec};
 const PRODUCE_VERSION: i16 = 9;
 const METADATA_VERSION: i16 = 12;
 const TIMEOUT: Duration = Duration::from_secs(30);
-const RETRY_BACKOFF: Duration = Duration::from_millis(2);
 /// Time for the node to become idle.
 const SETTLE: Duration = Duration::from_secs(2);
 
@@ -45,17 +45,8 @@ pub async fn run() -> Result<StartupOutcome> {
 /// acknowledged. The topic is auto-created if necessary.
 pub async fn produce_one(cluster: &Cluster, name: &str) -> Result<()> {
     let port = cluster.nodes.first().context("the cluster has no nodes")?.client_port;
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        let error = match attempt(port, name).await {
-            Ok(()) => return Ok(()),
-            Err(error) => error,
-        };
-        if Instant::now() > deadline {
-            return Err(error.context(format!("nothing was acknowledged within {TIMEOUT:?}")));
-        }
-        tokio::time::sleep(RETRY_BACKOFF).await;
-    }
+    let wait = Wait::from(TIMEOUT).every_ms(2);
+    eventually_async(wait, async || attempt(port, name).await).await.context("nothing was acknowledged")
 }
 
 async fn attempt(port: u16, name: &str) -> Result<()> {

@@ -3,9 +3,10 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use needs::wait::{Wait, eventually, require};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::SecureCluster;
@@ -16,7 +17,7 @@ const RESERVED_FILES: u64 = 500;
 /// Time limit for the node to respond or to close a connection.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The prefix sent on each listener: a TLS record header, a request size, or nothing. No more bytes follow.
-const PREFIXES: [(usize, &[u8]); 3] = [
+const PREFIXES: [(u16, &[u8]); 3] = [
     (SecureCluster::SASL_SSL, &[22, 3, 1, 2, 0]),
     (SecureCluster::SASL_PLAINTEXT, &[0, 0, 0, 40]),
     (SecureCluster::SSL, &[]),
@@ -37,7 +38,7 @@ pub struct UnauthenticatedOutcome {
 /// Opens the connections, then authenticates a client and creates a topic on the same node.
 pub fn run() -> Result<UnauthenticatedOutcome> {
     let cluster = SecureCluster::start()?;
-    let node = cluster.first();
+    let node = &cluster.nodes[0];
     let (memory, files) = (node.resident_bytes()?, node.open_files()?);
     let count = files_max()?.min(CONNECTIONS);
     let mut connections = Vec::with_capacity(count);
@@ -53,15 +54,11 @@ pub fn run() -> Result<UnauthenticatedOutcome> {
     let grown = node.resident_bytes()?.saturating_sub(memory);
     check_wrong_protocol(&cluster)?;
     drop(connections);
-    let deadline = Instant::now() + TIMEOUT;
-    while node.open_files()? > files + 100 {
-        ensure!(
-            Instant::now() < deadline,
-            "{} file descriptors are still open, compared with {files} before",
-            node.open_files()?
-        );
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    eventually(Wait::from(TIMEOUT).every_ms(10).fail_fast(), || {
+        let open = node.open_files()?;
+        let is_met = open <= files + 100;
+        require(is_met, format!("{open} open file descriptors are close to the {files} from before"))
+    })?;
     Ok(UnauthenticatedOutcome { connections: count, bytes_each: grown / u64::try_from(count)? })
 }
 

@@ -9,7 +9,8 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
+use needs::wait::{Wait, eventually_async, require, unmet};
 use net::{ConnectOptions, Connection, TcpNetwork};
 use wire::messages::MetadataResponse;
 
@@ -24,11 +25,7 @@ const TOPICS: TopicsSpec = TopicsSpec { count: 1, partitions: 9, per_call: 1 };
 const TOPIC: &str = "topic-0";
 /// Length of a pause that an overloaded machine can cause, and that must not trigger a failover.
 const STALL: Duration = Duration::from_secs(1);
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Time limit for the cluster to become healthy again.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
-/// Time limit for the next acknowledgement.
-const ACK_TIMEOUT: Duration = Duration::from_secs(60);
+const WAIT: Wait = Wait::secs(60).every_ms(10).fail_fast();
 
 /// The role of the unresponsive node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -189,24 +186,22 @@ fn set_fault(cluster: &mut Cluster, victim: i32, fault: Unresponsiveness, is_act
 
 /// Produces to the current leader, unless that is the unresponsive node, until a record is acknowledged.
 async fn next_ack(cluster: &Cluster, witness: &Connection, victim: i32, partition: usize) -> Result<()> {
-    let deadline = Instant::now() + ACK_TIMEOUT;
     let index = i32::try_from(partition)?;
-    while Instant::now() < deadline {
+    eventually_async(WAIT, async || {
         let leader = leaders(&metadata(witness).await?).nth(partition);
         if let Some(leader) = leader.filter(|&leader| leader > 0 && leader != victim)
             && produce(&connect(cluster, leader).await?, &[TOPIC.to_owned()], index..index + 1).await.is_ok()
         {
             return Ok(());
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-    bail!("nothing was acknowledged within {ACK_TIMEOUT:?}")
+        Err(unmet("a record is acknowledged"))
+    })
+    .await
 }
 
 /// Waits until every node reports a full ISR for all partitions, and that every node leads some.
 async fn await_healthy(cluster: &Cluster) -> Result<()> {
-    let deadline = Instant::now() + RECOVERY_TIMEOUT;
-    loop {
+    eventually_async(WAIT, async || {
         let mut views = Vec::new();
         for id in 1..=3 {
             views.push(cluster.metadata_of(id).await?);
@@ -216,14 +211,9 @@ async fn await_healthy(cluster: &Cluster) -> Result<()> {
             let led = |id| leaders(view).any(|leader| leader == id);
             partitions.all(|partition| partition.isr_nodes.len() == 3) && (1..=3).all(led)
         };
-        if views.iter().all(is_healthy) {
-            return Ok(());
-        }
-        if Instant::now() > deadline {
-            bail!("the cluster is not healthy after {RECOVERY_TIMEOUT:?}: {views:?}");
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+        require(views.iter().all(is_healthy), format!("the cluster is healthy: {views:?}"))
+    })
+    .await
 }
 
 /// Returns the leader of each partition, in partition order.

@@ -1,9 +1,8 @@
 //! Tests that the metrics which librdkafka pushes (KIP-714) reach the collector.
 
-use std::time::Instant;
-
 use anyhow::{Context, Result, bail, ensure};
 use kastle_cluster::{Cluster, ClusterSpec, Collector, free_port};
+use needs::wait::{Wait, eventually, unmet};
 use net::{ConnectOptions, Connection, TcpNetwork};
 use rdkafka::config::ClientConfig;
 use rdkafka::producer::BaseProducer;
@@ -44,18 +43,14 @@ fn attribute<'a>(resource: &'a Value, key: &str) -> Option<&'a str> {
 
 /// Waits for the first exported resource that belongs to a client, and returns it with its metrics.
 fn await_client_metrics(collector: &Collector) -> Result<Value> {
-    let start = Instant::now();
-    while start.elapsed() < TIMEOUT {
+    eventually(Wait::from(TIMEOUT).every_ms(0).fail_fast(), || {
         let request = collector.next()?;
         ensure!(request["unknown_bytes"] == 0, "{request}");
         let sources = request["request"]["resourceMetrics"].as_array().into_iter().flatten();
         let exported =
             sources.into_iter().find(|source| attribute(&source["resource"], "client_id").is_some());
-        if let Some(exported) = exported {
-            return Ok(exported.clone());
-        }
-    }
-    bail!("no client metrics were exported")
+        exported.cloned().ok_or_else(|| unmet("client metrics are exported"))
+    })
 }
 
 #[test]

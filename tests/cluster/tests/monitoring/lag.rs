@@ -8,13 +8,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 use kastle_cluster::{Cluster, ClusterSpec};
+use needs::wait::{eventually, require, unmet};
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{Offset, TopicPartitionList};
 
 use super::prometheus::{INSTALL_HINT, deployed, queries};
-use super::{TIMEOUT, get, http_address, run, until};
+use super::{TIMEOUT, WAIT, get, http_address, run};
 
 const RECORDS: i64 = 10;
 /// The record at each offset is this much newer than the previous one.
@@ -65,13 +66,15 @@ fn check_lag(cluster: &Cluster, offsets: [i64; 3], first_timestamp: i64) -> Resu
     (0..).zip(offsets).try_for_each(|(partition, offset)| {
         list.add_partition_offset("orders", partition, Offset::Offset(offset))
     })?;
-    until("committed", || Ok(consumer.commit(&list, CommitMode::Sync).err().map(|error| error.to_string())))?;
+    eventually(WAIT, || {
+        consumer.commit(&list, CommitMode::Sync).map_err(|error| unmet(format!("committed: {error}")))
+    })?;
     let addresses = cluster.brokers().iter().map(http_address).collect::<Result<Vec<_>>>()?;
     let expected = (0..)
         .zip(offsets)
         .map(|(partition, offset)| (labels("readers", partition), vec![(RECORDS - offset).max(0) as f64]));
     let expected: BTreeMap<_, _> = expected.collect();
-    until("the true lag", || {
+    eventually(WAIT, || {
         let records = series(&addresses, "kafka_consumergroup_lag")?;
         let (before, seconds, after) =
             (now_seconds()?, series(&addresses, "kafka_consumergroup_lag_seconds")?, now_seconds()?);
@@ -80,7 +83,7 @@ fn check_lag(cluster: &Cluster, offsets: [i64; 3], first_timestamp: i64) -> Resu
             let range = if offset < RECORDS { before - written - 0.001..=after - written } else { 0.0..=0.0 };
             matches!(seconds.get(&labels("readers", partition)).map(Vec::as_slice), Some([age]) if range.contains(age))
         });
-        Ok((records != expected || !is_true).then(|| format!("{records:?} {seconds:?}")))
+        require(records == expected && is_true, format!("the true lag: {records:?} {seconds:?}"))
     })
 }
 
@@ -122,13 +125,13 @@ fn the_coordinator_reports_the_lag_on_every_broker_and_omits_it_while_a_leader_i
     addresses.remove(paused);
     cluster.node(paused as i32 + 1).pause()?;
     for name in ["kafka_consumergroup_lag", "kafka_consumergroup_lag_seconds"] {
-        until("the lag of two partitions", || {
+        eventually(WAIT, || {
             let found = series(&addresses, name)?;
             ensure!(
                 found.values().flatten().all(|lag| *lag > 0.0),
                 "an unknown lag is reported as 0: {found:?}"
             );
-            Ok((found.len() != 2).then(|| format!("{found:?}")))
+            require(found.len() == 2, format!("the lag of two partitions: {found:?}"))
         })?;
     }
     cluster.node(paused as i32 + 1).resume()?;

@@ -7,12 +7,13 @@ use anyhow::{Context, Result};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kastle_cluster::{Cluster, ClusterSpec, Collector, create_ca, free_port};
+use needs::wait::{eventually, require};
 use rdkafka::config::ClientConfig;
 use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use serde_json::Value;
 
-use super::{TIMEOUT, cluster, get, http_address, run, until};
+use super::{TIMEOUT, WAIT, cluster, get, http_address, run};
 
 const DOC: &str = include_str!("../../../../docs/operations/monitoring.md");
 
@@ -85,7 +86,9 @@ fn the_collector_receives_the_same_series_as_the_metrics_endpoint() -> Result<()
     let node = &cluster.brokers()[0];
     let documented = code_blocks("OpenTelemetry", "text")?.replace("https://collector:4318", &url);
     let documented: Vec<&str> = documented.lines().collect();
-    until("told", || Ok((!node.log().contains(documented[0])).then(|| node.log())))?;
+    eventually(WAIT, || {
+        require(node.log().contains(documented[0]), format!("the documented line: {}", node.log()))
+    })?;
     let collector = Collector::start(&python, port, Some(&dir.path().join("node.pem")))?;
     let first = collector.next()?;
     assert_eq!(first["unknown_bytes"], 0, "{first}");
@@ -95,13 +98,13 @@ fn the_collector_receives_the_same_series_as_the_metrics_endpoint() -> Result<()
         resource.starts_with(r#"service.name="kastle","#) && resource.contains(r#"zone="a""#),
         "{resource}"
     );
-    until("the same series as /metrics", || {
+    eventually(WAIT, || {
         let sent = series(&collector.next()?);
         let text = series_of_text(&get(&http_address(node)?, "/metrics")?.1);
         let differ: Vec<&String> = sent.symmetric_difference(&text).collect();
         let lags = sent.iter().filter(|name| name.starts_with("kafka_consumergroup_lag")).count();
-        Ok((sent.len() < 50 || lags != 2 || !differ.is_empty())
-            .then(|| format!("{} series, {differ:?}", sent.len())))
+        let is_same = sent.len() >= 50 && lags == 2 && differ.is_empty();
+        require(is_same, format!("the series of /metrics: {} series, {differ:?}", sent.len()))
     })?;
     // Each line is logged once, however many exports failed.
     let log = node.log();

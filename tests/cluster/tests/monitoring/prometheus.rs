@@ -7,9 +7,10 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use kastle_cluster::get;
+use needs::wait::{eventually, require};
 use serde_json::Value;
 
-use super::until;
+use super::WAIT;
 
 pub(super) const INSTALL_HINT: &str = "apt-get install prometheus";
 /// All alerts except the disk alert, which other writes on this machine can trigger.
@@ -59,9 +60,9 @@ impl Prometheus {
 
     /// Waits until a query has a result, or has none.
     pub(super) fn until(&self, query: &str, expected: bool) -> Result<()> {
-        until(&format!("{query}: {expected}"), || {
+        eventually(WAIT, || {
             let actual = self.has_result(query);
-            Ok((actual != Some(expected)).then(|| format!("{actual:?}")))
+            require(actual == Some(expected), format!("{query} is {expected}, not {actual:?}"))
         })
     }
 

@@ -4,22 +4,23 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::process::{Child, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use kastle_cluster::{ClusterSpec, Member, get, http_address};
+use needs::wait::{eventually, require};
 use rdkafka::consumer::Consumer;
 use rdkafka::message::Message;
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{TIMEOUT, Tools};
+use super::{Tools, WAIT};
 
 /// A command that is killed on drop.
 struct Background(Child);
 
 impl Background {
     fn wait(&mut self) -> Result<ExitStatus> {
-        until("the command exits", || Ok(self.0.try_wait()?.is_some()))?;
+        eventually(WAIT, || require(self.0.try_wait()?.is_some(), "the command exits"))?;
         Ok(self.0.wait()?)
     }
 }
@@ -29,15 +30,6 @@ impl Drop for Background {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
-}
-
-pub(super) fn until(expected: &str, mut is_true: impl FnMut() -> Result<bool>) -> Result<()> {
-    let start = Instant::now();
-    while !is_true()? {
-        ensure!(start.elapsed() < TIMEOUT, "timed out waiting until {expected}");
-        std::thread::sleep(Duration::from_millis(200));
-    }
-    Ok(())
 }
 
 #[test]
@@ -79,13 +71,14 @@ fn check_sharing(tools: &Tools, name: &str, setting: (&str, &str), is_tool_first
     }
     let (other, received) = (Member::new(&config)?, RefCell::new(Vec::new()));
     let has_members = |counts: &[usize]| {
-        until(&format!("{name} has members with {counts:?} partitions"), || {
+        eventually(WAIT, || {
             for record in std::iter::from_fn(|| other.poll(Duration::from_millis(50))).take(100) {
                 received.borrow_mut().extend(record.ok().and_then(|it| Some(it.payload()?.to_vec())));
             }
             let members = tools.json(&format!("groups members {name}")).unwrap_or_default();
             let count = |member: &serde_json::Value| member["assigned"][name].as_array().map_or(0, Vec::len);
-            Ok(members.as_array().into_iter().flatten().map(count).eq(counts.iter().copied()))
+            let is_met = members.as_array().into_iter().flatten().map(count).eq(counts.iter().copied());
+            require(is_met, format!("{name} has members with {counts:?} partitions"))
         })
     };
     if !is_tool_first {
@@ -107,13 +100,17 @@ fn check_sharing(tools: &Tools, name: &str, setting: (&str, &str), is_tool_first
         let values = printed.lines().map(|line| line.as_bytes().to_vec());
         Ok(values.chain(received.borrow().clone()).collect::<BTreeSet<_>>().len())
     };
-    until("all records are consumed", || Ok(has_members(&[2, 2]).and_then(|()| distinct())? == 40))?;
+    eventually(WAIT, || {
+        require(has_members(&[2, 2]).and_then(|()| distinct())? == 40, "all records are consumed")
+    })?;
     kill_process(Pid::from_child(&tool.0), Signal::INT)?;
     assert!(tool.wait()?.success());
     assert_eq!(fs::read_to_string(&path)?.lines().count(), 20, "{name}");
     has_members(&[4])?;
-    until("the lag is 0", || {
-        Ok(has_members(&[4]).and_then(|()| tools.json(&format!("groups lag {name}")))?[0]["lag"] == 0)
+    eventually(WAIT, || {
+        let is_met =
+            has_members(&[4]).and_then(|()| tools.json(&format!("groups lag {name}")))?[0]["lag"] == 0;
+        require(is_met, "the lag is 0")
     })?;
     assert_eq!(received.borrow().len(), 20, "{name}: the tool's records were delivered again");
     Ok(())

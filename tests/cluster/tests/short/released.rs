@@ -14,10 +14,10 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use kastle_cluster::{Node, binary, free_ports, run};
+use needs::wait::{Wait, eventually, require};
 use tempfile::TempDir;
 
 /// A node that runs on an unpacked archive.
@@ -76,15 +76,11 @@ impl RestoredNode {
     }
 
     fn await_rows(&self, command: &str, expected: &[&str]) -> Result<()> {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        loop {
-            let rows = self.rows(command);
-            if rows.as_ref().is_ok_and(|rows| rows == expected) {
-                return Ok(());
-            }
-            ensure!(Instant::now() < deadline, "{command}: {rows:?}\n{}", self.node.log());
-            std::thread::sleep(Duration::from_millis(100));
-        }
+        eventually(Wait::secs(60).every_ms(100), || {
+            let rows = self.rows(command)?;
+            require(rows == expected, format!("{expected:?}, not {rows:?}"))
+        })
+        .with_context(|| format!("{command}\n{}", self.node.log()))
     }
 }
 

@@ -7,9 +7,10 @@ use std::{fs, io, thread};
 
 use anyhow::{Result, ensure};
 use kastle_cluster::{Cluster, ClusterSpec, Disk, Node, get, http_address, run};
+use needs::wait::eventually;
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::until;
+use super::TIMEOUT;
 
 /// Longer than a node takes to report a stall.
 const LONGER_THAN_A_STALL: Duration = Duration::from_secs(25);
@@ -59,14 +60,14 @@ fn check_stopped_thread(name: &str) -> Result<()> {
     thread::scope(|scope| {
         let tracer = scope.spawn(|| {
             stop_threads(node, name)?;
-            until(|| {
+            eventually(TIMEOUT, || {
                 let (status, body) = get(&address, "/livez")?;
                 ensure!(status == 503 && body.contains(&expected), "{status} {body}");
                 ensure!(node.log().contains(&expected), "{}", node.log());
                 Ok(())
             })?;
             kill_process(Pid::from_raw(pid.try_into()?).expect("not zero"), Signal::TERM)?;
-            until(|| {
+            eventually(TIMEOUT, || {
                 let state = fs::read_to_string(format!("/proc/{pid}/stat"))?;
                 ensure!(state.contains(") Z "), "the node has not exited:\n{}", node.log());
                 Ok(())
@@ -143,7 +144,7 @@ fn a_thread_that_waits_for_a_disk_is_logged_and_does_not_fail_the_liveness_probe
     thread::scope(|scope| {
         let _frozen = Frozen::new(cluster.disks[0].dir())?;
         scope.spawn(produce);
-        until(|| {
+        eventually(TIMEOUT, || {
             // Each of these blocks a worker on the partition's lock.
             scope.spawn(|| get(&address, "/readyz"));
             assert_eq!(get(&address, "/livez").expect("it responds").0, 200, "{}", node.log());
@@ -151,7 +152,7 @@ fn a_thread_that_waits_for_a_disk_is_logged_and_does_not_fail_the_liveness_probe
             Ok(())
         })
     })?;
-    until(|| {
+    eventually(TIMEOUT, || {
         ensure!(node.log().contains("all threads make progress again"), "{}", node.log());
         Ok(())
     })?;

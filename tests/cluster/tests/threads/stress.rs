@@ -11,11 +11,12 @@ use std::{fs, thread};
 use anyhow::{Context, Result, ensure};
 use kastle_cluster::{Cluster, ClusterSpec, Node, http_address, run};
 use model::METADATA_TOPIC;
+use needs::wait::eventually;
 use net::{ConnectOptions, Connection, TcpNetwork};
 use wire::api::{Api, Listeners, SERVED};
 use wire::messages::*;
 
-use super::{TIMEOUT, until};
+use super::TIMEOUT;
 
 /// The manual's list of the console's routes.
 const CONSOLE_API: &str = include_str!("../../../../docs/reference/console-api.md");
@@ -51,12 +52,12 @@ fn a_cluster_keeps_responding_while_it_is_described_and_changed() -> Result<()> 
             .collect();
         // A change is rejected while the previous one has not reached every node.
         let mut commands = (0..ROUNDS).flat_map(changes).chain([produce]);
-        let changed = commands.try_for_each(|command| until(|| kastle(&command)).map(drop));
+        let changed = commands.try_for_each(|command| eventually(TIMEOUT, || kastle(&command)).map(drop));
         is_done.store(true, Ordering::Relaxed);
         callers.into_iter().try_for_each(|caller| caller.join().expect("it does not panic")).and(changed)
     })?;
 
-    assert_eq!(until(|| kastle("consume t --from-beginning --exit-at-end"))?, "a\nb\na\nb\n");
+    assert_eq!(eventually(TIMEOUT, || kastle("consume t --from-beginning --exit-at-end"))?, "a\nb\na\nb\n");
     for node in &mut cluster.nodes {
         let log = node.log();
         ensure!(node.is_running()? && !log.contains("panicked") && !log.contains("no progress"), "{log}");
@@ -114,7 +115,7 @@ fn call_paths(node: &Node, is_done: &AtomicBool, paths: &[String]) -> Result<()>
     }
     // Shows that the calls were valid.
     paths.iter().try_for_each(|path| {
-        until(|| {
+        eventually(TIMEOUT, || {
             let status = status_of(&address, path)?;
             ensure!(status == 200, "{path}: {status}");
             Ok(())

@@ -2,8 +2,9 @@
 
 use anyhow::{Result, ensure};
 use kastle_cluster::SecureCluster;
+use needs::wait::eventually;
 
-use super::{eventually, kastle};
+use super::{WAIT, kastle};
 
 #[test]
 #[ignore = "needs openssl (apt-get install openssl); run with --include-ignored"]
@@ -24,7 +25,7 @@ fn each_operation_needs_its_permissions_and_is_audited() -> Result<()> {
     };
     let allow = |operation: &str, name: &str| {
         run(&admin, &format!("acls add paul --allow {operation} --topic {name}"), "", 0)?;
-        eventually(|| run(&admin, &format!("acls check paul {operation} --topic {name}"), "", 0))
+        eventually(WAIT, || run(&admin, &format!("acls check paul {operation} --topic {name}"), "", 0))
     };
     for name in ["orders", "secret"] {
         run(&admin, &format!("topics create {name} --replication-factor 3"), "", 0)?;
@@ -35,7 +36,7 @@ fn each_operation_needs_its_permissions_and_is_audited() -> Result<()> {
     check("trash list", 0, "no entries in the trash")?;
     allow("Create", "copy")?;
     allow("Describe", "orders")?;
-    eventually(|| check("trash list", 0, "1,2,3"))?;
+    eventually(WAIT, || check("trash list", 0, "1,2,3"))?;
     let listed = run(&paul, "trash list", "", 0)?;
     ensure!(listed.contains("User:admin") && !listed.contains("secret"), "{listed}");
     for denied in ["topics restore orders --as copy", "trash restore orders --as copy", "trash purge orders"]
@@ -50,8 +51,8 @@ fn each_operation_needs_its_permissions_and_is_audited() -> Result<()> {
     check("trash purge --all", 1, "CLUSTER_AUTHORIZATION_FAILED")?;
     allow("Delete", "secret")?;
     check("trash purge secret", 0, "erased 1 record")?;
-    eventually(|| {
-        let log = cluster.first().log();
+    eventually(WAIT, || {
+        let log = cluster.nodes[0].log();
         for parts in [["RestoreTrash", "User:paul", "done"], ["PurgeTrash", "User:paul", "done"]] {
             let is_event =
                 |line: &str| line.contains("audit") && parts.iter().all(|part| line.contains(part));

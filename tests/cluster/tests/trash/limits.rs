@@ -4,8 +4,9 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
+use needs::wait::eventually;
 
-use super::{Operator, eventually};
+use super::{Operator, WAIT};
 
 /// Waits until no file in a broker's log directory has the value of the record `number`.
 fn await_erased(operator: &Operator, brokers: &[i32], number: u32) -> Result<()> {
@@ -21,7 +22,7 @@ fn await_erased(operator: &Operator, brokers: &[i32], number: u32) -> Result<()>
         );
         Ok(())
     }
-    eventually(|| {
+    eventually(WAIT, || {
         brokers.iter().try_for_each(|id| check(&operator.cluster.data_dir(*id), &format!("{number:0200}")))
     })
 }
@@ -89,7 +90,7 @@ fn protection_reassignment_expiry_and_no_trash() -> Result<()> {
     operator.await_entries("protected", &[1, 2, 3])?;
     operator.run("configs set --broker-defaults log.trash.retention.ms=1s")?;
     await_erased(&operator, &[1, 2, 3], 1001)?;
-    eventually(|| operator.check("trash list", 0, "no entries in the trash"))?;
+    eventually(WAIT, || operator.check("trash list", 0, "no entries in the trash"))?;
     operator.check("topics restore protected", 1, "UNKNOWN_TOPIC_OR_PARTITION")?;
 
     operator.run("configs set --broker-defaults log.trash.retention.ms=0")?;

@@ -3,10 +3,11 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
+use needs::wait::eventually;
 use rdkafka::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
-use super::{Operator, Records, TIMEOUT, eventually};
+use super::{Operator, Records, TIMEOUT, WAIT};
 
 const DISTINCT: u32 = u32::MAX;
 
@@ -182,7 +183,7 @@ fn check_node_mistakes(kills: bool) -> Result<()> {
     let acknowledged = operator.await_count("unclean", 100)?;
     operator.cluster.node(2).kill()?;
     operator.cluster.node(3).start()?;
-    eventually(|| operator.check("topics describe --offline", 0, "unclean"))?;
+    eventually(WAIT, || operator.check("topics describe --offline", 0, "unclean"))?;
     operator.run("leaders elect unclean --unclean")?;
     operator.cluster.node(2).start()?;
     operator.await_healthy()?;

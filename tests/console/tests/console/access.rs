@@ -1,7 +1,8 @@
 //! Tests of the API for users, ACLs and quotas, and of the permission check against real requests.
 
 use anyhow::{Result, ensure};
-use kastle_console_tests::{Api, RESTRICTED, TestCluster, eventually, open, secured};
+use kastle_console_tests::{Api, RESTRICTED, TIMEOUT, TestCluster, open, secured};
+use needs::wait::eventually;
 use serde_json::{Value, json};
 
 /// Parses `PERMISSION PRINCIPAL OPERATION TYPE PATTERN NAME HOST`.
@@ -27,7 +28,7 @@ pub(crate) fn create_user(cluster: &TestCluster, name: &str, acls: &[&str]) -> R
 
 /// Waits until a GET request returns `expected` at the JSON pointer.
 fn await_value(api: &Api, path: &str, pointer: &str, expected: &Value) -> Result<()> {
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let response = api.get(path)?;
         ensure!(
             response.pointer(pointer) == Some(expected),
@@ -39,7 +40,7 @@ fn await_value(api: &Api, path: &str, pointer: &str, expected: &Value) -> Result
 
 /// Sends a GET request until it succeeds.
 pub(crate) fn get(api: &Api, path: &str) -> Result<Value> {
-    eventually(|| api.get(path))
+    eventually(TIMEOUT, || api.get(path))
 }
 
 #[test]
@@ -66,7 +67,7 @@ fn the_permission_check_agrees_with_the_brokers() -> Result<()> {
         ("describe", "can-none", "no_acl"),
     ];
     for topic in ["can-w", "can-local", "can-w-denied"] {
-        eventually(|| cluster.kastle(&["topics", "create", topic, "--if-not-exists"]))?;
+        eventually(TIMEOUT, || cluster.kastle(&["topics", "create", topic, "--if-not-exists"]))?;
     }
     for (operation, topic, rule) in cases {
         let path = format!("acls/check?principal=can&operation={operation}&name={topic}&host=127.0.0.1");
@@ -78,7 +79,7 @@ fn the_permission_check_agrees_with_the_brokers() -> Result<()> {
             _ => vec!["topics", operation],
         };
         let arguments = [&command[..], &[topic, "--command-config", &config]].concat();
-        eventually(|| {
+        eventually(TIMEOUT, || {
             let outcome = cluster.kastle_with_input(&arguments, b"record\n");
             let is_denied =
                 outcome.as_ref().is_err_and(|error| error.to_string().contains("AUTHORIZATION_FAILED"));
@@ -102,7 +103,7 @@ fn a_caller_who_may_not_read_the_super_users_gets_no_guess_and_is_warned_of_a_lo
     let own = "Allow half Alter Cluster Literal kafka-cluster *";
     create_user(secured(), "half", &[own])?;
     let mut api = Api::new(secured().http_address(1));
-    eventually(|| api.log_in("half", "s3cret-pw"))?;
+    eventually(TIMEOUT, || api.log_in("half", "s3cret-pw"))?;
     await_value(
         &api,
         "acls/check?principal=admin&operation=produce&name=half",
@@ -180,13 +181,13 @@ fn a_user_changes_its_own_password_for_every_mechanism_and_the_password_appears_
     }
 
     let mut api = Api::new(cluster.http_address(1));
-    eventually(|| api.log_in(name, first))?;
+    eventually(TIMEOUT, || api.log_in(name, first))?;
     get(&api, "acls")?;
     responses += &api.send("PUT", "users", Some(&body(json!(second))))?.ok()?.to_string();
     let history = format!("history?kind=user&name={}", Api::encode(name));
     await_value(&admin, &history, "/total", &json!(4))?;
     responses += &get(&admin, &history)?.to_string();
-    eventually(|| api.log_in(name, second))?;
+    eventually(TIMEOUT, || api.log_in(name, second))?;
 
     admin.send("DELETE", &format!("users?name={}", Api::encode(name)), None)?.ok()?;
     await_value(&admin, &describe, "/mechanisms", &json!([]))?;
@@ -253,7 +254,7 @@ fn a_restricted_user_is_denied_every_route() -> Result<()> {
     for (method, path, body) in
         reads.chain(changes.into_iter().map(|(method, path, body)| (method, path, Some(body))))
     {
-        eventually(|| {
+        eventually(TIMEOUT, || {
             let response = api.send(method, path, body.as_ref())?;
             ensure!(
                 response.error() == (403, "CLUSTER_AUTHORIZATION_FAILED".to_owned()),

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use cluster::Member;
-use kastle_console_tests::{Api, Mode, RESTRICTED, TestCluster, eventually, open, secured};
+use kastle_console_tests::{Api, Mode, RESTRICTED, TIMEOUT, TestCluster, open, secured};
+use needs::wait::eventually;
 use rdkafka::consumer::Consumer;
 use serde_json::{Value, json};
 use wire::messages::join_group_request::JoinGroupRequestProtocol;
@@ -20,7 +21,7 @@ const RESET: &str = "group/reset";
 
 /// Waits for a preview with these values. A broker may not know the latest change yet.
 fn preview(api: &Api, request: &Value, expected: &Value) -> Result<Value> {
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let preview = api.post(PREVIEW, request)?;
         has(&preview, expected)?;
         Ok(preview)
@@ -44,7 +45,7 @@ fn lag_covers_all_brokers_and_offsets_outside_the_log_are_marked() -> Result<()>
     {
         kafka.commit(group, "lag-orders", &offsets)?;
     }
-    eventually(|| open().kastle(&["records", "delete", "lag-orders:1", "--before-offset", "5"]))?;
+    eventually(TIMEOUT, || open().kastle(&["records", "delete", "lag-orders:1", "--before-offset", "5"]))?;
 
     let path = format!("group?id={}", Api::encode("lag-a/../b c"));
     let expected = json!({
@@ -54,7 +55,7 @@ fn lag_covers_all_brokers_and_offsets_outside_the_log_are_marked() -> Result<()>
         "/partitions/items/*/lag_records": [6, 8, 0, null],
         "/diagnosis/findings/*/kind": ["records_lost", "no_members", "after_end", "never_committed"],
     });
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let group = api.get(&path)?;
         has(&group, &expected)?;
         // The first unconsumed records are those at the offsets 4 and 5.
@@ -72,7 +73,7 @@ fn lag_covers_all_brokers_and_offsets_outside_the_log_are_marked() -> Result<()>
     let of_topic =
         json!({"/groups/*/id": ["lag-a/../b c", "", "lag-small"], "/groups/*/lag_records": [14, 10, 1]});
     expect(&api, "groups/of-topic?topic=lag-orders", &of_topic)?;
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let error = api.send("GET", "group?id=lag-none", None)?.error();
         ensure!(error == (404, "GROUP_ID_NOT_FOUND".to_owned()), "{error:?}");
         Ok(())
@@ -115,7 +116,7 @@ fn members_of_both_protocols_are_shown_and_prevent_a_reset() -> Result<()> {
             member.subscribe(&["members-orders"])?;
             members.push(member);
         }
-        eventually(|| {
+        eventually(TIMEOUT, || {
             members.iter().for_each(|member| _ = member.poll(Duration::from_millis(50)));
             let found = api.get(&format!("group?id={group}"))?;
             has(
@@ -155,7 +156,7 @@ fn group_of_another_protocol_has_members_but_no_lag() -> Result<()> {
         .with_protocols(vec![protocol]);
     // A static member joins with one request.
     join.group_instance_id = Some(text("worker"));
-    eventually(|| {
+    eventually(TIMEOUT, || {
         // Looking for the group creates the offsets topic, if no other test has.
         api.send("GET", "group?id=connect-workers", None)?;
         for node in 1..=3 {
@@ -204,7 +205,7 @@ fn streams_group_shows_its_lag_but_no_members_if_details_are_off() -> Result<()>
         process_id: Some(text("process")),
         ..Default::default()
     };
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let response = kafka.send(1, 1, join.clone().into())?;
         ensure!(
             matches!(&response, ResponseKind::StreamsGroupHeartbeat(it) if it.error_code == 0),
@@ -283,7 +284,7 @@ fn reset_commits_the_previewed_offsets_unless_they_are_outdated() -> Result<()> 
     kafka.commit("reset", "reset-orders", &[4, 6])?;
     let before_purge = preview(&api, &earliest, &json!({"/repeated": 10}))?;
     expect_rejection(&api, RESET, &before_commit, 409, "changed from 4 to 6")?;
-    eventually(|| open().kastle(&["records", "delete", "reset-orders:1", "--before-offset", "2"]))?;
+    eventually(TIMEOUT, || open().kastle(&["records", "delete", "reset-orders:1", "--before-offset", "2"]))?;
     expect_rejection(&api, RESET, &before_purge, 409, "outside its log")?;
 
     let topics = json!([{"topic": "reset-orders", "partitions": [1]}]);
@@ -303,7 +304,7 @@ fn share_group_has_lag_and_can_be_reset() -> Result<()> {
     let api = open().api()?;
     Fixture::new(open())?.topic("share-jobs", &[10])?;
     let create = "groups reset-offsets share-workers --type share --topic share-jobs --to-offset 3 --execute";
-    eventually(|| open().kastle(&create.split(' ').collect::<Vec<_>>()))?;
+    eventually(TIMEOUT, || open().kastle(&create.split(' ').collect::<Vec<_>>()))?;
     expect(
         &api,
         "groups?search=share-workers",
@@ -328,7 +329,7 @@ fn acls_limit_the_lag_in_seconds_and_a_denied_topic_fails_the_whole_reset() -> R
     }
     kafka.commit("hidden-acl", "public-acl-orders", &[1])?;
     let allow = ["acls", "add", RESTRICTED.name, "--allow", "Describe", "--topic", "visible-acl-orders"];
-    eventually(|| secured().kastle(&allow))?;
+    eventually(TIMEOUT, || secured().kastle(&allow))?;
     let api = secured().api_as(3, RESTRICTED)?;
     // The timestamps that the console remembers for one user must not reach another.
     expect(
@@ -340,7 +341,7 @@ fn acls_limit_the_lag_in_seconds_and_a_denied_topic_fails_the_whole_reset() -> R
         "/topics": ["public-acl-orders", "visible-acl-orders"], "/lag_records": 8,
         "/unreadable_topics": ["visible-acl-orders"], "/partitions/items/1/lag_seconds": null,
     });
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let group = api.get("group?id=public-acl")?;
         assert!(!group.to_string().contains("hidden-acl"), "{group}");
         has(&group, &expected)?;
@@ -366,7 +367,7 @@ fn broker_outage_leaves_the_rest_and_prevents_resets_and_aborts() -> Result<()> 
     kafka.topic_with("orders", &[5, 5], &["--replica-assignment", "1,3"])?;
     kafka.commit("billing", "orders", &[1, 1])?;
     kafka.hang("orders", 0)?;
-    eventually(|| {
+    eventually(TIMEOUT, || {
         // Looking for a coordinator creates the transaction log.
         let _ = cluster.kastle(&["transactions", "describe", "none"]);
         cluster.kastle(&["topics", "describe", "__transaction_state"])

@@ -3,7 +3,8 @@
 use std::io::{BufRead, BufReader, Read, Write};
 
 use anyhow::{Result, ensure};
-use kastle_console_tests::{Mode, TestCluster, eventually, open, secured};
+use kastle_console_tests::{Mode, TIMEOUT, TestCluster, open, secured};
+use needs::wait::eventually;
 
 use crate::raw::{JSON, connect, request, routes};
 
@@ -249,6 +250,9 @@ fn stalled_console_requests_do_not_block_probes_and_end_with_their_connections()
         assert_eq!(request(&address, line, &[], "")?.status, 200, "{line}");
     }
     drop(stalled);
-    assert_eq!(eventually(|| request(&address, "GET /api/v1/none", &[], ""))?.outcome(), "404 NOT_FOUND");
+    assert_eq!(
+        eventually(TIMEOUT, || request(&address, "GET /api/v1/none", &[], ""))?.outcome(),
+        "404 NOT_FOUND"
+    );
     Ok(())
 }

@@ -1,14 +1,15 @@
 //! Tests of the history API: its events, and the principals that the audit logs add.
 
 use anyhow::{Result, ensure};
-use kastle_console_tests::{ADMIN, Api, Mode, TestCluster, eventually, open, secured};
+use kastle_console_tests::{ADMIN, Api, Mode, TIMEOUT, TestCluster, open, secured};
+use needs::wait::eventually;
 use serde_json::json;
 
 use crate::access::{acl, create_user, get};
 
 /// Waits until the history is `expected`, newest first. A row is `KIND ACTION PRINCIPAL`.
 fn await_history(api: &Api, query: &str, expected: &[&str]) -> Result<()> {
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let history = api.get(&format!("history?{query}"))?;
         let rows =
             history["items"].as_array().into_iter().flatten().filter(|row| row["kind"] != "partition").map(
@@ -28,7 +29,7 @@ fn run_on(cluster: &TestCluster, node: usize, arguments: &[&str], has_topic: boo
     let server =
         ["--bootstrap-server", &format!("127.0.0.1:{}", cluster.nodes[node].client_port)].map(str::to_owned);
     for node in &cluster.nodes {
-        eventually(|| {
+        eventually(TIMEOUT, || {
             let topics = cluster.kastle(&[
                 "topics",
                 "list",
@@ -66,7 +67,9 @@ fn every_node_names_the_principal_that_deleted_a_topic_after_rotation_and_restar
             std::fs::rename(&path, path.with_extension("log.1"))?;
         }
     }
-    eventually(|| cluster.kastle(&["topics", "create", "steady", "--partitions", "3", "--if-not-exists"]))?;
+    eventually(TIMEOUT, || {
+        cluster.kastle(&["topics", "create", "steady", "--partitions", "3", "--if-not-exists"])
+    })?;
     cluster.nodes[1].stop()?;
     cluster.nodes[1].start()?;
     for id in 1..=3 {
@@ -74,7 +77,7 @@ fn every_node_names_the_principal_that_deleted_a_topic_after_rotation_and_restar
     }
     // The restarted broker rejoins each ISR, which is routine.
     let api = cluster.api()?;
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let (usual, all) = (api.get("history?topic=steady")?, api.get("history?topic=steady&routine=true")?);
         let has_rejoin =
             |history: &serde_json::Value| history["items"].to_string().contains("follower-caught-up");
@@ -87,7 +90,7 @@ fn every_node_names_the_principal_that_deleted_a_topic_after_rotation_and_restar
 #[test]
 fn changes_that_only_the_audit_log_has_are_listed_among_the_others() -> Result<()> {
     let (cluster, api) = (secured(), secured().api()?);
-    eventually(|| {
+    eventually(TIMEOUT, || {
         cluster.kastle(&[
             "topics",
             "create",
@@ -99,9 +102,11 @@ fn changes_that_only_the_audit_log_has_are_listed_among_the_others() -> Result<(
             "--if-not-exists",
         ])
     })?;
-    eventually(|| cluster.kastle_with_input(&["produce", "hist-a"], b"a\n"))?;
-    eventually(|| cluster.kastle(&["configs", "set", "--topic", "hist-a", "retention.ms=86400001"]))?;
-    eventually(|| cluster.kastle(&["topics", "alter", "hist-a", "--partitions", "4"]))?;
+    eventually(TIMEOUT, || cluster.kastle_with_input(&["produce", "hist-a"], b"a\n"))?;
+    eventually(TIMEOUT, || {
+        cluster.kastle(&["configs", "set", "--topic", "hist-a", "retention.ms=86400001"])
+    })?;
+    eventually(TIMEOUT, || cluster.kastle(&["topics", "alter", "hist-a", "--partitions", "4"]))?;
     let logged = ["topic changed User:admin", "topic configured User:admin", "topic created User:admin"];
     await_history(&api, "name=hist-a", &logged)?;
     let rows = &get(&api, "history?name=hist-a&kind=topic")?["items"];
@@ -111,7 +116,7 @@ fn changes_that_only_the_audit_log_has_are_listed_among_the_others() -> Result<(
         json!([{ "name": "retention.ms", "before": "86400000", "after": "86400001" }])
     );
 
-    eventually(|| {
+    eventually(TIMEOUT, || {
         cluster.kastle(&[
             "groups",
             "reset-offsets",
@@ -122,9 +127,9 @@ fn changes_that_only_the_audit_log_has_are_listed_among_the_others() -> Result<(
             "--execute",
         ])
     })?;
-    eventually(|| cluster.kastle(&["groups", "delete", "hist g"]))?;
+    eventually(TIMEOUT, || cluster.kastle(&["groups", "delete", "hist g"]))?;
     await_history(&api, "group=hist%20g", &["group deleted User:admin", "group offsets_reset User:admin"])?;
-    eventually(|| cluster.kastle(&["records", "delete", "hist-a:0", "--all"]))?;
+    eventually(TIMEOUT, || cluster.kastle(&["records", "delete", "hist-a:0", "--all"]))?;
     await_history(
         &api,
         "topic=hist-a",
@@ -140,10 +145,10 @@ fn a_user_sees_only_the_topics_that_its_current_acls_allow() -> Result<()> {
     let cluster_acls = ["Describe", "DescribeConfigs"]
         .map(|it| format!("Allow auditor {it} Cluster Literal kafka-cluster *"));
     create_user(cluster, "auditor", &[topic, &cluster_acls[0], &cluster_acls[1]])?;
-    eventually(|| cluster.kastle(&["topics", "create", "hist-b", "--if-not-exists"]))?;
-    eventually(|| cluster.kastle(&["records", "delete", "hist-b:0", "--all"]))?;
+    eventually(TIMEOUT, || cluster.kastle(&["topics", "create", "hist-b", "--if-not-exists"]))?;
+    eventually(TIMEOUT, || cluster.kastle(&["records", "delete", "hist-b:0", "--all"]))?;
     let mut api = Api::new(cluster.http_address(1));
-    eventually(|| api.log_in("auditor", "s3cret-pw"))?;
+    eventually(TIMEOUT, || api.log_in("auditor", "s3cret-pw"))?;
     let both = ["topic records_deleted User:admin", "topic created User:admin"];
     await_history(&api, "topic=hist-b", &both)?;
     admin.send("DELETE", "acls", Some(&json!({ "acl": acl(topic) })))?.ok()?;
@@ -155,9 +160,9 @@ fn a_user_sees_only_the_topics_that_its_current_acls_allow() -> Result<()> {
 #[test]
 fn without_an_audit_log_changes_have_no_principal() -> Result<()> {
     let (cluster, api) = (open(), open().api()?);
-    eventually(|| cluster.kastle(&["topics", "create", "hist-c", "--if-not-exists"]))?;
+    eventually(TIMEOUT, || cluster.kastle(&["topics", "create", "hist-c", "--if-not-exists"]))?;
     await_history(&api, "topic=hist-c", &["topic created -"])?;
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let history = api.get("history")?;
         ensure!(
             history["audit"]["disabled"] == json!([1, 2, 3]) && history["is_from_beginning"] == true,

@@ -4,7 +4,8 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use kastle_console_tests::{ADMIN, Api, Mode, RESTRICTED, TestCluster, eventually, secured};
+use kastle_console_tests::{ADMIN, Api, Mode, RESTRICTED, TIMEOUT, TestCluster, secured};
+use needs::wait::eventually;
 use serde_json::{Value, json};
 
 /// Returns the audit events of all nodes about a resource.
@@ -22,21 +23,21 @@ fn users_of_one_console_keep_their_own_permissions_and_audit_events() -> Result<
     let cluster = secured();
     let (admin, reader) = (cluster.api_as(2, ADMIN)?, cluster.api_as(2, RESTRICTED)?);
     let topic = json!({ "name": "identity-audited", "partitions": 1 });
-    eventually(|| {
+    eventually(TIMEOUT, || {
         admin.send("POST", "topics", Some(&topic))?;
         admin.get("topic?name=identity-audited")
     })?;
     for (method, path, body) in
         [("GET", "topic?name=identity-audited", None), ("POST", "topics", Some(&topic))]
     {
-        let response = eventually(|| {
+        let response = eventually(TIMEOUT, || {
             let response = reader.send(method, path, body)?;
             ensure!(response.status < 500, "{response:?}");
             Ok(response)
         })?;
         assert_eq!(response.error(), (403, "TOPIC_AUTHORIZATION_FAILED".to_owned()), "{method}");
     }
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let events = audit_events(cluster, "Topic:identity-audited");
         let is_relayed = |event: &&Value| event["via"] == "User:admin at 127.0.0.1";
         let denied = |it: &Value| it["who"] == "User:reader" && it["outcome"] == "TOPIC_AUTHORIZATION_FAILED";
@@ -50,17 +51,17 @@ fn a_session_of_any_scram_user_lasts_until_the_user_is_deleted() -> Result<()> {
     let cluster = secured();
     let (user, password) = ("identity, ü=1", "<p> \"ä\\ :,=%20&");
     let set = ["users", "set", user, "--mechanism", "SCRAM-SHA-512"];
-    eventually(|| cluster.kastle_with_input(&set, password.as_bytes()))?;
+    eventually(TIMEOUT, || cluster.kastle_with_input(&set, password.as_bytes()))?;
     // Failed logins are limited, so wait until this node has the user.
     let broker = format!("127.0.0.1:{}", cluster.nodes[0].client_port);
-    eventually(|| {
+    eventually(TIMEOUT, || {
         ensure!(cluster.kastle(&["users", "list", "--bootstrap-server", &broker])?.contains(user));
         Ok(())
     })?;
     let mut api = Api::new(cluster.http_address(1));
     api.log_in(user, password)?;
     assert_eq!(api.get("session")?["principal"], format!("User:{user}"));
-    eventually(|| {
+    eventually(TIMEOUT, || {
         // Every deletion after the first successful one fails.
         let deleted = cluster.kastle(&["users", "delete", user]);
         let error = api.send("GET", "topics", None)?.error();
@@ -100,7 +101,7 @@ fn a_client_certificate_logs_in_by_the_rules_of_the_mtls_listener() -> Result<()
         dir.path().display()
     );
     let expect_in = |cluster: &TestCluster, path: &str, options: &str, expected: &str| {
-        eventually(|| {
+        eventually(TIMEOUT, || {
             let mut curl = Command::new("curl");
             curl.args("-sS --noproxy * --max-time 60 --cacert ca.crt -w status=%{http_code}".split(' '));
             curl.args(options.split_whitespace()).arg(format!("https://{}{path}", cluster.http_address(1)));

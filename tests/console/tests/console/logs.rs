@@ -1,7 +1,8 @@
 //! Tests of the nodes' recent logs, through the API and `kastle logs`.
 
 use anyhow::{Context, Result, ensure};
-use kastle_console_tests::{ADMIN, Api, Mode, RESTRICTED, TestCluster, eventually, open, secured};
+use kastle_console_tests::{ADMIN, Api, Mode, RESTRICTED, TIMEOUT, TestCluster, open, secured};
+use needs::wait::eventually;
 use serde_json::Value;
 
 fn messages(log: &Value) -> Vec<&str> {
@@ -13,7 +14,7 @@ fn any_node_serves_the_filtered_log_of_each_node() -> Result<()> {
     let (cluster, api) = (open(), open().api()?);
     for node in 1..=3 {
         let expected = format!("web console: http://{}/", cluster.http_address(node));
-        let log = eventually(|| api.get(&format!("logs?node={node}&search=WEB+console:")))?;
+        let log = eventually(TIMEOUT, || api.get(&format!("logs?node={node}&search=WEB+console:")))?;
         assert_eq!((&log["node_id"], messages(&log)), (&node.into(), vec![expected.as_str()]));
         let printed = cluster.kastle(&["logs", "--node", &node.to_string(), "--search", "WEB console:"])?;
         assert!(

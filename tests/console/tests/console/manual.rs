@@ -6,7 +6,8 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use kastle_console_tests::{ADMIN, Mode, TestCluster, eventually, secured};
+use kastle_console_tests::{ADMIN, Mode, TIMEOUT, TestCluster, secured};
+use needs::wait::eventually;
 
 use crate::raw::{repository, routes};
 
@@ -41,7 +42,7 @@ fn the_examples_succeed() -> Result<()> {
     cluster.kastle(&["topics", "create", "orders", "--partitions", "3"])?;
     cluster.kastle_with_input(&["produce", "orders"], "an order\n".repeat(30).as_bytes())?;
     let commit = ["groups", "reset-offsets", "billing", "-t", "orders", "--to-earliest", "--execute"];
-    eventually(|| cluster.kastle(&commit))?;
+    eventually(TIMEOUT, || cluster.kastle(&commit))?;
     let text = page("operations/console.md")? + &page("reference/console-api.md")?;
     // One script, because an example can use the variables of an earlier one.
     let mut script = CHECKED_CURL.to_owned();

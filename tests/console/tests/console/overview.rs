@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use client::{ClusterClient, Destination};
-use kastle_console_tests::{ADMIN, Api, Mode, RESTRICTED, TestCluster, User, eventually, open};
+use kastle_console_tests::{ADMIN, Api, Mode, RESTRICTED, TIMEOUT, TestCluster, User, open};
 use model::ErrorCode;
+use needs::wait::eventually;
 use record_schemas::diagnosis::{DiagnosisRequest, StatisticsQuery, operation};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
@@ -18,7 +19,7 @@ use wire::messages::{AlterPartitionReassignmentsRequest, BrokerId, topic};
 fn any_node_shows_the_whole_cluster_within_the_users_acls_and_explains_its_failures() -> Result<()> {
     let mut cluster = TestCluster::start(Mode::Secured, 3, &["broker.rack=rack-{id}"])?;
     for (topic, assignment) in [("public-orders", "1:2,2:3,3:1"), ("secret", "1")] {
-        eventually(|| {
+        eventually(TIMEOUT, || {
             cluster.kastle(&[
                 "topics",
                 "create",
@@ -37,7 +38,7 @@ fn any_node_shows_the_whole_cluster_within_the_users_acls_and_explains_its_failu
     }
     for (group, topic) in [("public-a", "public-orders"), ("public-a", "secret"), ("hidden", "public-orders")]
     {
-        eventually(|| {
+        eventually(TIMEOUT, || {
             cluster.kastle(&["groups", "reset-offsets", group, "-t", topic, "--to-earliest", "--execute"])
         })?;
     }
@@ -61,7 +62,7 @@ fn invalid_parameters_are_rejected() -> Result<()> {
         ("broker/configs?id=-1", 404),
         ("broker/restart?id=9", 404),
     ] {
-        eventually(|| {
+        eventually(TIMEOUT, || {
             let response = api.send("GET", path, None)?;
             ensure!(response.status == status, "{path}: {response:?}");
             Ok(())
@@ -72,7 +73,7 @@ fn invalid_parameters_are_rejected() -> Result<()> {
 
 /// Waits until `select` finds `expected` in the response of `path`, and returns that response.
 fn expect(api: &Api, path: &str, select: impl Fn(&Value) -> Value, expected: Value) -> Result<Value> {
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let response = api.get(path)?;
         ensure!(select(&response) == expected, "{path}: expected {expected} in {response}");
         Ok(response)
@@ -112,14 +113,14 @@ fn check_totals(cluster: &TestCluster) -> Result<()> {
     }
     // Kafka's Metadata response names a random broker as the controller.
     let users = [cluster.api_as(1, ADMIN)?, cluster.api_as(2, RESTRICTED)?, cluster.api_as(3, RESTRICTED)?];
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let overviews = users.iter().map(|api| api.get("overview")).collect::<Result<Value>>()?;
         let leader = &overviews[0]["quorum"]["leader_id"];
         ensure!(leader.is_i64() && each(&overviews, "/controller_id") == json!([leader, leader, leader]));
         Ok(())
     })?;
     let api = cluster.api_as(2, ADMIN)?;
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let total = record_rates(&api, "")?;
         let brokers = [1, 2, 3].map(|id| record_rates(&api, &format!("&broker={id}")));
         let brokers = brokers.into_iter().collect::<Result<Vec<_>>>()?;
@@ -157,7 +158,7 @@ fn check_restricted_user(cluster: &TestCluster) -> Result<()> {
     let overview = expect(&api, "overview", select, json!([1, [2, 2, 2], null]))?;
     ensure!(!format!("{activity}{overview}").contains("secret"), "{activity} {overview}");
     for path in ["overview/traffic", "broker?id=1", "broker/configs?id=1", "broker/restart?id=1"] {
-        eventually(|| {
+        eventually(TIMEOUT, || {
             let error = api.send("GET", path, None)?.error();
             ensure!(error == (403, "CLUSTER_AUTHORIZATION_FAILED".to_owned()), "{path}: {error:?}");
             Ok(())
@@ -214,7 +215,7 @@ fn check_denied_operations(cluster: &TestCluster) -> Result<()> {
     ] {
         let query = StatisticsQuery { names: vec![name.to_owned()], ..StatisticsQuery::default() };
         let request = DiagnosisRequest { statistics: Some(query), ..DiagnosisRequest::new(requested) };
-        eventually(|| {
+        eventually(TIMEOUT, || {
             let response = runtime
                 .block_on(client.diagnose(&request))
                 .map_err(failed)?
@@ -246,7 +247,7 @@ fn check_failures(cluster: &mut TestCluster) -> Result<()> {
     let partition = ReassignablePartition::default().with_replicas(Some(vec![BrokerId(3)]));
     let moved = ReassignableTopic::default().with_name(topic("secret")).with_partitions(vec![partition]);
     let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![moved]);
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let response = runtime.block_on(client.send(Destination::Any, request.clone())).map_err(failed)?;
         ensure!(api.get("overview")?["reassignment_count"] == 1, "{response:?}");
         Ok(())

@@ -6,7 +6,8 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result};
 use cluster::free_ports;
-use kastle_console_tests::{Mode, TestCluster, eventually};
+use kastle_console_tests::{Mode, TIMEOUT, TestCluster};
+use needs::wait::eventually;
 
 use crate::raw::{JSON, repository, request};
 
@@ -36,7 +37,7 @@ impl Nginx {
         let mut command = Command::new("nginx");
         command.args(["-e", "stderr", "-p"]).arg(cluster.dir()).arg("-c").arg(file);
         let nginx = Self(command.stdin(Stdio::null()).spawn()?);
-        eventually(|| request(&addresses[0], "GET /livez", &[], ""))?;
+        eventually(TIMEOUT, || request(&addresses[0], "GET /livez", &[], ""))?;
         Ok((nginx, addresses))
     }
 }

@@ -5,7 +5,8 @@ mod storage;
 mod support;
 
 use anyhow::{Result, ensure};
-use kastle_console_tests::{Api, RESTRICTED, TIMEOUT, eventually, open, secured};
+use kastle_console_tests::{Api, RESTRICTED, TIMEOUT, open, secured};
+use needs::wait::eventually;
 use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{BaseRecord, Producer};
 use serde_json::{Value, json};
@@ -26,7 +27,7 @@ fn pages_merge_the_partitions_by_time_without_gaps_or_repeats() -> Result<()> {
         }
         producer.flush(TIMEOUT)?;
     }
-    eventually(|| open().kastle(&["records", "delete", &topic.name, "-p", "5", "--all", "--yes"]))?;
+    eventually(TIMEOUT, || open().kastle(&["records", "delete", &topic.name, "-p", "5", "--all", "--yes"]))?;
     let oldest_first: Vec<String> =
         (0..300).filter(|at| partition_of(*at) != 5).map(|at| at.to_string()).collect();
     let newest_first: Vec<String> = oldest_first.iter().rev().cloned().collect();
@@ -282,11 +283,11 @@ fn reads_are_authorized_audited_limited_and_end_with_the_session() -> Result<()>
     let api = cluster.api_as(NODE, RESTRICTED)?;
     let described = Topic { api: api.clone(), ..Topic::create(cluster, "records-described", &["-p", "1"])? };
     assert_eq!(described.get("records", "")?.error(), (403, "TOPIC_AUTHORIZATION_FAILED".into()));
-    eventually(|| {
+    eventually(TIMEOUT, || {
         cluster.kastle(&["acls", "add", RESTRICTED.name, "--allow", "Describe", "--topic", &described.name])
     })?;
     // The topic is empty, so only the explicit check can deny these.
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let export = json!({ "format": "csv", "records": [{ "partition": 0, "offset": 0 }] });
         let routes = [("records", "search=x"), ("records/live", ""), ("records/one", "partition=0&offset=0")];
         let reads = routes.into_iter().map(|(route, query)| LiveStream::open(&described, route, query));
@@ -318,7 +319,7 @@ fn reads_are_authorized_audited_limited_and_end_with_the_session() -> Result<()>
     );
     // The slot is released once the node notices the closed connection.
     streams.pop();
-    streams.push(eventually(|| public.follow(""))?);
+    streams.push(eventually(TIMEOUT, || public.follow(""))?);
     public.api.send("DELETE", "session", None)?.ok()?;
     streams.into_iter().try_for_each(LiveStream::await_close)
 }

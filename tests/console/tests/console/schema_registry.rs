@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::{Context, Result, ensure};
-use kastle_console_tests::{Api, Mode, TIMEOUT, TestCluster, eventually};
+use kastle_console_tests::{Api, Mode, TIMEOUT, TestCluster};
+use needs::wait::eventually;
 use serde_json::{Value, json};
 
 const SAMPLES: &str = include_str!("../../../../crates/record-formats/src/tests/samples.json");
@@ -63,7 +64,7 @@ fn records_are_decoded_and_searched_with_registered_schemas() -> Result<()> {
     };
     let line = |name| format!("{}\n", samples["values"][name].as_str().unwrap_or_default());
     produce("orders", ["avro", "protobuf", "json"].map(line).concat() + "00000003e7ff\n")?;
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let shown = values("topic=orders&from=oldest")?;
         let formats = shown.iter().map(|value| value["format"].as_str().unwrap_or_default());
         ensure!(formats.eq(["avro", "protobuf", "json_schema", "binary"]), "{shown:?}");
@@ -77,7 +78,7 @@ fn records_are_decoded_and_searched_with_registered_schemas() -> Result<()> {
 
     // Binary values that appear to name 20,000 schemas.
     produce("counters", (1_000..21_000).map(|id| format!("00{id:08x}ff\n")).collect())?;
-    eventually(|| values("topic=counters&search=absent"))?;
+    eventually(TIMEOUT, || values("topic=counters&search=absent"))?;
     let requests = requests.load(Ordering::Relaxed);
     ensure!(requests < 1_000, "the registry got {requests} requests");
 

@@ -3,7 +3,8 @@
 use anyhow::{Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kastle_console_tests::{ADMIN, Mode, TestCluster, eventually, secured};
+use kastle_console_tests::{ADMIN, Mode, TIMEOUT, TestCluster, secured};
+use needs::wait::eventually;
 use serde_json::{Value, json};
 
 use crate::raw::{JSON, RawResponse, request};
@@ -15,7 +16,7 @@ fn log_in(address: &str, user: &str, password: &str, headers: &[&str]) -> Result
 
 /// Logs in, and returns the `Cookie` header.
 fn session(address: &str, user: &str, password: &str, headers: &[&str]) -> Result<String> {
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let response = log_in(address, user, password, headers)?;
         ensure!(response.status == 200, "{}", response.text());
         Ok(format!("Cookie: {}", response.header("set-cookie").split(';').next().unwrap_or_default()))
@@ -27,7 +28,7 @@ fn principal(address: &str, headers: &[&str]) -> Result<Value> {
 }
 
 fn until_logged_out(address: &str, headers: &[&str]) -> Result<()> {
-    eventually(|| {
+    eventually(TIMEOUT, || {
         // An unknown route shows whether a request passes the login check.
         ensure!(request(address, "GET /api/v1/none", headers, "")?.status == 401, "still logged in");
         Ok(())
@@ -93,7 +94,7 @@ fn wrong_passwords_block_only_that_user() -> Result<()> {
     {
         assert_eq!(outcome(&[header])?, "401 LOGIN_FAILED", "{header}");
     }
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let outcome = log_in(&address, "sessions-guessed", "wrong", &[])?.outcome();
         ensure!(outcome == "429 TOO_MANY_REQUESTS", "{outcome}");
         Ok(())
@@ -110,7 +111,7 @@ fn the_monitoring_password_is_no_login_and_a_session_times_out() -> Result<()> {
     let (address, monitor) = (cluster.http_address(1), basic(ADMIN.name, ADMIN.password));
     assert_eq!(request(&address, "GET /api/v1/none", &[&monitor], "")?.outcome(), "401 LOGIN_REQUIRED");
     assert_eq!(log_in(&address, ADMIN.name, ADMIN.password, &[])?.status, 401);
-    let cookie = eventually(|| {
+    let cookie = eventually(TIMEOUT, || {
         let cookie = session(&address, ADMIN.name, ADMIN.password, &[&monitor])?;
         ensure!(principal(&address, &[&monitor, &cookie])? == "User:admin", "the session is not valid");
         Ok(cookie)

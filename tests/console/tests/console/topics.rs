@@ -3,20 +3,23 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use kastle_console_tests::{Api, Mode, RESTRICTED, TestCluster, eventually, open, secured};
+use kastle_console_tests::{Api, Mode, RESTRICTED, TIMEOUT, TestCluster, open, secured};
+use needs::wait::eventually;
 use serde_json::{Value, json};
 
 /// Creates a topic, produces `records` to its partition 0, and returns its id.
 pub fn create(cluster: &TestCluster, request: &Value, records: usize) -> Result<String> {
     let (api, name) = (cluster.api()?, request["name"].as_str().context("no name")?);
     // The controller rejects the replication factor until all brokers have registered.
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let response = api.send("POST", "topics", Some(request))?;
         ensure!(matches!(response.status, 200 | 409), "{response:?}");
         Ok(())
     })?;
-    let id =
-        eventually(|| api.get(&format!("topic?name={name}")))?["id"].as_str().context("no id")?.to_owned();
+    let id = eventually(TIMEOUT, || api.get(&format!("topic?name={name}")))?["id"]
+        .as_str()
+        .context("no id")?
+        .to_owned();
     if records > 0 {
         produce(cluster, name, records)?;
     }
@@ -31,7 +34,7 @@ pub fn produce(cluster: &TestCluster, name: &str, records: usize) -> Result<()> 
 
 /// Waits until the response has the `expected` values at their JSON pointers, and returns it.
 pub fn expect(api: &Api, path: &str, expected: &Value) -> Result<Value> {
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let response = api.get(path)?;
         for (pointer, value) in expected.as_object().context("not an object")? {
             ensure!(
@@ -46,7 +49,7 @@ pub fn expect(api: &Api, path: &str, expected: &Value) -> Result<Value> {
 /// Sends a request that is safe to repeat until the cluster is available, and returns its status and body.
 fn send(api: &Api, request: &str, body: &Value) -> Result<(u16, String)> {
     let (method, path) = request.split_once(' ').context("no method")?;
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let response = api.send(method, path, Some(body).filter(|body| !body.is_null()))?;
         ensure!(response.status < 500, "{request}: {response:?}");
         Ok((response.status, response.text))
@@ -76,7 +79,7 @@ fn the_list_is_sorted_over_all_pages() -> Result<()> {
         "2",
         "--execute",
     ];
-    eventually(|| cluster.kastle(&reset))?;
+    eventually(TIMEOUT, || cluster.kastle(&reset))?;
     let firsts = [
         ("name&order=desc", "topics-sorted-c"),
         ("size&order=desc", "topics-sorted-c"),
@@ -185,7 +188,7 @@ fn a_stale_id_never_changes_a_recreated_topic() -> Result<()> {
     let (api, request) = (open().api()?, json!({"name": "topics-recreated"}));
     let old = create(open(), &request, 0)?;
     let delete = format!("DELETE topic?name=topics-recreated&id={old}");
-    eventually(|| check(&api, &delete, Value::Null, (404, "UNKNOWN_TOPIC")))?;
+    eventually(TIMEOUT, || check(&api, &delete, Value::Null, (404, "UNKNOWN_TOPIC")))?;
     let new = create(open(), &request, 1)?;
     let stale = (409, "INCONSISTENT_TOPIC_ID");
     check(&api, &delete, Value::Null, stale)?;
@@ -251,7 +254,7 @@ fn a_stopped_broker_leaves_unknown_values_instead_of_zeros() -> Result<()> {
     let api = cluster.api()?;
     for (name, assignment) in [("offline", "1,3"), ("degraded", "1:3")] {
         let command = ["topics", "create", name, "--if-not-exists", "--replica-assignment", assignment];
-        eventually(|| cluster.kastle(&command))?;
+        eventually(TIMEOUT, || cluster.kastle(&command))?;
     }
     produce(&cluster, "offline", 2)?;
     expect(&api, "topic?name=offline", &json!({"/records": 2}))?;

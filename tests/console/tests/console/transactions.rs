@@ -1,7 +1,8 @@
 //! Tests of the API for transactions: open and hanging ones, and their effect on groups.
 
 use anyhow::{Result, ensure};
-use kastle_console_tests::{Api, RESTRICTED, TIMEOUT, eventually, open, secured};
+use kastle_console_tests::{Api, RESTRICTED, TIMEOUT, open, secured};
+use needs::wait::eventually;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use serde_json::{Value, json};
 
@@ -11,7 +12,7 @@ const ABORT: &str = "transactions/abort";
 
 /// Waits until a topic has hanging transactions with these values, and returns the first.
 fn expect_hanging(api: &Api, topic: &str, expected: &Value) -> Result<Value> {
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let all = api.get("transactions/hanging")?;
         let items = all["items"].as_array().into_iter().flatten();
         let found: Value = items.filter(|it| it["topic"] == topic).cloned().collect();
@@ -78,7 +79,7 @@ fn hanging_transaction_is_aborted_only_by_a_user_who_sees_all_transactional_ids(
 
     let dry_run =
         ["transactions", "abort", "--topic", TOPIC, "--partition", "1", "--start-offset", "3", "--dry-run"];
-    let printed = eventually(|| secured().kastle(&dry_run))?;
+    let printed = eventually(TIMEOUT, || secured().kastle(&dry_run))?;
     ensure!(printed.contains("would abort"), "{printed}");
     expect_hanging(&admin, TOPIC, &expected)?;
 
@@ -86,7 +87,7 @@ fn hanging_transaction_is_aborted_only_by_a_user_who_sees_all_transactional_ids(
     let (status, body) = post(&admin, ABORT, &found)?;
     ensure!(status == 200 || status == 409, "{status}: {body}");
     expect_hanging(&admin, TOPIC, &json!({"": []}))?;
-    let read = eventually(|| {
+    let read = eventually(TIMEOUT, || {
         secured().kastle(&["consume", TOPIC, "--from-beginning", "--read-committed", "--exit-at-end"])
     })?;
     ensure!(read.lines().count() == 3, "the aborted record is readable: {read}");

@@ -3,7 +3,8 @@
 use std::fs;
 
 use anyhow::{Context, Result};
-use kastle_console_tests::{Api, Mode, RESTRICTED, TestCluster, eventually, open, secured};
+use kastle_console_tests::{Api, Mode, RESTRICTED, TIMEOUT, TestCluster, open, secured};
+use needs::wait::eventually;
 use serde_json::{Value, json};
 
 use crate::topics::{check, create, expect, produce};
@@ -121,7 +122,7 @@ fn the_users_acls_apply_and_a_restore_is_audited() -> Result<()> {
     check(&api, "DELETE trash?all=true", Value::Null, (403, "CLUSTER_AUTHORIZATION_FAILED"))?;
     restore(&secured().api()?, &selection)?;
     expect(&api, "topic?name=public-trash-listed", &json!({"/records": 2}))?;
-    eventually(|| {
+    eventually(TIMEOUT, || {
         // A node creates its audit log with the first line.
         let logs = (1..=3).map(|id| fs::read_to_string(secured().dir().join(format!("audit{id}.log"))));
         let words = ["RestoreTrash", "User:admin", "public-trash-listed"];

@@ -6,14 +6,15 @@ use std::collections::BTreeSet;
 use anyhow::{Context, Result};
 use kastle_kafka_tests::Kafka;
 use kastle_kafka_tests::tool_runner::ToolRunner;
+use needs::wait::eventually;
 use serde_json::{Value, json};
 
-use crate::admin::nodes::{AdminCluster, CLUSTER_ID, contains, eventually, same};
+use crate::admin::nodes::{AdminShell, CLUSTER_ID, WAIT, contains, same};
 
 const REASSIGN: &str = "reassign.ReassignPartitionsCommand";
 
 struct Comparison {
-    cluster: AdminCluster,
+    cluster: AdminShell,
     tools: ToolRunner,
 }
 
@@ -21,7 +22,7 @@ struct Comparison {
 #[ignore = "needs Java and Kafka's jars (cargo run -p kastle-needs); run with --include-ignored"]
 fn admin_commands_have_the_effects_of_kafkas_tools() -> Result<()> {
     let tools = ToolRunner::start(&Kafka::find()?)?;
-    let mut both = Comparison { cluster: AdminCluster::start(3, "4.4")?, tools };
+    let mut both = Comparison { cluster: AdminShell::start(3, "4.4")?, tools };
     for topic in ["ours", "theirs"] {
         both.kafka(&format!(
             "TopicCommand --create --if-not-exists --topic {topic} --replica-assignment 1,1"
@@ -48,12 +49,12 @@ impl Comparison {
 
     /// Kafka's tools query any broker, which may not know a topic yet.
     fn kafka(&mut self, command: &str) -> Result<String> {
-        eventually(|| self.try_kafka(command))
+        eventually(WAIT, || self.try_kafka(command))
     }
 
     /// Waits until Kafka's tool prints `part`, and prints the same for both resources. `{}` is their name.
     fn await_twins(&mut self, command: &str, names: [&str; 2], part: &str) -> Result<()> {
-        eventually(|| {
+        eventually(WAIT, || {
             let mut lines = |name| -> Result<BTreeSet<String>> {
                 let text = self.try_kafka(&command.replace("{}", name))?;
                 contains(&text, part)?;
@@ -75,7 +76,7 @@ impl Comparison {
         let addresses =
             elements(&described["brokers"]).map(|it| format!("{} {}", it["node"], text(&it["address"])));
         let addresses: BTreeSet<String> = addresses.collect();
-        eventually(|| {
+        eventually(WAIT, || {
             let endpoints = self.try_kafka("ClusterTool list-endpoints")?;
             let rows = endpoints.lines().skip(1).map(|line| line.split_whitespace().collect::<Vec<_>>());
             let rows =
@@ -127,7 +128,7 @@ impl Comparison {
                 continue;
             }
             self.await_twins(&describe, names, first)?;
-            eventually(|| {
+            eventually(WAIT, || {
                 let printed = self.try_kafka(&format!("{} --all", describe.replace("{}", ours)))?;
                 let described = self
                     .cluster
@@ -153,7 +154,7 @@ impl Comparison {
     fn compare_broker_defaults(&mut self) -> Result<()> {
         let defaults = "--entity-type brokers --entity-default";
         self.cluster.sh(&format!("kastle configs alter {defaults} --add-config log.segment.bytes=200MB"))?;
-        eventually(|| {
+        eventually(WAIT, || {
             contains(
                 &self.try_kafka(&format!("ConfigCommand --describe {defaults}"))?,
                 "log.segment.bytes=200000000",
@@ -207,13 +208,13 @@ impl Comparison {
         self.cluster.sh(&format!("kastle reassign execute {ours} --throttle 1kB --no-wait"))?;
         self.kafka(&format!("{REASSIGN} --execute {theirs} --throttle 1000 --additional"))?;
         self.await_same_partitions("Adding Replicas: 2")?;
-        eventually(|| {
+        eventually(WAIT, || {
             // Kafka's tool also lists the replicas of the partition that does not move.
             let mut theirs = self.throttled_replicas("theirs")?;
             theirs.retain(|entry| !entry.ends_with(" 1:1"));
             same((self.throttled_replicas("ours")?, 2), (theirs.clone(), theirs.len()))
         })?;
-        eventually(|| {
+        eventually(WAIT, || {
             contains(
                 &self.try_kafka(&format!("{REASSIGN} --list"))?,
                 "ours-0: replicas: 2,1. adding: 2. removing: 1.",
@@ -238,7 +239,7 @@ impl Comparison {
         same(self.cluster.sh(&format!("kastle reassign cancel {ours}"))?.as_str(), "cancelled ours-0\n")?;
         self.kafka(&format!("{REASSIGN} --cancel {theirs}"))?;
         self.await_same_partitions("Partition: 0\tLeader: 1\tReplicas: 1\t")?;
-        eventually(|| {
+        eventually(WAIT, || {
             same([self.throttled_replicas("ours")?, self.throttled_replicas("theirs")?], Default::default())
         })
     }
@@ -251,13 +252,13 @@ impl Comparison {
         );
         let [ours, theirs] = self.write_plans([&in_dir, "[2,3]"])?;
         self.cluster.sh(&format!("kastle reassign execute {ours} --throttle 100MB"))?;
-        eventually(|| same(self.throttled_replicas("ours")?, BTreeSet::new()))?;
+        eventually(WAIT, || same(self.throttled_replicas("ours")?, BTreeSet::new()))?;
         self.cluster
             .await_output("kastle configs describe --entity-type brokers | grep -c throttled || true", "0")?;
         self.kafka(&format!("{REASSIGN} --execute {theirs} --additional"))?;
         // Each tool verifies the work of the other.
-        eventually(|| self.cluster.sh(&format!("kastle reassign verify {theirs}")))?;
-        eventually(|| {
+        eventually(WAIT, || self.cluster.sh(&format!("kastle reassign verify {theirs}")))?;
+        eventually(WAIT, || {
             same(self.try_kafka(&format!("{REASSIGN} --verify {ours}"))?.matches("completed").count(), 4)
         })?;
         self.cluster.sh("kastle reassign plan theirs:1 --brokers 1,3 --save saved.json")?;
@@ -265,7 +266,7 @@ impl Comparison {
             "{REASSIGN} --execute --reassignment-json-file {}",
             self.cluster.path("saved.json")
         ))?;
-        eventually(|| self.cluster.sh("kastle reassign verify --plan saved.json"))?;
+        eventually(WAIT, || self.cluster.sh("kastle reassign verify --plan saved.json"))?;
         let topics = self.cluster.write("topics.json", r#"{"version":1,"topics":[{"topic":"ours"}]}"#)?;
         let generated = self
             .kafka(&format!("{REASSIGN} --generate --topics-to-move-json-file {topics} --broker-list 2,3"))?;
@@ -293,7 +294,7 @@ impl Comparison {
             dirs.flat_map(|dir| elements(&dir["partitions"]).map(|it| format!("{} {it}", dir["logDir"])))
                 .collect()
         };
-        eventually(|| {
+        eventually(WAIT, || {
             let printed = self.try_kafka("LogDirsCommand --describe --topic-list ours")?;
             let theirs = replicas(&serde_json::from_str(printed.trim().lines().last().context("JSON")?)?);
             same(theirs.len(), 4)?;
@@ -303,7 +304,7 @@ impl Comparison {
 
     /// Checks that both tools select the `expected` partitions.
     fn compare_filter(&mut self, filter: &str, expected: &str) -> Result<()> {
-        eventually(|| {
+        eventually(WAIT, || {
             let described = self.cluster.json(&format!("kastle topics describe {filter}"))?;
             let ours = elements(&described).flat_map(|topic| {
                 elements(&topic["partitions"])
@@ -328,7 +329,7 @@ impl Comparison {
         self.cluster.sh("kastle leaders elect ours")?;
         self.kafka("LeaderElectionCommand --election-type preferred --topic theirs --partition 0")?;
         for topic in ["ours", "theirs"] {
-            eventually(|| {
+            eventually(WAIT, || {
                 contains(
                     &self.try_kafka(&format!("TopicCommand --describe --topic {topic}"))?,
                     "Partition: 0\tLeader: 2",
@@ -349,7 +350,7 @@ impl Comparison {
             1,
             "on brokers that are down",
         )?;
-        eventually(|| self.cluster.sh("kastle leaders elect ours:1 --unclean --dry-run"))?;
+        eventually(WAIT, || self.cluster.sh("kastle leaders elect ours:1 --unclean --dry-run"))?;
         self.compare_filter("--unavailable-partitions", "ours-1 theirs-1")?;
         self.cluster.sh("kastle leaders elect --election-type UNCLEAN --topic ours --partition 1")?;
         self.kafka("LeaderElectionCommand --election-type unclean --topic theirs --partition 1")?;
@@ -361,7 +362,7 @@ impl Comparison {
 
 /// Makes the same changes to two clusters, one with each tool.
 fn compare_features(tools: &mut ToolRunner) -> Result<()> {
-    let (ours, theirs) = (AdminCluster::start(1, "4.0")?, AdminCluster::start(1, "4.0")?);
+    let (ours, theirs) = (AdminShell::start(1, "4.0")?, AdminShell::start(1, "4.0")?);
     let changes = [
         ("upgrade --release-version 4.4 --dry-run", "FinalizedVersionLevel: 4.0-IV3"),
         ("upgrade --metadata 4.1", "FinalizedVersionLevel: 4.1-IV1"),
@@ -372,7 +373,7 @@ fn compare_features(tools: &mut ToolRunner) -> Result<()> {
     for (change, part) in changes {
         ours.sh(&format!("kastle features {change}"))?;
         tools.run(&format!("FeatureCommand --bootstrap-server {} {change}", theirs.server()))?;
-        eventually(|| {
+        eventually(WAIT, || {
             let printed =
                 tools.run(&format!("FeatureCommand --bootstrap-server {} describe", theirs.server()))?;
             contains(&printed, part)?;

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use crate::admin::nodes::{AdminCluster, contains, same};
+use crate::admin::nodes::{AdminShell, contains, same};
 
 /// Commands with their exit status and a part of their message. `ours` has records, and is on broker 1.
 const MISTAKES: [(&str, i32, &str); 34] = [
@@ -70,7 +70,7 @@ const STATE: &str = "kastle topics describe && kastle topics offsets ours && kas
 
 #[test]
 fn mistakes_and_dry_runs_change_nothing() -> Result<()> {
-    let cluster = AdminCluster::start(2, "4.4")?;
+    let cluster = AdminShell::start(2, "4.4")?;
     cluster
         .sh("kastle topics create ours -p 2 && kastle topics create compacted -c cleanup.policy=compact")?;
     cluster.sh(
@@ -104,7 +104,7 @@ fn mistakes_and_dry_runs_change_nothing() -> Result<()> {
     change_a_controller_and_a_secret(&cluster)
 }
 
-fn delete_by_time(cluster: &AdminCluster) -> Result<()> {
+fn delete_by_time(cluster: &AdminShell) -> Result<()> {
     let time = cluster.sh("kastle consume ours --from-beginning --max 1 --format '%T\\n'")?;
     contains(
         &cluster.sh(&format!("kastle records delete ours:0 --json --before-time {time}"))?,
@@ -115,7 +115,7 @@ fn delete_by_time(cluster: &AdminCluster) -> Result<()> {
     cluster.await_output("kastle records delete ours:0 --json --older-than 1ms", r#""newStart":10,"#)
 }
 
-fn change_a_controller_and_a_secret(cluster: &AdminCluster) -> Result<()> {
+fn change_a_controller_and_a_secret(cluster: &AdminShell) -> Result<()> {
     let controller = format!("--bootstrap-controller {}", cluster.controller());
     cluster.sh(&format!("kastle configs set --broker-logger 1 root=error {controller}"))?;
     contains(&cluster.sh(&format!("kastle configs describe --broker-logger 1 root {controller}"))?, "ERROR")?;

@@ -6,8 +6,9 @@ mod mistakes;
 mod nodes;
 
 use anyhow::Result;
+use needs::wait::eventually;
 
-use crate::admin::nodes::eventually;
+use crate::admin::nodes::WAIT;
 use crate::shell::DocShell;
 
 const PAGE: &str = include_str!("../../../../docs/operations/admin-commands.md");
@@ -20,6 +21,6 @@ fn documented_admin_commands_print_the_documented_output() -> Result<()> {
     shell
         .run_command("kastle topics create orders -p 2 && seq 1000 | kastle produce orders --partition 0")?;
     shell.format(2, "")?;
-    eventually(|| shell.run_command("kastle brokers list | grep -c serves | grep 2"))?;
+    eventually(WAIT, || shell.run_command("kastle brokers list | grep -c serves | grep 2"))?;
     shell.check(PAGE)
 }

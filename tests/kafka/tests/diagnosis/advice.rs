@@ -11,13 +11,14 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use cluster::{Cluster, ClusterSpec, binary};
 use model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+use needs::wait::eventually;
 use net::{ConnectOptions, Connection, TcpNetwork};
 use records::batch::{BatchBuilder, BatchProducer, NewRecord};
 use serde_json::Value;
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::{ProduceRequest, ResponseKind, TransactionalId, text, topic};
 
-use super::{DOCTOR, configure, eventually, items, kastle, steady_cluster};
+use super::{DOCTOR, WAIT, configure, items, kastle, steady_cluster};
 
 const SEGMENT: &str = "00000000000000000000.log";
 
@@ -50,7 +51,7 @@ impl Operator {
     }
 
     fn await_records(&self, name: &str, expected: usize) -> Result<()> {
-        eventually(|| {
+        eventually(WAIT, || {
             let read =
                 self.run(&format!("consume {name} --from-beginning --read-committed --exit-at-end"))?;
             ensure!(read.lines().count() == expected, "{name} has {} records", read.lines().count());
@@ -64,7 +65,7 @@ impl Operator {
 
     /// Waits for a problem whose message has `part`, and returns its fix.
     fn await_fix(&self, code: &str, part: &str) -> Result<String> {
-        eventually(|| {
+        eventually(WAIT, || {
             let report = self.report()?;
             let has_part = |it: &Value| it["message"].as_str().is_some_and(|message| message.contains(part));
             let problem = items(&report, "problems").find(|it| it["code"] == code && has_part(it));
@@ -77,7 +78,7 @@ impl Operator {
 
     /// Waits until every check is complete, and only those of the settings and of `codes` find something.
     fn await_only(&self, codes: &[&str]) -> Result<()> {
-        eventually(|| {
+        eventually(WAIT, || {
             let report = self.report()?;
             let is_expected =
                 |it: &Value| it["check"] == "settings" || codes.iter().any(|code| it["code"] == *code);
@@ -208,7 +209,7 @@ fn create_archive(operator: &Operator) -> Result<()> {
         "topics create archive -c remote.storage.enable=true -c local.retention.ms=100 -c retention.ms=-1",
     )?;
     operator.produce("archive", 10)?;
-    eventually(|| {
+    eventually(WAIT, || {
         let offsets = operator.run("topics offsets archive")?;
         ensure!(offsets.split_whitespace().rev().take(3).all(|it| it == "10"), "{offsets}");
         Ok(())
@@ -253,7 +254,7 @@ fn a_remote_segment_is_a_problem_until_it_is_restored() -> Result<()> {
 
     // Only a consumer's download finds a corrupt chunk.
     fs::write(&segment, [&intact[..100], b"XXXX", &intact[104..]].concat())?;
-    eventually(|| {
+    eventually(WAIT, || {
         kastle(&operator.cluster.bootstrap(), "consume archive --from-beginning --timeout 500ms")?;
         ensure!(
             operator.report()?.to_string().contains("does not match its checksum"),

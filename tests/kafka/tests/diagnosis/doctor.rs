@@ -8,10 +8,11 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use cluster::{Cluster, Node, binary, certify_for, create_ca, free_port, free_ports};
-use kastle_kafka_tests::Kafka;
+use kastle_kafka_tests::{Kafka, KafkaCluster, KafkaSpec};
+use needs::wait::eventually;
 use serde_json::Value;
 
-use super::{DOCTOR, configure, eventually, items, kastle, steady_cluster};
+use super::{DOCTOR, WAIT, configure, items, kastle, steady_cluster};
 
 /// A library that sets the wall clock of a process ten minutes ahead.
 const FAST_CLOCK: &str = r#"
@@ -35,7 +36,7 @@ fn problems(report: &Value) -> BTreeSet<String> {
 
 /// Waits until `doctor` reports exactly these problems, and returns the report.
 fn await_problems(bootstrap: &str, options: &str, expected: &[&str]) -> Result<Value> {
-    eventually(|| {
+    eventually(WAIT, || {
         let output = kastle(bootstrap, &format!("{options} --json"))?;
         let report = output.json()?;
         ensure!(problems(&report) == expected.iter().map(|it| it.to_string()).collect(), "{report:#}");
@@ -45,7 +46,7 @@ fn await_problems(bootstrap: &str, options: &str, expected: &[&str]) -> Result<V
 }
 
 fn await_healthy(bootstrap: &str) -> Result<Value> {
-    eventually(|| {
+    eventually(WAIT, || {
         let report = kastle(bootstrap, &format!("{DOCTOR} --json"))?.json()?;
         // Replicas may still be catching up, but no delay may look like a wrong clock.
         assert!(items(&report, "problems").all(|problem| problem["check"] != "clocks"), "{report:#}");
@@ -181,7 +182,7 @@ fn doctor_checks_dedicated_controllers_and_outlasts_frozen_nodes() -> Result<()>
     cluster.node(3).pause()?;
     await_problems(&bootstrap, &impatient, &["no-active-controller[]", "node-down[1]", "node-down[3]"])?;
     cluster.node(2).pause()?;
-    eventually(|| {
+    eventually(WAIT, || {
         let output = kastle(&bootstrap, &impatient)?;
         ensure!(output.status == 3 && output.stderr.contains("no response from"), "{}", output.stderr);
         Ok(())
@@ -191,18 +192,11 @@ fn doctor_checks_dedicated_controllers_and_outlasts_frozen_nodes() -> Result<()>
 #[test]
 #[ignore = "needs Java and Kafka"]
 fn on_kafka_the_tools_say_what_they_cannot_know() -> Result<()> {
-    let (kafka, dir, [port, controller]) = (Kafka::find()?, tempfile::tempdir()?, free_ports()?);
-    let (config, data, bootstrap) =
-        (dir.path().join("kafka.properties"), dir.path().join("data"), format!("127.0.0.1:{port}"));
-    let properties = format!(
-        "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@127.0.0.1:{controller}\n\
-         listeners=PLAINTEXT://{bootstrap},CONTROLLER://127.0.0.1:{controller}\ncontroller.listener.names=CONTROLLER\n\
-         log.dirs={}\noffsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\n",
-        data.display()
-    );
-    fs::write(&config, properties)?;
-    kastle_format(&config)?;
-    let _broker = kafka.broker(&config)?;
+    let properties = "log.dirs={dir}/data\noffsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\n";
+    let mut cluster = KafkaCluster::prepare(Kafka::find()?, KafkaSpec::combined(properties))?;
+    let (data, bootstrap) = (cluster.dir.join("data"), cluster.bootstrap());
+    kastle_format(&cluster.file(1))?;
+    cluster.start_all_kafka()?;
     kastle(&bootstrap, "topics create orders --config retention.ms=1000")?.succeeded()?;
 
     let report = await_problems(&bootstrap, &format!("{DOCTOR} --ignore upgrade-not-finalized"), &[])?;

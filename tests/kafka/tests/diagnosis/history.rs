@@ -8,11 +8,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use cluster::{Cluster, ClusterSpec, Member, SecureCluster, binary};
 use kastle_kafka_tests::page::steps;
+use needs::wait::eventually;
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::Consumer;
 use serde_json::Value;
 
-use super::{DOCTOR, eventually, items, kastle, steady_cluster};
+use super::{DOCTOR, WAIT, items, kastle, steady_cluster};
 
 const PAGE: &str = include_str!("../../../../docs/operations/diagnosis.md");
 
@@ -41,7 +42,7 @@ fn documented_commands_diagnose_a_crash() -> Result<()> {
     };
     for step in steps(PAGE) {
         if step.command.starts_with("kill") {
-            eventually(|| has_topics(&cluster))?;
+            eventually(WAIT, || has_topics(&cluster))?;
             cluster.node(2).kill()?;
             continue;
         }
@@ -54,7 +55,7 @@ fn documented_commands_diagnose_a_crash() -> Result<()> {
             ensure!(output.status.success() || text.contains("problem"), "{}: {text}", step.command);
             step.difference(&text).map_or(Ok(()), |difference| bail!("the page differs:\n{difference}"))
         };
-        if step.command.starts_with("kastle topics") { run()? } else { eventually(run)? }
+        if step.command.starts_with("kastle topics") { run()? } else { eventually(WAIT, run)? }
     }
     Ok(())
 }
@@ -78,28 +79,28 @@ fn causes_are_true_and_survive_the_controller_that_decided_them() -> Result<()> 
     cluster.node(2).pause()?;
     let input = cluster.data_dir(1).with_file_name("record.txt");
     fs::write(&input, "record\n")?;
-    eventually(|| {
+    eventually(WAIT, || {
         kastle(&bootstrap, &format!("produce orders --acks 1 --file {}", input.display()))?.succeeded()?;
         check_causes(&bootstrap, "orders", &orders[..1])
     })?;
     cluster.node(2).resume()?;
-    eventually(|| check_causes(&bootstrap, "orders", &orders))?;
+    eventually(WAIT, || check_causes(&bootstrap, "orders", &orders))?;
 
     cluster.node(3).kill()?;
-    eventually(|| check_causes(&bootstrap, "solo", &solo[..1]))?;
+    eventually(WAIT, || check_causes(&bootstrap, "solo", &solo[..1]))?;
     cluster.node(3).start()?;
     cluster.node(3).stop()?;
     let check_all =
         || check_causes(&bootstrap, "solo", &solo).and(check_causes(&bootstrap, "orders", &orders));
-    eventually(check_all)?;
+    eventually(WAIT, check_all)?;
 
     // The broker still explains everything without a controller, and after its own restart with the next one.
     cluster.node(4).kill()?;
-    eventually(check_all)?;
+    eventually(WAIT, check_all)?;
     cluster.node(1).kill()?;
     cluster.node(4).start()?;
     cluster.node(1).start()?;
-    eventually(check_all)
+    eventually(WAIT, check_all)
 }
 
 #[test]
@@ -111,7 +112,7 @@ fn a_group_is_explained_by_its_members_and_its_coordinator() -> Result<()> {
     config.set("bootstrap.servers", &bootstrap).set("group.id", "billing").set("client.id", "invoicer");
     let consumer = Member::new(config.set("session.timeout.ms", "300000"))?;
     consumer.subscribe(&["orders"])?;
-    let coordinator = eventually(|| {
+    let coordinator = eventually(WAIT, || {
         consumer.poll(Duration::from_millis(100));
         let output = kastle(&bootstrap, "explain group billing --json")?.json()?;
         let is_join =
@@ -120,7 +121,7 @@ fn a_group_is_explained_by_its_members_and_its_coordinator() -> Result<()> {
         output["coordinator"].as_i64().context("the group has a coordinator")
     })?;
     cluster.node(i32::try_from(coordinator)?).stop()?;
-    eventually(|| {
+    eventually(WAIT, || {
         consumer.poll(Duration::from_millis(100));
         let text = kastle(&bootstrap, "explain group billing")?.stdout;
         let cause = format!("cause: broker {coordinator} was ");
@@ -140,7 +141,7 @@ fn a_log_without_its_beginning_or_with_damage_is_read_as_far_as_possible() -> Re
     let history = |options: &str| {
         kastle(&bootstrap, &format!("metadata history --type config --topic orders --json{options}"))
     };
-    let last = eventually(|| {
+    let last = eventually(WAIT, || {
         items(&history("")?.json()?, "events").nth(1).and_then(|it| it["offset"].as_i64()).context("no event")
     })?;
     let snapshots = || -> Result<Vec<(i64, PathBuf)>> {
@@ -150,7 +151,7 @@ fn a_log_without_its_beginning_or_with_damage_is_read_as_far_as_possible() -> Re
         Ok(paths.filter_map(|path| Some((end(&path)?, path))).collect())
     };
     let mut fillers = 0..;
-    eventually(|| {
+    eventually(WAIT, || {
         kastle(&bootstrap, &format!("topics create filler{}", fillers.next().unwrap_or_default()))?;
         ensure!(snapshots()?.iter().any(|(end, _)| *end > last), "there is no snapshot yet");
         Ok(())
@@ -204,11 +205,11 @@ fn a_principal_sees_only_what_its_acls_allow_and_nobody_sees_secrets() -> Result
         (cluster.client("admin", "SCRAM-SHA-256", "adm1n")?, cluster.client("paul", "PLAIN", "paul-secret")?);
     let as_admin = |arguments: &str| kastle(&bootstrap, &format!("{arguments} --command-config {admin}"));
     let as_paul = |arguments: &str| kastle(&bootstrap, &format!("{arguments} --command-config {paul}"));
-    eventually(|| as_admin("topics create orders payroll --if-not-exists")?.succeeded())?;
-    let token = eventually(|| as_admin("tokens create --json")?.json())?;
+    eventually(WAIT, || as_admin("topics create orders payroll --if-not-exists")?.succeeded())?;
+    let token = eventually(WAIT, || as_admin("tokens create --json")?.json())?;
     let secret = |key: &str| token[0][key].as_str().with_context(|| token.to_string());
     let secrets = [secret("token")?, secret("password")?];
-    eventually(|| {
+    eventually(WAIT, || {
         let text = as_admin("metadata history")?.stdout;
         assert!(!secrets.iter().any(|secret| text.contains(secret)), "{text}");
         ensure!(
@@ -220,7 +221,7 @@ fn a_principal_sees_only_what_its_acls_allow_and_nobody_sees_secrets() -> Result
     })?;
 
     for denied in ["metadata history", "metadata diff", "explain partition orders 0"] {
-        eventually(|| {
+        eventually(WAIT, || {
             let output = as_paul(denied)?;
             assert_ne!(output.status, 0, "{denied}: {}", output.stdout);
             ensure!(
@@ -231,7 +232,7 @@ fn a_principal_sees_only_what_its_acls_allow_and_nobody_sees_secrets() -> Result
             Ok(())
         })?;
     }
-    eventually(|| {
+    eventually(WAIT, || {
         let report = as_paul(&format!("{DOCTOR} --json"))?.json()?;
         let is_denied = |it: &Value| {
             it["check"] == "certificates" && it["reason"].to_string().contains("the principal lacks")
@@ -240,16 +241,18 @@ fn a_principal_sees_only_what_its_acls_allow_and_nobody_sees_secrets() -> Result
         Ok(())
     })?;
 
-    eventually(|| as_admin("acls add User:paul --allow Describe --topic orders")?.succeeded())?;
-    eventually(|| as_paul("explain partition orders 0")?.succeeded())?;
+    eventually(WAIT, || as_admin("acls add User:paul --allow Describe --topic orders")?.succeeded())?;
+    eventually(WAIT, || as_paul("explain partition orders 0")?.succeeded())?;
     assert_ne!(as_paul("metadata history --topic orders")?.status, 0);
-    eventually(|| as_admin("acls add User:paul --allow Describe,DescribeConfigs --cluster")?.succeeded())?;
-    let text = eventually(|| as_paul("metadata history")?.succeeded())?.stdout;
+    eventually(WAIT, || {
+        as_admin("acls add User:paul --allow Describe,DescribeConfigs --cluster")?.succeeded()
+    })?;
+    let text = eventually(WAIT, || as_paul("metadata history")?.succeeded())?.stdout;
     assert!(text.contains("topic orders") && text.contains("records are hidden"), "{text}");
     assert!(!text.contains("payroll") && !text.contains("owner"), "{text}");
 
     // The brokers query each other's controller listeners with their own credentials.
-    eventually(|| {
+    eventually(WAIT, || {
         let report = as_paul(&format!("{DOCTOR} --json"))?.json()?;
         ensure!(items(&report, "problems").any(|it| it["code"] == "certificate-expiring"), "{report:#}");
         let is_about_addresses = |it: &Value| it["check"] == "addresses";

@@ -5,9 +5,10 @@
 
 use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
+use needs::wait::{Wait, eventually, unmet};
 use net::{ConnectOptions, Connection, TcpNetwork};
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{CommitMode, Consumer};
@@ -48,11 +49,13 @@ impl Members {
             .set("enable.auto.commit", "false");
         let consumer = Arc::new(cluster::Member::new(&config)?);
         consumer.subscribe(&[topic])?;
-        let deadline = Instant::now() + REQUEST_TIMEOUT;
-        while consumer.assignment()?.count() == 0 {
-            ensure!(Instant::now() < deadline, "the consumer has no assignment");
+        eventually(Wait::from(REQUEST_TIMEOUT).every_ms(0).fail_fast(), || {
+            if consumer.assignment()?.count() > 0 {
+                return Ok(());
+            }
             consumer.poll(Duration::from_millis(100)).transpose()?;
-        }
+            Err(unmet("the consumer has an assignment"))
+        })?;
         let heartbeat = join_classic(port, topic)?;
         let ((_stop, stopped), request, polled) = (mpsc::channel(), heartbeat.clone(), consumer.clone());
         std::thread::spawn(move || {

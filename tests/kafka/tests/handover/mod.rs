@@ -10,10 +10,11 @@ mod workload;
 
 use std::fs;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
 
-use cluster::{Cluster, ClusterSpec, Node};
-use kastle_kafka_tests::{JavaServer, Kafka, dumped_files, extra_broker};
+use anyhow::Result;
+use cluster::{Cluster, ClusterSpec};
+use kastle_kafka_tests::{Kafka, KafkaCluster, KafkaSpec, dumped_files};
+use needs::wait::{Wait, eventually, require};
 use state::broker_state;
 use workload::{COMPACTED, RECORDS, Workload, log_start};
 
@@ -35,7 +36,7 @@ log.flush.offset.checkpoint.interval.ms=500
 log.flush.start.offset.checkpoint.interval.ms=500
 ";
 /// The timeout for tasks that run every 500 ms.
-const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(20);
+const WAIT: Wait = Wait::secs(20).every_ms(50);
 /// Expected warnings: a config that only Kafka supports, discovery of the active controller, and Kafka's
 /// retention and cleaner conflicting when both run constantly. Kafka also tries to auto-create a topic once
 /// per concurrent request, and before its metadata shows that the topic exists. The directory changes its owner
@@ -66,13 +67,9 @@ enum Shutdown {
 
 /// Three Kastle nodes, and the directory of a fourth node.
 struct Fixture {
-    kafka: Kafka,
+    /// The fourth node.
+    extra: KafkaCluster,
     cluster: Cluster,
-    dir: tempfile::TempDir,
-    /// The fourth node, while Kastle owns the directory.
-    node: Node,
-    /// The fourth node, while Kafka owns the directory.
-    broker: Option<JavaServer>,
 }
 
 impl Fixture {
@@ -80,47 +77,37 @@ impl Fixture {
         let shape = ClusterSpec::new(3).with("offsets.topic.num.partitions=1");
         let cluster =
             Cluster::start(shape.with("transaction.state.log.num.partitions=1")).expect("three nodes");
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let node = Node::new(OWNER_ID, dir.path()).expect("free ports");
-        let lines = extra_broker::properties(&cluster, OWNER_ID, node.client_port, &dir.path().join("data"));
-        fs::write(node.config(), lines + SETTINGS).expect("writable");
-        let id = extra_broker::cluster_id(&cluster).expect("the cluster is formatted");
-        kafka.format(node.config(), &id).expect("a new directory");
-        Self { kafka, cluster, dir, node, broker: None }
+        let spec = KafkaSpec::joining(&cluster, OWNER_ID, SETTINGS);
+        let extra = KafkaCluster::prepare(kafka, spec).expect("the file is written");
+        extra.format(cluster.id()).expect("a new directory");
+        Self { extra, cluster }
     }
 
     fn bootstrap(&self) -> String {
-        format!("127.0.0.1:{},{}", self.node.client_port, self.cluster.bootstrap())
+        format!("{},{}", self.extra.bootstrap(), self.cluster.bootstrap())
     }
 
     fn data(&self) -> PathBuf {
-        self.dir.path().join("data")
+        self.extra.dir.join("data")
     }
 
     fn start(&mut self, owner: Owner) {
-        match owner {
-            Owner::Kafka => {
-                self.broker = Some(self.kafka.broker(self.node.config()).expect("the node starts"))
-            }
-            Owner::Kastle => drop(self.node.start().expect("the node starts")),
-        }
+        let started = match owner {
+            Owner::Kafka => self.extra.start_kafka([OWNER_ID]),
+            Owner::Kastle => self.extra.start_kastle_with([OWNER_ID], "properties"),
+        };
+        started.expect("the node starts");
     }
 
     /// Stops the current owner and checks that it logged no warnings or errors.
     fn stop(&mut self, shutdown: Shutdown) {
-        let log = match (self.broker.take(), shutdown) {
-            (Some(mut broker), Shutdown::Clean) => {
-                broker.stop().and_then(|()| broker.log()).expect("the process stops")
-            }
-            (Some(mut broker), Shutdown::Killed) => {
-                broker.kill().and_then(|()| broker.log()).expect("the process runs")
-            }
-            (None, Shutdown::Clean) => {
-                assert!(self.node.stop().expect("the process stops").success());
-                self.node.log()
-            }
-            (None, Shutdown::Killed) => self.node.kill().map(|()| self.node.log()).expect("the process runs"),
-        };
+        let machine = self.extra.machine_mut(OWNER_ID);
+        let log = machine.file.with_extension(if machine.kafka.is_some() { "kafka" } else { "log" });
+        match shutdown {
+            Shutdown::Clean => machine.stop().expect("the process stops"),
+            Shutdown::Killed => machine.kill(),
+        }
+        let log = String::from_utf8_lossy(&fs::read(log).expect("the owner has a log")).into_owned();
         let is_problem = |line: &&str| {
             let is_harmless = HARMLESS.iter().any(|harmless| line.contains(harmless));
             !is_harmless && (line.contains("WARN") || line.contains("ERROR"))
@@ -132,17 +119,20 @@ impl Fixture {
     /// Returns the state that the current owner reports.
     fn state(&self) -> Vec<String> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        runtime.block_on(broker_state(self.node.client_port, &self.bootstrap())).expect("the broker responds")
+        runtime
+            .block_on(broker_state(self.extra.port(OWNER_ID), &self.bootstrap()))
+            .expect("the broker responds")
     }
 
     /// Runs a round of the workload and waits for compaction and the checkpoints.
-    fn run_round(&self, workload: &Workload, round: usize) {
+    fn run_round(&self, workload: &Workload, round: usize) -> Result<()> {
         let cleaned = self.checkpoint("cleaner-offset-checkpoint", COMPACTED);
-        workload.run_round(round).unwrap_or_else(|error| panic!("round {round}: {error:#}"));
-        wait("the log start offset is not checkpointed", || {
-            self.checkpoint("log-start-offset-checkpoint", RECORDS) == log_start(round)
-        });
-        wait("nothing is compacted", || self.checkpoint("cleaner-offset-checkpoint", COMPACTED) > cleaned);
+        workload.run_round(round)?;
+        let start = || self.checkpoint("log-start-offset-checkpoint", RECORDS);
+        eventually(WAIT, || require(start() == log_start(round), "the log start offset is checkpointed"))?;
+        eventually(WAIT, || {
+            require(self.checkpoint("cleaner-offset-checkpoint", COMPACTED) > cleaned, "the log is compacted")
+        })
     }
 
     /// Returns a topic's offset in a checkpoint file.
@@ -164,24 +154,18 @@ impl Fixture {
         // A batch that compaction emptied still has a timestamp, which the tool does not see.
         let is_emptied = |file: &str| file.contains("/latest-0/") && file.ends_with(".timeindex");
         let deep = files().filter(|file| !is_emptied(file)).collect::<Vec<_>>().join(",");
-        let dumped = self.kafka.check(DUMP, &["--deep-iteration", "--files", &deep], &["isvalid: true"]);
+        let dumped =
+            self.extra.kafka.check(DUMP, &["--deep-iteration", "--files", &deep], &["isvalid: true"]);
         let dumped = dumped.expect("Kafka reads the segments");
         let problem =
             ["isvalid: false", "mismatch", "Mismatch", "Found "].iter().find(|it| dumped.contains(**it));
         assert_eq!(problem, None, "{dumped}");
         let indexes = files().filter(|file| file.ends_with("index")).collect::<Vec<_>>().join(",");
         let passed = ["passed sanity check"];
-        self.kafka
+        self.extra
+            .kafka
             .check(DUMP, &["--index-sanity-check", "--files", &indexes], &passed)
             .expect("the indexes are valid");
-    }
-}
-
-fn wait(failure_message: &str, condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + BACKGROUND_TIMEOUT;
-    while !condition() {
-        assert!(Instant::now() < deadline, "{failure_message}");
-        std::thread::sleep(Duration::from_millis(50));
     }
 }
 
@@ -198,10 +182,10 @@ fn kafka_and_kastle_serve_the_same_state_from_one_directory() {
     let kafka = Kafka::find().expect("Kafka's jars, and Java");
     let mut fixture = Fixture::new(kafka);
     fixture.start(ROUNDS[0].0);
-    let workload = Workload::start(&fixture.bootstrap(), fixture.node.client_port)
+    let workload = Workload::start(&fixture.bootstrap(), fixture.extra.port(OWNER_ID))
         .expect("topics and clients are created");
     for (round, (owner, shutdown)) in ROUNDS.into_iter().enumerate() {
-        fixture.run_round(&workload, round);
+        fixture.run_round(&workload, round).unwrap_or_else(|error| panic!("round {round}: {error:#}"));
         let expected = fixture.state();
         fixture.stop(shutdown);
         if owner == Owner::Kastle {

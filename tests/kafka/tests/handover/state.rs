@@ -1,10 +1,11 @@
 //! A broker's state as lines of text. Two brokers with the same log directory must produce the same lines.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use cluster::scenarios::reader::reader;
+use needs::wait::{Wait, eventually_async, require};
 use net::{ConnectOptions, Connection, TcpNetwork};
 use rdkafka::error::KafkaError;
 use rdkafka::message::Message;
@@ -86,18 +87,12 @@ fn list_offsets(name: &str, timestamp: i64, isolation: i8) -> RequestKind {
 
 /// Sends a request, retrying while the broker is starting up, and formats the response.
 async fn query(connection: &Connection, version: i16, request: RequestKind) -> Result<String> {
-    let deadline = Instant::now() + LOAD_TIMEOUT;
-    loop {
-        let response = connection.send(version, request.clone(), REQUEST_TIMEOUT).await?;
-        let text = format_response(response);
-        if !RETRIABLE_CODES.iter().any(|code| text.contains(&format!("error_code: {code},"))) {
-            return Ok(text);
-        }
-        if Instant::now() > deadline {
-            bail!("{request:?} still returns {text}");
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    eventually_async(Wait::from(LOAD_TIMEOUT).every_ms(50).fail_fast(), async || {
+        let text = format_response(connection.send(version, request.clone(), REQUEST_TIMEOUT).await?);
+        let is_loading = RETRIABLE_CODES.iter().any(|code| text.contains(&format!("error_code: {code},")));
+        require(!is_loading, format!("{request:?} succeeds: {text}")).map(|()| text)
+    })
+    .await
 }
 
 /// Formats a response without the parts that legitimately differ between leaders.

@@ -4,19 +4,21 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use cluster::{Node, free_port};
-use kastle_kafka_tests::Kafka;
-use kastle_kafka_tests::word_count::await_until;
+use kastle_kafka_tests::{Kafka, KafkaCluster};
+use needs::wait::{Wait, eventually};
 use serde_json::Value;
 
-use super::machines::{CLUSTER_ID, Layout, Machines};
+use super::machines::{self, CLUSTER_ID, Commands, Layout, admin};
 use super::workload::Workload;
 
+const WAIT: Wait = Wait::secs(120);
 const KAFKA_LEADS: &str = "leads the quorum, and Kastle's controllers cannot vote with Kafka's";
 
 /// A cluster with its clients.
 struct Migration {
     workload: Workload,
-    machines: Machines,
+    cluster: KafkaCluster,
+    layout: Layout,
     /// The number of topics that were created to show that the controllers work.
     topics: usize,
 }
@@ -27,7 +29,7 @@ fn kafka_3_with_separate_static_controllers_goes_to_kastle_and_back() -> Result<
     let _permit = super::ClusterPermit::acquire();
     let layout = Layout { is_combined: false, has_dynamic_voters: false, is_secured: false };
     let mut migration = Migration::start(Kafka::find_3()?, layout)?;
-    let [broker, .., controller] = &migration.machines.all[..] else {
+    let [broker, .., controller] = &migration.cluster.machines[..] else {
         unreachable!("there are six machines")
     };
     broker.check_refused("join --yes", "is running; stop it")?;
@@ -36,13 +38,14 @@ fn kafka_3_with_separate_static_controllers_goes_to_kastle_and_back() -> Result<
     migration.start_without_join()?;
     migration.join(0)?;
     // The registration of a killed broker remains valid for a while.
-    migration.machines.all[1].kafka.take().context("Kafka runs")?.kill()?;
-    migration.machines.all[0].check_refused("status --wait 0", "broker 2 is not running")?;
+    migration.cluster.machines[1].kafka.take().context("Kafka runs")?.kill()?;
+    migration.cluster.machines[0].check_refused("status --wait 0", "broker 2 is not running")?;
     migration.join(1)?;
     migration.check_unresponsive_broker(1)?;
     migration.join(2)?;
-    migration.machines.all[0].check_refused("finalize", "Kafka's controllers still store the metadata")?;
-    migration.machines.all[5].check_dry_run_reviews_the_file()?;
+    migration.cluster.machines[0]
+        .check_refused("finalize", "Kafka's controllers still store the metadata")?;
+    migration.cluster.machines[5].check_dry_run_reviews_the_file()?;
     migration.switch()?;
     migration.fail_over()?;
     migration.return_to_kafka()?;
@@ -69,7 +72,7 @@ fn secured_kafka_4_with_combined_dynamic_nodes_goes_to_kastle_and_back() -> Resu
     let _permit = super::ClusterPermit::acquire();
     let layout = Layout { is_combined: true, has_dynamic_voters: true, is_secured: true };
     let mut migration = Migration::start(Kafka::find()?, layout)?;
-    let first = &mut migration.machines.all[0];
+    let first = &mut migration.cluster.machines[0];
     first.stop_kafka()?;
     let (code, output) = first.kastle("start server.properties")?;
     ensure!(code == 1 && output.contains(KAFKA_LEADS), "{output}");
@@ -86,7 +89,7 @@ fn kafka_3_with_combined_static_nodes_goes_to_kastle_and_back_and_is_then_finali
     let _permit = super::ClusterPermit::acquire();
     let layout = Layout { is_combined: true, has_dynamic_voters: false, is_secured: false };
     let mut migration = Migration::start(Kafka::find_3()?, layout)?;
-    migration.machines.all[0].check_refused("switch", "has not joined")?;
+    migration.cluster.machines[0].check_refused("switch", "has not joined")?;
     (0..3).try_for_each(|at| migration.join(at))?;
     migration.switch()?;
     migration.return_to_kafka()?;
@@ -98,9 +101,10 @@ fn kafka_3_with_combined_static_nodes_goes_to_kastle_and_back_and_is_then_finali
 
 impl Migration {
     fn start(kafka: Kafka, layout: Layout) -> Result<Self> {
-        let machines = Machines::start(kafka, layout)?;
-        let migration = Self { workload: machines.start_clients()?, machines, topics: 0 };
-        for machine in &migration.machines.all {
+        let cluster = machines::start(kafka, layout)?;
+        let migration =
+            Self { workload: machines::start_clients(&cluster, layout)?, cluster, layout, topics: 0 };
+        for machine in &migration.cluster.machines {
             machine.migrate("preflight --live")?;
         }
         Ok(migration)
@@ -113,7 +117,7 @@ impl Migration {
 
     /// Waits as an operator would, and checks that the clients and the controllers work.
     fn settle(&mut self, at: usize, phase: &str) -> Result<()> {
-        let status = self.machines.all[at].migrate("status --wait")?;
+        let status = self.cluster.machines[at].migrate("status --wait")?;
         ensure!(status.contains(&format!("Phase: {phase} ")), "expected the phase {phase}:\n{status}");
         self.create_topic()?;
         self.workload.await_progress()
@@ -123,14 +127,16 @@ impl Migration {
         self.topics += 1;
         // A broker may not have found the new active controller yet.
         let name = format!("step-{}", self.topics);
-        await_until(|| match self.machines.admin(&["topics", "create", &name, "--replication-factor", "3"]) {
-            Err(error) if !error.to_string().contains("exists") => Err(format!("{error:#}")),
-            _ => Ok(()),
+        eventually(WAIT, || {
+            match admin(&self.cluster, &format!("topics create {name} --replication-factor 3")) {
+                Err(error) if !error.to_string().contains("exists") => Err(error),
+                _ => Ok(()),
+            }
         })
     }
 
     fn quorum(&self) -> Result<Value> {
-        Ok(serde_json::from_str(&self.machines.admin(&["quorum", "describe", "--json"])?)?)
+        Ok(serde_json::from_str(&admin(&self.cluster, "quorum describe --json")?)?)
     }
 
     /// Returns the index of the active controller's machine.
@@ -138,26 +144,33 @@ impl Migration {
         Ok(usize::try_from(self.quorum()?["leader"].as_i64().context("no leader")? - 1)?)
     }
 
+    /// Returns the indexes of the controllers' machines. Those of the brokers are 0, 1 and 2.
+    fn controllers(&self) -> [usize; 3] {
+        if self.layout.is_combined { [0, 1, 2] } else { [3, 4, 5] }
+    }
+
+    /// Returns the extensions of a controller's files for Kafka and for Kastle.
     fn controller_files(&self) -> [&'static str; 2] {
-        match self.machines.layout.is_combined {
-            true => ["server.controller.properties", "server.controller.kastle.properties"],
-            false => ["server.properties", "server.kastle.properties"],
+        match self.layout.is_combined {
+            true => ["controller.properties", "controller.kastle.properties"],
+            false => ["properties", "kastle.properties"],
         }
     }
 
     /// Runs Kastle on the first broker with Kafka's unchanged file.
     fn start_without_join(&mut self) -> Result<()> {
-        let machine = &mut self.machines.all[0];
+        let machine = &mut self.cluster.machines[0];
         machine.stop_kafka()?;
-        let mut node = machine.spawn("server.properties")?;
+        let mut node = machine.spawn("properties")?;
         node.await_serving()?;
         ensure!(node.log().contains("run `kastle migrate join`"), "{}", node.log());
         let status = machine.migrate("status --wait")?;
         ensure!(status.contains("started without checks") && !status.contains(" final "), "{status}");
         node.stop()?;
-        self.machines.start_kafka(&[0], "server.properties")?;
+        self.cluster.start_kafka([1])?;
         self.settle(0, "kafka")?;
-        let (_, json) = self.machines.all[0].kastle("migrate status --json --config server.properties")?;
+        let (_, json) =
+            self.cluster.machines[0].kastle("migrate status --json --config server.properties")?;
         let status: Value = serde_json::from_str(&json)?;
         ensure!(
             status[0]["standing"] == "untouched" && status[0]["cluster"]["may_stop_node"] == true,
@@ -167,30 +180,30 @@ impl Migration {
     }
 
     fn join(&mut self, at: usize) -> Result<()> {
-        let machine = &mut self.machines.all[at];
+        let machine = &mut self.cluster.machines[at];
         if machine.kafka.is_some() {
             machine.stop_kafka()?;
         }
         machine.migrate("join --yes")?;
         machine.migrate("join --yes").context("a repeated join")?;
-        let mut broker = machine.spawn("server.kastle.properties")?;
+        let mut broker = machine.spawn("kastle.properties")?;
         if machine.is_controller {
-            self.machines.start_kafka(&[at], "server.controller.properties")?;
+            self.cluster.start_kafka_with([node_id(at)], "controller.properties")?;
         }
         broker.await_serving()?;
         let (phase, address) = (if at == 2 { "brokers" } else { "mixed" }, cluster::http_address(&broker)?);
-        self.machines.all[at].kastle_broker = Some(broker);
+        self.cluster.machines[at].kastle = Some(broker);
         self.settle(at, phase)?;
-        if !self.machines.layout.is_secured {
+        if !self.layout.is_secured {
             super::check_console(&address, "kraft", phase)?;
         }
-        self.machines.all[at].migrate("verify").map(drop)
+        self.cluster.machines[at].migrate("verify").map(drop)
     }
 
     /// Like a restarted broker that waits for its previous session, a paused one has open ports and a valid registration.
     fn check_unresponsive_broker(&mut self, at: usize) -> Result<()> {
-        let machine = &self.machines.all[at];
-        let broker = machine.kastle_broker.as_ref().context("it runs")?;
+        let machine = &self.cluster.machines[at];
+        let broker = machine.kastle.as_ref().context("it runs")?;
         broker.pause()?;
         machine.check_refused("status --wait 0", &format!("broker {} is not running", machine.id))?;
         broker.resume()?;
@@ -198,31 +211,33 @@ impl Migration {
     }
 
     fn switch(&mut self) -> Result<()> {
-        let controllers = self.machines.controllers();
-        controllers.iter().try_for_each(|at| self.machines.all[*at].migrate("switch --dry-run").map(drop))?;
+        let controllers = self.controllers();
+        controllers
+            .iter()
+            .try_for_each(|at| self.cluster.machines[*at].migrate("switch --dry-run").map(drop))?;
         // The quorum survives the loss of its leader, whose log then lacks the next topic.
         let first = self.leader()?;
-        self.machines.all[first].stop_kafka()?;
+        self.cluster.machines[first].stop_kafka()?;
         self.create_topic()?;
         let quorum = self.quorum()?;
         let replicas = quorum["replicas"].as_array().context("no replicas")?;
         let stopped = replicas.iter().find(|it| it["node"] == first + 1 && it["role"] == "voter");
         let lag = stopped.and_then(|it| it["lag"].as_i64());
         ensure!(lag > Some(0), "the fetches of a broker count as those of its stopped voter: {quorum}");
-        self.machines.all[first].check_refused("switch", "it still runs Kafka")?;
+        self.cluster.machines[first].check_refused("switch", "it still runs Kafka")?;
         controllers
             .iter()
             .filter(|at| **at != first)
-            .try_for_each(|at| self.machines.all[*at].stop_kafka())?;
+            .try_for_each(|at| self.cluster.machines[*at].stop_kafka())?;
         self.workload.await_progress().context("without a controller")?;
         let [_, file] = self.controller_files();
         for at in controllers {
-            let machine = &mut self.machines.all[at];
+            let machine = &mut self.cluster.machines[at];
             machine.migrate("switch")?;
             machine.kastle_controller = Some(machine.spawn(file)?);
         }
         self.settle(first, "switched")?;
-        let topics = self.machines.admin(&["topics", "list"])?;
+        let topics = admin(&self.cluster, "topics list")?;
         ensure!(topics.matches("step-").count() == self.topics, "a topic was lost:\n{topics}");
         Ok(())
     }
@@ -230,57 +245,52 @@ impl Migration {
     /// Kills Kastle's active controller, and restarts a broker under the next one.
     fn fail_over(&mut self) -> Result<()> {
         let (leader, [_, file]) = (self.leader()?, self.controller_files());
-        self.machines.all[leader].kastle_controller.take().context("it runs")?.kill()?;
+        self.cluster.machines[leader].kastle_controller.take().context("it runs")?.kill()?;
         self.create_topic()?;
-        let broker = self.machines.all[0].kastle_broker.as_mut().context("it runs")?;
+        let broker = self.cluster.machines[0].kastle.as_mut().context("it runs")?;
         broker.stop()?;
         broker.start()?;
-        let machine = &mut self.machines.all[leader];
+        let machine = &mut self.cluster.machines[leader];
         machine.kastle_controller = Some(machine.spawn(file)?);
         self.settle(0, "switched")
     }
 
     fn remove_and_add_the_leader(&mut self) -> Result<()> {
         let id = (self.leader()? + 1).to_string();
-        self.machines.admin(&["quorum", "remove", &id])?;
+        admin(&self.cluster, &format!("quorum remove {id}"))?;
         self.create_topic()?;
-        await_until(|| {
-            self.machines.admin(&["quorum", "add", &id]).map(drop).map_err(|error| format!("{error:#}"))
-        })?;
+        eventually(WAIT, || admin(&self.cluster, &format!("quorum add {id}")))?;
         self.settle(0, "switched")
     }
 
     fn return_to_kafka(&mut self) -> Result<()> {
-        let (controllers, [file, _]) = (self.machines.controllers(), self.controller_files());
+        let (controllers, [file, _]) = (self.controllers(), self.controller_files());
         for (index, at) in controllers.into_iter().enumerate() {
-            let machine = &mut self.machines.all[at];
+            let machine = &mut self.cluster.machines[at];
             machine.check_refused("leave", "is running; stop it first")?;
             stop(&mut machine.kastle_controller)?;
             if index == 0 {
                 machine.check_refused("leave", "still run Kastle")?;
             }
         }
-        controllers.iter().try_for_each(|at| self.machines.all[*at].migrate("leave").map(drop))?;
-        self.machines.start_kafka(&controllers, file)?;
+        controllers.iter().try_for_each(|at| self.cluster.machines[*at].migrate("leave").map(drop))?;
+        self.cluster.start_kafka_with(controllers.map(node_id), file)?;
         self.settle(0, "brokers")?;
         for at in 0..3 {
-            let machine = &mut self.machines.all[at];
-            stop(&mut machine.kastle_broker)?;
+            let machine = &mut self.cluster.machines[at];
+            stop(&mut machine.kastle)?;
             if machine.is_controller {
                 machine
                     .check_refused("leave", "the controller of server.controller.properties is running")?;
                 machine.stop_kafka()?;
             }
             if machine.is_controller && at == 0 {
-                ensure!(
-                    self.machines.start_kafka(&[at], "server.properties").is_err(),
-                    "Kafka ran on a split node"
-                );
-                let log = fs::read_to_string(self.machines.all[at].dir.join("server.kafka"))?;
+                ensure!(self.cluster.start_kafka([node_id(at)]).is_err(), "Kafka ran on a split node");
+                let log = fs::read_to_string(self.cluster.machines[at].dir().join("server.kafka"))?;
                 ensure!(log.contains("NotAVoter"), "{log}");
             }
-            self.machines.all[at].migrate("leave")?;
-            self.machines.start_kafka(&[at], "server.properties")?;
+            self.cluster.machines[at].migrate("leave")?;
+            self.cluster.start_kafka([node_id(at)])?;
             self.settle(at, if at == 2 { "kafka" } else { "mixed" })?;
         }
         Ok(())
@@ -288,13 +298,13 @@ impl Migration {
 
     fn finalize_and_merge(&mut self) -> Result<()> {
         for at in 0..3 {
-            let machine = &mut self.machines.all[at];
+            let machine = &mut self.cluster.machines[at];
             machine.migrate("finalize")?;
             stop(&mut machine.kastle_controller)?;
-            let node = machine.kastle_broker.as_mut().context("it runs")?;
+            let node = machine.kastle.as_mut().context("it runs")?;
             node.stop()?;
             node.start()?;
-            let names = fs::read_dir(machine.dir.join("data"))?.flatten().map(|entry| entry.file_name());
+            let names = fs::read_dir(machine.dir().join("data"))?.flatten().map(|entry| entry.file_name());
             let logs: Vec<_> =
                 names.filter(|name| name.to_string_lossy().starts_with("__cluster_metadata")).collect();
             ensure!(logs == ["__cluster_metadata-0"], "{logs:?}");
@@ -305,20 +315,24 @@ impl Migration {
 
     /// Checks that a controller which Kastle has formatted does not join Kafka's quorum.
     fn check_new_controller_is_refused(&self) -> Result<()> {
-        let machine = &self.machines.all[0];
+        let machine = &self.cluster.machines[0];
         let text = format!(
             "node.id=9\nprocess.roles=controller\ncontroller.listener.names=CONTROLLER\nlog.dirs=new\n\
              listeners=CONTROLLER://localhost:{}\ncontroller.quorum.bootstrap.servers={}\n",
             free_port()?,
-            self.machines.voters(|_, address| address)
+            self.cluster.voters(|_, address| address)
         );
-        fs::write(machine.dir.join("new.properties"), text)?;
+        fs::write(machine.dir().join("new.properties"), text)?;
         machine
             .kastle(&format!("storage format -t {CLUSTER_ID} -c new.properties --no-initial-controllers"))?;
         let (code, output) = machine.kastle("start new.properties")?;
         ensure!(code == 1 && output.contains(KAFKA_LEADS), "{output}");
         Ok(())
     }
+}
+
+fn node_id(index: usize) -> i32 {
+    index as i32 + 1
 }
 
 fn stop(node: &mut Option<Node>) -> Result<()> {

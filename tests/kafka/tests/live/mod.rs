@@ -7,8 +7,8 @@ mod zookeeper;
 
 use std::sync::{Condvar, Mutex, PoisonError};
 
-use anyhow::{Result, ensure};
-use kastle_kafka_tests::word_count::await_until;
+use anyhow::{Context, Result, ensure};
+use needs::wait::{Wait, eventually};
 use serde_json::Value;
 
 /// The number of clusters that are running, and a signal that one has ended.
@@ -60,5 +60,5 @@ fn check_console(address: &str, source: &str, phase: &str) -> Result<()> {
         ensure!(hidden > 0 || groups["total"].as_u64() > Some(0), "{groups}");
         Ok(())
     };
-    await_until(|| check().map_err(|error| format!("the console: {error:#}")))
+    eventually(Wait::secs(120), check).context("the console")
 }

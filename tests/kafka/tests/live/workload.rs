@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use kastle_kafka_tests::{BackgroundTool, Kafka};
+use needs::wait::{Wait, eventually, require};
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::config::ClientConfig;
@@ -110,7 +111,7 @@ impl Workload {
     /// Waits until the groups have read a round that each producer began after this call. Fails if a client has.
     pub fn await_progress(&self) -> Result<()> {
         let before = self.progress()?.written;
-        self.await_until(|now| now.read.iter().zip(before).all(|(read, before)| *read > before + 1)).map(drop)
+        self.await_state(|now| now.read.iter().zip(before).all(|(read, before)| *read > before + 1)).map(drop)
     }
 
     /// Stops the clients once the groups have read everything, and reads all topics again from their start.
@@ -118,10 +119,10 @@ impl Workload {
     pub fn finish(mut self) -> Result<Duration> {
         fs::write(&self.stop_file, "")?;
         self.shared.stop_producers.store(true, Relaxed);
-        self.await_until(|_| {
+        self.await_state(|_| {
             self.producers.iter().all(JoinHandle::is_finished) && self.java.text().ends_with("done\n")
         })?;
-        let end = self.await_until(|now| now.read == now.written)?;
+        let end = self.await_state(|now| now.read == now.written)?;
         self.shared.stop_consumer.store(true, Relaxed);
         self.consumer
             .take()
@@ -133,16 +134,12 @@ impl Workload {
         Ok(end.longest_round)
     }
 
-    fn await_until(&self, is_reached: impl Fn(&Progress) -> bool) -> Result<Progress> {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
+    fn await_state(&self, is_reached: impl Fn(&Progress) -> bool) -> Result<Progress> {
+        eventually(Wait::from(TIMEOUT).every_ms(250).fail_fast(), || {
             let progress = self.progress()?;
-            if is_reached(&progress) {
-                return Ok(progress);
-            }
-            ensure!(Instant::now() < deadline, "the clients of {TOPICS:?} are stuck at {progress:?}");
-            std::thread::sleep(PAUSE);
-        }
+            let expected = format!("the clients of {TOPICS:?} get past {progress:?}");
+            require(is_reached(&progress), expected).map(|()| progress)
+        })
     }
 
     fn progress(&self) -> Result<Progress> {

@@ -21,7 +21,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use kastle_kafka_tests::Kafka;
 
-use self::cluster::{IDS, ZooKeeperCluster};
+use self::cluster::{IDS, LiveMigration};
 use self::transactions::OpenTransaction;
 use super::workload::{Workload, plaintext};
 
@@ -41,7 +41,7 @@ fn with_each_release(test: impl Fn(Kafka, &Path) -> Result<()>) -> Result<()> {
 }
 
 /// Starts the workload, with the Java client of the cluster's release.
-fn start_workload(cluster: &ZooKeeperCluster) -> Result<Workload> {
+fn start_workload(cluster: &LiveMigration) -> Result<Workload> {
     let settings = plaintext(&cluster.bootstrap());
     Workload::start(&cluster.kafka, &cluster.dir, &settings, &settings)
 }
@@ -51,7 +51,7 @@ fn start_workload(cluster: &ZooKeeperCluster) -> Result<Workload> {
 fn three_brokers_go_to_kastle_one_at_a_time_and_lose_their_zookeeper() -> Result<()> {
     let _permit = super::ClusterPermit::acquire();
     with_each_release(|kafka, dir| {
-        let mut cluster = ZooKeeperCluster::start(kafka, dir)?;
+        let mut cluster = LiveMigration::start(kafka, dir)?;
         let workload = start_workload(&cluster)?;
         refusals::before_the_first_join(&cluster)?;
         // The file of a broker whose ID ZooKeeper has generated.
@@ -81,11 +81,11 @@ fn three_brokers_go_to_kastle_one_at_a_time_and_lose_their_zookeeper() -> Result
         open.commit_and_check()?;
         workload.await_progress().context("after the switch")?;
         page::run(&mut cluster, "4. Finalize", 1)?;
-        cluster.stop_zookeeper()?;
+        cluster.kill_zookeeper();
         for id in IDS {
             cluster.migrate(id, "finalize")?;
             cluster.stop(id)?;
-            cluster.start_kastle(id)?;
+            cluster.start_kastle([id])?;
             cluster.await_in_sync()?;
         }
         requests::check_new_producer_ids(&cluster, &mut producer_ids)?;
@@ -102,7 +102,7 @@ fn three_brokers_go_to_kastle_one_at_a_time_and_lose_their_zookeeper() -> Result
 fn brokers_return_to_kafka_from_three_two_and_one_kastle_brokers() -> Result<()> {
     let _permit = super::ClusterPermit::acquire();
     with_each_release(|kafka, dir| {
-        let mut cluster = ZooKeeperCluster::start(kafka, dir)?;
+        let mut cluster = LiveMigration::start(kafka, dir)?;
         let workload = start_workload(&cluster)?;
         let open = OpenTransaction::begin(&cluster, "to-kastle")?;
         faults::repeat_and_undo_join(&mut cluster, 1)?;

@@ -4,9 +4,10 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
-use kastle_kafka_tests::Kafka;
+use anyhow::{Context, Result, bail};
 use kastle_kafka_tests::snapshot::ClusterSnapshot;
+use kastle_kafka_tests::{Kafka, KafkaCluster};
+use needs::wait::{Wait, eventually, require};
 use rdkafka::ClientConfig;
 use rdkafka::consumer::Consumer;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
@@ -21,16 +22,10 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// Waits until `now` returns a snapshot equal to `before`. Brokers that just started may not have all
 /// metadata yet.
 pub fn await_same(before: &ClusterSnapshot, now: impl Fn() -> Result<ClusterSnapshot>) -> Result<()> {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        let difference = match now() {
-            Ok(now) => before.difference(&now).or_else(|| now.difference(before)),
-            Err(error) => Some(format!("{error:#}")),
-        };
-        let Some(difference) = difference else { return Ok(()) };
-        ensure!(Instant::now() < deadline, "{difference}");
-        std::thread::sleep(PAUSE);
-    }
+    eventually(TIMEOUT, || {
+        let now = now()?;
+        before.difference(&now).or_else(|| now.difference(before)).map_or(Ok(()), |it| bail!("{it}"))
+    })
 }
 
 /// Creates a topic, with retries. With many partitions Kafka's request can time out while the creation
@@ -38,12 +33,7 @@ pub fn await_same(before: &ClusterSnapshot, now: impl Fn() -> Result<ClusterSnap
 pub fn create(server: &str, topic: &str, partitions: usize) -> Result<()> {
     let partitions = partitions.to_string();
     let create = ["topics", "create", topic, "--if-not-exists", "-p", &partitions, "-b", server];
-    let deadline = Instant::now() + 5 * TIMEOUT;
-    while let Err(error) = cluster::run(&create) {
-        ensure!(Instant::now() < deadline, "{error:#}");
-        std::thread::sleep(PAUSE);
-    }
-    Ok(())
+    eventually(5 * TIMEOUT, || cluster::run(&create)).map(drop)
 }
 
 pub struct Clients {
@@ -57,8 +47,9 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// Creates clients of the cluster at `server`. `lines` is their scratch file.
-    pub fn new(tools: Kafka, server: String, lines: PathBuf) -> Self {
+    /// Creates clients of `cluster` that use the tools of its current release.
+    pub fn new(cluster: &KafkaCluster) -> Self {
+        let (tools, server, lines) = (cluster.kafka.clone(), cluster.bootstrap(), cluster.dir.join("lines"));
         Self { tools, server, lines, last_snapshot: None }
     }
 
@@ -89,11 +80,7 @@ impl Clients {
     /// Retries, because in ZooKeeper mode a topic name is free only after the brokers have deleted the old
     /// topic.
     fn recreate_topic(&self) -> Result<()> {
-        let deadline = Instant::now() + TIMEOUT;
-        while let Err(error) = self.kastle("topics create again -p 2") {
-            ensure!(Instant::now() < deadline, "{error:#}");
-            std::thread::sleep(PAUSE);
-        }
+        eventually(TIMEOUT, || self.kastle("topics create again -p 2"))?;
         self.produce("again")
     }
 
@@ -125,17 +112,12 @@ impl Clients {
 
     /// Takes a snapshot once it contains `topic`. Some brokers receive the metadata later than others.
     pub fn snapshot_with(&mut self, topic: &str) -> Result<()> {
-        let deadline = Instant::now() + TIMEOUT;
         let name = format!("topic \"{topic}\"");
-        loop {
+        self.last_snapshot = Some(eventually(Wait::from(TIMEOUT).fail_fast(), || {
             let current = self.snapshot()?;
-            if current.0.contains_key(&name) {
-                self.last_snapshot = Some(current);
-                return Ok(());
-            }
-            ensure!(Instant::now() < deadline, "{topic} is not in the metadata");
-            std::thread::sleep(PAUSE);
-        }
+            require(current.0.contains_key(&name), format!("{topic} is in the metadata")).map(|()| current)
+        })?);
+        Ok(())
     }
 
     /// Aborts the previously open transaction, commits one record, and disconnects in the middle of the next
@@ -170,19 +152,14 @@ impl Clients {
 
     /// Waits until every partition is led by its preferred replica.
     pub fn await_preferred_leaders(&self) -> Result<()> {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
+        eventually(Wait::from(TIMEOUT).fail_fast(), || {
             let described = cluster::run(&["topics", "describe", "--json", "-b", &self.server])?;
             let topics: Vec<Value> = serde_json::from_str(&described)?;
             let partitions = topics.iter().filter_map(|topic| topic["partitions"].as_array()).flatten();
             let displaced: Vec<&Value> =
                 partitions.filter(|it| it["leader"].is_null() || it["leader"] != it["replicas"][0]).collect();
-            if displaced.is_empty() {
-                return Ok(());
-            }
-            ensure!(Instant::now() < deadline, "not led by the preferred replica: {displaced:?}");
-            std::thread::sleep(PAUSE);
-        }
+            require(displaced.is_empty(), format!("the preferred replicas lead {displaced:?}"))
+        })
     }
 
     /// Runs `kafka-features` with `arguments` and returns its output.

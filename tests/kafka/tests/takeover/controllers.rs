@@ -1,30 +1,25 @@
 //! Migration and rollback of KRaft clusters with a dedicated controller, for static and dynamic quorums.
 
 use anyhow::Result;
-use kastle_kafka_tests::Kafka;
+use kastle_kafka_tests::{Kafka, KafkaCluster, Quorum};
 
-use super::separate_roles::{SERVERS, SeparateRoles, VOTERS, path_arg};
+use super::separate_roles::{migrate_and_roll_back, prepare};
 
 const CLUSTER: &str = "MkU3OEVBNTcwNTJENDM2Qg";
-const STORAGE: &str = "kafka.tools.StorageTool";
 
-/// Formats a controller, with the optional flag `extra`, and a broker. `key` is the config that lists the
-/// controller.
-fn format(kafka: Kafka, key: &str, extra: Option<&str>) -> Result<SeparateRoles> {
-    let nodes = SeparateRoles::new(kafka, 1)?;
-    nodes.write_files(key)?;
-    for (spec, extra) in [(&nodes.controllers[0], extra), (&nodes.brokers[0], None)] {
-        let format = ["format", "--cluster-id", CLUSTER, "--config", path_arg(&spec.file)?];
-        nodes.kafka.check(STORAGE, &format.into_iter().chain(extra).collect::<Vec<_>>(), &[])?;
-    }
-    Ok(nodes)
+/// Formats a controller, with additional `options`, and a broker.
+fn format(kafka: Kafka, quorum: Quorum, options: &[&str]) -> Result<KafkaCluster> {
+    let cluster = prepare(kafka, quorum, 1)?;
+    cluster.kafka.format(&cluster.file(1), CLUSTER, options)?;
+    cluster.kafka.format(&cluster.file(2), CLUSTER, &[])?;
+    Ok(cluster)
 }
 
 #[test]
 #[ignore = "needs Java and Kafka's jars (cargo run -p kastle-needs); run with --include-ignored"]
 fn static_quorum_is_migrated_and_rolled_back() -> Result<()> {
     let kafka = Kafka::find()?;
-    format(kafka, VOTERS, None)?.migrate_and_roll_back()
+    migrate_and_roll_back(format(kafka, Quorum::Static, &[])?)
 }
 
 /// KIP-853.
@@ -32,5 +27,5 @@ fn static_quorum_is_migrated_and_rolled_back() -> Result<()> {
 #[ignore = "needs Java and Kafka's jars (cargo run -p kastle-needs); run with --include-ignored"]
 fn dynamic_quorum_is_migrated_and_rolled_back() -> Result<()> {
     let kafka = Kafka::find()?;
-    format(kafka, SERVERS, Some("--standalone"))?.migrate_and_roll_back()
+    migrate_and_roll_back(format(kafka, Quorum::Dynamic, &["--standalone"])?)
 }

@@ -7,68 +7,64 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, ensure};
 use cluster::{Node, free_port};
-use kastle_kafka_tests::Kafka;
-use kastle_kafka_tests::word_count::await_until;
+use kastle_kafka_tests::{Kafka, KafkaCluster, KafkaSpec};
+use needs::wait::{Wait, eventually, require};
 use serde_json::{Value, json};
 
 const CLUSTER: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 const MONTH: Duration = Duration::from_secs(30 * 86_400);
+const WAIT: Wait = Wait::secs(120);
+const PROPERTIES: &str = "http.listener=
+log.dirs={dir}/data
+log.initial.task.delay.ms=0
+log.retention.check.interval.ms=200
+log.cleaner.backoff.ms=200
+";
 
 #[test]
 #[ignore = "needs Java and Kafka's jars (cargo run -p kastle-needs); run with --include-ignored"]
 fn records_that_kafka_retained_are_deleted_only_after_confirmation() -> Result<()> {
-    let (kafka, dir, port, controller) = (Kafka::find()?, tempfile::tempdir()?, free_port()?, free_port()?);
-    let (file, elsewhere) = (dir.path().join("server.properties"), tempfile::tempdir()?);
-    let (actual, input) = (elsewhere.path().join("actual.properties"), dir.path().join("input"));
-    let lines = format!(
-        "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@127.0.0.1:{controller}\n\
-         listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}\nhttp.listener=\n\
-         controller.listener.names=CONTROLLER\nlog.dirs={}/data\nlog.initial.task.delay.ms=0\n\
-         log.retention.check.interval.ms=200\nlog.cleaner.backoff.ms=200\n",
-        dir.path().display()
-    );
-    fs::write(&file, &lines)?;
-    fs::write(&actual, lines + "log.retention.hours=-1\nlog.cleaner.enable=false\n")?;
-    kafka.format(&actual, CLUSTER)?;
-    let mut broker = kafka.broker(&actual)?;
-    let run = |command: String| cluster::run(&command.split(' ').collect::<Vec<_>>());
-    let client = |command: &str| run(format!("{command} -b 127.0.0.1:{port}"));
-    let migrate = |step: &str| run(format!("migrate {step} --config {}", file.display()));
+    let cluster = KafkaCluster::prepare(Kafka::find()?, KafkaSpec::combined(PROPERTIES))?;
+    let (file, port, elsewhere) = (cluster.file(1), cluster.port(1), tempfile::tempdir()?);
+    let (actual, input) = (elsewhere.path().join("actual.properties"), cluster.dir.join("input"));
+    fs::write(&actual, fs::read_to_string(&file)? + "log.retention.hours=-1\nlog.cleaner.enable=false\n")?;
+    cluster.kafka.format(&actual, CLUSTER, &[])?;
+    let mut broker = cluster.kafka.broker(&actual)?;
     let produce = |topic: &str| {
         let timestamp = (SystemTime::now().duration_since(UNIX_EPOCH)? - MONTH).as_millis() as u64;
         fs::write(&input, format!("{}\n", json!({"key": "k", "value": "v", "timestamp": timestamp})))?;
-        client(&format!("produce {topic} --format json -f {}", input.display())).map(drop)
+        cluster.client(&format!("produce {topic} --format json -f {}", input.display())).map(drop)
     };
     let await_count = |topic: &str, expected: usize| {
-        await_until(|| match client(&format!("consume {topic} --from-beginning -e")) {
-            Ok(records) if records.lines().count() == expected => Ok(()),
-            other => Err(format!("{topic} does not have {expected} records: {other:?}")),
+        eventually(WAIT, || {
+            let count = cluster.client(&format!("consume {topic} --from-beginning -e"))?.lines().count();
+            require(count == expected, format!("{topic} has {expected} records, not {count}"))
         })
     };
-    client("topics create ledger")?;
-    client("topics create table -c cleanup.policy=compact -c segment.ms=1")?;
-    client("topics create routine -c retention.ms=86400000")?;
+    cluster.client("topics create ledger")?;
+    cluster.client("topics create table -c cleanup.policy=compact -c segment.ms=1")?;
+    cluster.client("topics create routine -c retention.ms=86400000")?;
     ["ledger", "table", "routine"].repeat(3).into_iter().try_for_each(produce)?;
     await_count("routine", 0)?;
     broker.stop()?;
     // Kafka's log would reveal its settings.
     elsewhere.close()?;
 
-    let predicted = migrate("--yes --json")?;
+    let predicted = cluster.migrate_all("--yes --json")?;
     ensure!(
         predicted.contains("would lose 3 records") && predicted.contains("up to 2 records"),
         "{predicted}"
     );
-    let mut node = Node::from_config(1, file.with_extension("kastle.properties"), port);
+    let mut node = cluster.machine(1).node("kastle.properties");
     node.start()?;
     let warnings = || node.log().matches("a deletion is held").count();
-    await_until(|| if warnings() >= 2 { Ok(()) } else { Err(node.log()) })?;
+    eventually(WAIT, || require(warnings() >= 2, format!("two warnings in {}", node.log())))?;
     ensure!(doctor_reports_hold(port)?);
-    ensure!(migrate("verify --json")?.contains("confirm-deletions"));
-    migrate("confirm-deletions --dry-run")?;
-    ensure!(migrate("confirm-deletions").is_err(), "a script needs --yes");
-    migrate("finalize")?;
-    let status: Value = serde_json::from_str(&migrate("status --json")?)?;
+    ensure!(cluster.migrate_all("verify --json")?.contains("confirm-deletions"));
+    cluster.migrate_all("confirm-deletions --dry-run")?;
+    ensure!(cluster.migrate_all("confirm-deletions").is_err(), "a script needs --yes");
+    cluster.migrate_all("finalize")?;
+    let status: Value = serde_json::from_str(&cluster.migrate_all("status --json")?)?;
     ensure!(status[0]["deletion_hold"]["held"][0]["records"] == 3, "{status}");
     produce("routine")?;
     for (topic, count) in [("routine", 0), ("ledger", 3), ("table", 3)] {
@@ -77,9 +73,9 @@ fn records_that_kafka_retained_are_deleted_only_after_confirmation() -> Result<(
     ensure!(warnings() == 2, "{}", node.log());
 
     check_unapplied_corrections([&file, node.config()])?;
-    check_added_disk(&mut node, dir.path())?;
+    check_added_disk(&mut node, &cluster.dir)?;
 
-    migrate("confirm-deletions --yes")?;
+    cluster.migrate_all("confirm-deletions --yes")?;
     await_count("ledger", 0)?;
     await_count("table", 2)?;
     ensure!(!doctor_reports_hold(port)?);

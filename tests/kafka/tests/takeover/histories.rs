@@ -7,11 +7,12 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster::{Node, binary, free_port, run};
-use kastle_kafka_tests::{JavaServer, Kafka};
+use cluster::binary;
+use kastle_kafka_tests::{Kafka, KafkaCluster, KafkaSpec};
+use needs::wait::eventually;
 
 use super::replicas::await_in_sync;
 
@@ -22,57 +23,37 @@ const RECORDS: usize = 30;
 const OTHER_ID: &str = "JEXY6aqzQY-32P5TStzaFg";
 const UNIQUE_ID: &str = "0123456789abcdef0123456789abcdef";
 const TIMEOUT: Duration = Duration::from_secs(120);
-const PAUSE: Duration = Duration::from_millis(200);
+const PROPERTIES: &str = "log.dirs={dir}/disks/{id}a,{dir}/disks/{id}b
+replica.high.watermark.checkpoint.interval.ms=200
+log.cleaner.dedupe.buffer.size=4000000
+auto.create.topics.enable=false
+";
 
-struct OldCluster {
-    kafka: Kafka,
-    /// Killed on drop.
-    _zookeeper: JavaServer,
-    connect: String,
-    dir: tempfile::TempDir,
+struct History {
+    cluster: KafkaCluster,
     /// On another file system, if the machine has one.
     other_disk: tempfile::TempDir,
-    ports: [u16; 2],
 }
 
-impl OldCluster {
+impl History {
     fn new(kafka: Kafka) -> Result<Self> {
-        let (dir, other_disk) =
-            (tempfile::tempdir()?, tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir())?);
-        let (zookeeper, connect) = kafka.zookeeper(&dir.path().join("zoo"))?;
-        let cluster = Self {
-            kafka,
-            _zookeeper: zookeeper,
-            connect,
-            dir,
-            other_disk,
-            ports: [free_port()?, free_port()?],
-        };
+        let other_disk = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir())?;
+        let history =
+            Self { cluster: KafkaCluster::prepare(kafka, KafkaSpec::zookeeper(2, PROPERTIES))?, other_disk };
         for dir in ["etc", "disks/real"] {
-            fs::create_dir_all(cluster.path(dir))?;
+            fs::create_dir_all(history.path(dir))?;
         }
-        symlink("real", cluster.path("disks/2a"))?;
-        for (id, port) in (1..).zip(cluster.ports) {
-            let lines = format!(
-                "broker.id={id}\nzookeeper.connect={}\nlisteners=PLAINTEXT://127.0.0.1:{port}\n\
-                 log.dirs={1}/{id}a,{1}/{id}b\nreplica.high.watermark.checkpoint.interval.ms=200\n\
-                 log.cleaner.dedupe.buffer.size=4000000\nauto.create.topics.enable=false\n",
-                cluster.connect,
-                cluster.path("disks").display()
-            );
-            fs::write(cluster.path(&format!("etc/{id}")), lines)?;
-            symlink(format!("etc/{id}"), cluster.path(&format!("b{id}.properties")))?;
+        symlink("real", history.path("disks/2a"))?;
+        for id in [1, 2] {
+            fs::rename(history.cluster.file(id), history.path(&format!("etc/{id}")))?;
+            symlink(format!("etc/{id}"), history.cluster.file(id))?;
         }
-        fs::write(cluster.path("lines"), "record\n".repeat(RECORDS / 3))?;
-        Ok(cluster)
+        fs::write(history.path("lines"), "record\n".repeat(RECORDS / 3))?;
+        Ok(history)
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.dir.path().join(name)
-    }
-
-    fn server(&self) -> String {
-        self.ports.map(|port| format!("127.0.0.1:{port}")).join(",")
+        self.cluster.dir.join(name)
     }
 
     /// Returns the directory of a topic's partition on one of `nodes`.
@@ -85,29 +66,13 @@ impl OldCluster {
             .with_context(|| format!("{topic} has no log"))
     }
 
-    fn start_kafka(&self) -> Result<Vec<JavaServer>> {
-        self.kafka.brokers(&["b1.properties", "b2.properties"].map(|name| self.path(name)))
-    }
-
-    fn start_kastle(&self, extension: &str) -> Result<Vec<Node>> {
-        let node = |(id, port)| Node::from_config(id, self.path(&format!("b{id}.{extension}")), port);
-        let mut nodes: Vec<Node> = (1..).zip(self.ports).map(node).collect();
-        nodes.iter_mut().try_for_each(Node::spawn)?;
-        nodes.iter_mut().try_for_each(Node::await_serving)?;
-        Ok(nodes)
-    }
-
-    fn client(&self, arguments: &str) -> Result<String> {
-        run(&format!("{arguments} -b {}", self.server()).split(' ').collect::<Vec<_>>())
-    }
-
     fn produce(&self, topic: &str) -> Result<()> {
-        self.client(&format!("produce {topic} -f {}", self.path("lines").display())).map(drop)
+        self.cluster.client(&format!("produce {topic} -f {}", self.path("lines").display())).map(drop)
     }
 
     fn await_count(&self, topic: &str, expected: usize) -> Result<()> {
-        eventually(|| {
-            let count = self.client(&format!("consume {topic} --from-beginning -e"))?.lines().count();
+        eventually(TIMEOUT, || {
+            let count = self.cluster.client(&format!("consume {topic} --from-beginning -e"))?.lines().count();
             ensure!(count == expected, "{topic} has {count} records, expected {expected}");
             Ok(())
         })
@@ -116,7 +81,7 @@ impl OldCluster {
     /// Runs `kastle migrate`, checks its exit code and that its output has `part`, and returns the output.
     fn migrate(&self, arguments: &str, code: i32, part: &str) -> Result<String> {
         let mut command = Command::new(binary()?);
-        command.current_dir(self.dir.path()).arg("migrate").args(arguments.split(' '));
+        command.current_dir(&self.cluster.dir).arg("migrate").args(arguments.split(' '));
         let output = command.args(["--config", "b1.properties", "b2.properties"]).output()?;
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         ensure!(
@@ -128,7 +93,7 @@ impl OldCluster {
 
     /// Runs `check` while `path` is moved away.
     fn without<T>(&self, path: &Path, check: impl FnOnce() -> Result<T>) -> Result<T> {
-        let aside = if path.starts_with(self.dir.path()) {
+        let aside = if path.starts_with(&self.cluster.dir) {
             self.path("aside")
         } else {
             self.other_disk.path().join("aside")
@@ -140,18 +105,20 @@ impl OldCluster {
     }
 
     /// Writes the topics, and kills both brokers while all replicas are in sync.
-    fn fill_and_crash(&self) -> Result<()> {
-        let mut brokers = self.start_kafka()?;
+    fn fill_and_crash(&mut self) -> Result<()> {
+        self.cluster.start_all_kafka()?;
         let configs = "-p 1 --if-not-exists -c segment.ms=1 -c file.delete.delay.ms=0";
-        eventually(|| self.client(&format!("topics create {} -r 2 {configs}", REPLICATED.join(" "))))?;
-        self.client(&format!("topics create single -r 1 {configs}"))?;
+        eventually(TIMEOUT, || {
+            self.cluster.client(&format!("topics create {} -r 2 {configs}", REPLICATED.join(" ")))
+        })?;
+        self.cluster.client(&format!("topics create single -r 1 {configs}"))?;
         for topic in REPLICATED.into_iter().chain(["single"]) {
-            await_in_sync(&self.server(), topic)?;
+            await_in_sync(&self.cluster.bootstrap(), topic)?;
             (0..3).try_for_each(|_| self.produce(topic))?;
         }
         let replicas = REPLICATED.into_iter().flat_map(|topic| [(&[1][..], topic), (&[2], topic)]);
         for (nodes, topic) in replicas.chain([(&[1, 2][..], "single")]) {
-            eventually(|| {
+            eventually(TIMEOUT, || {
                 let checkpoint = fs::read_to_string(
                     self.log(nodes, topic)?.with_file_name("replication-offset-checkpoint"),
                 )?;
@@ -162,7 +129,9 @@ impl OldCluster {
                 Ok(())
             })?;
         }
-        brokers.iter_mut().try_for_each(JavaServer::kill)
+        self.cluster.kill(1);
+        self.cluster.kill(2);
+        Ok(())
     }
 
     /// Moves a log to `target`, and leaves a chain of a relative and an absolute link.
@@ -181,8 +150,11 @@ impl OldCluster {
         fs::rename(&first, self.path("disks/archived"))?;
         symlink(self.path("disks/archived"), first)?;
         let assignment = r#"{"version":1,"partitions":{"0":[1,2]}}"#;
-        let set = ["-server", &self.connect, "set", "/brokers/topics/lost-id", assignment];
-        ensure!(self.kafka.tool("org.apache.zookeeper.ZooKeeperMain", &set)?.ok, "cannot set the znode");
+        let set = ["-server", &self.cluster.connect, "set", "/brokers/topics/lost-id", assignment];
+        ensure!(
+            self.cluster.kafka.tool("org.apache.zookeeper.ZooKeeperMain", &set)?.ok,
+            "cannot set the znode"
+        );
         fs::write(self.log(&[1], "short-id")?.join("partition.metadata"), "version: 0\ntopic_id: AB")?;
         fs::write(self.log(&[2], "short-id")?.join("partition.metadata"), "")?;
         fs::remove_dir_all(self.log(&[1], "missing")?)?;
@@ -265,7 +237,7 @@ impl OldCluster {
     }
 
     /// Runs a trial whose recovery truncates a segment that it shares with Kafka.
-    fn check_trial(&self) -> Result<()> {
+    fn check_trial(&mut self) -> Result<()> {
         let shared = segment(&self.log(&[1], "torn")?, 0);
         let original = fs::read(&shared)?;
         append(&shared, "corrupt")?;
@@ -275,27 +247,27 @@ impl OldCluster {
         for disk in ["1a", "1b"] {
             fs::write(self.path(&format!("disks/{disk}.trial/recovery-point-offset-checkpoint")), "0\n0\n")?;
         }
-        let mut nodes = self.start_kastle("trial.kastle.properties")?;
+        self.cluster.start_kastle_with([1, 2], "trial.kastle.properties")?;
         ensure!(fs::metadata(&shared)?.nlink() == 1, "recovery did not change the segment");
         self.produce("linked")?;
         self.await_count("linked", RECORDS + 10)?;
-        self.client("topics delete doomed")?;
+        self.cluster.client("topics delete doomed")?;
         self.migrate("end-trial --shutdown-timeout 0", 1, "the trial is running")?;
-        stop(&mut nodes)?;
+        self.cluster.stop_all()?;
         self.migrate("end-trial", 0, "removed")?;
         assert_eq!(self.kafka_files()?, before);
         Ok(fs::write(&shared, original)?)
     }
 
-    fn check_kastle(&self) -> Result<()> {
-        let mut nodes = self.start_kastle("kastle.properties")?;
+    fn check_kastle(&mut self) -> Result<()> {
+        self.cluster.start_kastle([1, 2])?;
         for topic in REPLICATED.into_iter().chain(["single"]) {
             self.await_count(topic, RECORDS)?;
         }
-        await_in_sync(&self.server(), "missing")?;
+        await_in_sync(&self.cluster.bootstrap(), "missing")?;
         self.produce("linked")?;
-        self.client("topics delete doomed --purge")?;
-        eventually(|| {
+        self.cluster.client("topics delete doomed --purge")?;
+        eventually(TIMEOUT, || {
             ensure!(
                 fs::read_dir(self.path("disks/doomed"))?.next().is_none(),
                 "the linked log is not deleted"
@@ -304,20 +276,21 @@ impl OldCluster {
         })?;
         let output = self.migrate("verify", 0, "/00000000000000000030.log.damaged (4 bytes, truncated)")?;
         ensure!(!output.contains("warns") && !output.contains("only its files"), "{output}");
-        stop(&mut nodes)?;
+        self.cluster.stop_all()?;
         self.without(&segment(&self.log(&[1, 2], "single")?, 10), || {
             self.migrate("verify", 1, "10.log is missing")
         })?;
         // The node starts while a disk is not mounted, and leaves that partition to the other replica.
-        let target = self.other_disk.path().join("linked");
-        self.without(&target, || {
-            fs::create_dir(&target)?;
-            let mut nodes = self.start_kastle("kastle.properties")?;
-            self.await_count("single", RECORDS)?;
-            self.migrate("verify", 1, "does not lead to the log")?;
-            ensure!(nodes[0].log().contains("does not lead to the log"), "{}", nodes[0].log());
-            stop(&mut nodes)
-        })
+        let [target, aside] = ["linked", "aside"].map(|name| self.other_disk.path().join(name));
+        fs::rename(&target, &aside)?;
+        fs::create_dir(&target)?;
+        self.cluster.start_kastle([1, 2])?;
+        self.await_count("single", RECORDS)?;
+        self.migrate("verify", 1, "does not lead to the log")?;
+        let log = self.cluster.node(1).log();
+        ensure!(log.contains("does not lead to the log"), "{log}");
+        self.cluster.stop_all()?;
+        Ok(fs::rename(aside, target)?)
     }
 }
 
@@ -329,44 +302,30 @@ fn append(file: &Path, text: &str) -> Result<()> {
     Ok(std::io::Write::write_all(&mut fs::File::options().append(true).open(file)?, text.as_bytes())?)
 }
 
-fn stop(nodes: &mut [Node]) -> Result<()> {
-    nodes.iter_mut().try_for_each(|node| node.stop().map(drop))
-}
-
-fn eventually<T>(attempt: impl Fn() -> Result<T>) -> Result<T> {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        match attempt() {
-            Err(_) if Instant::now() < deadline => std::thread::sleep(PAUSE),
-            result => return result,
-        }
-    }
-}
-
 #[test]
 #[ignore = "needs Java and Kafka's jars (cargo run -p kastle-needs); run with --include-ignored"]
 fn cluster_with_a_history_keeps_its_records_or_is_refused() -> Result<()> {
-    let cluster = OldCluster::new(Kafka::find_3()?)?;
-    cluster.fill_and_crash()?;
-    cluster.add_history()?;
+    let mut history = History::new(Kafka::find_3()?)?;
+    history.fill_and_crash()?;
+    history.add_history()?;
     // An import is refused until the sessions of the killed brokers have expired.
-    eventually(|| cluster.migrate("import --dry-run --to unused", 0, ""))?;
-    let id_file = cluster.log(&[1], "lost-id")?.join("partition.metadata");
+    eventually(TIMEOUT, || history.migrate("import --dry-run --to unused", 0, ""))?;
+    let id_file = history.log(&[1], "lost-id")?.join("partition.metadata");
     let id = fs::read_to_string(&id_file)?;
-    cluster.check_refusals()?;
-    cluster.check_trial()?;
-    cluster.migrate("--yes", 0, "missing-0 (no log directory has it")?;
-    cluster.check_kastle()?;
+    history.check_refusals()?;
+    history.check_trial()?;
+    history.migrate("--yes", 0, "missing-0 (no log directory has it")?;
+    history.check_kastle()?;
     assert_eq!(fs::read_to_string(&id_file)?, id);
 
     // Kafka does not start with foreign directories. Removing them also shows that Kastle left them alone.
     for name in ["lost+found", "notes.to-delete"] {
-        fs::remove_dir_all(cluster.path("disks/1b").join(name))?;
+        fs::remove_dir_all(history.path("disks/1b").join(name))?;
     }
-    cluster.migrate("rollback", 0, "Rolled back")?;
-    let _brokers = cluster.start_kafka()?;
-    cluster.await_count("linked", RECORDS + 10)?;
+    history.migrate("rollback", 0, "Rolled back")?;
+    history.cluster.start_all_kafka()?;
+    history.await_count("linked", RECORDS + 10)?;
     ["lost-id", "new-id", "short-id", "missing", "torn", "single"]
         .iter()
-        .try_for_each(|topic| cluster.await_count(topic, RECORDS))
+        .try_for_each(|topic| history.await_count(topic, RECORDS))
 }

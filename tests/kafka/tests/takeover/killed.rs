@@ -1,13 +1,12 @@
 //! `kastle migrate` can be killed between any two ZooKeeper writes. Running it again gives the same result.
 
-use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::{fs, iter};
 
 use anyhow::{Context, Result, bail, ensure};
-use cluster::{Node, binary, free_port, run};
+use cluster::binary;
 use kastle_kafka_tests::snapshot::ClusterSnapshot;
-use kastle_kafka_tests::{JavaServer, Kafka};
+use kastle_kafka_tests::{Kafka, KafkaCluster, KafkaSpec};
 
 use super::clients::await_same;
 use super::proxy::ZkProxy;
@@ -16,51 +15,31 @@ use super::proxy::ZkProxy;
 const RUNS_MAX: usize = 200;
 
 /// A ZooKeeper-mode broker. `kastle migrate` reaches its ZooKeeper through a proxy that can block writes.
-struct ProxiedCluster {
-    kafka: Kafka,
-    /// Killed on drop.
-    _zookeeper: JavaServer,
+struct Interruptions {
+    cluster: KafkaCluster,
     proxy: ZkProxy,
-    dir: tempfile::TempDir,
-    port: u16,
 }
 
-impl ProxiedCluster {
+impl Interruptions {
     fn new(kafka: Kafka) -> Result<Self> {
-        let dir = tempfile::tempdir()?;
-        let (zookeeper, connect) = kafka.zookeeper(&dir.path().join("zoo"))?;
-        let port = free_port()?;
-        let lines = format!(
-            "broker.id=1\nzookeeper.connect={connect}\nlisteners=PLAINTEXT://127.0.0.1:{port}\nlog.dirs={}\n\
-             offsets.topic.replication.factor=1\n",
-            dir.path().join("log").display()
-        );
-        fs::write(dir.path().join("b.properties"), lines)?;
-        Ok(Self { kafka, _zookeeper: zookeeper, proxy: ZkProxy::start(connect)?, dir, port })
-    }
-
-    fn file(&self) -> PathBuf {
-        self.dir.path().join("b.properties")
-    }
-
-    fn kastle(&self, arguments: &str) -> Result<()> {
-        let arguments: Vec<&str> = arguments.split(' ').collect();
-        run(&[&arguments[..], &["-b", &format!("127.0.0.1:{}", self.port)]].concat()).map(drop)
+        let spec = KafkaSpec::zookeeper(1, "log.dirs={dir}/log\noffsets.topic.replication.factor=1\n");
+        let cluster = KafkaCluster::prepare(kafka, spec)?;
+        Ok(Self { proxy: ZkProxy::start(cluster.connect.clone())?, cluster })
     }
 
     fn produce(&self, topic: &str) -> Result<()> {
-        let lines = self.dir.path().join("lines");
+        let lines = self.cluster.dir.join("lines");
         fs::write(&lines, "a\nb\nc\n")?;
-        self.kastle(&format!("produce {topic} -f {}", lines.display()))
+        self.cluster.client(&format!("produce {topic} -f {}", lines.display())).map(drop)
     }
 
     fn snapshot(&self) -> Result<ClusterSnapshot> {
-        ClusterSnapshot::capture(&format!("127.0.0.1:{}", self.port), &["kept", "new"], &[])
+        ClusterSnapshot::capture(&self.cluster.bootstrap(), &["kept", "new"], &[])
     }
 
     fn migrate(&self, arguments: &str) -> Result<Child> {
         let mut kastle = Command::new(binary()?);
-        kastle.arg("migrate").args(arguments.split(' ')).arg("--config").arg(self.file());
+        kastle.arg("migrate").args(arguments.split(' ')).arg("--config").arg(self.cluster.file(1));
         Ok(kastle.stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?)
     }
 
@@ -97,16 +76,15 @@ impl ProxiedCluster {
     }
 
     /// Runs Kastle to create, delete and reconfigure a topic. Returns a snapshot of the result.
-    fn run_kastle(&self) -> Result<ClusterSnapshot> {
-        let mut node = Node::from_config(1, self.file().with_extension("kastle.properties"), self.port);
-        node.start()?;
-        self.kastle("topics create new -p 2 -c retention.ms=86400000")?;
-        self.kastle("topics delete gone")?;
-        self.kastle("topics alter kept --set max.message.bytes=200000")?;
+    fn run_kastle(&mut self) -> Result<ClusterSnapshot> {
+        self.cluster.start_kastle([1])?;
+        self.cluster.client("topics create new -p 2 -c retention.ms=86400000")?;
+        self.cluster.client("topics delete gone")?;
+        self.cluster.client("topics alter kept --set max.message.bytes=200000")?;
         self.produce("new")?;
         self.produce("kept")?;
         let expected = self.snapshot()?;
-        node.stop()?;
+        self.cluster.stop_all()?;
         Ok(expected)
     }
 
@@ -124,20 +102,20 @@ impl ProxiedCluster {
 #[ignore = "needs Java and Kafka's jars (cargo run -p kastle-needs); run with --include-ignored"]
 fn migration_resumes_after_a_kill_between_any_two_zookeeper_writes() -> Result<()> {
     let kafka = Kafka::find_3()?;
-    let cluster = ProxiedCluster::new(kafka)?;
-    let mut broker = cluster.kafka.broker(&cluster.file())?;
-    cluster.kastle("topics create kept gone -p 2")?;
-    cluster.produce("kept")?;
-    broker.stop()?;
+    let mut test = Interruptions::new(kafka)?;
+    test.cluster.start_all_kafka()?;
+    test.cluster.client("topics create kept gone -p 2")?;
+    test.produce("kept")?;
+    test.cluster.stop_all()?;
 
-    let take_over = format!("--yes --zookeeper {}", cluster.proxy.address);
-    assert_eq!(cluster.run_with_kills(&take_over)?, 1, "fencing takes one write");
-    assert_eq!(cluster.run_with_kills(&take_over)?, 0, "the fence already exists");
-    let expected = cluster.run_kastle()?;
-    let pending = cluster.pending_writes()?;
+    let take_over = format!("--yes --zookeeper {}", test.proxy.address);
+    assert_eq!(test.run_with_kills(&take_over)?, 1, "fencing takes one write");
+    assert_eq!(test.run_with_kills(&take_over)?, 0, "the fence already exists");
+    let expected = test.run_kastle()?;
+    let pending = test.pending_writes()?;
     ensure!(pending > 10, "{pending} changes are too few for this test");
-    assert_eq!(cluster.run_with_kills("rollback")?, pending + 1, "each change once, plus removing the fence");
+    assert_eq!(test.run_with_kills("rollback")?, pending + 1, "each change once, plus removing the fence");
 
-    let _broker = cluster.kafka.broker(&cluster.file())?;
-    await_same(&expected, || cluster.snapshot())
+    test.cluster.start_all_kafka()?;
+    await_same(&expected, || test.snapshot())
 }

@@ -6,12 +6,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
-use cluster::{Node, free_port};
-use kastle_kafka_tests::word_count::await_until;
-use kastle_kafka_tests::{JavaServer, Kafka};
+use anyhow::{Context, Result, bail, ensure};
+use kastle_kafka_tests::{Kafka, KafkaCluster, KafkaSpec};
+use needs::wait::{Wait, eventually, require, unmet};
 use rdkafka::admin::{AdminClient, AdminOptions, AlterConfig, NewTopic, ResourceSpecifier, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
@@ -27,10 +26,21 @@ const CODECS: [&str; 4] = ["uncompressed", "gzip", "snappy", "lz4"];
 const MIXED: [(&str, [usize; 3]); 2] = [("mixed-212", [2, 1, 2]), ("mixed-012", [0, 1, 2])];
 /// The number of records that one round writes to each topic.
 const ROUND: i64 = 10;
+const PROPERTIES: &str = "log.dirs={dir}/{id}
+inter.broker.protocol.version=2.8
+log.message.format.version=0.10.2
+offsets.topic.num.partitions=1
+offsets.topic.replication.factor=2
+group.initial.rebalance.delay.ms=0
+log.cleaner.backoff.ms=200
+log.cleaner.dedupe.buffer.size=4000000
+zookeeper.connection.timeout.ms=120000
+";
 
-struct OldCluster {
-    dir: tempfile::TempDir,
-    ports: [u16; 2],
+/// The topics of the test, and the clients and files through which it sees them.
+struct OldTopics {
+    dir: PathBuf,
+    /// The address of broker 1.
     server: String,
     /// Each topic with its codec and the format of each round.
     topics: Vec<(String, &'static str, [usize; 3])>,
@@ -39,78 +49,68 @@ struct OldCluster {
 #[test]
 #[ignore = "needs kcat, Java and Kafka's jars (cargo run -p kastle-needs); run with --include-ignored"]
 fn old_message_formats_are_served_replicated_compacted_and_rolled_back() -> Result<()> {
-    let kafka = Kafka::find_2()?;
-    let cluster = OldCluster::new()?;
-    let (_zookeeper, address) = kafka.zookeeper(&cluster.dir.path().join("zoo"))?;
-    let files = cluster.write_files(&address)?;
-    let mut brokers = kafka.brokers(&files)?;
-    cluster.fill()?;
-    let written = cluster.read_all()?;
+    let mut cluster = KafkaCluster::prepare(Kafka::find_2()?, KafkaSpec::zookeeper(2, PROPERTIES))?;
+    let topics = OldTopics::new(&cluster);
+    cluster.start_all_kafka()?;
+    topics.fill()?;
+    let written = topics.read_all()?;
     ensure!(written.iter().all(|records| records.len() as i64 == 3 * ROUND), "{written:?}");
-    brokers.iter_mut().try_for_each(JavaServer::stop)?;
+    cluster.stop_all()?;
     // A torn write, as a crash leaves it.
-    let torn = cluster.dir.path().join("1/v1-gzip-0/00000000000000000000.log");
+    let torn = topics.dir.join("1/v1-gzip-0/00000000000000000000.log");
     fs::write(&torn, [fs::read(&torn)?, b"torn".to_vec()].concat())?;
     // An uncommitted message on broker 1, which stopped first and so left the ISR.
-    let diverged = cluster.segment(1, "__consumer_offsets");
+    let diverged = topics.segment(1, "__consumer_offsets");
     let committed = fs::read(&diverged)?;
     fs::write(&diverged, [&committed[..], &1_i64.to_be_bytes(), &committed[8..]].concat())?;
 
-    migrate(&files, &["--yes"])?;
-    let mut nodes = cluster.start_kastle(&files)?;
-    ensure!(cluster.read_all()? == written);
-    ensure!(cluster.committed()? == Offset::Offset(7));
-    await_in_sync(&cluster.server, "__consumer_offsets")?;
+    cluster.migrate_all("--yes")?;
+    cluster.start_kastle([1, 2])?;
+    ensure!(topics.read_all()? == written);
+    ensure!(topics.committed()? == Offset::Offset(7));
+    await_in_sync(&topics.server, "__consumer_offsets")?;
     let uncommitted = [&1_i64.to_be_bytes(), &committed[8..]].concat();
-    ensure!(cluster.trashed("__consumer_offsets-0")? == [uncommitted], "{}", nodes[0].log());
+    ensure!(topics.trashed("__consumer_offsets-0")? == [uncommitted], "{}", cluster.node(1).log());
     ensure!(fs::read(&diverged)? == committed);
-    migrate(&files, &["verify"])?;
-    cluster.check_tools()?;
-    cluster.replicate_to_node_2()?;
-    ensure!(cluster.read_all()? == written);
-    let compacted = cluster.compact()?;
+    cluster.migrate_all("verify")?;
+    topics.check_tools()?;
+    topics.replicate_to_node_2()?;
+    ensure!(topics.read_all()? == written);
+    let compacted = topics.compact()?;
     for (before, after) in written.iter().zip(&compacted) {
         let mut expected = before.iter().filter(|record| !record.contains(" dup="));
         ensure!(expected.all(|record| after.contains(record)) && after.len() == 16, "{after:?}");
     }
-    nodes.iter_mut().try_for_each(|node| node.stop().map(drop))?;
 
-    migrate(&files, &["rollback"])?;
-    let brokers = kafka.brokers(&files)?;
-    ensure!(cluster.read_all()? == compacted);
-    ensure!(cluster.committed()? == Offset::Offset(7));
+    cluster.roll_back()?;
+    ensure!(topics.read_all()? == compacted);
+    ensure!(topics.committed()? == Offset::Offset(7));
     let all = "v0-.*|v1-.*|mixed-.*";
     let count = compacted.concat().len().to_string();
-    let consume = ["--bootstrap-server", &cluster.server, "--whitelist", all, "--from-beginning"];
+    let consume = ["--bootstrap-server", &topics.server, "--whitelist", all, "--from-beginning"];
     let limits = ["--max-messages", &count, "--timeout-ms", "120000"];
     let total = format!("total of {count} messages");
-    kafka.check("kafka.tools.ConsoleConsumer", &[&consume[..], &limits].concat(), &[&total])?;
-    ensure!(cluster.trashed("v1-gzip-0")?.contains(&b"torn".to_vec()));
-    for broker in &brokers {
-        ensure!(!broker.log()?.contains("Corrupt"));
+    cluster.kafka.check("kafka.tools.ConsoleConsumer", &[&consume[..], &limits].concat(), &[&total])?;
+    ensure!(topics.trashed("v1-gzip-0")?.contains(&b"torn".to_vec()));
+    for machine in &cluster.machines {
+        ensure!(!machine.kafka.as_ref().context("Kafka runs")?.log()?.contains("Corrupt"));
     }
     Ok(())
 }
 
-fn migrate(files: &[PathBuf], arguments: &[&str]) -> Result<()> {
-    let files: Vec<&str> = files.iter().filter_map(|file| file.to_str()).collect();
-    cluster::run(&[&["migrate"], arguments, &["--config"], &files].concat()).map(drop)
-}
-
-impl OldCluster {
-    fn new() -> Result<Self> {
-        let ports = [free_port()?, free_port()?];
+impl OldTopics {
+    fn new(cluster: &KafkaCluster) -> Self {
         let fixed = [0, 1]
             .into_iter()
             .flat_map(|format| CODECS.map(|codec| (format!("v{format}-{codec}"), codec, [format; 3])));
         let mixed = MIXED.map(|(name, formats)| (name.to_owned(), "gzip", formats));
-        let server = format!("127.0.0.1:{}", ports[0]);
-        Ok(Self { dir: tempfile::tempdir()?, ports, server, topics: fixed.chain(mixed).collect() })
+        let server = format!("127.0.0.1:{}", cluster.port(1));
+        Self { dir: cluster.dir.clone(), server, topics: fixed.chain(mixed).collect() }
     }
 
     /// Returns the contents of the segments of `partition` in the trash of broker 1.
     fn trashed(&self, partition: &str) -> Result<Vec<Vec<u8>>> {
-        let mut paths = vec![self.dir.path().join("1")];
+        let mut paths = vec![self.dir.join("1")];
         for part in ["__kastle_trash", partition, ".log"] {
             let entries = paths.iter().map(fs::read_dir).collect::<Result<Vec<_>, _>>()?;
             let entries = entries.into_iter().flatten().flatten();
@@ -120,22 +120,6 @@ impl OldCluster {
                 .collect();
         }
         Ok(paths.iter().map(fs::read).collect::<Result<_, _>>()?)
-    }
-
-    fn write_files(&self, zookeeper: &str) -> Result<Vec<PathBuf>> {
-        let write = |(id, port): (i32, u16)| {
-            let file = self.dir.path().join(format!("b{id}.properties"));
-            let lines = format!(
-                "broker.id={id}\nzookeeper.connect={zookeeper}\nlisteners=PLAINTEXT://127.0.0.1:{port}\n\
-                 log.dirs={}/{id}\ninter.broker.protocol.version=2.8\nlog.message.format.version=0.10.2\n\
-                 offsets.topic.num.partitions=1\noffsets.topic.replication.factor=2\n\
-                 group.initial.rebalance.delay.ms=0\nlog.cleaner.backoff.ms=200\n\
-                 log.cleaner.dedupe.buffer.size=4000000\nzookeeper.connection.timeout.ms=120000\n",
-                self.dir.path().display()
-            );
-            Ok(fs::write(&file, lines).map(|()| file)?)
-        };
-        (1..).zip(self.ports).map(write).collect()
     }
 
     fn config(&self) -> ClientConfig {
@@ -158,9 +142,9 @@ impl OldCluster {
         let runtime = tokio::runtime::Builder::new_current_thread().build()?;
         let admin: AdminClient<DefaultClientContext> = self.config().create()?;
         let options = AdminOptions::new().operation_timeout(Some(TIMEOUT)).request_timeout(Some(TIMEOUT));
-        await_until(|| match self.has_all_brokers() {
-            true => Ok(()),
-            false => Err("a broker has not registered".to_owned()),
+        eventually(TIMEOUT, || {
+            let metadata = self.consumer()?.fetch_metadata(None, TIMEOUT)?;
+            require(metadata.brokers().len() == 2, "both brokers are registered")
         })?;
         let topics =
             self.topics.iter().map(|it| NewTopic::new(&it.0, 1, TopicReplication::Variable(&[&[1]])));
@@ -180,12 +164,7 @@ impl OldCluster {
         let mut offsets = TopicPartitionList::new();
         offsets.add_partition_offset("mixed-212", 0, Offset::Offset(7))?;
         let consumer = self.consumer()?;
-        await_until(|| consumer.commit(&offsets, CommitMode::Sync).map_err(|error| error.to_string()))
-    }
-
-    fn has_all_brokers(&self) -> bool {
-        let metadata = self.consumer().and_then(|it| Ok(it.fetch_metadata(None, TIMEOUT)?));
-        metadata.is_ok_and(|metadata| metadata.brokers().len() == self.ports.len())
+        eventually(TIMEOUT, || Ok(consumer.commit(&offsets, CommitMode::Sync)?))
     }
 
     /// Waits until broker 1 has applied the topic configs. It applies changes in order, and describes its own
@@ -200,12 +179,12 @@ impl OldCluster {
             ("log.cleaner.backoff.ms", (201 + round).to_string(), AdminOptions::new());
         let change = AlterConfig::new(ResourceSpecifier::Broker(1)).set(key, &value);
         ensure!(runtime.block_on(admin.alter_configs([&change], &options))?[0].is_ok());
-        await_until(|| {
+        eventually(TIMEOUT, || {
             let described =
                 runtime.block_on(admin.describe_configs([&ResourceSpecifier::Broker(1)], &options));
             let config = described.ok().and_then(|mut all| all.pop()?.ok());
             let actual = config.and_then(|config| config.get(key)?.value.clone());
-            if actual.as_ref() == Some(&value) { Ok(()) } else { Err(format!("{key} is {actual:?}")) }
+            require(actual.as_ref() == Some(&value), format!("{key} is {value}, not {actual:?}"))
         })
     }
 
@@ -231,8 +210,8 @@ impl OldCluster {
 
     fn read(&self, topic: &str) -> Result<Vec<String>> {
         let arguments = ["-C", "-e", "-q", "-X", "check.crcs=true", "-X", "fetch.wait.max.ms=10"];
-        let (last, deadline) = (format!("{} ", 3 * ROUND - 1), Instant::now() + TIMEOUT);
-        loop {
+        let last = format!("{} ", 3 * ROUND - 1);
+        eventually(Wait::from(TIMEOUT).every_ms(100).fail_fast(), || {
             let mut kcat = Command::new("kcat");
             // Cargo points this variable at the tests' librdkafka.
             kcat.env_remove("LD_LIBRARY_PATH");
@@ -240,28 +219,16 @@ impl OldCluster {
             let output = kcat.output().context("cannot run kcat; apt-get install kcat")?;
             let text = String::from_utf8_lossy(&output.stdout);
             // Later records only make the log roll. A new leader's high watermark may still be lower.
-            if let Some(index) = text.lines().position(|line| line.starts_with(&last)) {
-                return Ok(text.lines().take(index + 1).map(str::to_owned).collect());
-            }
-            ensure!(Instant::now() < deadline, "{topic}: {output:?}");
-            std::thread::sleep(Duration::from_millis(100));
-        }
+            let index = text.lines().position(|line| line.starts_with(&last));
+            let index = index.ok_or_else(|| unmet(format!("{topic} has all rounds: {output:?}")))?;
+            Ok(text.lines().take(index + 1).map(str::to_owned).collect())
+        })
     }
 
     fn committed(&self) -> Result<Offset> {
         let mut partitions = TopicPartitionList::new();
         partitions.add_partition("mixed-212", 0);
         Ok(self.consumer()?.committed_offsets(partitions, TIMEOUT)?.elements()[0].offset())
-    }
-
-    fn start_kastle(&self, files: &[PathBuf]) -> Result<Vec<Node>> {
-        let node = |((id, file), port): ((i32, &PathBuf), u16)| {
-            Node::from_config(id, file.with_extension("kastle.properties"), port)
-        };
-        let mut nodes: Vec<Node> = (1..).zip(files).zip(self.ports).map(node).collect();
-        nodes.iter_mut().try_for_each(Node::spawn)?;
-        nodes.iter_mut().try_for_each(Node::await_serving)?;
-        Ok(nodes)
     }
 
     /// Checks `consume` and `log dump`. The dump also proves that Kafka wrote the intended formats.
@@ -276,7 +243,7 @@ impl OldCluster {
     }
 
     fn segment(&self, node: i32, topic: &str) -> PathBuf {
-        self.dir.path().join(format!("{node}/{topic}-0/00000000000000000000.log"))
+        self.dir.join(format!("{node}/{topic}-0/00000000000000000000.log"))
     }
 
     /// Adds a replica of every topic on node 2, and checks that it is identical.
@@ -297,14 +264,14 @@ impl OldCluster {
             self.kastle(&format!("topics alter {topic} {configs}"))?;
         }
         // A log rolls at the first write after its broker has applied the change.
-        await_until(|| {
-            self.produce(-1..0).map_err(|error| error.to_string())?;
+        eventually(TIMEOUT, || {
+            self.produce(-1..0)?;
             let is_compacted = |node, topic: &str| {
                 let dump = dump(&self.segment(node, topic));
                 dump.is_ok_and(|dump| dump.matches("key=\"dup\"").count() == 1)
             };
             let dirty = self.topics.iter().find(|it| !is_compacted(1, &it.0) || !is_compacted(2, &it.0));
-            dirty.map_or(Ok(()), |(topic, ..)| Err(format!("{topic} is not compacted")))
+            dirty.map_or(Ok(()), |(topic, ..)| bail!("{topic} is not compacted"))
         })?;
         for (topic, _, formats) in &self.topics {
             ensure!(formats_in(&self.segment(2, topic))?.starts_with(&deduplicated(formats)), "{topic}");

@@ -8,14 +8,14 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use cluster::{Node, binary, free_port, run};
-use kastle_kafka_tests::Kafka;
+use kastle_kafka_tests::{Kafka, Quorum};
 use rdkafka::ClientConfig;
 use rdkafka::admin::{AdminClient, AdminOptions, AlterConfig, ConfigSource, ResourceSpecifier};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::producer::{FutureProducer, FutureRecord};
 
-use super::separate_roles::{SeparateRoles, VOTERS};
+use super::separate_roles::prepare;
 
 const HOUR: Duration = Duration::from_secs(3600);
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -193,12 +193,12 @@ fn an_old_zookeeper_cluster_keeps_its_behavior() -> Result<()> {
 
 /// Checks a running KRaft cluster, and returns the plan for its files.
 fn plan_beside(kafka: Kafka) -> Result<String> {
-    let cluster = SeparateRoles::new(kafka, 1)?;
-    cluster.write_files(VOTERS)?;
-    let files = [cluster.controllers[0].file.as_path(), cluster.brokers[0].file.as_path()];
+    let mut cluster = prepare(kafka, Quorum::Static, 1)?;
+    let files = [1, 2].map(|id| cluster.file(id));
+    let files = files.each_ref().map(PathBuf::as_path);
     let id = run(&["storage", "random-uuid"])?;
-    files.iter().try_for_each(|file| cluster.kafka.format(file, id.trim()))?;
-    let _running = cluster.kafka.brokers(&files)?;
+    cluster.format(id.trim())?;
+    cluster.start_kafka([1, 2])?;
     migrate(&["preflight"], &files, 0, &["2 nodes", "Brokers are running"])?;
     let policy = with_lines(files[0], "create.topic.policy.class.name=org.example.Policy\n")?;
     migrate(&["preflight"], &[&policy, files[1]], 1, &["Kastle will not start"])?;

@@ -1,26 +1,22 @@
 //! Waits for a topic to be fully replicated, which a rolling restart requires before it stops the next
 //! broker.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
+use needs::wait::{Wait, eventually, require};
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaResult;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-const TIMEOUT: Duration = Duration::from_secs(120);
-const PAUSE: Duration = Duration::from_millis(100);
 
 /// Waits until every partition of `topic` has a leader and a full ISR.
 pub fn await_in_sync(server: &str, topic: &str) -> Result<()> {
     let client: BaseConsumer = ClientConfig::new().set("bootstrap.servers", server).create()?;
-    let deadline = Instant::now() + TIMEOUT;
-    while !are_in_sync(&client, topic).unwrap_or(false) {
-        ensure!(Instant::now() < deadline, "replicas of {topic} are not in sync after {TIMEOUT:?}");
-        std::thread::sleep(PAUSE);
-    }
-    Ok(())
+    eventually(Wait::secs(120).every_ms(100), || {
+        require(are_in_sync(&client, topic)?, format!("the replicas of {topic} are in sync"))
+    })
 }
 
 fn are_in_sync(client: &BaseConsumer, topic: &str) -> KafkaResult<bool> {

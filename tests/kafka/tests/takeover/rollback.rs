@@ -4,80 +4,54 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use cluster::{Node, binary, free_port};
+use cluster::binary;
 use kastle_kafka_tests::snapshot::ClusterSnapshot;
-use kastle_kafka_tests::{JavaServer, Kafka};
+use kastle_kafka_tests::{Kafka, KafkaCluster, KafkaSpec, cluster_id};
+use needs::wait::{Wait, eventually, require};
 use serde_json::Value;
 
 use super::clients::{Clients, await_same};
 use super::replicas::await_in_sync;
 
+const WAIT: Wait = Wait::secs(120).every_ms(100);
 const SEGMENT: &str = "00000000000000000000.log";
 const EXPORTS: &str = "--from ../1.rollback ../2.rollback ../3.rollback";
 
 /// Brokers with the file `ID/server.properties`.
 struct Brokers {
     clients: Clients,
-    /// Killed on drop.
-    _zookeeper: Option<JavaServer>,
-    dir: tempfile::TempDir,
-    ports: Vec<u16>,
+    cluster: KafkaCluster,
 }
 
 impl Brokers {
-    /// Writes the files of `count` ZooKeeper-mode brokers, or of one combined KRaft node if `count` is `None`.
+    /// Writes the files of `count` ZooKeeper-mode brokers of Kafka 2.8, or of one combined KRaft node of Kafka 3.9 if
+    /// `count` is `None`. ZooKeeper and the clients' tools are those of Kafka 3.9.
     fn new(count: Option<usize>) -> Result<Self> {
-        let (dir, tools) = (tempfile::tempdir()?, Kafka::find_3()?);
-        let zookeeper = count.map(|_| tools.zookeeper(&dir.path().join("zoo"))).transpose()?;
-        let count = count.unwrap_or(1);
-        let ports = (0..count).map(|_| free_port()).collect::<Result<Vec<_>>>()?;
-        for (id, port) in (1..).zip(&ports) {
-            let (machine, listener) =
-                (dir.path().join(id.to_string()), format!("PLAINTEXT://127.0.0.1:{port}"));
-            let mode = match &zookeeper {
-                Some((_, connect)) => format!(
-                    "broker.id={id}\nzookeeper.connect={connect}\nlisteners={listener}\n\
-                     authorizer.class.name=kafka.security.authorizer.AclAuthorizer\nsuper.users=User:ANONYMOUS"
-                ),
-                None => format!(
-                    "node.id=1\nprocess.roles=broker,controller\ncontroller.listener.names=CONTROLLER\n\
-                     listeners={listener},CONTROLLER://127.0.0.1:{0}\ncontroller.quorum.voters=1@127.0.0.1:{0}",
-                    free_port()?
-                ),
-            };
-            let lines = format!(
-                "{mode}\nlog.dirs={}/a\ndefault.replication.factor={count}\noffsets.topic.replication.factor={count}\n\
-                 offsets.topic.num.partitions=1\ngroup.initial.rebalance.delay.ms=0\n",
-                machine.display()
-            );
-            fs::create_dir(&machine)?;
-            fs::write(machine.join("server.properties"), lines)?;
+        let replicas = count.unwrap_or(1);
+        let lines = format!(
+            "log.dirs={{dir}}/{{id}}/a\ndefault.replication.factor={replicas}\n\
+             offsets.topic.replication.factor={replicas}\n\
+             offsets.topic.num.partitions=1\ngroup.initial.rebalance.delay.ms=0\n"
+        );
+        let acls =
+            "authorizer.class.name=kafka.security.authorizer.AclAuthorizer\nsuper.users=User:ANONYMOUS";
+        let spec = match count {
+            Some(count) => KafkaSpec::zookeeper(count, &format!("{acls}\n{lines}")),
+            None => KafkaSpec::combined(&lines),
+        };
+        let mut cluster =
+            KafkaCluster::prepare(Kafka::find_3()?, KafkaSpec { file: "{id}/server.properties", ..spec })?;
+        let clients = Clients::new(&cluster);
+        if count.is_some() {
+            cluster.kafka = Kafka::find_2()?;
         }
-        let server = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect::<Vec<_>>().join(",");
-        let clients = Clients::new(tools, server, dir.path().join("lines"));
-        Ok(Self { clients, _zookeeper: zookeeper.map(|(server, _)| server), dir, ports })
+        Ok(Self { clients, cluster })
     }
 
     fn path(&self, id: usize, name: &str) -> PathBuf {
-        self.dir.path().join(id.to_string()).join(name)
-    }
-
-    fn start_kafka(&self, kafka: &Kafka) -> Result<Vec<JavaServer>> {
-        kafka
-            .brokers(&(1..=self.ports.len()).map(|id| self.path(id, "server.properties")).collect::<Vec<_>>())
-    }
-
-    fn start_kastle(&self) -> Result<Vec<Node>> {
-        let node = |(id, port): (usize, &u16)| {
-            Node::from_config(id as i32, self.path(id, "server.kastle.properties"), *port)
-        };
-        let mut nodes: Vec<Node> = (1..).zip(&self.ports).map(node).collect();
-        nodes.iter_mut().try_for_each(Node::spawn)?;
-        nodes.iter_mut().try_for_each(Node::await_serving)?;
-        Ok(nodes)
+        self.cluster.dir.join(id.to_string()).join(name)
     }
 
     /// Runs `kastle migrate` on machine `id`, and checks its exit code and output. Returns its standard output.
@@ -147,26 +121,25 @@ fn create_on_kastle(brokers: &Brokers) -> Result<[&'static str; 5]> {
 #[test]
 #[ignore = "needs Java and Kafka's jars (cargo run -p kastle-needs); run with --include-ignored"]
 fn kafka_2_8_starts_after_a_rollback_from_several_machines() -> Result<()> {
-    let (kafka, brokers) = (Kafka::find_2()?, Brokers::new(Some(3))?);
+    let mut brokers = Brokers::new(Some(3))?;
     let (clients, all) = (&brokers.clients, "--config ../2/server.properties ../3/server.properties");
-    let mut running = brokers.start_kafka(&kafka)?;
+    brokers.cluster.start_all_kafka()?;
     clients.kastle("topics create old -p 1")?;
     await_in_sync(&clients.server, "old")?;
     clients.produce("old")?;
-    running.iter_mut().try_for_each(JavaServer::stop)?;
+    brokers.cluster.stop_all()?;
     let forgotten = add_forgotten_partition(&brokers, &brokers.path(1, "elsewhere"))?;
     std::os::unix::fs::symlink("../elsewhere", brokers.path(1, "a/forgotten-0"))?;
     brokers.migrate(1, &format!("--yes {all}"), 0, &[])?;
 
     let two_dirs = format!("/1/a,{}\n", brokers.path(1, "b").display());
     brokers.edit("server.kastle.properties", "/1/a\n", &two_dirs)?;
-    let meta = fs::read_to_string(brokers.path(1, "a/meta.properties"))?;
-    let cluster = meta.lines().find_map(|line| line.strip_prefix("cluster.id=")).context("no cluster ID")?;
+    let cluster = cluster_id(&brokers.path(1, "a"))?;
     let config = format!("--config={}", brokers.path(1, "server.kastle.properties").display());
     cluster::run(&["storage", "format", "--ignore-formatted", &format!("--cluster-id={cluster}"), &config])?;
-    let mut nodes = brokers.start_kastle()?;
+    brokers.cluster.start_kastle([1, 2, 3])?;
     let listed = create_on_kastle(&brokers)?;
-    nodes[0].stop()?;
+    brokers.cluster.node(1).stop()?;
     brokers.migrate(
         1,
         "rollback",
@@ -178,14 +151,9 @@ fn kafka_2_8_starts_after_a_rollback_from_several_machines() -> Result<()> {
     ["old", "late"].iter().try_for_each(|topic| clients.produce(topic))?;
     let topics = ["old", "new", "late"];
     // The group commands fail while the metadata still lists the stopped broker.
-    let deadline = Instant::now() + Duration::from_secs(120);
-    let expected = loop {
-        match brokers.snapshot(&topics) {
-            Err(_) if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(100)),
-            snapshot => break snapshot?,
-        }
-    };
-    nodes[1..].iter_mut().try_for_each(Node::kill)?;
+    let expected = eventually(WAIT, || brokers.snapshot(&topics))?;
+    brokers.cluster.kill(2);
+    brokers.cluster.kill(3);
 
     let export =
         |id: usize| brokers.migrate(id, &format!("rollback --to ../{id}.rollback"), 0, &[]).map(drop);
@@ -201,7 +169,7 @@ fn kafka_2_8_starts_after_a_rollback_from_several_machines() -> Result<()> {
     brokers.migrate(3, &format!("rollback {EXPORTS}"), 0, &["removed the fence", "machines of nodes 2."])?;
     brokers.migrate(2, "rollback", 0, &["Rolled back. Start Kafka"])?;
 
-    let _running = brokers.start_kafka(&kafka)?;
+    brokers.cluster.start_all_kafka()?;
     await_same(&expected, || brokers.snapshot(&topics))?;
     topics.iter().try_for_each(|topic| await_in_sync(&clients.server, topic))?;
     let acls = cluster::run(&["acls", "list", "-b", &clients.server])?;
@@ -220,28 +188,29 @@ fn kafka_2_8_starts_after_a_rollback_from_several_machines() -> Result<()> {
 #[test]
 #[ignore = "needs Java and Kafka's jars (cargo run -p kastle-needs); run with --include-ignored"]
 fn offsets_in_a_newer_format_are_kept_through_a_second_migration_and_a_later_release() -> Result<()> {
-    let (kafka, brokers) = (Kafka::find_2()?, Brokers::new(Some(1))?);
+    let mut brokers = Brokers::new(Some(1))?;
     let clients = &brokers.clients;
-    let mut running = brokers.start_kafka(&kafka)?;
+    brokers.cluster.start_all_kafka()?;
     clients.kastle("topics create old -p 1")?;
     clients.produce("old")?;
-    running[0].stop()?;
+    brokers.cluster.stop_all()?;
     add_forgotten_partition(&brokers, &brokers.path(1, "a/forgotten-0"))?;
     brokers.migrate(1, "--yes", 0, &[])?;
-    brokers.start_kastle()?[0].stop()?;
+    brokers.cluster.start_kastle([1])?;
+    brokers.cluster.stop_all()?;
     brokers.migrate(1, "rollback", 0, &[])?;
-    let mut running = brokers.start_kafka(&kafka)?;
+    brokers.cluster.start_all_kafka()?;
     clients.kastle("topics create again -p 1")?;
     clients.produce("again")?;
-    running[0].stop()?;
+    brokers.cluster.stop_all()?;
 
     brokers.migrate(1, "--yes", 0, &[])?;
-    let mut nodes = brokers.start_kastle()?;
+    brokers.cluster.start_kastle([1])?;
     clients.change_features(&["upgrade", "--feature", "group.version=1"])?;
     clients.consume_with_new_protocol()?;
     clients.kastle("groups reset-offsets g --topic old --to-offset 5 --execute")?;
     let expected = brokers.snapshot(&["old", "again"])?;
-    nodes[0].stop()?;
+    brokers.cluster.node(1).stop()?;
     brokers.migrate(1, "rollback --json", 1, &[r#""severity":"refuses""#, "topic __consumer_offsets"])?;
     brokers.migrate(1, "status", 0, &["has-run"])?;
     brokers.migrate(
@@ -250,33 +219,34 @@ fn offsets_in_a_newer_format_are_kept_through_a_second_migration_and_a_later_rel
         0,
         &["consumer group new", "feature group.version"],
     )?;
-    let _running = brokers.start_kafka(&clients.tools)?;
+    brokers.cluster.kafka = clients.tools.clone();
+    brokers.cluster.start_all_kafka()?;
     await_same(&expected, || brokers.snapshot(&["old", "again"]))
 }
 
 #[test]
 #[ignore = "needs Java and Kafka's jars (cargo run -p kastle-needs); run with --include-ignored"]
 fn kraft_3_9_starts_once_a_raised_feature_has_been_lowered() -> Result<()> {
-    let brokers = Brokers::new(None)?;
-    let (clients, kafka) = (&brokers.clients, &brokers.clients.tools);
-    kafka.format(&brokers.path(1, "server.properties"), "MkU3OEVBNTcwNTJENDM2Qg")?;
-    let mut running = brokers.start_kafka(kafka)?;
+    let mut brokers = Brokers::new(None)?;
+    let clients = &brokers.clients;
+    brokers.cluster.format("MkU3OEVBNTcwNTJENDM2Qg")?;
+    brokers.cluster.start_all_kafka()?;
     clients.kastle("topics create again -p 1")?;
     clients.produce("again")?;
-    running[0].stop()?;
+    brokers.cluster.stop_all()?;
     brokers.migrate(1, "--yes", 0, &[])?;
 
-    let mut nodes = brokers.start_kastle()?;
+    brokers.cluster.start_kastle([1])?;
     clients.change_features(&["upgrade", "--feature", "group.version=1"])?;
     clients.consume_with_new_protocol()?;
     clients.kastle("groups reset-offsets g --topic again --to-offset 5 --execute")?;
     brokers.set_group_config()?;
     let expected = brokers.snapshot(&["again"])?;
-    nodes[0].stop()?;
+    brokers.cluster.node(1).stop()?;
     brokers.migrate(1, "rollback", 1, &["feature group.version: its level 1 needs Kafka 4.0", "group g"])?;
-    nodes[0].start()?;
+    brokers.cluster.node(1).start()?;
     clients.change_features(&["downgrade", "--feature", "group.version=0"])?;
-    nodes[0].stop()?;
+    brokers.cluster.node(1).stop()?;
     brokers.migrate(1, "rollback", 1, &["still has the earlier level 1 of group.version"])?;
 
     let metadata_log = brokers.path(1, "a/__cluster_metadata-0");
@@ -290,14 +260,10 @@ fn kraft_3_9_starts_once_a_raised_feature_has_been_lowered() -> Result<()> {
         "\nlog.dirs",
         "\nmetadata.log.max.snapshot.interval.ms=1000\nlog.dirs",
     )?;
-    nodes[0].start()?;
-    let deadline = Instant::now() + Duration::from_secs(120);
-    while snapshots() == before {
-        ensure!(Instant::now() < deadline, "no new snapshot of the metadata");
-        std::thread::sleep(Duration::from_millis(100));
-    }
-    nodes[0].stop()?;
+    brokers.cluster.node(1).start()?;
+    eventually(WAIT, || require(snapshots() != before, "a new snapshot of the metadata"))?;
+    brokers.cluster.node(1).stop()?;
     brokers.migrate(1, "rollback", 0, &["consumer group new"])?;
-    let _running = brokers.start_kafka(kafka)?;
+    brokers.cluster.start_all_kafka()?;
     await_same(&expected, || brokers.snapshot(&["again"]))
 }

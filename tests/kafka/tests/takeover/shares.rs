@@ -2,7 +2,7 @@
 
 use kastle_kafka_tests::Kafka;
 
-use super::kraft::KraftCluster;
+use super::kraft::start_single_node;
 
 const SHARE: &str = "org.apache.kafka.tools.consumer.group.ShareGroupCommand";
 const CONSUMER: &str = "org.apache.kafka.tools.consumer.ConsoleShareConsumer";
@@ -39,12 +39,13 @@ impl ShareGroup {
 #[test]
 #[ignore = "needs Java and Kafka's jars (cargo run -p kastle-needs); run with --include-ignored"]
 fn share_group_keeps_its_progress_through_migration_and_rollback() {
-    let (kafka, mut kraft) = KraftCluster::start();
-    let server = format!("127.0.0.1:{}", kraft.port);
+    let mut kraft = start_single_node();
+    let kafka = kraft.kafka.clone();
+    let server = kraft.bootstrap();
     let group = ShareGroup { kafka, server: server.clone() };
     cluster::run(&["topics", "create", "jobs", "-p", "1", "-b", &server]).expect("the topic is created");
     let lines: String = (0..12).map(|number| format!("{number}\n")).collect();
-    let input = kraft.dir.path().join("lines");
+    let input = kraft.dir.join("lines");
     std::fs::write(&input, lines).expect("writable");
     let input = input.to_str().expect("a UTF-8 path");
     cluster::run(&["produce", "jobs", "--file", input, "-b", &server]).expect("the records are produced");
@@ -55,13 +56,13 @@ fn share_group_keeps_its_progress_through_migration_and_rollback() {
     assert_eq!(group.consume(1, true), ["3"]);
     assert_eq!(group.lag(), 8);
 
-    let node = kraft.take_over();
+    kraft.hand_over().expect("the migration succeeds");
     assert_eq!(group.lag(), 8);
     assert_eq!(group.consume(3, false), ["4", "5", "6"]);
     assert_eq!(group.consume(1, true), ["7"]);
     assert_eq!(group.lag(), 4);
 
-    kraft.roll_back(&group.kafka, node);
+    kraft.roll_back().expect("the rollback succeeds");
     assert_eq!(group.lag(), 4);
     assert_eq!(group.consume(4, false), ["8", "9", "10", "11"]);
     assert_eq!(group.lag(), 0);

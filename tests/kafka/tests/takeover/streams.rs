@@ -4,15 +4,16 @@ use std::fs;
 
 use kastle_kafka_tests::word_count::WordCount;
 
-use super::kraft::KraftCluster;
+use super::kraft::start_single_node;
 
 #[test]
 #[ignore = "needs Java and Kafka's jars (cargo run -p kastle-needs); run with --include-ignored"]
 fn streams_application_keeps_its_counts_through_migration_and_rollback() {
-    let (kafka, mut kraft) = KraftCluster::start();
-    let app_dir = kraft.dir.path().join("application");
+    let mut kraft = start_single_node();
+    let kafka = kraft.kafka.clone();
+    let app_dir = kraft.dir.join("application");
     fs::create_dir(&app_dir).expect("a directory");
-    let mut word_count = WordCount::new(format!("127.0.0.1:{}", kraft.port), app_dir).expect("two topics");
+    let mut word_count = WordCount::new(kraft.bootstrap(), app_dir).expect("two topics");
     // Each instance restores its state from the changelog.
     let mut count = |name: &str| {
         let mut instance = word_count.start(&kafka, name).expect("the process runs");
@@ -21,8 +22,8 @@ fn streams_application_keeps_its_counts_through_migration_and_rollback() {
         instance.stop().expect("the process stops");
     };
     count("kafka");
-    let node = kraft.take_over();
+    kraft.hand_over().expect("the migration succeeds");
     count("kastle");
-    kraft.roll_back(&kafka, node);
+    kraft.roll_back().expect("the rollback succeeds");
     count("again");
 }

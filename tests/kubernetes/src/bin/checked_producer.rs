@@ -10,6 +10,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use needs::wait::{Wait, eventually, unmet};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::KafkaError;
 use rdkafka::producer::{BaseRecord, DeliveryResult, Producer, ProducerContext, ThreadedProducer};
@@ -98,10 +99,10 @@ fn produce(
         }
         let acknowledged = producer.context().acknowledged.lock().unwrap().clone();
         ensure!(acknowledged.len() as u64 == number + 1, "not every record was acknowledged");
-        let deadline = Instant::now() + TIMEOUT;
-        while let Err(error) = compare(&acknowledged, &read_all(config, topic, &acknowledged)?) {
-            ensure!(Instant::now() < deadline, error);
-        }
+        eventually(Wait::from(TIMEOUT).every_ms(0).fail_fast(), || {
+            let records = read_all(config, topic, &acknowledged)?;
+            compare(&acknowledged, &records).map_err(|error| unmet(format!("the same records: {error}")))
+        })?;
         println!("{}", acknowledged.len());
     }
     Ok(())

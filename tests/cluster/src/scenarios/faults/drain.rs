@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
+use needs::wait::{eventually, require};
 use wire::messages::MetadataResponse;
 
-use super::{await_condition, await_metadata, kill};
+use super::{WAIT, await_metadata, kill};
 use crate::cluster::{Cluster, run};
 
 /// Drains the node at `index`. Once the first reassignment has started, the next node is killed for
@@ -21,12 +22,12 @@ pub(super) fn inject(cluster: &mut Cluster, index: usize, downtime: Duration) ->
     };
     // With data to copy and a low throttle, the drain cannot finish before the kill.
     await_metadata(cluster, first, &format!("node {id} has replicas"), has_replicas)?;
-    await_condition("there is data to copy", || Ok(!brokers(&["drain", &node])?.contains("(0 B)")))?;
+    eventually(WAIT, || require(!brokers(&["drain", &node])?.contains("(0 B)"), "there is data to copy"))?;
     brokers(&["throttle", "1"])?;
     std::thread::scope(|scope| {
         let draining = scope.spawn(|| brokers(&["drain", &node, "--execute", "--at-once", "2"]));
-        let injected = await_condition("a reassignment has started", || {
-            Ok(brokers(&["moves"])? != "no reassignments in progress\n")
+        let injected = eventually(WAIT, || {
+            require(brokers(&["moves"])? != "no reassignments in progress\n", "a reassignment has started")
         })
         .and_then(|()| kill(cluster, (index + 1) % nodes, downtime))
         .and_then(|()| brokers(&["throttle", "none"]));

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use anyhow::{Result, anyhow, bail, ensure};
 use client::ClusterClient;
-use kastle_console_tests::{Api, Mode, TIMEOUT, TestCluster, eventually};
+use kastle_console_tests::{Api, Mode, TIMEOUT, TestCluster};
 use model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
+use needs::wait::eventually;
 use net::{ConnectOptions, Connection, Network, TcpNetwork};
 use records::batch::{BatchBuilder, BatchProducer, NewRecord};
 use serde_json::Value;
@@ -54,7 +55,7 @@ impl<'a> Fixture<'a> {
     /// Like [`Self::topic`], with flags that determine the partitions.
     pub fn topic_with(&mut self, name: &str, counts: &[i64], flags: &[&str]) -> Result<()> {
         let create = ["topics", "create", name, "--if-not-exists", "--config", "retention.ms=-1"];
-        eventually(|| self.cluster.kastle(&[&create, flags].concat()))?;
+        eventually(TIMEOUT, || self.cluster.kastle(&[&create, flags].concat()))?;
         for (partition, &count) in (0..).zip(counts).filter(|(_, count)| **count > 0) {
             self.produce(name, partition, count, false)?;
         }
@@ -65,7 +66,7 @@ impl<'a> Fixture<'a> {
     pub fn hang(&mut self, name: &str, partition: i32) -> Result<()> {
         let disable =
             ["configs", "set", "--broker-defaults", "transaction.partition.verification.enable=false"];
-        eventually(|| self.cluster.kastle(&disable))?;
+        eventually(TIMEOUT, || self.cluster.kastle(&disable))?;
         self.produce(name, partition, 1, true)
     }
 
@@ -82,7 +83,7 @@ impl<'a> Fixture<'a> {
         let mut records = Vec::new();
         builder.finish(&mut records)?;
         let data = PartitionProduceData::default().with_index(partition).with_records(Some(records.into()));
-        eventually(|| {
+        eventually(TIMEOUT, || {
             let found = convert(self.runtime.block_on(self.client.partitions(name, false)))?;
             let data =
                 TopicProduceData::default().with_name(topic(name)).with_partition_data(vec![data.clone()]);
@@ -102,12 +103,14 @@ impl<'a> Fixture<'a> {
     pub fn commit(&mut self, group: &str, name: &str, offsets: &[i64]) -> Result<()> {
         let offsets =
             (0..).zip(offsets).map(|(index, offset)| (NamedPartition::new(name, index), *offset)).collect();
-        eventually(|| convert(self.runtime.block_on(reset::commit(&mut self.client, group, &offsets))))
+        eventually(TIMEOUT, || {
+            convert(self.runtime.block_on(reset::commit(&mut self.client, group, &offsets)))
+        })
     }
 
     /// Waits until a group has these offsets, ordered by topic and partition.
     pub fn expect_committed(&mut self, group: &str, expected: &[i64]) -> Result<()> {
-        eventually(|| {
+        eventually(TIMEOUT, || {
             let found = convert(self.runtime.block_on(offsets::committed(&mut self.client, group)))?;
             ensure!(found.values().eq(expected), "{group} has {found:?}, not {expected:?}");
             Ok(())
@@ -140,7 +143,7 @@ pub fn producer_id(is_transactional: bool) -> i64 {
 
 /// Waits until a response has these values, each at its JSON pointer. In a pointer, `*` maps over an array.
 pub fn expect(api: &Api, path: &str, expected: &Value) -> Result<Value> {
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let response = api.get(path)?;
         has(&response, expected)?;
         Ok(response)
@@ -164,7 +167,7 @@ fn select(value: &Value, pointer: &str) -> Value {
 
 /// Posts a request until the cluster is available, and returns the status with the body.
 pub fn post(api: &Api, path: &str, body: &Value) -> Result<(u16, Value)> {
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let response = api.send("POST", path, Some(body))?;
         ensure!(response.status != 503, "{}", response.text);
         Ok((response.status, response.json()?))
@@ -173,7 +176,7 @@ pub fn post(api: &Api, path: &str, body: &Value) -> Result<(u16, Value)> {
 
 /// Waits until a request is rejected with this status and a message that contains `words`.
 pub fn expect_rejection(api: &Api, path: &str, body: &Value, status: u16, words: &str) -> Result<()> {
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let response = api.send("POST", path, Some(body))?;
         assert!(response.status >= 400, "{path} accepted {body}: {}", response.text);
         ensure!(response.status == status && response.text.contains(words), "{body}: {response:?}");

@@ -1,7 +1,8 @@
 //! Tests of chosen formats, of `__consumer_offsets`, and of searches for what the console shows.
 
 use anyhow::{Context, Result};
-use kastle_console_tests::{Api, TIMEOUT, eventually, open};
+use kastle_console_tests::{Api, TIMEOUT, open};
+use needs::wait::eventually;
 use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{BaseRecord, Producer};
 use serde_json::{Value, json};
@@ -101,10 +102,10 @@ fn a_chosen_format_applies_to_lists_searches_details_and_exports() -> Result<()>
 fn committed_offsets_are_decoded_and_found_by_group() -> Result<()> {
     let source = topic_with("records-committed", &[(b"", b""), (b"", b"")])?;
     let commit = ["groups", "reset-offsets", &source.name, "-t", &source.name, "--to-latest", "--execute"];
-    eventually(|| open().kastle(&commit))?;
+    eventually(TIMEOUT, || open().kastle(&commit))?;
     let offsets = Topic { name: "__consumer_offsets".into(), ..source };
     // The commit may have created the topic.
-    eventually(|| offsets.page("limit=1"))?;
+    eventually(TIMEOUT, || offsets.page("limit=1"))?;
     let found = offsets.read_all("path=topic&search=records-committed&match=exact")?;
     let commit = found.first().context("no commit")?;
     let parsed =

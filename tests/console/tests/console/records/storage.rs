@@ -3,7 +3,8 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
-use kastle_console_tests::{Mode, TIMEOUT, TestCluster, eventually};
+use kastle_console_tests::{Mode, TIMEOUT, TestCluster};
+use needs::wait::eventually;
 use rdkafka::producer::{BaseRecord, Producer};
 use serde_json::json;
 
@@ -41,7 +42,7 @@ fn check_compacted(cluster: &TestCluster) -> Result<()> {
     }
     producer.flush(TIMEOUT)?;
     let expected = ["b", "a", "19999", "15000", "10000", "5000", "0"];
-    eventually(|| {
+    eventually(TIMEOUT, || {
         ensure!(texts(&topic.page("limit=7")?.records) == expected, "the topic is not compacted yet");
         Ok(())
     })?;
@@ -62,7 +63,7 @@ fn check_tiered(cluster: &TestCluster) -> Result<()> {
         .iter()
         .try_for_each(|value| send(&producer, BaseRecord::to(&topic.name).key("k").payload(value)))?;
     producer.flush(TIMEOUT)?;
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let files = fs::read_dir(cluster.dir().join("data1/tiered-0"))?.flatten();
         let names: Vec<String> = files.map(|file| file.file_name().to_string_lossy().into_owned()).collect();
         ensure!(!names.contains(&format!("{:020}.log", 0)), "the first segment is still local");
@@ -82,7 +83,7 @@ fn check_stopped_broker(mut cluster: TestCluster) -> Result<()> {
     cluster.nodes[2].stop()?;
 
     let single = Topic { cluster: &cluster, api, name: "single".into() };
-    eventually(|| {
+    eventually(TIMEOUT, || {
         let page = single.request("")?;
         ensure!(texts(&page.records) == ["available"] && page.end["errors"][0]["partitions"] == json!([1]));
         ensure!(page.end["reason"] == "errors" && page.end["complete"] == false, "{}", page.end);

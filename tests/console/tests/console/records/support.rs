@@ -8,7 +8,8 @@ use std::sync::Mutex;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail, ensure};
-use kastle_console_tests::{ADMIN, Api, Response, TIMEOUT, TestCluster, eventually};
+use kastle_console_tests::{ADMIN, Api, Response, TIMEOUT, TestCluster};
+use needs::wait::eventually;
 use rdkafka::ClientConfig;
 use rdkafka::message::ToBytes;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
@@ -41,14 +42,16 @@ pub struct LiveStream {
 
 impl<'a> Topic<'a> {
     pub fn create(cluster: &'a TestCluster, name: &str, flags: &[&str]) -> Result<Self> {
-        eventually(|| cluster.kastle(&[&["topics", "create", name, "--if-not-exists"], flags].concat()))?;
+        eventually(TIMEOUT, || {
+            cluster.kastle(&[&["topics", "create", name, "--if-not-exists"], flags].concat())
+        })?;
         let topic = Self { cluster, api: cluster.api_as(NODE, ADMIN)?, name: name.to_owned() };
-        eventually(|| topic.page(""))?;
+        eventually(TIMEOUT, || topic.page(""))?;
         Ok(topic)
     }
 
     pub fn grow(&self, count: i32) -> Result<()> {
-        eventually(|| {
+        eventually(TIMEOUT, || {
             // An attempt that timed out may have taken effect.
             let _ = self.cluster.kastle(&["topics", "alter", &self.name, "-p", &count.to_string(), "--yes"]);
             for server in self.cluster.bootstrap().split(',') {

@@ -3,12 +3,13 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
+use needs::wait::{eventually, require};
 
-use super::cluster::{IDS, ZooKeeperCluster, eventually};
+use super::cluster::{IDS, LiveMigration, WAIT};
 use super::requests;
 
 /// Creates and changes topics, an ACL, a quota and a user through broker `id`. All are named after `name`.
-pub fn change_everything(cluster: &ZooKeeperCluster, id: i32, name: &str) -> Result<()> {
+pub fn change_everything(cluster: &LiveMigration, id: i32, name: &str) -> Result<()> {
     cluster.kastle(id, &format!("topics create {name} {name}-deleted -p 1"))?;
     cluster.kastle(id, &format!("topics alter {name} -p 2 --set retention.ms=123456789"))?;
     cluster.kastle(id, &format!("topics delete {name}-deleted"))?;
@@ -22,7 +23,7 @@ pub fn change_everything(cluster: &ZooKeeperCluster, id: i32, name: &str) -> Res
 }
 
 /// Waits until each broker reports the changes of [`change_everything`].
-pub fn await_changes(cluster: &ZooKeeperCluster, name: &str) -> Result<()> {
+pub fn await_changes(cluster: &LiveMigration, name: &str) -> Result<()> {
     for id in IDS {
         for (command, expected) in [
             (format!("topics describe {name}"), "123456789"),
@@ -32,23 +33,25 @@ pub fn await_changes(cluster: &ZooKeeperCluster, name: &str) -> Result<()> {
             (format!("quotas list --user-defaults --client-id {name} --json"), "8765432"),
             ("users list".to_owned(), name),
         ] {
-            eventually(&format!("`{command}` on broker {id} prints {expected}"), || {
-                Ok(cluster.kastle(id, &command)?.contains(expected))
+            eventually(WAIT, || {
+                let is_met = cluster.kastle(id, &command)?.contains(expected);
+                require(is_met, format!("`{command}` on broker {id} prints {expected}"))
             })?;
         }
-        eventually(&format!("broker {id} reports the partitions of {name}"), || {
+        eventually(WAIT, || {
             let leaders = requests::leaders(cluster, id)?;
             let has = |partition: &str| leaders.contains_key(&format!("{name}{partition}"));
-            Ok(has("-1")
+            let is_met = has("-1")
                 && !has("-deleted-0")
-                && !cluster.data(id).join(format!("{name}-deleted-0")).exists())
+                && !cluster.data(id).join(format!("{name}-deleted-0")).exists();
+            require(is_met, format!("broker {id} reports the partitions of {name}"))
         })?;
     }
     Ok(())
 }
 
 /// Moves the only replica of a partition from broker 2 to broker 1, and on to broker 3.
-pub fn reassign(cluster: &ZooKeeperCluster, name: &str) -> Result<()> {
+pub fn reassign(cluster: &LiveMigration, name: &str) -> Result<()> {
     let name = format!("{name}-moved");
     requests::create_on(cluster, &name, &[2])?;
     let mut expected = String::new();
@@ -59,15 +62,15 @@ pub fn reassign(cluster: &ZooKeeperCluster, name: &str) -> Result<()> {
         requests::reassign(cluster, &name, &[to])?;
         let read = cluster.kastle(to, &format!("consume {name} --from-beginning -e"))?;
         ensure!(read == expected, "{name} has {read:?} on broker {to}");
-        eventually("the old replica is deleted", || {
-            Ok(!cluster.data(from).join(format!("{name}-0")).exists())
+        eventually(WAIT, || {
+            require(!cluster.data(from).join(format!("{name}-0")).exists(), "the old replica is deleted")
         })?;
     }
     Ok(())
 }
 
 /// Produces `lines`. `options` is empty or starts with a space.
-pub fn produce(cluster: &ZooKeeperCluster, id: i32, topic: &str, lines: &str, options: &str) -> Result<()> {
+pub fn produce(cluster: &LiveMigration, id: i32, topic: &str, lines: &str, options: &str) -> Result<()> {
     fs::write(cluster.dir.join("lines"), lines)?;
     cluster.kastle(id, &format!("produce {topic} -f lines{options}")).map(drop)
 }

@@ -1,23 +1,24 @@
 //! Three brokers on ZooKeeper, each of which runs Kafka or Kastle. A command gets only the file of one broker.
 
 use std::fs;
+use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
-use ::cluster::{Node, binary, free_ports};
-use anyhow::{Context, Result, bail, ensure};
-use kastle_kafka_tests::{JavaServer, Kafka};
+use ::cluster::binary;
+use anyhow::{Context, Result, ensure};
+use kastle_kafka_tests::{Kafka, KafkaCluster, KafkaSpec};
+use needs::wait::{Wait, eventually, require};
 use net::TcpNetwork;
 use serde_json::Value;
 use zookeeper::{ClientOptions, ZkClient};
 
 pub const IDS: [i32; 3] = [1, 2, 3];
-const TIMEOUT: Duration = Duration::from_secs(180);
-const PAUSE: Duration = Duration::from_millis(250);
+pub const WAIT: Wait = Wait::secs(180).every_ms(250);
 /// Leaders stay where they are, so that a test can tell which step moved them.
-const SETTINGS: &str = "num.partitions=3
+const SETTINGS: &str = "log.dirs={dir}/data-{id}
+num.partitions=3
 default.replication.factor=3
 offsets.topic.num.partitions=3
 transaction.state.log.num.partitions=3
@@ -28,159 +29,71 @@ authorizer.class.name=kafka.security.authorizer.AclAuthorizer
 super.users=User:ANONYMOUS;User:admin;User:CN=node
 ";
 
-enum Process {
-    Stopped,
-    Kafka(JavaServer),
-    Kastle(Box<Node>),
+/// Returns the spec of three brokers in `dir`, with additional `properties`.
+pub fn spec(dir: &Path, properties: &str) -> KafkaSpec {
+    KafkaSpec { dir: Some(dir.to_owned()), ..KafkaSpec::zookeeper(3, &format!("{SETTINGS}{properties}")) }
 }
 
-pub struct ZooKeeperCluster {
-    processes: [Process; 3],
-    zookeeper: JavaServer,
-    pub kafka: Kafka,
-    pub dir: PathBuf,
-    /// `zookeeper.connect`.
-    pub connect: String,
-    /// The first client port of each broker. The next seven ports are free as well.
-    ports: [u16; 3],
-    /// The brokers' `KAFKA_OPTS`: one flag, or none.
-    pub java_flag: Option<String>,
+/// The steps of a live migration on a [`KafkaCluster`].
+pub struct LiveMigration {
+    cluster: KafkaCluster,
     /// The client properties for `kastle` commands.
     pub command_config: Option<PathBuf>,
 }
 
-impl ZooKeeperCluster {
+impl Deref for LiveMigration {
+    type Target = KafkaCluster;
+
+    fn deref(&self) -> &KafkaCluster {
+        &self.cluster
+    }
+}
+
+impl DerefMut for LiveMigration {
+    fn deref_mut(&mut self) -> &mut KafkaCluster {
+        &mut self.cluster
+    }
+}
+
+impl LiveMigration {
     /// Starts ZooKeeper and three Kafka brokers without security.
     pub fn start(kafka: Kafka, dir: &Path) -> Result<Self> {
-        let (zookeeper, address) = kafka.zookeeper(&dir.join("zookeeper"))?;
-        let listeners = |port| format!("listeners=PLAINTEXT://127.0.0.1:{port}\n");
-        let mut cluster = Self::configure(kafka, dir, zookeeper, address, listeners)?;
+        let mut cluster = Self::prepare(kafka, spec(dir, ""))?;
         cluster.start_all_kafka()?;
         Ok(cluster)
     }
 
-    /// Writes the brokers' files. `lines` returns the listeners and other settings for a broker's first port.
-    pub fn configure(
-        kafka: Kafka,
-        dir: &Path,
-        zookeeper: JavaServer,
-        connect: String,
-        lines: impl Fn(u16) -> String,
-    ) -> Result<Self> {
-        fs::write(dir.join("password"), "secret")?;
-        let processes = IDS.map(|_| Process::Stopped);
-        let (dir, ports) = (dir.to_owned(), free_ports()?);
-        let cluster =
-            Self { processes, zookeeper, kafka, dir, connect, ports, java_flag: None, command_config: None };
-        for id in IDS {
-            let (connect, data) = (&cluster.connect, cluster.data(id));
-            let identity =
-                format!("broker.id={id}\nzookeeper.connect={connect}\nlog.dirs={}\n", data.display());
-            fs::write(cluster.file(id), identity + SETTINGS + &lines(cluster.port(id)))?;
-        }
-        Ok(cluster)
-    }
-
-    pub fn file(&self, id: i32) -> PathBuf {
-        self.dir.join(format!("b{id}.properties"))
+    /// Starts ZooKeeper and writes the brokers' files.
+    pub fn prepare(kafka: Kafka, spec: KafkaSpec) -> Result<Self> {
+        let cluster = KafkaCluster::prepare(kafka, spec)?;
+        fs::write(cluster.dir.join("password"), "secret")?;
+        Ok(Self { cluster, command_config: None })
     }
 
     pub fn data(&self, id: i32) -> PathBuf {
         self.dir.join(format!("data-{id}"))
     }
 
-    pub fn port(&self, id: i32) -> u16 {
-        self.ports[id as usize - 1]
-    }
-
-    pub fn bootstrap(&self) -> String {
-        IDS.map(|id| format!("127.0.0.1:{}", self.port(id))).join(",")
-    }
-
     pub fn http_address(&self, id: i32) -> Result<String> {
-        match &self.processes[id as usize - 1] {
-            Process::Kastle(node) => ::cluster::http_address(node),
-            _ => bail!("broker {id} does not run Kastle"),
-        }
-    }
-
-    fn process(&mut self, id: i32) -> &mut Process {
-        &mut self.processes[id as usize - 1]
-    }
-
-    fn kafka_broker(&self, id: i32) -> Result<JavaServer> {
-        self.kafka.broker_with(self.java_flag.as_deref().as_slice(), &self.file(id))
-    }
-
-    pub fn start_all_kafka(&mut self) -> Result<()> {
-        let this = &*self;
-        let started = std::thread::scope(|scope| {
-            IDS.map(|id| scope.spawn(move || this.kafka_broker(id))).map(|it| it.join().expect("no panic"))
-        });
-        for (id, broker) in IDS.into_iter().zip(started) {
-            *self.process(id) = Process::Kafka(broker?);
-        }
-        Ok(())
-    }
-
-    pub fn start_kafka(&mut self, id: i32) -> Result<()> {
-        *self.process(id) = Process::Kafka(self.kafka_broker(id)?);
-        Ok(())
-    }
-
-    pub fn start_kastle(&mut self, id: i32) -> Result<()> {
-        let node = Node::from_config(id, self.file(id).with_extension("kastle.properties"), self.port(id));
-        let mut node = node.with_env("KAFKA_OPTS", self.java_flag.clone().unwrap_or_default().into());
-        node.start()?;
-        *self.process(id) = Process::Kastle(Box::new(node));
-        Ok(())
+        ::cluster::http_address(self.machine(id).kastle.as_ref().context("the broker does not run Kastle")?)
     }
 
     /// Starts the program to which the broker belongs.
     pub fn start_again(&mut self, id: i32) -> Result<()> {
         if self.file(id).with_extension("kastle.properties").exists() {
-            return self.start_kastle(id);
+            return self.start_kastle([id]);
         }
         // Kafka does not start while the registration of a killed process exists.
         let path = format!("/brokers/ids/{id}");
-        eventually("the registration expires", || self.has_znode(&path).map(|exists| !exists))?;
-        self.start_kafka(id)
-    }
-
-    /// Stops a broker with a controlled shutdown.
-    pub fn stop(&mut self, id: i32) -> Result<()> {
-        match std::mem::replace(self.process(id), Process::Stopped) {
-            Process::Stopped => Ok(()),
-            Process::Kafka(mut broker) => broker.stop(),
-            Process::Kastle(mut node) => match node.stop()? {
-                status if status.success() => Ok(()),
-                status => bail!("node {id} exited with {status}:\n{}", node.log()),
-            },
-        }
-    }
-
-    pub fn kill(&mut self, id: i32) {
-        *self.process(id) = Process::Stopped;
-    }
-
-    pub fn set_paused(&mut self, id: i32, is_paused: bool) -> Result<()> {
-        match (self.process(id), is_paused) {
-            (Process::Stopped, _) => bail!("broker {id} is stopped"),
-            (Process::Kafka(broker), _) => broker.signal(if is_paused { "STOP" } else { "CONT" }),
-            (Process::Kastle(node), true) => node.pause(),
-            (Process::Kastle(node), false) => node.resume(),
-        }
-    }
-
-    pub fn stop_zookeeper(&mut self) -> Result<()> {
-        self.zookeeper.kill()
+        eventually(WAIT, || require(!self.has_znode(&path)?, "the registration expires"))?;
+        self.start_kafka([id])
     }
 
     /// Replaces a Kafka broker with Kastle, and gives it its share of the partitions to lead.
     pub fn join(&mut self, id: i32) -> Result<()> {
         self.stop(id)?;
         self.migrate(id, "join --yes")?;
-        self.start_kastle(id)?;
+        self.start_kastle([id])?;
         self.await_phase(id)?;
         self.elect_preferred_leaders()
     }
@@ -203,16 +116,12 @@ impl ZooKeeperCluster {
     /// Waits until broker `id` knows `topic`. A newly elected Kafka controller first sends only the brokers, so a
     /// broker that has just started can report that no topic exists.
     pub fn await_topic(&self, id: i32, topic: &str) -> Result<()> {
-        eventually(&format!("broker {id} knows {topic}"), || {
-            self.kastle(id, &format!("topics describe {topic}")).map(|_| true)
-        })
+        eventually(WAIT, || self.kastle(id, &format!("topics describe {topic}"))).map(drop)
     }
 
     /// Waits until `kastle cluster check` finds no problem.
     pub fn await_in_sync(&self) -> Result<()> {
-        IDS.into_iter().try_for_each(|id| {
-            eventually("the cluster is healthy", || self.kastle(id, "cluster check").map(|_| true))
-        })
+        IDS.into_iter().try_for_each(|id| eventually(WAIT, || self.kastle(id, "cluster check")).map(drop))
     }
 
     /// Runs a step of `kastle migrate` on the machine of one broker.
@@ -264,29 +173,16 @@ impl ZooKeeperCluster {
             segments.sort();
             Ok(segments.iter().map(fs::read).collect::<Result<Vec<_>, _>>()?.concat())
         };
-        eventually(&format!("the logs of {partition} are identical"), || {
+        eventually(WAIT, || {
             let logs = ids.iter().map(|id| read(*id)).collect::<Result<Vec<_>>>()?;
-            Ok(logs.iter().all(|log| !log.is_empty() && *log == logs[0]))
+            let is_met = logs.iter().all(|log| !log.is_empty() && *log == logs[0]);
+            require(is_met, format!("the logs of {partition} are identical"))
         })
     }
 }
 
 fn text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned() + &String::from_utf8_lossy(&output.stdout)
-}
-
-/// Retries until `condition` returns true. An error counts as false until the deadline.
-pub fn eventually(description: &str, mut condition: impl FnMut() -> Result<bool>) -> Result<()> {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        match condition() {
-            Ok(true) => return Ok(()),
-            outcome if Instant::now() > deadline => {
-                bail!("timed out waiting until {description}: {outcome:?}")
-            }
-            _ => std::thread::sleep(PAUSE),
-        }
-    }
 }
 
 pub fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {

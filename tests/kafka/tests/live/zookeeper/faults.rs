@@ -3,13 +3,14 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
+use needs::wait::{eventually, require};
 
 use super::admin::produce;
-use super::cluster::{ZooKeeperCluster, eventually, with_zookeeper};
+use super::cluster::{LiveMigration, WAIT, with_zookeeper};
 use super::requests;
 
 /// Stops Kafka on broker `id`, and repeats `join` and `leave`, also after an interruption. Kastle never starts.
-pub fn repeat_and_undo_join(cluster: &mut ZooKeeperCluster, id: i32) -> Result<()> {
+pub fn repeat_and_undo_join(cluster: &mut LiveMigration, id: i32) -> Result<()> {
     cluster.stop(id)?;
     let (meta, journal) =
         (cluster.data(id).join("meta.properties"), cluster.data(id).join("kastle-migration.json"));
@@ -34,7 +35,7 @@ pub fn repeat_and_undo_join(cluster: &mut ZooKeeperCluster, id: i32) -> Result<(
 }
 
 /// Deletes and recreates a topic that broker `id` hosts, once while the broker runs and once across its restart.
-pub fn recreate_topic_while_stopped(cluster: &mut ZooKeeperCluster, id: i32) -> Result<()> {
+pub fn recreate_topic_while_stopped(cluster: &mut LiveMigration, id: i32) -> Result<()> {
     const TOPIC: &str = "recreated";
     let other = id % 3 + 1;
     for round in 0..3 {
@@ -53,27 +54,31 @@ pub fn recreate_topic_while_stopped(cluster: &mut ZooKeeperCluster, id: i32) -> 
         } else {
             cluster.kastle(id, "topics delete recreated")?;
         }
-        eventually("the topic is deleted", || Ok(!cluster.has_znode("/brokers/topics/recreated")?))?;
+        eventually(WAIT, || {
+            require(!cluster.has_znode("/brokers/topics/recreated")?, "the topic is deleted")
+        })?;
     }
     cluster.await_phase(id).map(drop)
 }
 
 /// Kills `leader` while it has records that `follower` lacks. On its return, it must truncate its log.
-pub fn diverge(cluster: &mut ZooKeeperCluster, leader: i32, follower: i32) -> Result<()> {
+pub fn diverge(cluster: &mut LiveMigration, leader: i32, follower: i32) -> Result<()> {
     let name = format!("diverged-on-{leader}");
     requests::create_on(cluster, &name, &[leader, follower])?;
     // On a slow machine, the paused follower may leave the ISR.
     cluster.kastle(leader, &format!("topics alter {name} --set unclean.leader.election.enable=true"))?;
     produce(cluster, leader, &name, "common\n", "")?;
-    cluster.set_paused(follower, true)?;
+    cluster.machine(follower).set_paused(true)?;
     // The first record completes the fetch that the follower sent before it was paused.
     for line in ["in flight\n", "lost\n", "lost\n"] {
         produce(cluster, leader, &name, line, " --acks 1 --no-idempotence")?;
     }
     cluster.kill(leader);
-    cluster.set_paused(follower, false)?;
+    cluster.machine(follower).set_paused(false)?;
     let partition = format!("{name}-0");
-    eventually("the follower leads", || Ok(requests::leaders(cluster, follower)?[&partition].0 == follower))?;
+    eventually(WAIT, || {
+        require(requests::leaders(cluster, follower)?[&partition].0 == follower, "the follower leads")
+    })?;
     produce(cluster, follower, &name, "after the failover\n", "")?;
     cluster.start_again(leader)?;
     cluster.await_phase(leader)?;

@@ -5,11 +5,12 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use cluster::Node;
-use kastle_kafka_tests::Kafka;
+use kastle_kafka_tests::{Kafka, KafkaSpec, cluster_id};
+use needs::wait::{eventually, require};
 use zookeeper::{CreateMode, ZkOp};
 
 use super::admin::produce;
-use super::cluster::{ZooKeeperCluster, eventually, with_zookeeper};
+use super::cluster::{LiveMigration, WAIT, spec, with_zookeeper};
 use super::{page, refusals};
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
@@ -35,11 +36,12 @@ pub fn change_switch_and_roll_back(kafka: Kafka, dir: &Path) -> Result<()> {
     let mut controller = add_controller(&cluster).context("adding a controller")?;
     for (stopped, other) in [(1, 2), (2, 1)] {
         cluster.kill(stopped);
-        eventually("the status shows a topic that the brokers may not describe", || {
-            Ok(cluster.migrate(other, "status")?.contains("out of sync: t-0"))
+        eventually(WAIT, || {
+            let is_met = cluster.migrate(other, "status")?.contains("out of sync: t-0");
+            require(is_met, "the status shows a topic that the brokers may not describe")
         })?;
         produce(&cluster, other, "t", "failed over\n", "")?;
-        cluster.start_kastle(stopped)?;
+        cluster.start_kastle([stopped])?;
         cluster.await_phase(stopped)?;
     }
     cluster.migrate(2, "finalize --dry-run")?;
@@ -50,7 +52,7 @@ pub fn change_switch_and_roll_back(kafka: Kafka, dir: &Path) -> Result<()> {
         [1, 2].into_iter().try_for_each(|id| page::run(&mut cluster, heading, id))?;
     }
     ensure!(!cluster.has_znode("/kastle")?, "the lost broker keeps /kastle from being removed");
-    cluster.start_kafka(2)?;
+    cluster.start_kafka([2])?;
     cluster.await_topic(2, "t")?;
     let read = cluster.kastle(2, "consume t --from-beginning -e")?;
     ensure!(read == "on Kafka\nfailed over\nfailed over\n", "{read}");
@@ -58,42 +60,43 @@ pub fn change_switch_and_roll_back(kafka: Kafka, dir: &Path) -> Result<()> {
 }
 
 /// Starts brokers 1 and 2. They are anonymous to each other, and the admin commands authenticate as a super user.
-fn start(kafka: Kafka, dir: &Path) -> Result<ZooKeeperCluster> {
-    let (zookeeper, address) = kafka.zookeeper(&dir.join("zookeeper"))?;
-    let mut cluster = ZooKeeperCluster::configure(kafka, dir, zookeeper, address, |port| {
-        format!(
-            "listeners=SASL_PLAINTEXT://127.0.0.1:{port},PLAINTEXT://127.0.0.1:{}\nsasl.enabled.mechanisms=PLAIN\n\
-             listener.name.sasl_plaintext.plain.sasl.jaas.config={PLAIN} user_admin=\"secret\";\n\
-             default.replication.factor=2\nsuper.users=User:admin\nallow.everyone.if.no.acl.found=true\n",
-            port + 1
-        )
-    })?;
+fn start(kafka: Kafka, dir: &Path) -> Result<LiveMigration> {
+    let properties = format!(
+        "sasl.enabled.mechanisms=PLAIN\n\
+         listener.name.sasl_plaintext.plain.sasl.jaas.config={PLAIN} user_admin=\"secret\";\n\
+         default.replication.factor=2\nsuper.users=User:admin\nallow.everyone.if.no.acl.found=true\n"
+    );
+    let listeners = "SASL_PLAINTEXT://127.0.0.1:{port},PLAINTEXT://127.0.0.1:{port+1}";
+    let mut cluster = LiveMigration::prepare(kafka, KafkaSpec { listeners, ..spec(dir, &properties) })?;
     let admin = format!(
         "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n\
          sasl.jaas.config={PLAIN} username=\"admin\" password=\"secret\";\n"
     );
     fs::write(cluster.command_config.insert(dir.join("admin.properties")), admin)?;
-    [1, 2].into_iter().try_for_each(|id| cluster.start_kafka(id))?;
+    [1, 2].into_iter().try_for_each(|id| cluster.start_kafka([id]))?;
     Ok(cluster)
 }
 
 /// Leaves the brokers' principal with only ClusterAction.
-fn restrict_the_brokers(cluster: &ZooKeeperCluster) -> Result<()> {
+fn restrict_the_brokers(cluster: &LiveMigration) -> Result<()> {
     cluster.kastle(1, "acls add User:ANONYMOUS --allow ClusterAction --cluster")?;
     cluster.kastle(1, "acls add User:app --allow Read --topic *").map(drop)
 }
 
 /// Returns broker 2 to Kafka with a disk that `kastle storage format` has prepared.
-fn leave_with_a_new_disk(cluster: &mut ZooKeeperCluster) -> Result<()> {
+fn leave_with_a_new_disk(cluster: &mut LiveMigration) -> Result<()> {
     cluster.stop(2)?;
     fs::remove_dir_all(cluster.data(2))?;
     refusals::check(cluster.migrate(2, "leave --dry-run"), "kastle migrate format")?;
-    cluster.run(&format!("storage format --cluster-id={} -c b2.kastle.properties", cluster_id(cluster)?))?;
+    cluster.run(&format!(
+        "storage format --cluster-id={} -c b2.kastle.properties",
+        cluster_id(&cluster.data(1))?
+    ))?;
     page::run(cluster, "Return a broker", 2)?;
     cluster.await_same_logs("t-0", &[1, 2])
 }
 
-fn add_and_lose_a_voter(cluster: &mut ZooKeeperCluster) -> Result<()> {
+fn add_and_lose_a_voter(cluster: &mut LiveMigration) -> Result<()> {
     refusals::check(cluster.migrate(3, "join"), "kastle migrate format")?;
     page::run(cluster, "Add a broker", 3)?;
     change_voters(cluster, &[1, 2, 3])?;
@@ -118,13 +121,13 @@ fn add_and_lose_a_voter(cluster: &mut ZooKeeperCluster) -> Result<()> {
     change_voters(cluster, &[1, 2])
 }
 
-fn change_voters(cluster: &mut ZooKeeperCluster, ids: &[i32]) -> Result<()> {
+fn change_voters(cluster: &mut LiveMigration, ids: &[i32]) -> Result<()> {
     let voters: Vec<String> =
         ids.iter().map(|id| format!("{id}@127.0.0.1:{}", cluster.port(*id) + 2)).collect();
     cluster.migrate(1, &format!("voters --voters {}", voters.join(",")))?;
     // A broker whose file is out of date must still start.
     cluster.stop(2)?;
-    cluster.start_kastle(2)?;
+    cluster.start_kastle([2])?;
     cluster.await_phase(2)?;
     for id in ids {
         refusals::check(cluster.migrate(1, "switch"), &format!("with the current voters: {id}"))?;
@@ -134,7 +137,7 @@ fn change_voters(cluster: &mut ZooKeeperCluster, ids: &[i32]) -> Result<()> {
 }
 
 /// Switches with two deletions that wait for lost brokers, after a failure that only a node can detect.
-fn switch(cluster: &ZooKeeperCluster) -> Result<()> {
+fn switch(cluster: &LiveMigration) -> Result<()> {
     let znodes = [
         ("/brokers/topics/old", r#"{"version":2,"partitions":{"0":[1,7]}}"#),
         ("/admin/delete_topics/old", ""),
@@ -163,8 +166,9 @@ fn switch(cluster: &ZooKeeperCluster) -> Result<()> {
 }
 
 /// Adds a dedicated controller with the file and the commands of the page.
-fn add_controller(cluster: &ZooKeeperCluster) -> Result<Node> {
-    let mut section = page::section("Add a third controller")?.replace("CLUSTER-ID", &cluster_id(cluster)?);
+fn add_controller(cluster: &LiveMigration) -> Result<Node> {
+    let mut section =
+        page::section("Add a third controller")?.replace("CLUSTER-ID", &cluster_id(&cluster.data(1))?);
     for (id, host) in (1..).zip(["kafka1:9093", "kafka2:9093", "controller:9093"]) {
         section = section.replace(host, &format!("127.0.0.1:{}", cluster.port(id) + 2));
     }
@@ -182,9 +186,4 @@ fn add_controller(cluster: &ZooKeeperCluster) -> Result<Node> {
         }
     }
     Ok(node)
-}
-
-fn cluster_id(cluster: &ZooKeeperCluster) -> Result<String> {
-    let meta = fs::read_to_string(cluster.data(1).join("meta.properties"))?;
-    Ok(meta.lines().find_map(|line| line.strip_prefix("cluster.id=")).context("no cluster.id")?.to_owned())
 }

@@ -4,47 +4,43 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::process::Command;
 
-use ::cluster::{Node, binary, free_port, run};
-use anyhow::{Result, ensure};
+use ::cluster::{Node, binary, run};
+use anyhow::{Context, Result, ensure};
+use kastle_kafka_tests::{KafkaCluster, KafkaSpec};
+use needs::wait::{eventually, require};
 use zookeeper::{CreateMode, ZkOp};
 
-use super::cluster::{eventually, with_zookeeper};
+use super::cluster::{WAIT, with_zookeeper};
 
 #[test]
 #[ignore = "needs a JDK and Kafka's jars (see tests/README.md); run with --include-ignored"]
 fn commands_wait_for_a_stopping_broker_and_a_node_waits_for_zookeeper() -> Result<()> {
     super::with_each_release(|kafka, dir| {
-        let (port, zookeeper_port, file) = (free_port()?, free_port()?, dir.join("b.properties"));
-        let lines = ["clientPortAddress=127.0.0.1".to_owned(), format!("clientPort={zookeeper_port}")];
-        let start_zookeeper = || kafka.zookeeper_with(&dir.join("zookeeper"), zookeeper_port, &lines, &[]);
-        let connect = format!("127.0.0.1:{zookeeper_port}");
-        let text = format!(
-            "broker.id=1\nzookeeper.connect={connect}\nzookeeper.session.timeout.ms=6000\n\
-             zookeeper.connection.timeout.ms=180000\nlisteners=PLAINTEXT://127.0.0.1:{port}\nlog.dirs={}\n",
-            dir.join("data").display()
-        );
-        fs::write(&file, text)?;
-        let mut zookeeper = start_zookeeper()?;
-        let broker = kafka.broker(&file)?;
+        let properties = "zookeeper.session.timeout.ms=6000\nzookeeper.connection.timeout.ms=180000\nlog.dirs={dir}/data\n";
+        let spec = KafkaSpec { dir: Some(dir.to_owned()), ..KafkaSpec::zookeeper(1, properties) };
+        let mut cluster = KafkaCluster::prepare(kafka, spec)?;
+        cluster.start_all_kafka()?;
+        let (file, broker) = (cluster.file(1), cluster.machine(1).kafka.as_ref().context("Kafka runs")?);
         run_waiting(&file, &["join", "--yes"], "to exit", || broker.signal("TERM"))?;
 
-        zookeeper.kill()?;
-        let mut node = Node::from_config(1, file.with_extension("kastle.properties"), port);
-        let await_line = |node: &Node, line: &str| eventually(line, || Ok(node.log().contains(line)));
+        cluster.kill_zookeeper();
+        let mut node = cluster.machine(1).node("kastle.properties");
+        let await_line =
+            |node: &Node, line: &str| eventually(WAIT, || require(node.log().contains(line), line));
         node.spawn()?;
         await_line(&node, "cannot connect to ZooKeeper; retrying")?;
         node.stop()?;
         ensure!(node.log().contains("stopped while it waited for ZooKeeper"), "{}", node.log());
         node.spawn()?;
-        zookeeper = start_zookeeper()?;
+        cluster.start_zookeeper()?;
         node.await_serving()?;
-        zookeeper.kill()?;
+        cluster.kill_zookeeper();
         await_line(&node, "lost the connection to ZooKeeper")?;
         await_line(&node, "registration may have expired")?;
-        let _zookeeper = start_zookeeper()?;
+        cluster.start_zookeeper()?;
         await_line(&node, "reconnected to ZooKeeper")?;
         run_waiting(&file, &["leave"], "to exit", || node.stop().map(drop))?;
-        migrate_offline_after_a_kill(&file, &connect)
+        migrate_offline_after_a_kill(&file, &cluster.connect)
     })
 }
 
@@ -77,7 +73,7 @@ fn run_waiting(
     let (output, mut command) = (File::create(&path)?, Command::new(binary()?));
     command.arg("migrate").args(step).args(["--shutdown-timeout=3m", "--config"]).arg(file);
     let mut process = command.stdout(output.try_clone()?).stderr(output).spawn()?;
-    eventually(message, || Ok(fs::read_to_string(&path)?.contains(message)))?;
+    eventually(WAIT, || require(fs::read_to_string(&path)?.contains(message), message))?;
     unblock()?;
     ensure!(process.wait()?.success(), "{}", fs::read_to_string(&path)?);
     Ok(())

@@ -5,20 +5,20 @@ use std::process::Command;
 use anyhow::{Context, Result, bail, ensure};
 use kastle_kafka_tests::page::section_steps;
 
-use super::cluster::ZooKeeperCluster;
+use super::cluster::LiveMigration;
 
 const PAGE: &str = include_str!("../../../../../docs/migration/zookeeper.md");
 
 /// Runs the commands under `heading` on the machine of broker `id`.
-pub fn run(cluster: &mut ZooKeeperCluster, heading: &str, id: i32) -> Result<()> {
+pub fn run(cluster: &mut LiveMigration, heading: &str, id: i32) -> Result<()> {
     let steps = section_steps(section(heading)?);
     ensure!(!steps.is_empty(), "the section {heading} has no commands");
     let name = format!("b{id}.");
     for step in steps {
         match step.command.as_str() {
             "kafka-server-stop.sh" | "systemctl stop kastle" => cluster.stop(id)?,
-            "kafka-server-start.sh -daemon server.properties" => cluster.start_kafka(id)?,
-            "kastle start server.kastle.properties" => cluster.start_kastle(id)?,
+            "kafka-server-start.sh -daemon server.properties" => cluster.start_kafka([id])?,
+            "kastle start server.kastle.properties" => cluster.start_kastle([id])?,
             command => {
                 let arguments = command.strip_prefix("kastle ").context("an unknown command")?;
                 let mut shell = Command::new("sh");

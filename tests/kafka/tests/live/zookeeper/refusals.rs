@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::{Result, bail, ensure};
 use zookeeper::ZkOp;
 
-use super::cluster::{ZooKeeperCluster, with_zookeeper};
+use super::cluster::{LiveMigration, with_zookeeper};
 
 /// Checks that a command failed with exit code 1 and printed `reason`.
 pub fn check(outcome: Result<String>, reason: &str) -> Result<()> {
@@ -16,7 +16,7 @@ pub fn check(outcome: Result<String>, reason: &str) -> Result<()> {
 }
 
 /// Checks the unsupported settings of a broker's file and of the znodes, and the steps that are out of order.
-pub fn before_the_first_join(cluster: &ZooKeeperCluster) -> Result<()> {
+pub fn before_the_first_join(cluster: &LiveMigration) -> Result<()> {
     let original = fs::read_to_string(cluster.file(1))?;
     let port = cluster.port(1);
     for (line, reason) in [
@@ -38,7 +38,7 @@ pub fn before_the_first_join(cluster: &ZooKeeperCluster) -> Result<()> {
 }
 
 /// Rewrites a topic's znode without its ID, as old tools do, and then repairs it.
-fn lost_topic_id(cluster: &ZooKeeperCluster) -> Result<()> {
+fn lost_topic_id(cluster: &LiveMigration) -> Result<()> {
     const PATH: &str = "/brokers/topics/no-id";
     cluster.kastle(1, "topics create no-id -p 1")?;
     let set = |data: Vec<u8>| {
@@ -54,7 +54,7 @@ fn lost_topic_id(cluster: &ZooKeeperCluster) -> Result<()> {
 }
 
 /// Checks the steps that are not possible while broker 1 runs Kastle and the others run Kafka.
-pub fn while_mixed(cluster: &ZooKeeperCluster) -> Result<()> {
+pub fn while_mixed(cluster: &LiveMigration) -> Result<()> {
     ensure!(cluster.await_phase(2)? == "mixed");
     check(cluster.migrate(1, "switch"), "Kafka")?;
     check(cluster.migrate(1, "finalize"), "switch")?;

@@ -6,17 +6,22 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use cluster::{create_ca, free_port};
-use kastle_kafka_tests::Kafka;
+use cluster::create_ca;
+use kastle_kafka_tests::{Kafka, KafkaSpec};
+use needs::wait::{eventually, require};
 use zookeeper::{ZkError, ZkOp};
 
-use super::cluster::{IDS, ZooKeeperCluster, eventually, with_zookeeper};
+use super::cluster::{IDS, LiveMigration, WAIT, spec, with_zookeeper};
 use super::{page, refusals};
 use crate::live::workload::{ClientSettings, PREFIX, Workload};
 
 const DIGEST: &str = "org.apache.zookeeper.server.auth.DigestLoginModule required";
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
+const CHROOT: &str = "/apps/kafka";
+/// The control plane listener has the name that the metadata quorum's listener gets by default.
+const LISTENERS: &str =
+    "CLIENT://127.0.0.1:{port},INTERNAL://localhost:{port+1},CONTROLLER://localhost:{port+2}";
 
 /// Migrates the cluster under load, switches it, and returns it to Kafka with all nodes stopped.
 pub fn switch_and_roll_back(kafka: Kafka, dir: &Path) -> Result<()> {
@@ -30,10 +35,10 @@ pub fn switch_and_roll_back(kafka: Kafka, dir: &Path) -> Result<()> {
     }
     cluster.kastle(1, "topics create hidden")?;
     let (java, librdkafka) = (scram_client(&cluster, "java"), plain_client(&cluster, "librdkafka"));
-    eventually("the user and the ACLs are loaded", || {
+    eventually(WAIT, || {
         let has_acls =
             |id| cluster.kastle(id, "acls list --cluster").is_ok_and(|it| it.contains("librdkafka"));
-        Ok(IDS.into_iter().all(has_acls))
+        require(IDS.into_iter().all(has_acls), "the user and the ACLs are loaded")
     })?;
     let workload = Workload::start(&cluster.kafka, dir, &java, &librdkafka)?;
     for id in IDS {
@@ -49,7 +54,7 @@ pub fn switch_and_roll_back(kafka: Kafka, dir: &Path) -> Result<()> {
     cluster.kastle(1, "users set switched")?;
     workload.await_progress().context("after the switch")?;
     workload.finish()?;
-    let read = |cluster: &ZooKeeperCluster| cluster.kastle(1, "consume live-c -p 0 --from-beginning -e");
+    let read = |cluster: &LiveMigration| cluster.kastle(1, "consume live-c -p 0 --from-beginning -e");
     let before = read(&cluster)?;
     IDS.into_iter().try_for_each(|id| cluster.stop(id))?;
     IDS.into_iter().try_for_each(|id| page::run(&mut cluster, "Roll back after the switch", id))?;
@@ -64,7 +69,7 @@ pub fn switch_and_roll_back(kafka: Kafka, dir: &Path) -> Result<()> {
 }
 
 /// Checks that `user` can authenticate with SCRAM on broker `id`, and cannot see a topic without an ACL.
-fn check_access(cluster: &ZooKeeperCluster, id: i32, user: &str) -> Result<()> {
+fn check_access(cluster: &LiveMigration, id: i32, user: &str) -> Result<()> {
     let lines: Vec<String> =
         scram_client(cluster, user).iter().map(|(key, value)| format!("{key}={value}")).collect();
     fs::write(cluster.dir.join("user.properties"), lines.join("\n"))?;
@@ -78,7 +83,7 @@ fn check_access(cluster: &ZooKeeperCluster, id: i32, user: &str) -> Result<()> {
 }
 
 /// Checks that a client without the brokers' credentials can neither change Kastle's znodes nor read a secret.
-fn check_znode_acls(cluster: &ZooKeeperCluster) -> Result<()> {
+fn check_znode_acls(cluster: &LiveMigration) -> Result<()> {
     with_zookeeper(&cluster.connect, async |client| {
         for path in ["/kastle/plan", "/brokers/ids/1", "/controller"] {
             let write = ZkOp::SetData { path: path.to_owned(), data: Vec::new(), version: Some(i32::MAX) };
@@ -90,7 +95,7 @@ fn check_znode_acls(cluster: &ZooKeeperCluster) -> Result<()> {
     })
 }
 
-fn start(kafka: Kafka, dir: &Path) -> Result<ZooKeeperCluster> {
+fn start(kafka: Kafka, dir: &Path) -> Result<LiveMigration> {
     create_ca(dir)?;
     let export = "pkcs12 -export -passout pass:changeit -in node.pem -out node.p12";
     ensure!(Command::new("openssl").current_dir(dir).args(export.split(' ')).status()?.success());
@@ -99,21 +104,20 @@ fn start(kafka: Kafka, dir: &Path) -> Result<ZooKeeperCluster> {
     );
     fs::write(dir.join("jaas.conf"), sections)?;
     let flag = format!("-Djava.security.auth.login.config={}/jaas.conf", dir.display());
-    let port = free_port()?;
-    let lines = [
-        format!("clientPortAddress=127.0.0.1\nclientPort={port}"),
-        "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider".to_owned(),
-    ];
-    let zookeeper = kafka.zookeeper_with(&dir.join("zookeeper"), port, &lines, &[&flag])?;
-    with_zookeeper(&format!("127.0.0.1:{port}"), async |client| {
-        Ok(client.ensure_path("/apps/kafka").await?)
+    let spec = KafkaSpec {
+        listeners: LISTENERS,
+        chroot: CHROOT,
+        zookeeper_properties: "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
+        zookeeper_flag: Some(flag.clone()),
+        ..spec(dir, &broker_lines())
+    };
+    let mut cluster = LiveMigration::prepare(kafka, spec)?;
+    with_zookeeper(cluster.connect.trim_end_matches(CHROOT), async |client| {
+        Ok(client.ensure_path(CHROOT).await?)
     })?;
-    let connect = format!("127.0.0.1:{port}/apps/kafka");
     let user = "--alter --entity-type users --entity-name admin --add-config SCRAM-SHA-256=[password=secret]";
-    let arguments: Vec<&str> = ["--zookeeper", &connect].into_iter().chain(user.split(' ')).collect();
-    kafka.check(kafka.configs, &arguments, &[])?;
-    let mut cluster =
-        ZooKeeperCluster::configure(kafka, dir, zookeeper, connect, |port| broker_lines(dir, port))?;
+    let arguments: Vec<&str> = ["--zookeeper", &cluster.connect].into_iter().chain(user.split(' ')).collect();
+    cluster.kafka.check(cluster.kafka.configs, &arguments, &[])?;
     let admin = format!(
         "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n\
          sasl.jaas.config={PLAIN} username=\"admin\" password=\"secret\";\n"
@@ -124,12 +128,9 @@ fn start(kafka: Kafka, dir: &Path) -> Result<ZooKeeperCluster> {
     Ok(cluster)
 }
 
-/// The control plane listener has the name that the metadata quorum's listener gets by default.
-fn broker_lines(dir: &Path, port: u16) -> String {
-    let (dir, internal, control) = (dir.display(), port + 1, port + 2);
+fn broker_lines() -> String {
     format!(
-        "listeners=CLIENT://127.0.0.1:{port},INTERNAL://localhost:{internal},CONTROLLER://localhost:{control}
-listener.security.protocol.map=CLIENT:SASL_PLAINTEXT,INTERNAL:SASL_SSL,CONTROLLER:SSL
+        "listener.security.protocol.map=CLIENT:SASL_PLAINTEXT,INTERNAL:SASL_SSL,CONTROLLER:SSL
 inter.broker.listener.name=INTERNAL
 control.plane.listener.name=CONTROLLER
 listener.name.controller.ssl.client.auth=required
@@ -139,17 +140,17 @@ listener.name.internal.scram-sha-256.sasl.jaas.config={SCRAM} username=\"admin\"
 listener.name.client.sasl.enabled.mechanisms=PLAIN
 listener.name.client.plain.sasl.jaas.config={PLAIN} user_admin=\"secret\" user_librdkafka=\"secret\";
 ssl.keystore.type=PKCS12
-ssl.keystore.location={dir}/node.p12
+ssl.keystore.location={{dir}}/node.p12
 ssl.keystore.password=changeit
 ssl.truststore.type=PEM
-ssl.truststore.location={dir}/ca.pem
+ssl.truststore.location={{dir}}/ca.pem
 zookeeper.set.acl=true
-log.dirs={dir}/{port}-a,{dir}/{port}-b
+log.dirs={{dir}}/{{port}}-a,{{dir}}/{{port}}-b
 "
     )
 }
 
-fn scram_client(cluster: &ZooKeeperCluster, user: &str) -> ClientSettings {
+fn scram_client(cluster: &LiveMigration, user: &str) -> ClientSettings {
     settings(&[
         ("bootstrap.servers", &IDS.map(|id| format!("localhost:{}", cluster.port(id) + 1)).join(",")),
         ("security.protocol", "SASL_SSL"),
@@ -160,7 +161,7 @@ fn scram_client(cluster: &ZooKeeperCluster, user: &str) -> ClientSettings {
     ])
 }
 
-fn plain_client(cluster: &ZooKeeperCluster, user: &str) -> ClientSettings {
+fn plain_client(cluster: &LiveMigration, user: &str) -> ClientSettings {
     settings(&[
         ("bootstrap.servers", &cluster.bootstrap()),
         ("security.protocol", "SASL_PLAINTEXT"),

@@ -1,18 +1,19 @@
 //! A tool rewrites a topic's znode without its ID, or with another one, in each phase of the migration.
 
 use anyhow::{Result, ensure};
+use needs::wait::{eventually, require};
 use serde_json::{Value, json};
 use zookeeper::ZkOp;
 
 use super::admin::produce;
-use super::cluster::{ZooKeeperCluster, eventually, with_zookeeper};
+use super::cluster::{LiveMigration, WAIT, spec, with_zookeeper};
 
 const TOPIC: &str = "/brokers/topics/t";
 const OTHER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qw";
 
 /// Brokers 1 and 2, and a topic with a replica on each.
 struct Scenario {
-    cluster: ZooKeeperCluster,
+    cluster: LiveMigration,
     id: Value,
     records: String,
 }
@@ -22,10 +23,8 @@ struct Scenario {
 fn a_topic_keeps_its_id_and_its_records_when_a_tool_rewrites_its_znode() -> Result<()> {
     let _permit = crate::live::ClusterPermit::acquire();
     super::with_each_release(|kafka, dir| {
-        let (zookeeper, address) = kafka.zookeeper(&dir.join("zookeeper"))?;
-        let lines = |port| format!("listeners=PLAINTEXT://127.0.0.1:{port}\n");
-        let mut cluster = ZooKeeperCluster::configure(kafka, dir, zookeeper, address, lines)?;
-        [1, 2].into_iter().try_for_each(|id| cluster.start_kafka(id))?;
+        let mut cluster = LiveMigration::prepare(kafka, spec(dir, ""))?;
+        [1, 2].into_iter().try_for_each(|id| cluster.start_kafka([id]))?;
         cluster.kastle(1, "topics create t -p 1 -r 2")?;
         let mut scenario = Scenario { cluster, id: Value::Null, records: String::new() };
         scenario.id = scenario.znode()?["topic_id"].take();
@@ -40,8 +39,8 @@ impl Scenario {
         self.join(2)?;
         self.rewrite(None)?;
         self.write(ZkOp::Delete { path: "/controller".to_owned(), version: None })?;
-        eventually("Kafka assigns a new ID", || Ok(self.znode()?["topic_id"].is_string()))?;
-        self.cluster.start_kastle(2)?;
+        eventually(WAIT, || require(self.znode()?["topic_id"].is_string(), "Kafka assigns a new ID"))?;
+        self.cluster.start_kastle([2])?;
         self.check("replaced before the first start")?;
         for id in [None, Some(OTHER_ID)] {
             self.rewrite(id)?;
@@ -52,7 +51,7 @@ impl Scenario {
         self.cluster.migrate(2, "leave")?;
         ensure!(self.znode()?["topic_id"] == self.id && self.cluster.data(2).join("t-0").exists());
         self.join(2)?;
-        self.cluster.start_kastle(2)?;
+        self.cluster.start_kastle([2])?;
         self.check("changed before `leave`")
     }
 
@@ -65,7 +64,7 @@ impl Scenario {
                 // Version 0.3 recorded no IDs.
                 self.write(ZkOp::Delete { path: "/kastle/topic_ids/t".to_owned(), version: None })?;
             }
-            [1, 2].into_iter().try_for_each(|id| self.cluster.start_kastle(id))?;
+            [1, 2].into_iter().try_for_each(|id| self.cluster.start_kastle([id]))?;
             self.check("rewritten while all nodes were stopped")?;
         }
         self.rewrite(None)?;
@@ -82,7 +81,9 @@ impl Scenario {
 
     /// Checks that the ID is back, and that both replicas have all records and a new one.
     fn check(&mut self, step: &str) -> Result<()> {
-        eventually(&format!("the ID is restored: {step}"), || Ok(self.znode()?["topic_id"] == self.id))?;
+        eventually(WAIT, || {
+            require(self.znode()?["topic_id"] == self.id, format!("the ID is restored: {step}"))
+        })?;
         self.cluster.await_phase(2)?;
         let line = format!("{step}\n");
         produce(&self.cluster, 2, "t", &line, "")?;

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use needs::wait::{eventually, require};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 
-use super::cluster::{ZooKeeperCluster, eventually};
+use super::cluster::{LiveMigration, WAIT};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const OFFSET: Offset = Offset::Offset(42);
@@ -23,7 +24,7 @@ pub struct OpenTransaction<'a> {
 
 impl<'a> OpenTransaction<'a> {
     /// `name` is used for the topic, the group and the transactional ID.
-    pub fn begin(cluster: &ZooKeeperCluster, name: &'a str) -> Result<Self> {
+    pub fn begin(cluster: &LiveMigration, name: &'a str) -> Result<Self> {
         cluster.kastle(1, &format!("topics create {name} -p 3"))?;
         let (mut config, bootstrap) = (ClientConfig::new(), cluster.bootstrap());
         config.set("bootstrap.servers", &bootstrap).set("reconnect.backoff.max.ms", "1000");
@@ -56,14 +57,17 @@ impl<'a> OpenTransaction<'a> {
         self.send("after")?;
         ensure!(cluster::run(&arguments)?.is_empty(), "the open transaction {} is visible", self.name);
         retry(|| self.producer.commit_transaction(TIMEOUT))?;
-        eventually("the transaction is visible", || {
+        eventually(WAIT, || {
             let read = cluster::run(&arguments)?;
-            Ok(read.lines().count() == 6 && read.matches("before").count() == 3)
+            let is_met = read.lines().count() == 6 && read.matches("before").count() == 3;
+            require(is_met, "the transaction is visible")
         })?;
-        eventually("the offset is committed", || {
+        eventually(WAIT, || {
             let mut partitions = TopicPartitionList::new();
             partitions.add_partition(self.name, 0);
-            Ok(self.consumer.committed_offsets(partitions, TIMEOUT)?.elements()[0].offset() == OFFSET)
+            let is_met =
+                self.consumer.committed_offsets(partitions, TIMEOUT)?.elements()[0].offset() == OFFSET;
+            require(is_met, "the offset is committed")
         })
     }
 }
