@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use model::{ErrorCode, ProducerEpoch, ProducerId};
-use record_schemas::diagnosis::{DiagnosisRequest, DiagnosisResponse, TAG, TrashQuery};
+use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, TAG, TrashQuery};
 use records::batch::BatchProducer;
 use wire::api::ApiKey;
 use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};

@@ -12,7 +12,7 @@ use client::{Address, ClusterClient, Destination};
 use futures_util::future::join_all;
 use model::ErrorCode;
 use net::{Clock, SystemClock};
-use record_schemas::diagnosis::{
+use private_rpc::diagnosis::{
     CommitPosition, DiagnosisRequest, DiagnosisResponse, LagEntry, Statistics, StatisticsQuery, operation,
 };
 use tools::failure::{CommandResult, Failure, FailureKind};

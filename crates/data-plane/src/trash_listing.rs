@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use log::trash::{Entry, Trash};
 use model::{LeaderEpoch, Offset, Timestamp};
-use record_schemas::diagnosis::{TrashEntry, TrashQuery};
+use private_rpc::diagnosis::{TrashEntry, TrashQuery};
 
 use crate::DataPlane;
 use crate::maintenance::remote::trash_listing as remote;

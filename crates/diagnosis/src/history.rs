@@ -27,7 +27,7 @@ pub use access::{LogReader, restrict_page};
 pub use diff::MetadataDiff;
 pub use event::{Action, Cause, Change, Event, FieldChange, FieldValue, Resource, ResourceKind};
 pub use filter::ResourceFilter;
-use record_schemas::diagnosis::{MetadataFile, MetadataListing, PageBatch};
+use private_rpc::diagnosis::{MetadataFile, MetadataListing, PageBatch};
 pub use secrets::is_sensitive;
 
 use crate::history::cause::BatchFacts;

@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use disk::{Disk, OpenMode};
-use record_schemas::diagnosis::{MetadataFile, MetadataListing, MetadataPage, PageBatch, PageRecord};
+use private_rpc::diagnosis::{MetadataFile, MetadataListing, MetadataPage, PageBatch, PageRecord};
 use records::batch::{BatchError, BatchHeader, BatchRef, HEADER_BYTES};
 
 use crate::snapshot_id::SnapshotId;

@@ -9,7 +9,7 @@ use locks::{Mutex, MutexGuard};
 use model::recovery::is_metadata_gap;
 use model::{ClusterId, DirectoryId, LeaderEpoch, Mutant, NodeId, Offset, Timestamp};
 use net::{Clock, ConnectError, ConnectOptions, Connection, Dialer, LogLimiter, Network};
-use record_schemas::quorum::Route;
+use private_rpc::quorum::Route;
 use tokio::time::Instant;
 
 use crate::contact::LeaderContact;

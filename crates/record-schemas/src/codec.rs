@@ -50,6 +50,27 @@ pub trait Wire: Sized {
     fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError>;
 }
 
+/// A struct that may be null. A presence marker precedes it.
+pub trait NullableStruct: Wire {
+    /// Whether the fields of this type are tagged. The marker is then a varint (0 or 1), and otherwise a byte (-1 or 1).
+    const IS_TAGGED: bool;
+}
+
+impl<T: NullableStruct> Wire for Option<T> {
+    const SIZE_MIN: usize = 1;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        let null = if T::IS_TAGGED { 0 } else { -1 };
+        self.as_ref().map_or(null, |_| 1_i8).put(form, out)?;
+        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let is_null = if T::IS_TAGGED { reader.varint()? == 0 } else { i8::get(form, reader)? < 0 };
+        if is_null { Ok(None) } else { T::get(form, reader).map(Some) }
+    }
+}
+
 /// A top-level record: a [`Wire`] value with its own version range.
 pub trait Message: Wire {
     /// Kafka's name for the record.
@@ -84,13 +105,14 @@ pub trait Message: Wire {
 
 /// A buffer of encoded tagged fields. The caller adds them in ascending tag order.
 #[derive(Default)]
-pub(crate) struct Tags {
+pub struct Tags {
     count: u32,
     bytes: Vec<u8>,
 }
 
 impl Tags {
-    pub(crate) fn put(&mut self, tag: u32, value: &impl Wire, form: Form) -> Result<(), EncodeError> {
+    /// Adds a field.
+    pub fn put(&mut self, tag: u32, value: &impl Wire, form: Form) -> Result<(), EncodeError> {
         let mut field = Vec::new();
         value.put(form, &mut field)?;
         put_varint(tag, &mut self.bytes);
@@ -100,7 +122,8 @@ impl Tags {
         Ok(())
     }
 
-    pub(crate) fn finish(self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+    /// Appends the number of fields and the fields, if the version is flexible.
+    pub fn finish(self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         if form.flexible {
             put_varint(self.count, out);
             out.extend_from_slice(&self.bytes);

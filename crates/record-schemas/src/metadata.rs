@@ -17,8 +17,8 @@ use std::ops::RangeInclusive;
 use crate::codec::tests::arbitrary::{Arbitrary, Random};
 #[allow(unused_imports, reason = "each generated file uses a different subset")]
 use crate::codec::{
-    DecodeError, EncodeError, Float64, Form, Message, Reader, Tags, Wire, get_null_from, put_null_from,
-    put_varint,
+    DecodeError, EncodeError, Float64, Form, Message, NullableStruct, Reader, Tags, Wire, get_null_from,
+    put_null_from, put_varint,
 };
 pub use cause::ChangeCause;
 pub use level::MetadataVersion;

@@ -13,7 +13,7 @@ use std::ops::RangeInclusive;
 use crate::codec::tests::arbitrary::{Arbitrary, Random};
 #[allow(unused_imports, reason = "each generated file uses a different subset")]
 use crate::codec::{
-    DecodeError, EncodeError, Form, Message, Reader, Tags, Wire, get_null_from, put_null_from, put_varint,
+    DecodeError, EncodeError, Form, Message, NullableStruct, Reader, Tags, Wire, get_null_from, put_null_from,
 };
 use model::Uuid;
 

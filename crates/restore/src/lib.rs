@@ -10,7 +10,7 @@ mod topic;
 
 use metadata::Image;
 use model::ErrorCode;
-use record_schemas::diagnosis::{RestoredPartition, TrashEntry};
+use private_rpc::diagnosis::{RestoredPartition, TrashEntry};
 pub use records::plan_records;
 pub use topic::plan_topic;
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::{Image, PartitionRegistration};
 use model::{NodeId, PartitionIndex, TrashCause};
-use record_schemas::diagnosis::{RestorePlan, RestoredPartition, TrashEntry, TrashListing, TrashQuery};
+use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashEntry, TrashListing, TrashQuery};
 
 use crate::{RestoreError, check_upgraded, from_entry, some_of, tiered, unused_name};
 

@@ -2,7 +2,7 @@
 
 use metadata::{Image, MetadataDelta};
 use model::{Offset, Uuid};
-use record_schemas::diagnosis::{RestorePlan, TrashEntry, TrashListing, TrashQuery};
+use private_rpc::diagnosis::{RestorePlan, TrashEntry, TrashListing, TrashQuery};
 use record_schemas::metadata::{
     DeletedConfig, MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicDeletion, TopicRecord,
 };

@@ -2,7 +2,7 @@
 
 use metadata::PartitionRegistration;
 use model::TrashCause;
-use record_schemas::diagnosis::{RestoredPartition, TrashEntry};
+use private_rpc::diagnosis::{RestoredPartition, TrashEntry};
 use record_schemas::metadata::DeletedPartition;
 
 use crate::from_entry;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use metadata::Image;
 use model::{Mutant, TrashCause};
-use record_schemas::diagnosis::{RestorePlan, RestoredPartition, TrashEntry, TrashListing, TrashQuery};
+use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashEntry, TrashListing, TrashQuery};
 use record_schemas::metadata::{DeletedPartition, DeletedTopic};
 
 use crate::{RestoreError, check_upgraded, from_entry, some_of, tiered, unused_name};

@@ -20,7 +20,7 @@ use cluster_link::PublishedMetadata;
 use locks::{Mutex, MutexGuard};
 use model::{ErrorCode, NodeId};
 use net::{Blocking, Clock, HandlerResult, Reply};
-use record_schemas::diagnosis::{AuditEntry, AuditPage, AuditQuery};
+use private_rpc::diagnosis::{AuditEntry, AuditPage, AuditQuery};
 use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 use wire::api::ApiKey;

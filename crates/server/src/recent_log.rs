@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, LazyLock, PoisonError};
 
 use locks::{Mutex, MutexGuard};
-use record_schemas::diagnosis::{LogLine, LogPage, LogQuery};
+use private_rpc::diagnosis::{LogLine, LogPage, LogQuery};
 
 /// The memory for all lines. A response with all of them stays far below the size limits of clients.
 const BYTES_MAX: usize = 1 << 20;
@@ -81,7 +81,7 @@ fn search(lines: &VecDeque<Arc<LogLine>>, query: &LogQuery) -> LogPage {
 
 #[cfg(test)]
 mod tests {
-    use record_schemas::diagnosis::{LogPage, LogQuery};
+    use private_rpc::diagnosis::{LogPage, LogQuery};
 
     use super::{BYTES_MAX, MESSAGE_BYTES_MAX, RecentLog, search};
 

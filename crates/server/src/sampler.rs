@@ -11,7 +11,7 @@ use diagnosis::statistics::{OffsetLag, STEP_MS};
 use futures_util::future::BoxFuture;
 use locks::watch;
 use metrics::HistogramSnapshot;
-use record_schemas::diagnosis::{LatencyBucket, StatisticsSample};
+use private_rpc::diagnosis::{LatencyBucket, StatisticsSample};
 use tokio::time::{Instant, sleep};
 
 use crate::consumer_lag::{ConsumerLag, LagMonitor};

@@ -3,7 +3,7 @@
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use model::ErrorCode;
-use record_schemas::diagnosis::{DiagnosisRequest, LOG_LEVELS, LogLine, LogPage, LogQuery, operation};
+use private_rpc::diagnosis::{DiagnosisRequest, LOG_LEVELS, LogLine, LogPage, LogQuery, operation};
 use serde_json::{Value, json};
 
 use crate::connection::{ConnectionArguments, run_with_client};

@@ -1,7 +1,8 @@
-//! Code generator for the schemas in `proto/`: stored records for `record-schemas`, Kafka APIs for `wire`.
+//! Code generator for the schemas in `proto/`: stored records for `record-schemas`, Kastle's own messages for
+//! `private-rpc`, and Kafka APIs for `wire`.
 //!
 //! The output is committed, so a normal build does not run the generator. `tests/generated.rs` checks that the output
-//! is current, and rewrites it when `KASTLE_GENERATE` is set. This crate depends on neither of the two crates, so it
+//! is current, and rewrites it when `KASTLE_GENERATE` is set. This crate depends on none of those crates, so it
 //! also runs while they do not compile.
 
 /// Appends a formatted line to a `String`.

@@ -1,4 +1,4 @@
-//! Generates the files in `crates/record-schemas/src/generated`: a struct, its defaults and its codec for each schema item.
+//! Generates the code of `record-schemas` and `private-rpc`: a struct, its defaults and its codec for each schema item.
 //!
 //! The encoding of single values is in `record_schemas::codec`. The generated code holds only what differs between records:
 //! field order, versions, tags and defaults.
@@ -6,8 +6,9 @@
 use crate::HEADER;
 use crate::schema::{Field, Item, Kind, Scalar, Schema, Shape, Versions};
 
-/// Generates the code for one schema. `family` names an enum over its records, if it needs one.
-pub fn emit(schema: &Schema, family: Option<&str>) -> String {
+/// Generates the code for one schema. `family` names an enum over its records, if it needs one. `with_arbitrary`
+/// adds the generators of random values that the tests of `record-schemas` use.
+pub fn emit(schema: &Schema, family: Option<&str>, with_arbitrary: bool) -> String {
     let mut out = String::from(HEADER);
     for item in &schema.items {
         declaration(&mut out, item);
@@ -18,9 +19,12 @@ pub fn emit(schema: &Schema, family: Option<&str>) -> String {
         wire(&mut out, item);
         let mut fields = schema.items.iter().flat_map(|item| &item.fields);
         if let Some(field) = fields.find(|field| field.is_nullable_struct(&item.name)) {
-            nullable(&mut out, item, field.tag.is_some());
+            line!(out, "\nimpl NullableStruct for {} {{", item.name);
+            line!(out, "    const IS_TAGGED: bool = {};\n}}", field.tag.is_some());
         }
-        arbitrary(&mut out, item);
+        if with_arbitrary {
+            arbitrary(&mut out, item);
+        }
     }
     if let Some(name) = family {
         enumeration(&mut out, name, schema);
@@ -107,23 +111,6 @@ fn wire(out: &mut String, item: &Item) {
     line!(out, "        }};");
     get_tagged(out, &tagged);
     line!(out, "        Ok(record)\n    }}\n}}");
-}
-
-/// A nullable struct has a presence marker: a varint (0 or 1) if the field is tagged, otherwise a byte (-1 or 1).
-fn nullable(out: &mut String, item: &Item, is_tagged: bool) {
-    let name = &item.name;
-    line!(out, "\nimpl Wire for Option<{name}> {{\n    const SIZE_MIN: usize = 1;\n");
-    line!(out, "    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {{");
-    let (put, is_null) = if is_tagged {
-        ("put_varint(u32::from(self.is_some()), out);", "reader.varint()? == 0")
-    } else {
-        ("if self.is_some() { 1_i8 } else { -1 }.put(form, out)?;", "i8::get(form, reader)? < 0")
-    };
-    line!(out, "        {put}");
-    line!(out, "        self.as_ref().map_or(Ok(()), |value| value.put(form, out))\n    }}\n");
-    line!(out, "    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {{");
-    line!(out, "        if {is_null} {{ Ok(None) }} else {{ {name}::get(form, reader).map(Some) }}");
-    line!(out, "    }}\n}}");
 }
 
 fn put_plain(out: &mut String, item: &Item, field: &Field) {

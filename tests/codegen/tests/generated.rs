@@ -10,9 +10,7 @@ use kastle_codegen::{api, records, root, schema, wire};
 const SCHEMAS: &[(&str, Option<&str>)] = &[
     ("metadata", Some("MetadataRecord")),
     ("control", None),
-    ("diagnosis", None),
     ("offsets", None),
-    ("rebalances", None),
     ("shares", None),
     ("transactions", None),
 ];
@@ -24,6 +22,12 @@ const SERIALIZED: [&str; 2] = ["metadata", "control"];
 fn with_serialize(rust: &str) -> String {
     rust.replace("\npub struct ", "\n#[derive(serde::Serialize)]\npub struct ")
         .replace("\npub enum ", "\n#[derive(serde::Serialize)]\n#[serde(untagged)]\npub enum ")
+}
+
+fn load(name: &str) -> schema::Schema {
+    let path = root().join(format!("proto/{name}.schema"));
+    let text = fs::read_to_string(&path).expect("cannot read the schema");
+    schema::parse(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
 /// Compares a generated file of a crate with `content`. Writes the file first if `KASTLE_GENERATE` is set.
@@ -40,12 +44,16 @@ fn check(krate: &str, file: &str, content: &str) {
 #[test]
 fn record_codecs_match_their_schemas() {
     for (name, family) in SCHEMAS {
-        let path = root().join(format!("proto/{name}.schema"));
-        let text = fs::read_to_string(&path).expect("cannot read the schema");
-        let schema = schema::parse(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-        let rust = records::emit(&schema, *family);
+        let rust = records::emit(&load(name), *family, true);
         let rust = if SERIALIZED.contains(name) { with_serialize(&rust) } else { rust };
         check("record-schemas", &format!("{name}.rs"), &rust);
+    }
+}
+
+#[test]
+fn private_rpc_codecs_match_their_schemas() {
+    for name in ["diagnosis", "rebalances"] {
+        check("private-rpc", &format!("{name}.rs"), &records::emit(&load(name), None, false));
     }
 }
 
@@ -64,5 +72,5 @@ fn quorum_messages_match_their_proto_file() {
     let mut config = prost_build::Config::new();
     config.out_dir(out.path()).compile_fds(files).expect("cannot generate the quorum messages");
     let content = fs::read_to_string(out.path().join("kastle.quorum.rs")).expect("prost wrote no file");
-    check("record-schemas", "quorum.rs", &content);
+    check("private-rpc", "quorum.rs", &content);
 }

@@ -13,6 +13,7 @@ pub use cycles::cycles;
 pub const MAP: &[(&str, Kind)] = &[
     ("model", Kind::Pure),
     ("record-schemas", Kind::Pure),
+    ("private-rpc", Kind::Pure),
     ("records", Kind::Pure),
     ("wire", Kind::Pure),
     ("config", Kind::Pure),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use record_schemas::diagnosis::{TrashQuery, operation};
+use private_rpc::diagnosis::{TrashQuery, operation};
 use records::batch::Batches;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::metadata_response::MetadataResponsePartition;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use model::{ProducerEpoch, ProducerId};
 use needs::ports::free_port;
-use record_schemas::diagnosis::{TrashQuery, operation};
+use private_rpc::diagnosis::{TrashQuery, operation};
 use records::batch::BatchProducer;
 use rustix::process::Signal;
 

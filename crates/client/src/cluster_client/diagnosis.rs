@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use record_schemas::diagnosis::{DiagnosisRequest, DiagnosisResponse, TAG};
+use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, TAG};
 use wire::messages::{ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest, text};
 
 use super::{ClusterClient, Destination};

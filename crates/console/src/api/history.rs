@@ -17,7 +17,7 @@ use axum::extract::{Query, State};
 use axum::routing::get;
 use axum::{Json, Router};
 use diagnosis::history::{Action, Event, ResourceKind};
-use record_schemas::diagnosis::{AuditQuery, TimeRange};
+use private_rpc::diagnosis::{AuditQuery, TimeRange};
 use serde::Serialize;
 
 use crate::api::history::attribution::{Attribution, RESPONSE_DELAY_MS};

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metrics::HistogramSnapshot;
-use record_schemas::diagnosis::{LagEntry, LatencyBucket, Statistics, StatisticsSample};
+use private_rpc::diagnosis::{LagEntry, LatencyBucket, Statistics, StatisticsSample};
 use serde::Serialize;
 
 /// The most steps of a chart, whatever times the brokers report.
@@ -286,7 +286,7 @@ fn seconds(millis: i64) -> Option<f64> {
 
 #[cfg(test)]
 mod tests {
-    use record_schemas::diagnosis::{LagEntry, LagSeries, LatencyBucket, Statistics, StatisticsSample};
+    use private_rpc::diagnosis::{LagEntry, LagSeries, LatencyBucket, Statistics, StatisticsSample};
 
     use super::{BrokerSamples, LagHistory, NodeHistory, late_starts, latest};
 

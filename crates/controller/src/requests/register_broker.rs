@@ -22,7 +22,7 @@ use std::collections::BTreeSet;
 
 use metadata::{BrokerRegistration, PartitionRegistration};
 use model::{BrokerEpoch, DirectoryId, ErrorCode, IncarnationId, Mutant, NodeId};
-use record_schemas::diagnosis::TRASH_TAG;
+use private_rpc::diagnosis::TRASH_TAG;
 use record_schemas::metadata::{
     BrokerEndpoint, BrokerFeature, ChangeCause, MetadataRecord, PartitionChangeRecord, RegisterBrokerRecord,
 };

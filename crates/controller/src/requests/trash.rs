@@ -11,7 +11,7 @@ use std::time::Duration;
 use config::{Layers, Overrides};
 use metadata::{ConfigResource, ResourceKind};
 use model::{ErrorCode, LeaderEpoch, Mutant, NodeId, PartitionIndex, TRASH_RETENTION_KEY, TopicId};
-use record_schemas::diagnosis::{RestorePlan, RestoredPartition, TRASH_TAG, TrashChange, TrashQuery};
+use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TRASH_TAG, TrashChange, TrashQuery};
 use record_schemas::metadata::{
     ConfigRecord, DeletedTopic, MetadataRecord, PartitionChangeRecord, PartitionRecord, PartitionRestore,
     TopicOrigin, TopicRecord, TrashPurge, deleted_state,

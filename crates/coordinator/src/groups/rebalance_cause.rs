@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use imbl::Vector;
 use model::Timestamp;
-use record_schemas::rebalances::{Rebalance, Rebalances};
+use private_rpc::rebalances::{Rebalance, Rebalances};
 use wire::messages::{Bytes, StrBytes, text};
 
 use crate::call::ClientInfo;

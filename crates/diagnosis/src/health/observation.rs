@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use record_schemas::diagnosis::{NodeFacts, OpenTransaction, QuorumFacts, ReplicaFault};
+use private_rpc::diagnosis::{NodeFacts, OpenTransaction, QuorumFacts, ReplicaFault};
 
 use crate::health::clocks::ClockOffset;
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use model::TrashCause;
-use record_schemas::diagnosis::{OpenTransaction, ReplicaFault, RetainedLog, TrashEntry, fault_kind};
+use private_rpc::diagnosis::{OpenTransaction, ReplicaFault, RetainedLog, TrashEntry, fault_kind};
 
 use crate::health::observation::{ClusterObservation, CommitBeyondEnd, NodeObservation};
 use crate::health::report::{Check, HealthReport};

@@ -1,6 +1,6 @@
 //! Checks the resources of each node that run out: file descriptors, disk space and the validity of certificates.
 
-use record_schemas::diagnosis::{DirectorySpace, NodeFacts, fault_kind};
+use private_rpc::diagnosis::{DirectorySpace, NodeFacts, fault_kind};
 
 use crate::health::observation::{ClusterObservation, NodeObservation};
 use crate::health::records;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use record_schemas::diagnosis::{
+use private_rpc::diagnosis::{
     ConsoleFacts, DirectorySpace, ListenerCertificate, NodeFacts, QuorumFacts, RecordFacts, ReplicaFault,
     RetainedLog, TrashEntry, fault_kind,
 };

@@ -7,7 +7,7 @@
 use auth::{Operation, Resource};
 use metadata::{Image, ResourceKind};
 use model::TopicId;
-use record_schemas::diagnosis::{MetadataPage, PageRecord};
+use private_rpc::diagnosis::{MetadataPage, PageRecord};
 use record_schemas::metadata::{MetadataRecord, RegisterBrokerRecord};
 
 use crate::history::secrets;

@@ -3,7 +3,7 @@
 use auth::{Operation, Resource as AclResource};
 use metadata::{Image, MetadataDelta};
 use model::{Offset, Uuid};
-use record_schemas::diagnosis::{MetadataFile, MetadataListing, MetadataPage, PageBatch, PageRecord};
+use private_rpc::diagnosis::{MetadataFile, MetadataListing, MetadataPage, PageBatch, PageRecord};
 use record_schemas::metadata::*;
 
 use super::*;

@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use model::{TopicId, TopicName};
-use record_schemas::diagnosis::{CommitPosition, LagEntry, LagSeries};
+use private_rpc::diagnosis::{CommitPosition, LagEntry, LagSeries};
 
 use super::HISTORY_MS;
 

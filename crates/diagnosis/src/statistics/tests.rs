@@ -1,7 +1,7 @@
 //! Tests of the histories of traffic and lag.
 
 use model::{PartitionIndex, TopicId, TopicName};
-use record_schemas::diagnosis::{LagEntry, LatencyBucket, StatisticsSample};
+use private_rpc::diagnosis::{LagEntry, LatencyBucket, StatisticsSample};
 
 use super::{HISTORY_MS, LagHistory, OffsetLag, STEP_MS, TrafficHistory, Visibility};
 

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use model::{PartitionIndex, TopicId};
-use record_schemas::diagnosis::{LatencyBucket, StatisticsSample};
+use private_rpc::diagnosis::{LatencyBucket, StatisticsSample};
 
 use super::HISTORY_MS;
 

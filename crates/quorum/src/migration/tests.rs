@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use disk::{Disk, MemDisk, OpenMode};
 use model::{LeaderEpoch, Offset, Timestamp};
+use private_rpc::quorum as messages;
 use record_schemas::control::{ControlRecord, LeaderChangeMessage, LeaderChangeVoter};
 use record_schemas::metadata::MetadataRecord;
-use record_schemas::quorum as messages;
 
 use super::{
     InitialQuorumState, StoppedLog, read_for_switch, read_stopped, switch, undo_switch, write_initial_state,

@@ -12,8 +12,8 @@ use futures_util::future::join_all;
 use model::NodeId;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
+use private_rpc::quorum as messages;
 use prost::Message;
-use record_schemas::quorum as messages;
 use wire::api::quorum as keys;
 
 use super::observe::SILENT_TIMEOUTS_MAX;

@@ -414,8 +414,8 @@ fn power_loss_at_any_step_of_snapshot_install_converges() {
 
 #[test]
 fn commit_of_a_later_epoch_than_the_sender_is_rejected() {
+    use private_rpc::quorum::{AppendRequest, AppendResponse, LogId, Vote};
     use prost::Message;
-    use record_schemas::quorum::{AppendRequest, AppendResponse, LogId, Vote};
     run(async {
         let cluster = TestQuorum::start(QuorumTuning::default()).await;
         let last = cluster.append(0).await;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use model::{Mutant, NodeId, Uuid};
-use record_schemas::quorum as messages;
+use private_rpc::quorum as messages;
 
 use super::PeerFactory;
 use crate::peers::Peers;

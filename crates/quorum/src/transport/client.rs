@@ -21,8 +21,8 @@ use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use private_rpc::quorum as wire_messages;
 use prost::Message;
-use record_schemas::quorum as wire_messages;
 use tokio::time::Instant;
 use wire::api::quorum as keys;
 

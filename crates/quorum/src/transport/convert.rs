@@ -2,7 +2,7 @@
 
 use openraft::raft::AppendEntriesRequest;
 use openraft::vote::{RaftVote, leader_id_std};
-use record_schemas::quorum as wire;
+use private_rpc::quorum as wire;
 
 use crate::raft::types::{CommittedLeaderId, LogId, Term, Types, Vote, VoterId};
 
@@ -72,7 +72,7 @@ fn term(epoch: i32) -> Result<Term, ConvertError> {
 
 #[cfg(test)]
 mod tests {
-    use record_schemas::quorum as wire;
+    use private_rpc::quorum as wire;
 
     use super::{from_log_id, from_vote};
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use model::NodeId;
 use openraft::async_runtime::WatchReceiver;
+use private_rpc::quorum::VoteResponse;
 use prost::Message;
-use record_schemas::quorum::VoteResponse;
 use tokio::time::Instant;
 use wire::api::quorum as keys;
 

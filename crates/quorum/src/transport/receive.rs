@@ -11,7 +11,7 @@ use disk::DiskFile;
 use locks::Mutex;
 use model::{LeaderEpoch, NodeId, Offset};
 use openraft::type_config::alias::SnapshotOf;
-use record_schemas::quorum::SnapshotRequest;
+use private_rpc::quorum::SnapshotRequest;
 
 use crate::raft::types::Types;
 use crate::snapshot::{SnapshotDirectory, SnapshotError, SnapshotFile};

@@ -17,8 +17,8 @@ use openraft::errors::RaftError;
 use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
+use private_rpc::quorum as messages;
 use prost::Message;
-use record_schemas::quorum as messages;
 use wire::api::quorum as keys;
 
 use super::convert::{ConvertError, check_epochs, from_optional, from_vote, to_log_id, to_vote};

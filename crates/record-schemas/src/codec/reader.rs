@@ -92,7 +92,7 @@ impl<'a> Reader<'a> {
 
     /// Consumes the tagged fields. `known` decodes a field and returns `true`, or returns `false` for a tag from a newer
     /// writer, which is skipped (KIP-482).
-    pub(crate) fn tags(
+    pub fn tags(
         &mut self,
         form: Form,
         mut known: impl FnMut(u32, &mut Reader<'_>) -> Result<bool, DecodeError>,

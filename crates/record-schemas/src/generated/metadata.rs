@@ -384,17 +384,8 @@ impl Wire for TopicOrigin {
     }
 }
 
-impl Wire for Option<TopicOrigin> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { TopicOrigin::get(form, reader).map(Some) }
-    }
+impl NullableStruct for TopicOrigin {
+    const IS_TAGGED: bool = true;
 }
 
 #[cfg(test)]
@@ -630,17 +621,8 @@ impl Wire for PartitionRestore {
     }
 }
 
-impl Wire for Option<PartitionRestore> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { PartitionRestore::get(form, reader).map(Some) }
-    }
+impl NullableStruct for PartitionRestore {
+    const IS_TAGGED: bool = true;
 }
 
 #[cfg(test)]
@@ -699,17 +681,8 @@ impl Wire for RecoveredLogs {
     }
 }
 
-impl Wire for Option<RecoveredLogs> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { RecoveredLogs::get(form, reader).map(Some) }
-    }
+impl NullableStruct for RecoveredLogs {
+    const IS_TAGGED: bool = true;
 }
 
 #[cfg(test)]
@@ -1258,17 +1231,8 @@ impl Wire for TopicDeletion {
     }
 }
 
-impl Wire for Option<TopicDeletion> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { TopicDeletion::get(form, reader).map(Some) }
-    }
+impl NullableStruct for TopicDeletion {
+    const IS_TAGGED: bool = true;
 }
 
 #[cfg(test)]
@@ -1967,17 +1931,8 @@ impl Wire for DeletedTopic {
     }
 }
 
-impl Wire for Option<DeletedTopic> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { DeletedTopic::get(form, reader).map(Some) }
-    }
+impl NullableStruct for DeletedTopic {
+    const IS_TAGGED: bool = true;
 }
 
 #[cfg(test)]
@@ -2120,17 +2075,8 @@ impl Wire for TrashPurge {
     }
 }
 
-impl Wire for Option<TrashPurge> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { TrashPurge::get(form, reader).map(Some) }
-    }
+impl NullableStruct for TrashPurge {
+    const IS_TAGGED: bool = true;
 }
 
 #[cfg(test)]

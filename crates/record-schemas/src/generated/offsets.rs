@@ -789,17 +789,8 @@ impl Wire for ClassicMemberMetadata {
     }
 }
 
-impl Wire for Option<ClassicMemberMetadata> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { ClassicMemberMetadata::get(form, reader).map(Some) }
-    }
+impl NullableStruct for ClassicMemberMetadata {
+    const IS_TAGGED: bool = true;
 }
 
 #[cfg(test)]
@@ -2325,17 +2316,8 @@ impl Wire for StreamsEndpoint {
     }
 }
 
-impl Wire for Option<StreamsEndpoint> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        if self.is_some() { 1_i8 } else { -1 }.put(form, out)?;
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if i8::get(form, reader)? < 0 { Ok(None) } else { StreamsEndpoint::get(form, reader).map(Some) }
-    }
+impl NullableStruct for StreamsEndpoint {
+    const IS_TAGGED: bool = false;
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use std::path::Path;
 
 use flate2::read::MultiGzDecoder;
 use model::{ErrorCode, NodeId};
-use record_schemas::diagnosis::{AuditEntry, AuditPage, AuditQuery};
+use private_rpc::diagnosis::{AuditEntry, AuditPage, AuditQuery};
 use serde::Deserialize;
 
 use super::changes::VALIDATE_ONLY;

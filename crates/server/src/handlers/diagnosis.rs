@@ -29,7 +29,7 @@ use std::sync::Arc;
 use auth::{Operation, RequestContext, Resource};
 pub use facts::set_release;
 use model::ErrorCode;
-use record_schemas::diagnosis::{DiagnosisRequest, DiagnosisResponse, RestartCheck, TAG, operation};
+use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, RestartCheck, TAG, operation};
 use wire::messages::{DescribeClusterRequest, DescribeClusterResponse, text};
 
 use crate::context::NodeContext;

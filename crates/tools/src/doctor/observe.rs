@@ -17,9 +17,9 @@ use diagnosis::health::{
 };
 use futures_util::{FutureExt, StreamExt, stream};
 use net::{Clock, SystemClock};
+use private_rpc::diagnosis::{AdvertisedEndpoint, NodeFacts};
 use quorum::{QuorumDescription, VoterHealth};
 use reassignment::PartitionMove;
-use record_schemas::diagnosis::{AdvertisedEndpoint, NodeFacts};
 use record_schemas::metadata::MetadataVersion;
 use wire::messages::{ApiKey, ApiVersionsResponse, MetadataResponse};
 

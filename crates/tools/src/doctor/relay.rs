@@ -7,7 +7,7 @@ use config::ClientSecurity;
 use diagnosis::health::{AddressObservation, AddressOutcome, ClockOffset};
 use model::ErrorCode;
 use net::{Network, TcpNetwork};
-use record_schemas::diagnosis::{AdvertisedEndpoint, DiagnosisRequest, DiagnosisResponse, operation};
+use private_rpc::diagnosis::{AdvertisedEndpoint, DiagnosisRequest, DiagnosisResponse, operation};
 
 use crate::doctor::visit::{self, CLOCK_SAMPLES_MAX, CLOCK_WIDTH_GOAL_MS, ClockTimer};
 use crate::legacy::within;

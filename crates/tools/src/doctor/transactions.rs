@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use diagnosis::health::{NodeObservation, Observed};
 use model::{ErrorCode, TRANSACTIONS_TOPIC};
-use record_schemas::diagnosis::{DiagnosisRequest, NodeFacts, OpenTransaction, fault_kind, operation};
+use private_rpc::diagnosis::{DiagnosisRequest, NodeFacts, OpenTransaction, fault_kind, operation};
 
 use crate::doctor::visit;
 use crate::failure::{CommandResult, Failure};

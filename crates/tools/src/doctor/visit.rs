@@ -8,7 +8,7 @@ use diagnosis::health::{
 };
 use model::ErrorCode;
 use net::{Clock, SystemClock};
-use record_schemas::diagnosis::{DiagnosisRequest, DiagnosisResponse, NodeFacts, operation};
+use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, NodeFacts, operation};
 use record_schemas::metadata::MetadataVersion;
 use tokio::time::Instant;
 use wire::messages::describe_configs_request::DescribeConfigsResource;

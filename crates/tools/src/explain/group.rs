@@ -5,7 +5,7 @@
 
 use clap::Args;
 use diagnosis::history::{Action, Event};
-use record_schemas::rebalances::Rebalance;
+use private_rpc::rebalances::Rebalance;
 use serde_json::{Value, json};
 
 use crate::connection::{ConnectionArguments, run_with_client};

@@ -2,7 +2,7 @@
 //! rebalances.
 
 use clap::Args;
-use record_schemas::rebalances::Rebalance;
+use private_rpc::rebalances::Rebalance;
 use serde_json::{Value, json};
 
 use crate::connection::{ConnectionArguments, run_with_client};

@@ -5,9 +5,9 @@ mod streams;
 use std::collections::BTreeMap;
 
 use model::ErrorCode;
+use private_rpc::rebalances::{Rebalance, Rebalances, TAG};
 use record_schemas::DecodeError;
 use record_schemas::codec::Reader;
-use record_schemas::rebalances::{Rebalance, Rebalances, TAG};
 pub use streams::MemberTasks;
 use wire::messages::consumer_group_describe_response::{
     Assignment, DescribedGroup as ConsumerGroup, Member as ConsumerMember,

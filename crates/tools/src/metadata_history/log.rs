@@ -8,11 +8,11 @@ use diagnosis::history::{Event, History, ReadPlan, ResourceFilter};
 use disk::RealDisk;
 use futures_util::future::join_all;
 use model::ErrorCode;
-use quorum::files;
-use record_schemas::control::ControlRecord;
-use record_schemas::diagnosis::{
+use private_rpc::diagnosis::{
     DiagnosisRequest, DiagnosisResponse, MetadataFile, MetadataListing, MetadataPage, operation,
 };
+use quorum::files;
+use record_schemas::control::ControlRecord;
 
 use crate::failure::{CommandResult, Failure};
 use crate::legacy::response_error;

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use model::{ErrorCode, OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC, TopicId};
-use record_schemas::diagnosis::TrashQuery;
+use private_rpc::diagnosis::TrashQuery;
 use serde_json::json;
 use wire::messages::delete_topics_request::DeleteTopicState;
 use wire::messages::{DeleteTopicsRequest, from_wire_uuid, topic};

@@ -1,7 +1,7 @@
 //! `kastle trash list [TOPIC]`: shows one row per topic and cause, or each entry.
 
 use clap::Args;
-use record_schemas::diagnosis::{TrashEntry, TrashListing};
+use private_rpc::diagnosis::{TrashEntry, TrashListing};
 use serde_json::{Value, json};
 
 use crate::connection::{ConnectionArguments, run_with_client};

@@ -1,6 +1,6 @@
 //! The notes of commands that remove records: the estimate before the change, and the way to undo it afterwards.
 
-use record_schemas::diagnosis::TrashListing;
+use private_rpc::diagnosis::TrashListing;
 use serde_json::Value;
 
 use crate::change::ChangeArguments;

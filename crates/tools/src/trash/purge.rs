@@ -2,7 +2,7 @@
 
 use clap::Args;
 use model::TopicId;
-use record_schemas::diagnosis::TrashQuery;
+use private_rpc::diagnosis::TrashQuery;
 
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};

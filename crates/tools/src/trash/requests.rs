@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::ErrorCode;
-use record_schemas::diagnosis::{
+use private_rpc::diagnosis::{
     DiagnosisRequest, DiagnosisResponse, RestorePlan, TrashListing, TrashQuery, operation,
 };
 

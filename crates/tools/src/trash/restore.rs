@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use model::TopicId;
-use record_schemas::diagnosis::{RestorePlan, RestoredPartition, TrashQuery};
+use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashQuery};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 

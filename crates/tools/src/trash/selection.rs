@@ -5,7 +5,7 @@
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use model::{TopicId, TrashCause};
-use record_schemas::diagnosis::TrashQuery;
+use private_rpc::diagnosis::TrashQuery;
 
 use crate::{time, units};
 

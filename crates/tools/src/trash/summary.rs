@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::{TopicId, TrashCause};
-use record_schemas::diagnosis::{TrashEntry, TrashListing};
+use private_rpc::diagnosis::{TrashEntry, TrashListing};
 use serde::Serialize;
 
 /// The entries of one topic ID that have one cause.
@@ -126,7 +126,7 @@ impl TrashAmount {
 #[cfg(test)]
 mod tests {
     use model::Uuid;
-    use record_schemas::diagnosis::{RestorableTopic, TrashEntry, TrashListing};
+    use private_rpc::diagnosis::{RestorableTopic, TrashEntry, TrashListing};
 
     use super::summarize;
 

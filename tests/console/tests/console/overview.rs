@@ -6,7 +6,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use client::{ClusterClient, Destination};
 use kastle_console_tests::{ADMIN, Api, Mode, RESTRICTED, TestCluster, User, eventually, open};
 use model::ErrorCode;
-use record_schemas::diagnosis::{DiagnosisRequest, StatisticsQuery, operation};
+use private_rpc::diagnosis::{DiagnosisRequest, StatisticsQuery, operation};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 use tools::client_config::ClientConfig;

@@ -1,7 +1,7 @@
 //! The committed offsets and share groups of a topic that is deleted and restored.
 
 use model::ErrorCode;
-use record_schemas::diagnosis::{DiagnosisRequest, DiagnosisResponse, TAG, TrashQuery, operation};
+use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, TAG, TrashQuery, operation};
 use wire::messages::delete_topics_request::DeleteTopicState;
 use wire::messages::{DeleteTopicsRequest, DescribeClusterRequest, ResponseKind, topic};
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use checker::coverage::Event;
 use model::{ErrorCode, NodeId, TopicId, TopicPartition};
-use record_schemas::diagnosis::{DiagnosisRequest, DiagnosisResponse, TAG, TrashQuery};
+use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, TAG, TrashQuery};
 use tokio::time::Instant;
 use wire::api::ApiKey;
 use wire::messages::create_topics_request::{

@@ -17,7 +17,7 @@ use checker::coverage::Event;
 use checker::trash::Visibility;
 pub(super) use checks::LeaderLogs;
 use model::{ErrorCode, NodeId, Offset, TopicId, TrashCause};
-use record_schemas::diagnosis::{TrashQuery, operation};
+use private_rpc::diagnosis::{TrashQuery, operation};
 use tokio::time::{Instant, sleep};
 
 use super::{Operator, OperatorAction, Step, WAIT_TIMEOUT};

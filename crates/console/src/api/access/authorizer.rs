@@ -4,7 +4,7 @@ use auth::Principal;
 use auth::acl::{Acl, AclDecision, Acls};
 use client::ClusterClient;
 use model::Uuid;
-use record_schemas::diagnosis::{DiagnosisRequest, operation};
+use private_rpc::diagnosis::{DiagnosisRequest, operation};
 use record_schemas::metadata::AccessControlEntryRecord;
 use tools::acls::{ANY, describe_acl_records};
 use wire::messages::{DescribeAclsRequest, text};

@@ -8,7 +8,7 @@ mod wording;
 
 use std::collections::BTreeMap;
 
-use record_schemas::rebalances::Rebalance;
+use private_rpc::rebalances::Rebalance;
 use serde::Serialize;
 use tools::explain::rebalance_advice;
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::PoisonError;
 
 use locks::Mutex;
-use record_schemas::diagnosis::CommitPosition;
+use private_rpc::diagnosis::CommitPosition;
 use tools::groups::selection::NamedPartition;
 
 use crate::api::groups::lag::{FirstRecord, PartitionLag};

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use diagnosis::history::{Change, Event, ResourceKind};
-use record_schemas::diagnosis::{AuditEntry, AuditQuery, TimeRange};
+use private_rpc::diagnosis::{AuditEntry, AuditQuery, TimeRange};
 
 use super::audit::AuditedChange;
 

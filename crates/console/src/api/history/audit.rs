@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use client::ClusterClient;
 use futures_util::future::join_all;
-use record_schemas::diagnosis::{AuditEntry, AuditPage, AuditQuery, DiagnosisRequest, operation};
+use private_rpc::diagnosis::{AuditEntry, AuditPage, AuditQuery, DiagnosisRequest, operation};
 use serde::Serialize;
 use tools::legacy::within;
 

@@ -1,7 +1,7 @@
 //! The parameters that select changes, for events of the metadata log and for audited changes alike.
 
 use diagnosis::history::{Event, ResourceKind};
-use record_schemas::diagnosis::{AuditQuery, TimeRange};
+use private_rpc::diagnosis::{AuditQuery, TimeRange};
 use serde::Deserialize;
 
 use super::audit::AuditedChange;

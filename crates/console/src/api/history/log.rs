@@ -11,7 +11,7 @@ use client::ClusterClient;
 use diagnosis::history::{Event, History, ReadPlan, ResourceFilter, ResourceKind};
 use locks::Mutex;
 use model::ErrorCode;
-use record_schemas::diagnosis::{
+use private_rpc::diagnosis::{
     DiagnosisRequest, DiagnosisResponse, MetadataFile, MetadataListing, MetadataPage, operation,
 };
 

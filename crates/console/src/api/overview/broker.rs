@@ -9,7 +9,7 @@ use axum::Json;
 use axum::extract::Query;
 use client::{ClusterClient, Destination, format_address};
 use model::ErrorCode;
-use record_schemas::diagnosis::{DiagnosisRequest, NodeFacts, operation};
+use private_rpc::diagnosis::{DiagnosisRequest, NodeFacts, operation};
 use serde::{Deserialize, Serialize};
 use tools::doctor::visit;
 use tools::legacy::unexpected_response;

@@ -14,7 +14,7 @@ use diagnosis::health::{
     VoterState, diagnose,
 };
 use net::{Clock, SystemClock};
-use record_schemas::diagnosis::DegradedTopic;
+use private_rpc::diagnosis::DegradedTopic;
 use serde::Serialize;
 use tools::doctor::observe;
 use tools::quorum_describe;

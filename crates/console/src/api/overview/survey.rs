@@ -9,7 +9,7 @@ use auth::Operation;
 use client::{ClusterClient, Destination};
 use diagnosis::health::{LogDirObservation, Observed};
 use futures_util::future::join_all;
-use record_schemas::diagnosis::{ClusterSummary, DiagnosisRequest, NodeFacts, operation};
+use private_rpc::diagnosis::{ClusterSummary, DiagnosisRequest, NodeFacts, operation};
 use tokio::time::{Instant, timeout};
 use tools::doctor::visit;
 use tools::failure::{Failure, FailureKind};

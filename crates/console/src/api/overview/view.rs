@@ -3,7 +3,7 @@
 use auth::Operation;
 use client::format_address;
 use diagnosis::health::{LogDirObservation, VoterState};
-use record_schemas::diagnosis::{ClusterSummary, RunningReassignment};
+use private_rpc::diagnosis::{ClusterSummary, RunningReassignment};
 use serde::Serialize;
 use tools::doctor::observe;
 use tools::quorum_describe;

@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::Query;
 use model::TrashCause;
-use record_schemas::diagnosis::{TrashEntry, TrashListing, TrashQuery};
+use private_rpc::diagnosis::{TrashEntry, TrashListing, TrashQuery};
 use serde::Serialize;
 use tools::trash::{TrashAmount, TrashGroup, group_causes, summarize};
 

@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::Query;
 use model::TrashCause;
-use record_schemas::diagnosis::{RestorePlan, RestoredPartition, TrashQuery};
+use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashQuery};
 use serde::Serialize;
 use tools::trash::{restore_records, restore_topic};
 

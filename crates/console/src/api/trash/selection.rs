@@ -1,7 +1,7 @@
 //! The selection of trash entries in a request, and the errors and notices of the broker's response.
 
 use model::{ErrorCode, TopicId, TrashCause};
-use record_schemas::diagnosis::{TrashListing, TrashQuery};
+use private_rpc::diagnosis::{TrashListing, TrashQuery};
 use serde::Deserialize;
 use tools::trash::TrashError;
 

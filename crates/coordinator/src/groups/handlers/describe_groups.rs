@@ -1,7 +1,7 @@
 //! DescribeGroups: returns classic groups with their members and last assignments.
 
 use model::ErrorCode;
-use record_schemas::rebalances::TAG;
+use private_rpc::rebalances::TAG;
 use wire::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use wire::messages::{DescribeGroupsRequest, DescribeGroupsResponse, GroupId, StrBytes, text};
 

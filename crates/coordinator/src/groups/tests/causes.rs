@@ -2,7 +2,7 @@
 
 use model::Bounded;
 
-use record_schemas::rebalances::{Rebalances, TAG};
+use private_rpc::rebalances::{Rebalances, TAG};
 use wire::messages::*;
 
 use crate::groups::settings::{ConsumerSettings, GroupSettings};
@@ -49,7 +49,7 @@ fn causes(harness: &mut GroupHarness) -> Vec<String> {
     let found: Vec<&Bytes> = fields.into_iter().filter_map(|fields| fields.get(&TAG)).collect();
     assert_eq!(found.len(), 1, "exactly one response describes the group");
     let decoded = Rebalances::from_bytes(found[0]).expect("the field is valid");
-    let format_cause = |decoded: &record_schemas::rebalances::Rebalance| {
+    let format_cause = |decoded: &private_rpc::rebalances::Rebalance| {
         let member = label(&text(&decoded.member));
         format!("{} {member} {}{} {}", decoded.epoch, decoded.client_id, decoded.client_host, decoded.reason)
     };

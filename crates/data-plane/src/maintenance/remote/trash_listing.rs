@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TrashCause};
-use record_schemas::diagnosis::{TrashEntry, TrashQuery};
+use private_rpc::diagnosis::{TrashEntry, TrashQuery};
 use record_schemas::metadata::DeletedTopic;
 use tiering::Manifest;
 use tokio::time::{Instant, sleep, timeout_at};

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use auth::audit::{Event, EventKind};
 use model::{NodeId, Timestamp};
-use record_schemas::diagnosis::{AuditPage, AuditQuery, TimeRange};
+use private_rpc::diagnosis::{AuditPage, AuditQuery, TimeRange};
 
 use crate::audit::file;
 

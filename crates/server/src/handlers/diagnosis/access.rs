@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use auth::{Operation, RequestContext, Resource};
-use record_schemas::diagnosis::{AuditEntry, AuditPage, AuditQuery, AuthorizerFacts};
+use private_rpc::diagnosis::{AuditEntry, AuditPage, AuditQuery, AuthorizerFacts};
 
 use crate::context::NodeContext;
 

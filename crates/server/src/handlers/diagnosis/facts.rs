@@ -6,7 +6,7 @@ use auth::{Operation, RequestContext, Resource};
 use config::Layers;
 use metadata::{ConfigResource, Endpoint, Image};
 use model::NodeId;
-use record_schemas::diagnosis::{
+use private_rpc::diagnosis::{
     AdvertisedEndpoint, ConsoleFacts, DirectorySpace, ListenerCertificate, NodeFacts, QuorumFacts,
 };
 

@@ -6,8 +6,8 @@ use auth::{Operation, RequestContext, Resource};
 use diagnosis::history::{LogReader, restrict_page};
 use metadata::Image;
 use model::{ErrorCode, TopicId};
+use private_rpc::diagnosis::{DiagnosisRequest, MetadataListing, MetadataPage};
 use quorum::files;
-use record_schemas::diagnosis::{DiagnosisRequest, MetadataListing, MetadataPage};
 
 use super::Rejection;
 use crate::context::NodeContext;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use model::ErrorCode;
 use net::{ConnectOptions, Connection};
-use record_schemas::diagnosis::{AdvertisedEndpoint, DiagnosisRequest, ProbeResult, TAG, operation};
+use private_rpc::diagnosis::{AdvertisedEndpoint, DiagnosisRequest, ProbeResult, TAG, operation};
 use wire::messages::{ApiKey, ApiVersionsRequest, DescribeClusterRequest, ResponseKind};
 
 use super::{Rejection, facts};

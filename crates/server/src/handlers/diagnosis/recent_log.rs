@@ -1,7 +1,7 @@
 //! Serves this node's recent log, or fetches that of a controller, which clients usually cannot reach.
 
 use model::ErrorCode;
-use record_schemas::diagnosis::{DiagnosisRequest, DiagnosisResponse, LogPage, TAG};
+use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, LogPage, TAG};
 
 use super::Rejection;
 use crate::console_peers::{self, TIMEOUT};

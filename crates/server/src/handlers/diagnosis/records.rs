@@ -9,7 +9,7 @@ use std::time::Duration;
 use data_plane::FaultKind;
 use metadata::Image;
 use model::{Offset, TrashCause};
-use record_schemas::diagnosis::{
+use private_rpc::diagnosis::{
     OpenTransaction, RecordFacts, ReplicaFault, RetainedLog, TrashEntry, fault_kind,
 };
 

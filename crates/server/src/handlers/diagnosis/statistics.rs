@@ -6,7 +6,7 @@ use auth::{Operation, RequestContext, Resource};
 use diagnosis::statistics::{LagHistory, TrafficHistory, Visibility};
 use metadata::Image;
 use model::{ErrorCode, TopicId};
-use record_schemas::diagnosis::{DiagnosisRequest, Statistics, StatisticsQuery, TopicCounts, operation};
+use private_rpc::diagnosis::{DiagnosisRequest, Statistics, StatisticsQuery, TopicCounts, operation};
 
 use super::Rejection;
 use crate::context::NodeContext;

@@ -9,10 +9,10 @@ use auth::{Operation, RequestContext, Resource};
 use config::Layers;
 use metadata::{BrokerRegistration, ConfigResource, Image, PartitionRegistration, Topic};
 use model::{NodeId, PartitionIndex};
-use quorum::migration::KASTLE_BROKER_FEATURE;
-use record_schemas::diagnosis::{
+use private_rpc::diagnosis::{
     BrokerSummary, ClusterSummary, DegradedPartition, DegradedTopic, RunningReassignment,
 };
+use quorum::migration::KASTLE_BROKER_FEATURE;
 
 use crate::context::NodeContext;
 

@@ -10,11 +10,11 @@ use config::Layers;
 use futures_util::future::join_all;
 use metadata::Image;
 use model::{ErrorCode, NodeId, TRASH_RETENTION_KEY, TopicName};
-use quorum::migration::KASTLE_BROKER_FEATURE;
-use record_schemas::diagnosis::{
+use private_rpc::diagnosis::{
     DiagnosisRequest, DiagnosisResponse, RestorableTopic, RestorePlan, TAG, TRASH_TAG, TrashChange,
     TrashEntry, TrashListing, TrashQuery, operation,
 };
+use quorum::migration::KASTLE_BROKER_FEATURE;
 use tokio::time::{Instant, timeout};
 use wire::messages::{DeleteTopicsRequest, DescribeClusterRequest, ResponseKind};
 

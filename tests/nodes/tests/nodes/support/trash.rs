@@ -1,8 +1,6 @@
 //! Lists the trash of a cluster.
 
-use record_schemas::diagnosis::{
-    DiagnosisRequest, DiagnosisResponse, TAG, TrashEntry, TrashQuery, operation,
-};
+use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, TAG, TrashEntry, TrashQuery, operation};
 use wire::messages::{DescribeClusterRequest, ResponseKind};
 
 use super::Client;

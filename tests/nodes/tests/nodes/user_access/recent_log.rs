@@ -1,7 +1,7 @@
 //! The recent log of a dedicated controller, which a broker fetches for its client.
 
 use model::ErrorCode;
-use record_schemas::diagnosis::{DiagnosisRequest, DiagnosisResponse, TAG, operation};
+use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, TAG, operation};
 use wire::messages::{DescribeClusterRequest, ResponseKind};
 
 use super::start_separate;

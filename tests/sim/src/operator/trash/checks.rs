@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use checker::view::{NodeView, PartitionId, RoleView};
 use model::{LeaderEpoch, NodeId, Offset, PartitionIndex};
-use record_schemas::diagnosis::operation;
+use private_rpc::diagnosis::operation;
 use tokio::time::{Instant, sleep};
 
 use super::TrashCase;

@@ -1,6 +1,6 @@
 //! Situations of a group, and the sentences that explain each.
 
-use record_schemas::rebalances::Rebalance;
+use private_rpc::rebalances::Rebalance;
 use tools::groups::description::{GroupSummary, MemberSummary};
 use tools::groups::selection::NamedPartition;
 

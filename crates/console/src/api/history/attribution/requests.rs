@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use auth::acl::Host;
 use diagnosis::history::{Action, Event, FieldChange, FieldValue, ResourceKind};
-use record_schemas::diagnosis::AuditEntry;
+use private_rpc::diagnosis::AuditEntry;
 
 /// The audit log's names for the requests that can cause an event.
 pub(super) struct ExpectedRequest {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use diagnosis::history::{Action, Change, Event, FieldChange, FieldValue, Resource, ResourceKind};
-use record_schemas::diagnosis::AuditEntry;
+use private_rpc::diagnosis::AuditEntry;
 
 use super::Attribution;
 use crate::api::history::audit::AuditedChange;

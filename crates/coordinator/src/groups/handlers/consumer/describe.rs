@@ -1,6 +1,6 @@
 //! ConsumerGroupDescribe: returns consumer groups with each member's current and target assignment.
 
-use record_schemas::rebalances::TAG;
+use private_rpc::rebalances::TAG;
 use wire::messages::consumer_group_describe_response::*;
 use wire::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId, StrBytes, text, to_wire_uuid,

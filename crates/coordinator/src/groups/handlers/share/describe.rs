@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use record_schemas::rebalances::TAG;
+use private_rpc::rebalances::TAG;
 use wire::messages::share_group_describe_response::*;
 use wire::messages::{
     GroupId, ShareGroupDescribeRequest, ShareGroupDescribeResponse, StrBytes, text, to_wire_uuid, topic,

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use private_rpc::rebalances::TAG;
 use record_schemas::offsets::StreamsTopic;
-use record_schemas::rebalances::TAG;
 use wire::messages::streams_group_describe_response::*;
 use wire::messages::{
     GroupId, StrBytes, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, text, topic,

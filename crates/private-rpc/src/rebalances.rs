@@ -6,12 +6,7 @@
 
 use std::ops::RangeInclusive;
 
-#[cfg(test)]
-use crate::codec::tests::arbitrary::{Arbitrary, Random};
-#[allow(unused_imports, reason = "each generated file uses a different subset")]
-use crate::codec::{
-    DecodeError, EncodeError, Form, Message, Reader, Tags, Wire, get_null_from, put_null_from,
-};
+use record_schemas::codec::{DecodeError, EncodeError, Form, Message, Reader, Tags, Wire};
 
 include!("generated/rebalances.rs");
 

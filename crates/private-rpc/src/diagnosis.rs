@@ -7,14 +7,8 @@
 
 use std::ops::RangeInclusive;
 
-#[cfg(test)]
-use crate::codec::tests::arbitrary::{Arbitrary, Random};
-#[allow(unused_imports, reason = "each generated file uses a different subset")]
-use crate::codec::{
-    DecodeError, EncodeError, Form, Message, Reader, Tags, Wire, get_null_from, put_null_from, put_varint,
-};
-
 use model::Uuid;
+use record_schemas::codec::{DecodeError, EncodeError, Form, Message, NullableStruct, Reader, Tags, Wire};
 
 include!("generated/diagnosis.rs");
 

@@ -30,16 +30,6 @@ impl Wire for Rebalances {
     }
 }
 
-#[cfg(test)]
-impl Arbitrary for Rebalances {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            rebalances: Arbitrary::arbitrary(form, random),
-        }
-    }
-}
-
 /// A nested struct.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rebalance {
@@ -81,20 +71,5 @@ impl Wire for Rebalance {
         };
         reader.tags(form, |_, _| Ok(false))?;
         Ok(record)
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for Rebalance {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            at: Arbitrary::arbitrary(form, random),
-            epoch: Arbitrary::arbitrary(form, random),
-            member: Arbitrary::arbitrary(form, random),
-            client_id: Arbitrary::arbitrary(form, random),
-            client_host: Arbitrary::arbitrary(form, random),
-            reason: Arbitrary::arbitrary(form, random),
-        }
     }
 }

@@ -88,26 +88,6 @@ impl Wire for DiagnosisRequest {
     }
 }
 
-#[cfg(test)]
-impl Arbitrary for DiagnosisRequest {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            operation: Arbitrary::arbitrary(form, random),
-            node_id: Arbitrary::arbitrary(form, random),
-            listener: Arbitrary::arbitrary(form, random),
-            timeout_ms: Arbitrary::arbitrary(form, random),
-            topic: Arbitrary::arbitrary(form, random),
-            file: Arbitrary::arbitrary(form, random),
-            position: Arbitrary::arbitrary(form, random),
-            statistics: Arbitrary::arbitrary(form, random),
-            audit: Arbitrary::arbitrary(form, random),
-            log: Arbitrary::arbitrary(form, random),
-            trash: Arbitrary::arbitrary(form, random),
-        }
-    }
-}
-
 /// A message, version 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DiagnosisResponse {
@@ -244,32 +224,6 @@ impl Wire for DiagnosisResponse {
     }
 }
 
-#[cfg(test)]
-impl Arbitrary for DiagnosisResponse {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            error_code: Arbitrary::arbitrary(form, random),
-            error_message: Arbitrary::arbitrary(form, random),
-            node_id: Arbitrary::arbitrary(form, random),
-            listener: Arbitrary::arbitrary(form, random),
-            time: Arbitrary::arbitrary(form, random),
-            facts: Arbitrary::arbitrary(form, random),
-            probe: Arbitrary::arbitrary(form, random),
-            listing: Arbitrary::arbitrary(form, random),
-            page: Arbitrary::arbitrary(form, random),
-            statistics: Arbitrary::arbitrary(form, random),
-            summary: Arbitrary::arbitrary(form, random),
-            audit: Arbitrary::arbitrary(form, random),
-            authorizer: Arbitrary::arbitrary(form, random),
-            log: Arbitrary::arbitrary(form, random),
-            restart: Arbitrary::arbitrary(form, random),
-            trash: Arbitrary::arbitrary(form, random),
-            restore: Arbitrary::arbitrary(form, random),
-        }
-    }
-}
-
 /// A nested struct.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeFacts {
@@ -357,39 +311,8 @@ impl Wire for NodeFacts {
     }
 }
 
-impl Wire for Option<NodeFacts> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { NodeFacts::get(form, reader).map(Some) }
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for NodeFacts {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            release: Arbitrary::arbitrary(form, random),
-            open_files_max: Arbitrary::arbitrary(form, random),
-            connections: Arbitrary::arbitrary(form, random),
-            connections_max: Arbitrary::arbitrary(form, random),
-            directories: Arbitrary::arbitrary(form, random),
-            certificates: Arbitrary::arbitrary(form, random),
-            config_warnings: Arbitrary::arbitrary(form, random),
-            is_open_by_default: Arbitrary::arbitrary(form, random),
-            hidden_topics: Arbitrary::arbitrary(form, random),
-            endpoints: Arbitrary::arbitrary(form, random),
-            records: Arbitrary::arbitrary(form, random),
-            quorum: Arbitrary::arbitrary(form, random),
-            console: Arbitrary::arbitrary(form, random),
-        }
-    }
+impl NullableStruct for NodeFacts {
+    const IS_TAGGED: bool = true;
 }
 
 /// A nested struct.
@@ -420,28 +343,8 @@ impl Wire for ConsoleFacts {
     }
 }
 
-impl Wire for Option<ConsoleFacts> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { ConsoleFacts::get(form, reader).map(Some) }
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for ConsoleFacts {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            open_keys: Arbitrary::arbitrary(form, random),
-            requires_authentication: Arbitrary::arbitrary(form, random),
-        }
-    }
+impl NullableStruct for ConsoleFacts {
+    const IS_TAGGED: bool = true;
 }
 
 /// A nested struct.
@@ -489,30 +392,8 @@ impl Wire for RecordFacts {
     }
 }
 
-impl Wire for Option<RecordFacts> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { RecordFacts::get(form, reader).map(Some) }
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for RecordFacts {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            faults: Arbitrary::arbitrary(form, random),
-            retained: Arbitrary::arbitrary(form, random),
-            transactions: Arbitrary::arbitrary(form, random),
-            trash: Arbitrary::arbitrary(form, random),
-        }
-    }
+impl NullableStruct for RecordFacts {
+    const IS_TAGGED: bool = true;
 }
 
 /// A nested struct.
@@ -563,22 +444,6 @@ impl Wire for ReplicaFault {
     }
 }
 
-#[cfg(test)]
-impl Arbitrary for ReplicaFault {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            kind: Arbitrary::arbitrary(form, random),
-            topic: Arbitrary::arbitrary(form, random),
-            partition: Arbitrary::arbitrary(form, random),
-            path: Arbitrary::arbitrary(form, random),
-            error: Arbitrary::arbitrary(form, random),
-            resume_offset: Arbitrary::arbitrary(form, random),
-            isr: Arbitrary::arbitrary(form, random),
-        }
-    }
-}
-
 /// A nested struct.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RetainedLog {
@@ -612,19 +477,6 @@ impl Wire for RetainedLog {
         };
         reader.tags(form, |_, _| Ok(false))?;
         Ok(record)
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for RetainedLog {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            log_dir: Arbitrary::arbitrary(form, random),
-            name: Arbitrary::arbitrary(form, random),
-            is_stray: Arbitrary::arbitrary(form, random),
-            bytes: Arbitrary::arbitrary(form, random),
-        }
     }
 }
 
@@ -664,19 +516,6 @@ impl Wire for OpenTransaction {
     }
 }
 
-#[cfg(test)]
-impl Arbitrary for OpenTransaction {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            topic: Arbitrary::arbitrary(form, random),
-            partition: Arbitrary::arbitrary(form, random),
-            producer_id: Arbitrary::arbitrary(form, random),
-            start_offset: Arbitrary::arbitrary(form, random),
-        }
-    }
-}
-
 /// A nested struct.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QuorumFacts {
@@ -709,29 +548,8 @@ impl Wire for QuorumFacts {
     }
 }
 
-impl Wire for Option<QuorumFacts> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { QuorumFacts::get(form, reader).map(Some) }
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for QuorumFacts {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            leader_id: Arbitrary::arbitrary(form, random),
-            metadata_end: Arbitrary::arbitrary(form, random),
-            is_static: Arbitrary::arbitrary(form, random),
-        }
-    }
+impl NullableStruct for QuorumFacts {
+    const IS_TAGGED: bool = true;
 }
 
 /// A nested struct.
@@ -770,19 +588,6 @@ impl Wire for DirectorySpace {
     }
 }
 
-#[cfg(test)]
-impl Arbitrary for DirectorySpace {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            path: Arbitrary::arbitrary(form, random),
-            total_bytes: Arbitrary::arbitrary(form, random),
-            free_bytes: Arbitrary::arbitrary(form, random),
-            reserve_bytes: Arbitrary::arbitrary(form, random),
-        }
-    }
-}
-
 /// A nested struct.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListenerCertificate {
@@ -808,17 +613,6 @@ impl Wire for ListenerCertificate {
         };
         reader.tags(form, |_, _| Ok(false))?;
         Ok(record)
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for ListenerCertificate {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            listener: Arbitrary::arbitrary(form, random),
-            expires_at: Arbitrary::arbitrary(form, random),
-        }
     }
 }
 
@@ -870,22 +664,6 @@ impl Wire for AdvertisedEndpoint {
     }
 }
 
-#[cfg(test)]
-impl Arbitrary for AdvertisedEndpoint {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            node_id: Arbitrary::arbitrary(form, random),
-            listener: Arbitrary::arbitrary(form, random),
-            host: Arbitrary::arbitrary(form, random),
-            port: Arbitrary::arbitrary(form, random),
-            security_protocol: Arbitrary::arbitrary(form, random),
-            is_controller: Arbitrary::arbitrary(form, random),
-            is_internal: Arbitrary::arbitrary(form, random),
-        }
-    }
-}
-
 /// A nested struct.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProbeResult {
@@ -918,29 +696,8 @@ impl Wire for ProbeResult {
     }
 }
 
-impl Wire for Option<ProbeResult> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { ProbeResult::get(form, reader).map(Some) }
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for ProbeResult {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            error: Arbitrary::arbitrary(form, random),
-            cluster_id: Arbitrary::arbitrary(form, random),
-            response: Arbitrary::arbitrary(form, random),
-        }
-    }
+impl NullableStruct for ProbeResult {
+    const IS_TAGGED: bool = true;
 }
 
 /// A nested struct.
@@ -975,29 +732,8 @@ impl Wire for MetadataListing {
     }
 }
 
-impl Wire for Option<MetadataListing> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { MetadataListing::get(form, reader).map(Some) }
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for MetadataListing {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            segments: Arbitrary::arbitrary(form, random),
-            snapshots: Arbitrary::arbitrary(form, random),
-            end_offset: Arbitrary::arbitrary(form, random),
-        }
-    }
+impl NullableStruct for MetadataListing {
+    const IS_TAGGED: bool = true;
 }
 
 /// A nested struct.
@@ -1029,18 +765,6 @@ impl Wire for MetadataFile {
         };
         reader.tags(form, |_, _| Ok(false))?;
         Ok(record)
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for MetadataFile {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            offset: Arbitrary::arbitrary(form, random),
-            epoch: Arbitrary::arbitrary(form, random),
-            bytes: Arbitrary::arbitrary(form, random),
-        }
     }
 }
 
@@ -1096,34 +820,8 @@ impl Wire for MetadataPage {
     }
 }
 
-impl Wire for Option<MetadataPage> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { MetadataPage::get(form, reader).map(Some) }
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for MetadataPage {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            batches: Arbitrary::arbitrary(form, random),
-            first_offset: Arbitrary::arbitrary(form, random),
-            next_offset: Arbitrary::arbitrary(form, random),
-            next_position: Arbitrary::arbitrary(form, random),
-            is_last: Arbitrary::arbitrary(form, random),
-            is_torn: Arbitrary::arbitrary(form, random),
-            hidden_records: Arbitrary::arbitrary(form, random),
-            corruption: Arbitrary::arbitrary(form, random),
-        }
-    }
+impl NullableStruct for MetadataPage {
+    const IS_TAGGED: bool = true;
 }
 
 /// A nested struct.
@@ -1155,18 +853,6 @@ impl Wire for PageBatch {
         };
         reader.tags(form, |_, _| Ok(false))?;
         Ok(record)
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for PageBatch {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            timestamp: Arbitrary::arbitrary(form, random),
-            epoch: Arbitrary::arbitrary(form, random),
-            records: Arbitrary::arbitrary(form, random),
-        }
     }
 }
 
@@ -1202,18 +888,6 @@ impl Wire for PageRecord {
     }
 }
 
-#[cfg(test)]
-impl Arbitrary for PageRecord {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            offset: Arbitrary::arbitrary(form, random),
-            key: Arbitrary::arbitrary(form, random),
-            value: Arbitrary::arbitrary(form, random),
-        }
-    }
-}
-
 /// A nested struct.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StatisticsQuery {
@@ -1246,29 +920,8 @@ impl Wire for StatisticsQuery {
     }
 }
 
-impl Wire for Option<StatisticsQuery> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { StatisticsQuery::get(form, reader).map(Some) }
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for StatisticsQuery {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            names: Arbitrary::arbitrary(form, random),
-            window_ms: Arbitrary::arbitrary(form, random),
-            step_ms: Arbitrary::arbitrary(form, random),
-        }
-    }
+impl NullableStruct for StatisticsQuery {
+    const IS_TAGGED: bool = true;
 }
 
 /// A nested struct.
@@ -1323,34 +976,8 @@ impl Wire for Statistics {
     }
 }
 
-impl Wire for Option<Statistics> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { Statistics::get(form, reader).map(Some) }
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for Statistics {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            samples: Arbitrary::arbitrary(form, random),
-            duration_ms: Arbitrary::arbitrary(form, random),
-            rates: Arbitrary::arbitrary(form, random),
-            lag_time: Arbitrary::arbitrary(form, random),
-            lags: Arbitrary::arbitrary(form, random),
-            lag_times: Arbitrary::arbitrary(form, random),
-            lag_series: Arbitrary::arbitrary(form, random),
-            positions: Arbitrary::arbitrary(form, random),
-        }
-    }
+impl NullableStruct for Statistics {
+    const IS_TAGGED: bool = true;
 }
 
 /// A nested struct.
@@ -1417,26 +1044,6 @@ impl Wire for StatisticsSample {
     }
 }
 
-#[cfg(test)]
-impl Arbitrary for StatisticsSample {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            time: Arbitrary::arbitrary(form, random),
-            duration_ms: Arbitrary::arbitrary(form, random),
-            bytes_in: Arbitrary::arbitrary(form, random),
-            records_in: Arbitrary::arbitrary(form, random),
-            bytes_out: Arbitrary::arbitrary(form, random),
-            requests: Arbitrary::arbitrary(form, random),
-            connections: Arbitrary::arbitrary(form, random),
-            disk_used_bytes: Arbitrary::arbitrary(form, random),
-            disk_total_bytes: Arbitrary::arbitrary(form, random),
-            produce_latency: Arbitrary::arbitrary(form, random),
-            fetch_latency: Arbitrary::arbitrary(form, random),
-        }
-    }
-}
-
 /// A nested struct.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LatencyBucket {
@@ -1462,17 +1069,6 @@ impl Wire for LatencyBucket {
         };
         reader.tags(form, |_, _| Ok(false))?;
         Ok(record)
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for LatencyBucket {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            micros: Arbitrary::arbitrary(form, random),
-            count: Arbitrary::arbitrary(form, random),
-        }
     }
 }
 
@@ -1509,19 +1105,6 @@ impl Wire for TopicCounts {
         };
         reader.tags(form, |_, _| Ok(false))?;
         Ok(record)
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for TopicCounts {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            topic: Arbitrary::arbitrary(form, random),
-            bytes_in: Arbitrary::arbitrary(form, random),
-            records_in: Arbitrary::arbitrary(form, random),
-            bytes_out: Arbitrary::arbitrary(form, random),
-        }
     }
 }
 
@@ -1565,20 +1148,6 @@ impl Wire for LagEntry {
     }
 }
 
-#[cfg(test)]
-impl Arbitrary for LagEntry {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            group: Arbitrary::arbitrary(form, random),
-            topic: Arbitrary::arbitrary(form, random),
-            topics: Arbitrary::arbitrary(form, random),
-            records: Arbitrary::arbitrary(form, random),
-            millis: Arbitrary::arbitrary(form, random),
-        }
-    }
-}
-
 /// A nested struct.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LagSeries {
@@ -1612,19 +1181,6 @@ impl Wire for LagSeries {
         };
         reader.tags(form, |_, _| Ok(false))?;
         Ok(record)
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for LagSeries {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            topic: Arbitrary::arbitrary(form, random),
-            records: Arbitrary::arbitrary(form, random),
-            millis: Arbitrary::arbitrary(form, random),
-            committed: Arbitrary::arbitrary(form, random),
-        }
     }
 }
 
@@ -1665,20 +1221,6 @@ impl Wire for CommitPosition {
         };
         reader.tags(form, |_, _| Ok(false))?;
         Ok(record)
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for CommitPosition {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            topic: Arbitrary::arbitrary(form, random),
-            partition: Arbitrary::arbitrary(form, random),
-            offset: Arbitrary::arbitrary(form, random),
-            since: Arbitrary::arbitrary(form, random),
-            has_moved: Arbitrary::arbitrary(form, random),
-        }
     }
 }
 
@@ -1738,35 +1280,8 @@ impl Wire for ClusterSummary {
     }
 }
 
-impl Wire for Option<ClusterSummary> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { ClusterSummary::get(form, reader).map(Some) }
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for ClusterSummary {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            topics: Arbitrary::arbitrary(form, random),
-            partitions: Arbitrary::arbitrary(form, random),
-            is_complete: Arbitrary::arbitrary(form, random),
-            is_on_zookeeper: Arbitrary::arbitrary(form, random),
-            controller_id: Arbitrary::arbitrary(form, random),
-            brokers: Arbitrary::arbitrary(form, random),
-            degraded: Arbitrary::arbitrary(form, random),
-            reassignment_count: Arbitrary::arbitrary(form, random),
-            reassignments: Arbitrary::arbitrary(form, random),
-        }
-    }
+impl NullableStruct for ClusterSummary {
+    const IS_TAGGED: bool = true;
 }
 
 /// A nested struct.
@@ -1813,21 +1328,6 @@ impl Wire for BrokerSummary {
     }
 }
 
-#[cfg(test)]
-impl Arbitrary for BrokerSummary {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            node_id: Arbitrary::arbitrary(form, random),
-            leaders: Arbitrary::arbitrary(form, random),
-            replicas: Arbitrary::arbitrary(form, random),
-            is_fenced: Arbitrary::arbitrary(form, random),
-            is_shutting_down: Arbitrary::arbitrary(form, random),
-            is_kastle: Arbitrary::arbitrary(form, random),
-        }
-    }
-}
-
 /// A nested struct.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DegradedTopic {
@@ -1857,18 +1357,6 @@ impl Wire for DegradedTopic {
         };
         reader.tags(form, |_, _| Ok(false))?;
         Ok(record)
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for DegradedTopic {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            name: Arbitrary::arbitrary(form, random),
-            min_isr: Arbitrary::arbitrary(form, random),
-            partitions: Arbitrary::arbitrary(form, random),
-        }
     }
 }
 
@@ -1905,19 +1393,6 @@ impl Wire for DegradedPartition {
         };
         reader.tags(form, |_, _| Ok(false))?;
         Ok(record)
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for DegradedPartition {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            index: Arbitrary::arbitrary(form, random),
-            has_leader: Arbitrary::arbitrary(form, random),
-            replicas: Arbitrary::arbitrary(form, random),
-            isr: Arbitrary::arbitrary(form, random),
-        }
     }
 }
 
@@ -1965,21 +1440,6 @@ impl Wire for RunningReassignment {
     }
 }
 
-#[cfg(test)]
-impl Arbitrary for RunningReassignment {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            topic: Arbitrary::arbitrary(form, random),
-            partition: Arbitrary::arbitrary(form, random),
-            leader: Arbitrary::arbitrary(form, random),
-            replicas: Arbitrary::arbitrary(form, random),
-            adding: Arbitrary::arbitrary(form, random),
-            removing: Arbitrary::arbitrary(form, random),
-        }
-    }
-}
-
 /// A nested struct.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuditQuery {
@@ -2024,32 +1484,8 @@ impl Wire for AuditQuery {
     }
 }
 
-impl Wire for Option<AuditQuery> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { AuditQuery::get(form, reader).map(Some) }
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for AuditQuery {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            ranges: Arbitrary::arbitrary(form, random),
-            operations: Arbitrary::arbitrary(form, random),
-            resources: Arbitrary::arbitrary(form, random),
-            name: Arbitrary::arbitrary(form, random),
-            text: Arbitrary::arbitrary(form, random),
-            limit: Arbitrary::arbitrary(form, random),
-        }
-    }
+impl NullableStruct for AuditQuery {
+    const IS_TAGGED: bool = true;
 }
 
 /// A nested struct.
@@ -2077,17 +1513,6 @@ impl Wire for TimeRange {
         };
         reader.tags(form, |_, _| Ok(false))?;
         Ok(record)
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for TimeRange {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            since: Arbitrary::arbitrary(form, random),
-            until: Arbitrary::arbitrary(form, random),
-        }
     }
 }
 
@@ -2131,31 +1556,8 @@ impl Wire for AuditPage {
     }
 }
 
-impl Wire for Option<AuditPage> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { AuditPage::get(form, reader).map(Some) }
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for AuditPage {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            is_enabled: Arbitrary::arbitrary(form, random),
-            entries: Arbitrary::arbitrary(form, random),
-            start_time: Arbitrary::arbitrary(form, random),
-            stopped_at: Arbitrary::arbitrary(form, random),
-            problems: Arbitrary::arbitrary(form, random),
-        }
-    }
+impl NullableStruct for AuditPage {
+    const IS_TAGGED: bool = true;
 }
 
 /// A nested struct.
@@ -2210,23 +1612,6 @@ impl Wire for AuditEntry {
     }
 }
 
-#[cfg(test)]
-impl Arbitrary for AuditEntry {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            time: Arbitrary::arbitrary(form, random),
-            principal: Arbitrary::arbitrary(form, random),
-            address: Arbitrary::arbitrary(form, random),
-            operation: Arbitrary::arbitrary(form, random),
-            resource: Arbitrary::arbitrary(form, random),
-            detail: Arbitrary::arbitrary(form, random),
-            is_done: Arbitrary::arbitrary(form, random),
-            first_offset: Arbitrary::arbitrary(form, random),
-        }
-    }
-}
-
 /// A nested struct.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuthorizerFacts {
@@ -2259,29 +1644,8 @@ impl Wire for AuthorizerFacts {
     }
 }
 
-impl Wire for Option<AuthorizerFacts> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { AuthorizerFacts::get(form, reader).map(Some) }
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for AuthorizerFacts {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            is_enabled: Arbitrary::arbitrary(form, random),
-            is_open_by_default: Arbitrary::arbitrary(form, random),
-            super_users: Arbitrary::arbitrary(form, random),
-        }
-    }
+impl NullableStruct for AuthorizerFacts {
+    const IS_TAGGED: bool = true;
 }
 
 /// A nested struct.
@@ -2316,29 +1680,8 @@ impl Wire for LogQuery {
     }
 }
 
-impl Wire for Option<LogQuery> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { LogQuery::get(form, reader).map(Some) }
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for LogQuery {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            level: Arbitrary::arbitrary(form, random),
-            text: Arbitrary::arbitrary(form, random),
-            limit: Arbitrary::arbitrary(form, random),
-        }
-    }
+impl NullableStruct for LogQuery {
+    const IS_TAGGED: bool = true;
 }
 
 /// A nested struct.
@@ -2373,29 +1716,8 @@ impl Wire for LogPage {
     }
 }
 
-impl Wire for Option<LogPage> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { LogPage::get(form, reader).map(Some) }
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for LogPage {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            lines: Arbitrary::arbitrary(form, random),
-            total: Arbitrary::arbitrary(form, random),
-            start_time: Arbitrary::arbitrary(form, random),
-        }
-    }
+impl NullableStruct for LogPage {
+    const IS_TAGGED: bool = true;
 }
 
 /// A nested struct.
@@ -2434,19 +1756,6 @@ impl Wire for LogLine {
     }
 }
 
-#[cfg(test)]
-impl Arbitrary for LogLine {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            time: Arbitrary::arbitrary(form, random),
-            level: Arbitrary::arbitrary(form, random),
-            message: Arbitrary::arbitrary(form, random),
-            count: Arbitrary::arbitrary(form, random),
-        }
-    }
-}
-
 /// A nested struct.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestartCheck {
@@ -2471,27 +1780,8 @@ impl Wire for RestartCheck {
     }
 }
 
-impl Wire for Option<RestartCheck> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { RestartCheck::get(form, reader).map(Some) }
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for RestartCheck {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            risk: Arbitrary::arbitrary(form, random),
-        }
-    }
+impl NullableStruct for RestartCheck {
+    const IS_TAGGED: bool = true;
 }
 
 /// A nested struct.
@@ -2550,35 +1840,8 @@ impl Wire for TrashQuery {
     }
 }
 
-impl Wire for Option<TrashQuery> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { TrashQuery::get(form, reader).map(Some) }
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for TrashQuery {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            topic: Arbitrary::arbitrary(form, random),
-            topic_id: Arbitrary::arbitrary(form, random),
-            entry_id: Arbitrary::arbitrary(form, random),
-            cause: Arbitrary::arbitrary(form, random),
-            since: Arbitrary::arbitrary(form, random),
-            target: Arbitrary::arbitrary(form, random),
-            allows_missing: Arbitrary::arbitrary(form, random),
-            is_dry_run: Arbitrary::arbitrary(form, random),
-            metadata_offset: Arbitrary::arbitrary(form, random),
-        }
-    }
+impl NullableStruct for TrashQuery {
+    const IS_TAGGED: bool = true;
 }
 
 /// A nested struct.
@@ -2617,30 +1880,8 @@ impl Wire for TrashListing {
     }
 }
 
-impl Wire for Option<TrashListing> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { TrashListing::get(form, reader).map(Some) }
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for TrashListing {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            entries: Arbitrary::arbitrary(form, random),
-            deleted_topics: Arbitrary::arbitrary(form, random),
-            unreachable: Arbitrary::arbitrary(form, random),
-            outdated: Arbitrary::arbitrary(form, random),
-        }
-    }
+impl NullableStruct for TrashListing {
+    const IS_TAGGED: bool = true;
 }
 
 /// A nested struct.
@@ -2743,35 +1984,6 @@ impl Wire for TrashEntry {
     }
 }
 
-#[cfg(test)]
-impl Arbitrary for TrashEntry {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            id: Arbitrary::arbitrary(form, random),
-            broker_id: Arbitrary::arbitrary(form, random),
-            topic: Arbitrary::arbitrary(form, random),
-            topic_id: Arbitrary::arbitrary(form, random),
-            partition: Arbitrary::arbitrary(form, random),
-            start_offset: Arbitrary::arbitrary(form, random),
-            end_offset: Arbitrary::arbitrary(form, random),
-            leader_epoch: Arbitrary::arbitrary(form, random),
-            bytes: Arbitrary::arbitrary(form, random),
-            time: Arbitrary::arbitrary(form, random),
-            expires_at: Arbitrary::arbitrary(form, random),
-            cause: Arbitrary::arbitrary(form, random),
-            detail: Arbitrary::arbitrary(form, random),
-            principal: Arbitrary::arbitrary(form, random),
-            path: Arbitrary::arbitrary(form, random),
-            is_contiguous: Arbitrary::arbitrary(form, random),
-            is_remote: Arbitrary::arbitrary(form, random),
-            is_cause_active: Arbitrary::arbitrary(form, random),
-            has_gap: Arbitrary::arbitrary(form, random),
-            has_open_transactions: Arbitrary::arbitrary(form, random),
-        }
-    }
-}
-
 /// A nested struct.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestorableTopic {
@@ -2817,22 +2029,6 @@ impl Wire for RestorableTopic {
         };
         reader.tags(form, |_, _| Ok(false))?;
         Ok(record)
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for RestorableTopic {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            topic: Arbitrary::arbitrary(form, random),
-            topic_id: Arbitrary::arbitrary(form, random),
-            partitions: Arbitrary::arbitrary(form, random),
-            time: Arbitrary::arbitrary(form, random),
-            expires_at: Arbitrary::arbitrary(form, random),
-            principal: Arbitrary::arbitrary(form, random),
-            is_tiered: Arbitrary::arbitrary(form, random),
-        }
     }
 }
 
@@ -2884,33 +2080,8 @@ impl Wire for RestorePlan {
     }
 }
 
-impl Wire for Option<RestorePlan> {
-    const SIZE_MIN: usize = 1;
-
-    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
-        put_varint(u32::from(self.is_some()), out);
-        self.as_ref().map_or(Ok(()), |value| value.put(form, out))
-    }
-
-    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if reader.varint()? == 0 { Ok(None) } else { RestorePlan::get(form, reader).map(Some) }
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for RestorePlan {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            topic: Arbitrary::arbitrary(form, random),
-            topic_id: Arbitrary::arbitrary(form, random),
-            target: Arbitrary::arbitrary(form, random),
-            is_deleted_topic: Arbitrary::arbitrary(form, random),
-            is_in_place: Arbitrary::arbitrary(form, random),
-            partitions: Arbitrary::arbitrary(form, random),
-            warnings: Arbitrary::arbitrary(form, random),
-        }
-    }
+impl NullableStruct for RestorePlan {
+    const IS_TAGGED: bool = true;
 }
 
 /// A nested struct.
@@ -2969,24 +2140,6 @@ impl Wire for RestoredPartition {
     }
 }
 
-#[cfg(test)]
-impl Arbitrary for RestoredPartition {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            partition: Arbitrary::arbitrary(form, random),
-            holders: Arbitrary::arbitrary(form, random),
-            is_available: Arbitrary::arbitrary(form, random),
-            entry_id: Arbitrary::arbitrary(form, random),
-            start_offset: Arbitrary::arbitrary(form, random),
-            remote_start_offset: Arbitrary::arbitrary(form, random),
-            end_offset: Arbitrary::arbitrary(form, random),
-            leader_epoch: Arbitrary::arbitrary(form, random),
-            bytes: Arbitrary::arbitrary(form, random),
-        }
-    }
-}
-
 /// A message, version 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TrashChange {
@@ -3030,16 +2183,5 @@ impl Wire for TrashChange {
             Ok(true)
         })?;
         Ok(record)
-    }
-}
-
-#[cfg(test)]
-impl Arbitrary for TrashChange {
-    #[allow(unused_variables)]
-    fn arbitrary(form: Form, random: &mut Random) -> Self {
-        Self {
-            restore: Arbitrary::arbitrary(form, random),
-            purge: Arbitrary::arbitrary(form, random),
-        }
     }
 }
