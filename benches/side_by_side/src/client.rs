@@ -7,8 +7,8 @@ use std::io::{Read, Write};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use model::{ErrorCode, ProducerEpoch, ProducerId};
-use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, TAG, TrashQuery};
+use model::{ErrorCode, ProducerEpoch, ProducerId, private_tags};
+use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, TrashQuery};
 use records::batch::BatchProducer;
 use wire::api::ApiKey;
 use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -130,12 +130,14 @@ impl ControlClient {
     pub fn trash(&mut self, operation: i8, query: TrashQuery) -> Result<Option<DiagnosisResponse>> {
         let request =
             DiagnosisRequest { node_id: -1, trash: Some(query), ..DiagnosisRequest::new(operation) };
-        let request =
-            DescribeClusterRequest::default().with_unknown_tagged_field(TAG, request.to_bytes().into());
+        let request = DescribeClusterRequest::default()
+            .with_unknown_tagged_field(private_tags::DIAGNOSIS, request.to_bytes().into());
         let ResponseKind::DescribeCluster(response) = self.call(DESCRIBE_CLUSTER, request)? else {
             bail!("unexpected response to DescribeCluster");
         };
-        let Some(bytes) = response.unknown_tagged_fields.get(&TAG) else { return Ok(None) };
+        let Some(bytes) = response.unknown_tagged_fields.get(&private_tags::DIAGNOSIS) else {
+            return Ok(None);
+        };
         let response = DiagnosisResponse::from_bytes(bytes)?;
         match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => Ok(Some(response)),

@@ -13,6 +13,7 @@ use std::fmt;
 use std::ops::Range;
 use std::str::FromStr;
 
+use model::private_tags::{PRINCIPAL_ALIAS_FIRST, PRINCIPAL_ALIAS_LAST};
 use records::varint;
 
 /// The type of all principals that Kafka's default builder creates.
@@ -20,8 +21,8 @@ const USER: &str = "User";
 const ANONYMOUS: &str = "ANONYMOUS";
 /// The only version of the format.
 const VERSION: i16 = 0;
-/// The tagged fields for aliases; far above Kafka's own tags. Kafka ignores them.
-const ALIAS_TAGS: Range<u32> = 10_000..10_008;
+/// The tagged fields for aliases.
+const ALIAS_TAGS: Range<u32> = PRINCIPAL_ALIAS_FIRST..PRINCIPAL_ALIAS_LAST + 1;
 
 /// The authenticated identity of a client.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

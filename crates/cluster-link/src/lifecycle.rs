@@ -18,9 +18,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use locks::watch;
-use model::{BrokerEpoch, ClusterId, DirectoryId, ErrorCode, IncarnationId, NodeId, Offset};
+use model::{BrokerEpoch, ClusterId, DirectoryId, ErrorCode, IncarnationId, NodeId, Offset, private_tags};
 use net::LogLimiter;
-use private_rpc::diagnosis::TRASH_TAG;
 use quorum::migration::KASTLE_BROKER_FEATURE;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -386,8 +385,9 @@ impl BrokerLifecycle {
             .with_rack(description.rack.as_deref().map(text))
             .with_log_dirs(online.map(to_wire_uuid).collect())
             .with_previous_broker_epoch(description.previous_epoch.map_or(-1, BrokerEpoch::get));
-        let retention =
-            description.trash_retention_ms.map(|it| (TRASH_TAG, it.to_be_bytes().to_vec().into()));
+        let retention = description
+            .trash_retention_ms
+            .map(|it| (private_tags::TRASH_RETENTION, it.to_be_bytes().to_vec().into()));
         request.unknown_tagged_fields.extend(retention);
         match &self.inventory {
             Some(inventory) => inventory.add_to(request),

@@ -1,6 +1,6 @@
-//! Basic types shared by all crates: ids, offsets, epochs, topic names and error codes.
+//! Basic types shared by all crates: ids, offsets, epochs, topic names, error codes and private tags.
 //!
-//! This crate depends on no other Kastle crate, and on no wire or disk format. Each newtype offers only the
+//! This crate depends on no other Kastle crate, and encodes no wire or disk format. Each newtype offers only the
 //! operations that make sense for it: an [`Offset`] advances by a record count, a [`LeaderEpoch`] has a
 //! successor, and the two cannot be mixed.
 
@@ -14,6 +14,7 @@ mod mutant;
 mod names;
 mod numbers;
 mod partitioning;
+pub mod private_tags;
 pub mod recovery;
 mod time;
 mod trash;

@@ -12,11 +12,6 @@ use record_schemas::codec::{DecodeError, EncodeError, Form, Message, NullableStr
 
 include!("generated/diagnosis.rs");
 
-/// The tag in both the request and the response: `KD` in ASCII. Kafka's own tags start at 0.
-pub const TAG: i32 = 0x4b44;
-/// The tag of a [`TrashChange`], and of the trash's retention in a broker's registration: `KT` in ASCII.
-pub const TRASH_TAG: i32 = 0x4b54;
-
 /// The names of [`LogLine::level`], most severe first.
 pub const LOG_LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 
@@ -25,7 +20,7 @@ const VERSION: i16 = 0;
 
 /// The values of [`DiagnosisRequest::operation`].
 pub mod operation {
-    /// Returns only the node's id, listener and clock.
+    /// Returns only the node's id, listener and clock, and whether a given sender's secret is its own.
     pub const IDENTIFY: i8 = 0;
     /// Returns the node's facts.
     pub const FACTS: i8 = 1;

@@ -10,9 +10,6 @@ use record_schemas::codec::{DecodeError, EncodeError, Form, Message, Reader, Tag
 
 include!("generated/rebalances.rs");
 
-/// The tag in both the request and the response: `KS` in ASCII. Kafka's own tags start at 0.
-pub const TAG: i32 = 0x4b53;
-
 /// The only version.
 const VERSION: i16 = 0;
 

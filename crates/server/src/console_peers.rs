@@ -4,18 +4,19 @@
 
 use std::time::Duration;
 
-use auth::Principal;
+use auth::{Operation, Principal, RequestContext, Resource};
 use bytes::Bytes;
 use config::Protocol;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use metadata::{BrokerRegistration, Endpoint};
-use model::NodeId;
+use model::{NodeId, private_tags};
 use net::{ConnectOptions, Connection};
+use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, SenderCheck, operation};
 use wire::api::ListenerKind;
 use wire::messages::{DescribeClusterRequest, ResponseKind};
 
-use crate::console_protocol::{ConsoleRequest, ConsoleResponse, Sender, TAG, UNKNOWN_REQUEST, encode};
+use crate::console_protocol::{ConsoleRequest, ConsoleResponse, Sender, encode};
 use crate::context::NodeContext;
 
 /// The timeout of connecting, and of a request that a node handles from memory.
@@ -33,6 +34,33 @@ pub struct NodeAddress {
     pub kind: ListenerKind,
     pub host: String,
     pub port: u16,
+}
+
+/// A node's response to a sender's secret.
+#[derive(Debug, PartialEq, Eq)]
+enum Confirmation {
+    Confirmed,
+    /// The node has another secret, or runs Kafka or a version before 0.3.
+    NotConfirmed,
+    /// The node runs version 0.3.
+    NamesNoSender,
+}
+
+/// Requests between nodes need ClusterAction and a listener for nodes. Without an authorizer an anonymous client may do
+/// anything, so a dedicated controller that does not know the inter-broker listener may use another one.
+pub fn check_connection(context: &NodeContext, ctx: &RequestContext) -> Result<(), String> {
+    let (peer, inter_broker) = (&ctx.peer, &context.config.inter_broker_listener);
+    if peer.connection.impersonator().is_some() {
+        return Err("the connection already acts as a user".to_owned());
+    }
+    if !ctx.authorize(Operation::ClusterAction, Resource::CLUSTER) {
+        return Err(format!("{} lacks ClusterAction on the cluster", peer.principal));
+    }
+    let is_internal = peer.listener.kind == ListenerKind::Controller || peer.listener.name == *inter_broker;
+    match is_internal || (!ctx.is_restricted() && peer.principal.is_anonymous()) {
+        true => Ok(()),
+        false => Err(format!("{} is not the inter-broker listener {inter_broker}", peer.listener.name)),
+    }
 }
 
 /// Fails unless this node's console is on, and a request comes from a node of this cluster. `principal` is that of its
@@ -58,14 +86,12 @@ pub async fn verify_sender(
         return Ok(());
     }
     match confirm(context, &address, &sender.secret).await {
-        Ok(Some(ConsoleResponse::SenderConfirmed(true))) => {
+        Ok(Confirmation::Confirmed) => {
             secrets.set_confirmed(sender);
             Ok(())
         }
-        Ok(Some(ConsoleResponse::Rejected(cause))) | Err(cause) => {
-            Err(format!("cannot confirm that the request comes from node {id}: {cause}"))
-        }
-        Ok(_) => Err(NOT_A_NODE.to_owned()),
+        Ok(Confirmation::NotConfirmed | Confirmation::NamesNoSender) => Err(NOT_A_NODE.to_owned()),
+        Err(cause) => Err(format!("cannot confirm that the request comes from node {id}: {cause}")),
     }
 }
 
@@ -82,7 +108,7 @@ async fn verify_unnamed_sender(context: &NodeContext, principal: &Principal) -> 
         responses.push(confirm(context, address, ""));
     }
     while let Some(response) = responses.next().await {
-        if matches!(response, Ok(Some(ConsoleResponse::Rejected(reason))) if reason == UNKNOWN_REQUEST) {
+        if response == Ok(Confirmation::NamesNoSender) {
             return Ok(());
         }
     }
@@ -95,14 +121,25 @@ fn is_unrestricted(context: &NodeContext, principal: &Principal) -> bool {
         || super_users.filter_map(|it| it.parse().ok()).any(|it| principal.is_named(&it))
 }
 
-async fn confirm(
-    context: &NodeContext,
-    address: &NodeAddress,
-    secret: &str,
-) -> Result<Option<ConsoleResponse>, String> {
+async fn confirm(context: &NodeContext, address: &NodeAddress, secret: &str) -> Result<Confirmation, String> {
     let connection = open(context, address.kind, &address.host, address.port).await?;
-    let request = ConsoleRequest::ConfirmSender { secret: secret.to_owned() };
-    send(context, (&connection, address.kind), &request, TIMEOUT).await
+    // Version 0.3 serves this operation to every principal, and ignores the secret.
+    let request = DiagnosisRequest {
+        sender_secret: Some(secret.to_owned()),
+        ..DiagnosisRequest::new(operation::IDENTIFY)
+    };
+    confirmation(diagnose(context, (&connection, address.kind), &request).await?)
+}
+
+fn confirmation(response: Option<DiagnosisResponse>) -> Result<Confirmation, String> {
+    match response {
+        Some(response) if response.error_code != 0 => Err(response.error_message),
+        Some(DiagnosisResponse { sender: None, .. }) => Ok(Confirmation::NamesNoSender),
+        Some(DiagnosisResponse { sender: Some(SenderCheck { is_own: true }), .. }) => {
+            Ok(Confirmation::Confirmed)
+        }
+        _ => Ok(Confirmation::NotConfirmed),
+    }
 }
 
 /// Lists the brokers and then the controllers. During a migration, a broker's ID may also be that of a Kafka controller.
@@ -166,13 +203,24 @@ pub async fn send(
     request: &ConsoleRequest,
     timeout: Duration,
 ) -> Result<Option<ConsoleResponse>, String> {
-    let field = exchange(context, (connection, kind), (TAG, encode(request)), timeout).await?;
+    let field =
+        exchange(context, (connection, kind), (private_tags::CONSOLE, encode(request)), timeout).await?;
     let response = field.map(|field| serde_json::from_slice(&field)).transpose();
     response.map_err(|error| format!("the response of {} cannot be decoded: {error}", connection.peer()))
 }
 
+/// Sends a diagnostic request. Returns `None` if the node is Kafka or an earlier release, or its response is invalid.
+pub async fn diagnose(
+    context: &NodeContext,
+    to: (&Connection, ListenerKind),
+    request: &DiagnosisRequest,
+) -> Result<Option<DiagnosisResponse>, String> {
+    let field = exchange(context, to, (private_tags::DIAGNOSIS, request.to_bytes().into()), TIMEOUT).await?;
+    Ok(field.and_then(|field| DiagnosisResponse::from_bytes(&field).ok()))
+}
+
 /// Sends a tagged field of DescribeCluster, and returns the response's field with the same tag.
-pub async fn exchange(
+async fn exchange(
     context: &NodeContext,
     (connection, kind): (&Connection, ListenerKind),
     (tag, field): (i32, Bytes),
@@ -193,4 +241,22 @@ pub async fn exchange(
         return Err(format!("{peer} belongs to another cluster"));
     }
     Ok(response.unknown_tagged_fields.remove(&tag))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Confirmation, DiagnosisResponse, SenderCheck, confirmation};
+
+    #[test]
+    fn only_a_successful_response_without_a_check_comes_from_version_0_3() {
+        let response = |error_code, is_own: Option<bool>| {
+            let sender = is_own.map(|is_own| SenderCheck { is_own });
+            Some(DiagnosisResponse { error_code, sender, ..DiagnosisResponse::default() })
+        };
+        assert_eq!(confirmation(response(0, None)), Ok(Confirmation::NamesNoSender));
+        assert_eq!(confirmation(response(0, Some(true))), Ok(Confirmation::Confirmed));
+        assert_eq!(confirmation(response(0, Some(false))), Ok(Confirmation::NotConfirmed));
+        assert_eq!(confirmation(None), Ok(Confirmation::NotConfirmed));
+        assert!(confirmation(response(31, None)).is_err());
+    }
 }

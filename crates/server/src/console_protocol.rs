@@ -1,7 +1,7 @@
 //! The requests that a node sends to other nodes for its web console, as JSON in a tagged field of DescribeCluster.
 //!
 //! They need ClusterAction, like Envelope. Kafka and earlier releases ignore the tag, so their response has none.
-//! Releases differ within a cluster, so add only variants, and fields with a default.
+//! Version 0.3 also uses them, so add only fields with a default. A new request belongs in `private_rpc::diagnosis`.
 //!
 //! A principal does not identify a node: tools may have ClusterAction, and each node may have its own principal. A
 //! request for a user therefore names its [`Sender`], which the receiver confirms at that node's registered address.
@@ -13,18 +13,14 @@ use std::sync::{OnceLock, PoisonError};
 use auth::Principal;
 use bytes::Bytes;
 use locks::Mutex;
-use model::{Mechanism, NodeId};
+use model::{Mechanism, NodeId, private_tags};
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
 use wire::messages::RequestKind;
 use wire::server::Body;
 
-/// The tag in both the request and the response: `KU` in ASCII.
-pub const TAG: i32 = 0x4b55;
 /// The maximum size of a request, which leaves room for a large OAuth token.
 pub const REQUEST_BYTES_MAX: usize = 128 << 10;
-/// The rejection of an unknown request. Version 0.3 has the same text, by which it is recognized.
-pub const UNKNOWN_REQUEST: &str = "the request is invalid, or belongs to a later release";
 
 /// A request. It has no `Debug`, because it may hold a secret.
 #[derive(Serialize, Deserialize)]
@@ -36,8 +32,6 @@ pub enum ConsoleRequest {
     Authenticate { mechanism: String, user: String, secret: String, sender: Option<Sender> },
     /// Makes the rest of the connection act as a user at an address. Without a user, it acts as an anonymous client.
     Impersonate { user: Option<ImpersonatedUser>, address: IpAddr, sender: Option<Sender> },
-    /// Checks whether the receiver is the node with this secret.
-    ConfirmSender { secret: String },
 }
 
 /// The node that sends a request. Version 0.3 names none.
@@ -66,8 +60,6 @@ pub enum ConsoleResponse {
         expires_at: Option<i64>,
     },
     Impersonated,
-    /// Whether the secret is the node's own.
-    SenderConfirmed(bool),
     /// The reason for a failure.
     Rejected(String),
 }
@@ -149,7 +141,7 @@ impl From<ImpersonatedUser> for Principal {
 pub fn request_field(body: &Body) -> Option<Bytes> {
     let Body::Message(message) = body else { return None };
     let RequestKind::DescribeCluster(request) = message.as_ref() else { return None };
-    request.unknown_tagged_fields.get(&TAG).cloned()
+    request.unknown_tagged_fields.get(&private_tags::CONSOLE).cloned()
 }
 
 /// Encodes a tagged field.

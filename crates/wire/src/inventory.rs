@@ -11,16 +11,13 @@
 //! that replaces a missing one must not become leader, so the broker reports its logs before it creates any.
 
 use bytes::{Buf, Bytes};
-use model::{BrokerEpoch, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
+use model::{
+    BrokerEpoch, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition, private_tags,
+};
 
 use crate::codec::{Format, Value};
 use crate::messages::assign_replicas_to_dirs_request::PartitionData;
 use crate::messages::{BrokerRegistrationRequest, StrBytes, WireUuid, from_wire_uuid, text, to_wire_uuid};
-
-/// Far above Kafka's own tags, which start at 0.
-const TAG: i32 = 0x4b49;
-const DAMAGE_TAG: i32 = 0x4b4a;
-const ENDS_TAG: i32 = 0x4b4b;
 
 /// The logs that a broker found when it started.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,16 +89,20 @@ impl Inventory {
 
     /// Adds the inventory to `request`.
     pub fn add_to(&self, mut request: BrokerRegistrationRequest) -> BrokerRegistrationRequest {
-        request.unknown_tagged_fields.insert(TAG, self.logs.clone());
-        request.unknown_tagged_fields.extend(self.damage.clone().map(|field| (DAMAGE_TAG, field)));
-        request.unknown_tagged_fields.extend(self.ends.clone().map(|field| (ENDS_TAG, field)));
+        request.unknown_tagged_fields.insert(private_tags::INVENTORY_LOGS, self.logs.clone());
+        request
+            .unknown_tagged_fields
+            .extend(self.damage.clone().map(|field| (private_tags::INVENTORY_DAMAGE, field)));
+        request
+            .unknown_tagged_fields
+            .extend(self.ends.clone().map(|field| (private_tags::INVENTORY_ENDS, field)));
         request
     }
 }
 
 /// Calls `each` for every log in a registration's inventory. Returns `None` if the inventory is missing or invalid.
 pub fn read(request: &BrokerRegistrationRequest, each: impl FnMut(&str, PartitionIndex)) -> Option<Coverage> {
-    let mut field = request.unknown_tagged_fields.get(&TAG)?.clone();
+    let mut field = request.unknown_tagged_fields.get(&private_tags::INVENTORY_LOGS)?.clone();
     let is_complete = bool::read(&mut field, Format::TAGGED).ok()?;
     read_logs(field, each)?;
     Some(if is_complete { Coverage::Complete } else { Coverage::Partial })
@@ -113,7 +114,7 @@ pub fn read_damage(
     request: &BrokerRegistrationRequest,
     each: impl FnMut(&str, PartitionIndex),
 ) -> Option<BrokerEpoch> {
-    let mut field = request.unknown_tagged_fields.get(&DAMAGE_TAG)?.clone();
+    let mut field = request.unknown_tagged_fields.get(&private_tags::INVENTORY_DAMAGE)?.clone();
     let epoch = i64::read(&mut field, Format::TAGGED).ok()?;
     read_logs(field, each)?;
     BrokerEpoch::from_wire(epoch)
@@ -124,7 +125,7 @@ pub fn read_ends(
     request: &BrokerRegistrationRequest,
     mut each: impl FnMut(&str, ReportedLogEnd),
 ) -> Option<()> {
-    let mut field = request.unknown_tagged_fields.get(&ENDS_TAG)?.clone();
+    let mut field = request.unknown_tagged_fields.get(&private_tags::INVENTORY_ENDS)?.clone();
     while !field.is_empty() {
         let topic = StrBytes::read(&mut field, Format::TAGGED).ok()?;
         let id = from_wire_uuid(WireUuid::read(&mut field, Format::TAGGED).ok()?);
@@ -164,13 +165,13 @@ fn read_logs(mut field: Bytes, mut each: impl FnMut(&str, PartitionIndex)) -> Op
 
 /// Marks the log of `replica` as non-empty. If it is in a new directory, it was therefore copied there.
 pub fn with_records(mut replica: PartitionData) -> PartitionData {
-    replica.unknown_tagged_fields.insert(TAG, Bytes::new());
+    replica.unknown_tagged_fields.insert(private_tags::HAS_RECORDS, Bytes::new());
     replica
 }
 
 /// Whether the broker marked the log of `replica` as non-empty.
 pub fn has_records(replica: &PartitionData) -> bool {
-    replica.unknown_tagged_fields.contains_key(&TAG)
+    replica.unknown_tagged_fields.contains_key(&private_tags::HAS_RECORDS)
 }
 
 #[cfg(test)]

@@ -3,21 +3,22 @@
 //! Kafka has no API for it. Only the leader of a tiered partition reports it, and only in the response to a request
 //! for [stalled uploads](crate::upload_stalls), so Kafka's clients never see it.
 
-use crate::messages::describe_log_dirs_response::DescribeLogDirsPartition;
+use model::private_tags;
 
-/// Far above Kafka's own tags, which start at 0.
-const TAG: i32 = 9_998;
+use crate::messages::describe_log_dirs_response::DescribeLogDirsPartition;
 
 /// Adds the size to `partition`, if there is one.
 pub fn with(mut partition: DescribeLogDirsPartition, bytes: Option<u64>) -> DescribeLogDirsPartition {
     if let Some(bytes) = bytes {
-        partition.unknown_tagged_fields.insert(TAG, bytes.to_be_bytes().to_vec().into());
+        partition
+            .unknown_tagged_fields
+            .insert(private_tags::REMOTE_SIZE, bytes.to_be_bytes().to_vec().into());
     }
     partition
 }
 
 /// The size that `partition` reports.
 pub fn of(partition: &DescribeLogDirsPartition) -> Option<u64> {
-    let field: &[u8] = partition.unknown_tagged_fields.get(&TAG)?;
+    let field: &[u8] = partition.unknown_tagged_fields.get(&private_tags::REMOTE_SIZE)?;
     field.try_into().ok().map(u64::from_be_bytes)
 }

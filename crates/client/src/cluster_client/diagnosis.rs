@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, TAG};
+use model::private_tags;
+use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse};
 use wire::messages::{ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest, text};
 
 use super::{ClusterClient, Destination};
@@ -88,11 +89,13 @@ impl ClusterClient {
 
     /// Sends a diagnostic request. The caller checks the error code of the response.
     pub async fn diagnose(&mut self, request: &DiagnosisRequest) -> Result<DiagnosisReply> {
-        let request =
-            DescribeClusterRequest::default().with_unknown_tagged_field(TAG, request.to_bytes().into());
+        let request = DescribeClusterRequest::default()
+            .with_unknown_tagged_field(private_tags::DIAGNOSIS, request.to_bytes().into());
         let response = self.call(Destination::Any, request).await?;
-        let decoded =
-            response.unknown_tagged_fields.get(&TAG).map(|bytes| DiagnosisResponse::from_bytes(bytes));
+        let decoded = response
+            .unknown_tagged_fields
+            .get(&private_tags::DIAGNOSIS)
+            .map(|bytes| DiagnosisResponse::from_bytes(bytes));
         let decoded = decoded.transpose().map_err(|error| {
             Error::Rejected(format!(
                 "cannot read the node's diagnostics: {error}; use tools of the node's release"

@@ -21,8 +21,7 @@ mod recovered;
 use std::collections::BTreeSet;
 
 use metadata::{BrokerRegistration, PartitionRegistration};
-use model::{BrokerEpoch, DirectoryId, ErrorCode, IncarnationId, Mutant, NodeId};
-use private_rpc::diagnosis::TRASH_TAG;
+use model::{BrokerEpoch, DirectoryId, ErrorCode, IncarnationId, Mutant, NodeId, private_tags};
 use record_schemas::metadata::{
     BrokerEndpoint, BrokerFeature, ChangeCause, MetadataRecord, PartitionChangeRecord, RegisterBrokerRecord,
 };
@@ -350,7 +349,10 @@ fn registration_record(
         min_supported_version: feature.min_supported_version,
         max_supported_version: feature.max_supported_version,
     });
-    let retention = request.unknown_tagged_fields.get(&TRASH_TAG).and_then(|it| it[..].try_into().ok());
+    let retention = request
+        .unknown_tagged_fields
+        .get(&private_tags::TRASH_RETENTION)
+        .and_then(|it| it[..].try_into().ok());
     RegisterBrokerRecord {
         broker_id: node.get(),
         incarnation_id: incarnation,

@@ -10,8 +10,10 @@ use std::time::Duration;
 
 use config::{Layers, Overrides};
 use metadata::{ConfigResource, ResourceKind};
-use model::{ErrorCode, LeaderEpoch, Mutant, NodeId, PartitionIndex, TRASH_RETENTION_KEY, TopicId};
-use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TRASH_TAG, TrashChange, TrashQuery};
+use model::{
+    ErrorCode, LeaderEpoch, Mutant, NodeId, PartitionIndex, TRASH_RETENTION_KEY, TopicId, private_tags,
+};
+use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashChange, TrashQuery};
 use record_schemas::metadata::{
     ConfigRecord, DeletedTopic, MetadataRecord, PartitionChangeRecord, PartitionRecord, PartitionRestore,
     TopicOrigin, TopicRecord, TrashPurge, deleted_state,
@@ -40,13 +42,15 @@ const RETAINING_CONFIGS: [(&str, &str); 3] =
 
 /// Whether `request` carries a restore or a purge.
 pub fn is_requested(request: &DeleteTopicsRequest) -> bool {
-    request.unknown_tagged_fields.contains_key(&TRASH_TAG)
+    request.unknown_tagged_fields.contains_key(&private_tags::TRASH_CHANGE)
 }
 
 /// Decides the restore or the purge. The response has one result.
 pub fn decide(view: &ControllerView<'_>, request: &DeleteTopicsRequest) -> Decision<DeleteTopicsResponse> {
-    let change =
-        request.unknown_tagged_fields.get(&TRASH_TAG).and_then(|it| TrashChange::from_bytes(it).ok());
+    let change = request
+        .unknown_tagged_fields
+        .get(&private_tags::TRASH_CHANGE)
+        .and_then(|it| TrashChange::from_bytes(it).ok());
     let is_purge = change.as_ref().is_some_and(|it| it.purge.is_some());
     let decided = match change {
         Some(TrashChange { purge: Some(query), .. }) => Ok(purge(view, &query)),

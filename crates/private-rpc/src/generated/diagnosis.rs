@@ -25,6 +25,8 @@ pub struct DiagnosisRequest {
     pub log: Option<LogQuery>,
     /// In every version, tag 12, default null.
     pub trash: Option<TrashQuery>,
+    /// In every version, tag 13, default null.
+    pub sender_secret: Option<String>,
 }
 
 impl Message for DiagnosisRequest {
@@ -57,6 +59,9 @@ impl Wire for DiagnosisRequest {
         if self.trash.is_some() {
             tags.put(12, &self.trash, form)?;
         }
+        if self.sender_secret.is_some() {
+            tags.put(13, &self.sender_secret, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -73,6 +78,7 @@ impl Wire for DiagnosisRequest {
             audit: None,
             log: None,
             trash: None,
+            sender_secret: None,
         };
         reader.tags(form, |tag, reader| {
             match tag {
@@ -80,6 +86,7 @@ impl Wire for DiagnosisRequest {
                 10 => record.audit = Wire::get(form, reader)?,
                 11 => record.log = Wire::get(form, reader)?,
                 12 => record.trash = Wire::get(form, reader)?,
+                13 => record.sender_secret = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -125,6 +132,8 @@ pub struct DiagnosisResponse {
     pub trash: Option<TrashListing>,
     /// In every version, tag 15, default null.
     pub restore: Option<RestorePlan>,
+    /// In every version, tag 16, default null.
+    pub sender: Option<SenderCheck>,
 }
 
 impl Message for DiagnosisResponse {
@@ -179,6 +188,9 @@ impl Wire for DiagnosisResponse {
         if self.restore.is_some() {
             tags.put(15, &self.restore, form)?;
         }
+        if self.sender.is_some() {
+            tags.put(16, &self.sender, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -201,6 +213,7 @@ impl Wire for DiagnosisResponse {
             restart: None,
             trash: None,
             restore: None,
+            sender: None,
         };
         reader.tags(form, |tag, reader| {
             match tag {
@@ -216,6 +229,7 @@ impl Wire for DiagnosisResponse {
                 13 => record.restart = Wire::get(form, reader)?,
                 14 => record.trash = Wire::get(form, reader)?,
                 15 => record.restore = Wire::get(form, reader)?,
+                16 => record.sender = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -1781,6 +1795,34 @@ impl Wire for RestartCheck {
 }
 
 impl NullableStruct for RestartCheck {
+    const IS_TAGGED: bool = true;
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SenderCheck {
+    /// In every version.
+    pub is_own: bool,
+}
+
+impl Wire for SenderCheck {
+    const SIZE_MIN: usize = <bool as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.is_own.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            is_own: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl NullableStruct for SenderCheck {
     const IS_TAGGED: bool = true;
 }
 

@@ -1,7 +1,7 @@
 //! Reads and writes snapshot files.
 //!
 //! ```text
-//! control  SnapshotHeader { last timestamp, [tag 10000: Raft position] }
+//! control  SnapshotHeader { last timestamp, [tagged: Raft position] }
 //! control  KRaftVersion, Voters (or, of static voters, a LeaderChange without a leader)
 //! data     records ...
 //! control  SnapshotFooter
@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use bytes::Buf;
 use disk::{Disk, DiskFile, OpenMode};
-use model::{LeaderEpoch, Offset, Timestamp};
+use model::{LeaderEpoch, Offset, Timestamp, private_tags};
 use record_schemas::control::{ControlRecord, SnapshotFooterRecord, SnapshotHeaderRecord};
 use record_schemas::metadata::MetadataRecord;
 
@@ -25,9 +25,6 @@ use crate::store::{
 };
 use crate::voters::Voters;
 
-/// The tagged field of the header record that carries the Raft position. Kafka's own tags count up
-/// from 0.
-const POSITION_TAG: u32 = 10_000;
 /// The header record's version and timestamp, which come before its tagged fields.
 const HEADER_FIELD_BYTES: usize = 10;
 /// The size at which a data batch is closed.
@@ -220,7 +217,7 @@ fn header_pair(head: &SnapshotHead) -> ([u8; 4], Vec<u8>) {
     let no_fields = value.pop();
     assert_eq!(no_fields, Some(0), "the header record ends with its number of tagged fields");
     value.push(1);
-    put_unsigned_varint(POSITION_TAG, &mut value);
+    put_unsigned_varint(private_tags::SNAPSHOT_POSITION, &mut value);
     put_unsigned_varint(field.len() as u32, &mut value);
     value.extend_from_slice(&field);
     (key, value)
@@ -236,7 +233,7 @@ fn position_of(value: &[u8]) -> Result<Option<SnapshotPosition>, BatchError> {
         let length = get_unsigned_varint(&mut rest).ok_or_else(truncated)? as usize;
         let (mut field, after) = rest.split_at_checked(length).ok_or_else(truncated)?;
         rest = after;
-        if tag == POSITION_TAG {
+        if tag == private_tags::SNAPSHOT_POSITION {
             let index = field.try_get_u64().map_err(|_| truncated())?;
             let voters = match (field.try_get_i32(), field.try_get_u64()) {
                 (Ok(epoch), Ok(index)) => Some((LeaderEpoch::new(epoch), index)),

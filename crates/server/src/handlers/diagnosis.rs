@@ -2,7 +2,7 @@
 //!
 //! | Operation | Permission |
 //! |---|---|
-//! | identify | none, like DescribeCluster itself |
+//! | identify | none, like DescribeCluster itself; ClusterAction on a listener for nodes to check a sender's secret |
 //! | facts, probe | Describe and DescribeConfigs on the cluster, or ClusterAction, with which a broker relays a probe |
 //! | read the metadata log | Describe and DescribeConfigs on the cluster, or Describe on the one requested topic |
 //! | read the audit log, authorizer, validate records | Describe and DescribeConfigs on the cluster |
@@ -28,19 +28,19 @@ use std::sync::Arc;
 
 use auth::{Operation, RequestContext, Resource};
 pub use facts::set_release;
-use model::ErrorCode;
-use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, RestartCheck, TAG, operation};
+use model::{ErrorCode, private_tags};
+use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, RestartCheck, SenderCheck, operation};
 use wire::messages::{DescribeClusterRequest, DescribeClusterResponse, text};
 
 use crate::context::NodeContext;
-use crate::restart_risk;
+use crate::{console_peers, restart_risk};
 
 /// An error code with its message.
 type Rejection = (ErrorCode, String);
 
 /// Whether `request` carries a diagnostic request.
 pub fn is_requested(request: &DescribeClusterRequest) -> bool {
-    request.unknown_tagged_fields.contains_key(&TAG)
+    request.unknown_tagged_fields.contains_key(&private_tags::DIAGNOSIS)
 }
 
 /// Responds with the cluster id and the tagged field, but without the list of nodes.
@@ -55,7 +55,7 @@ pub async fn handle(
         time: context.clock.wall().get(),
         ..DiagnosisResponse::default()
     };
-    let field = request.unknown_tagged_fields.get(&TAG).map_or(&[][..], |bytes| bytes);
+    let field = request.unknown_tagged_fields.get(&private_tags::DIAGNOSIS).map_or(&[][..], |bytes| bytes);
     let outcome = match DiagnosisRequest::from_bytes(field) {
         Ok(request) => perform(&context, ctx, request, &mut response).await,
         Err(error) => Err((ErrorCode::InvalidRequest, error.to_string())),
@@ -65,7 +65,7 @@ pub async fn handle(
     }
     DescribeClusterResponse::default()
         .with_cluster_id(text(context.cluster.as_str()))
-        .with_unknown_tagged_field(TAG, response.to_bytes().into())
+        .with_unknown_tagged_field(private_tags::DIAGNOSIS, response.to_bytes().into())
 }
 
 async fn perform(
@@ -76,7 +76,14 @@ async fn perform(
 ) -> Result<(), Rejection> {
     let is_node = || ctx.authorize_silently(Operation::ClusterAction, Resource::CLUSTER);
     match request.operation {
-        operation::IDENTIFY => return Ok(()),
+        operation::IDENTIFY => {
+            if let Some(secret) = &request.sender_secret {
+                let denied = |reason| (ErrorCode::ClusterAuthorizationFailed, reason);
+                console_peers::check_connection(context, &ctx).map_err(denied)?;
+                response.sender = Some(SenderCheck { is_own: context.sender_secrets.is_own(secret) });
+            }
+            return Ok(());
+        }
         operation::SUMMARY => {
             let node = context.clone();
             response.summary = Some(context.blocking.run(move || summary::collect(&node, &ctx)).await);

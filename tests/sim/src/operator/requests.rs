@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use checker::coverage::Event;
-use model::{ErrorCode, NodeId, TopicId, TopicPartition};
-use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, TAG, TrashQuery};
+use model::{ErrorCode, NodeId, TopicId, TopicPartition, private_tags};
+use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, TrashQuery};
 use tokio::time::Instant;
 use wire::api::ApiKey;
 use wire::messages::create_topics_request::{
@@ -105,11 +105,13 @@ impl Operator<'_> {
         let address = self.client.any_address();
         let link = self.client.link(&address).await.ok()?;
         let request = DiagnosisRequest { operation, trash: Some(query), ..DiagnosisRequest::default() };
-        let request =
-            DescribeClusterRequest::default().with_unknown_tagged_field(TAG, request.to_bytes().into());
+        let request = DescribeClusterRequest::default()
+            .with_unknown_tagged_field(private_tags::DIAGNOSIS, request.to_bytes().into());
         let version = link.any_version(ApiKey::DescribeCluster)?;
         let response = match await_response(start_request(&link, version, request, TRASH_TIMEOUT)).await {
-            Ok(ResponseKind::DescribeCluster(response)) => response.unknown_tagged_fields.get(&TAG).cloned(),
+            Ok(ResponseKind::DescribeCluster(response)) => {
+                response.unknown_tagged_fields.get(&private_tags::DIAGNOSIS).cloned()
+            }
             _ => None,
         };
         let response =

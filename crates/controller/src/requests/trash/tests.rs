@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use model::{ErrorCode, PartitionIndex};
-use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TRASH_TAG, TrashChange, TrashQuery};
+use model::{ErrorCode, PartitionIndex, private_tags};
+use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashChange, TrashQuery};
 use record_schemas::metadata::deleted_state::{ERASED, RESTORABLE, RESTORED};
 use wire::messages::{DeleteTopicsRequest, topic};
 
@@ -28,8 +28,8 @@ fn delete(cluster: &mut TestCluster) -> ErrorCode {
 
 /// Returns the records without those of the deleted topics, or the error.
 fn change(cluster: &mut TestCluster, change: &TrashChange) -> String {
-    let request =
-        DeleteTopicsRequest::default().with_unknown_tagged_field(TRASH_TAG, change.to_bytes().into());
+    let request = DeleteTopicsRequest::default()
+        .with_unknown_tagged_field(private_tags::TRASH_CHANGE, change.to_bytes().into());
     let decision = decide(&cluster.view(), &request);
     let (records, response) = cluster.apply(decision);
     match ErrorCode::from_code(response.responses[0].error_code) {

@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
-use model::ErrorCode;
+use model::{ErrorCode, private_tags};
 use net::{ConnectOptions, Connection};
-use private_rpc::diagnosis::{AdvertisedEndpoint, DiagnosisRequest, ProbeResult, TAG, operation};
+use private_rpc::diagnosis::{AdvertisedEndpoint, DiagnosisRequest, ProbeResult, operation};
 use wire::messages::{ApiKey, ApiVersionsRequest, DescribeClusterRequest, ResponseKind};
 
 use super::{Rejection, facts};
@@ -72,7 +72,10 @@ async fn identify(
     let Some(version) = api.map(|api| api.max_version.min(1)) else { return Ok(ProbeResult::default()) };
     let request = DescribeClusterRequest::default()
         .with_endpoint_type(if endpoint.is_controller && version > 0 { CONTROLLERS } else { BROKERS })
-        .with_unknown_tagged_field(TAG, DiagnosisRequest::new(operation).to_bytes().into());
+        .with_unknown_tagged_field(
+            private_tags::DIAGNOSIS,
+            DiagnosisRequest::new(operation).to_bytes().into(),
+        );
     let response = connection.send(version, request, 2 * TIMEOUT_MAX).await;
     let ResponseKind::DescribeCluster(response) = response.map_err(|error| error.to_string())? else {
         return Err(not_kafka());
@@ -80,6 +83,10 @@ async fn identify(
     Ok(ProbeResult {
         error: String::new(),
         cluster_id: response.cluster_id.to_string(),
-        response: response.unknown_tagged_fields.get(&TAG).map(|bytes| bytes.to_vec()).unwrap_or_default(),
+        response: response
+            .unknown_tagged_fields
+            .get(&private_tags::DIAGNOSIS)
+            .map(|bytes| bytes.to_vec())
+            .unwrap_or_default(),
     })
 }

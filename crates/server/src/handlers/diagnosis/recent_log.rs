@@ -1,10 +1,10 @@
 //! Serves this node's recent log, or fetches that of a controller, which clients usually cannot reach.
 
 use model::ErrorCode;
-use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, LogPage, TAG};
+use private_rpc::diagnosis::{DiagnosisRequest, LogPage};
 
 use super::Rejection;
-use crate::console_peers::{self, TIMEOUT};
+use crate::console_peers;
 use crate::context::NodeContext;
 use crate::recent_log;
 
@@ -20,10 +20,9 @@ pub(super) async fn read(context: &NodeContext, request: DiagnosisRequest) -> Re
     let unreachable = |cause| (ErrorCode::NetworkException, cause);
     let connection = console_peers::open(context, controller.kind, &controller.host, controller.port).await;
     let connection = connection.map_err(unreachable)?;
-    let field = (TAG, DiagnosisRequest { node_id: -1, ..request }.to_bytes().into());
-    let field = console_peers::exchange(context, (&connection, controller.kind), field, TIMEOUT).await;
-    let response = field.map_err(unreachable)?.and_then(|field| DiagnosisResponse::from_bytes(&field).ok());
-    let response = response.unwrap_or_default();
+    let request = DiagnosisRequest { node_id: -1, ..request };
+    let response = console_peers::diagnose(context, (&connection, controller.kind), &request).await;
+    let response = response.map_err(unreachable)?.unwrap_or_default();
     response.log.ok_or_else(|| match ErrorCode::from_code(response.error_code) {
         code @ ErrorCode::ClusterAuthorizationFailed => {
             (code, "the nodes' own principal needs DescribeConfigs on the cluster to fetch it".to_owned())

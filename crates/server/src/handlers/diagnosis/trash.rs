@@ -9,10 +9,10 @@ use auth::{Operation, RequestContext, Resource};
 use config::Layers;
 use futures_util::future::join_all;
 use metadata::Image;
-use model::{ErrorCode, NodeId, TRASH_RETENTION_KEY, TopicName};
+use model::{ErrorCode, NodeId, TRASH_RETENTION_KEY, TopicName, private_tags};
 use private_rpc::diagnosis::{
-    DiagnosisRequest, DiagnosisResponse, RestorableTopic, RestorePlan, TAG, TRASH_TAG, TrashChange,
-    TrashEntry, TrashListing, TrashQuery, operation,
+    DiagnosisRequest, DiagnosisResponse, RestorableTopic, RestorePlan, TrashChange, TrashEntry, TrashListing,
+    TrashQuery, operation,
 };
 use quorum::migration::KASTLE_BROKER_FEATURE;
 use tokio::time::{Instant, timeout};
@@ -169,8 +169,8 @@ impl Cluster<'_> {
 
     /// Has the controller decide, and waits briefly until this broker has the result.
     async fn change(&self, change: TrashChange) -> Result<(), Rejection> {
-        let request =
-            DeleteTopicsRequest::default().with_unknown_tagged_field(TRASH_TAG, change.to_bytes().into());
+        let request = DeleteTopicsRequest::default()
+            .with_unknown_tagged_field(private_tags::TRASH_CHANGE, change.to_bytes().into());
         let (mut published, deadline) = (self.context.published.clone(), Instant::now() + CONTROLLER_TIMEOUT);
         let before = published.get();
         let result = loop {
@@ -253,8 +253,8 @@ impl Cluster<'_> {
             trash: Some(query.clone()),
             ..DiagnosisRequest::new(operation::LIST_LOCAL_TRASH)
         };
-        let request =
-            DescribeClusterRequest::default().with_unknown_tagged_field(TAG, field.to_bytes().into());
+        let request = DescribeClusterRequest::default()
+            .with_unknown_tagged_field(private_tags::DIAGNOSIS, field.to_bytes().into());
         let sending = async {
             let connection = self.broker.query_connections.connection(image, node).await.ok()?;
             connection.send(DESCRIBE_CLUSTER_VERSION, request, LIST_TIMEOUT).await.ok()
@@ -262,7 +262,10 @@ impl Cluster<'_> {
         let Ok(Some(ResponseKind::DescribeCluster(response))) = timeout(LIST_TIMEOUT, sending).await else {
             return Err(ErrorCode::NetworkException);
         };
-        let field = response.unknown_tagged_fields.get(&TAG).ok_or(ErrorCode::UnsupportedVersion)?;
+        let field = response
+            .unknown_tagged_fields
+            .get(&private_tags::DIAGNOSIS)
+            .ok_or(ErrorCode::UnsupportedVersion)?;
         let response = DiagnosisResponse::from_bytes(field).map_err(|_| ErrorCode::CorruptMessage)?;
         response.trash.map(|it| it.entries).ok_or(ErrorCode::from_code(response.error_code))
     }

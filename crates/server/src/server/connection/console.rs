@@ -7,18 +7,17 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use auth::{Operation, Peer, Principal, RequestContext, Resource};
+use auth::{Peer, Principal, RequestContext};
 use bytes::Bytes;
-use model::{Mechanism, Timestamp};
+use model::{Mechanism, Timestamp, private_tags};
 use net::HandlerResult;
-use wire::api::ListenerKind;
 use wire::messages::{DescribeClusterResponse, text};
 
 use super::{ClientConnection, CloseReason, ResponseMeta};
-use crate::console_peers::verify_sender;
+use crate::console_peers::{check_connection, verify_sender};
 use crate::console_protocol::{
     ConsoleRequest, ConsoleResponse, ImpersonatedUser, ListenerAuthentication, REQUEST_BYTES_MAX, Sender,
-    TAG, UNKNOWN_REQUEST, encode,
+    encode,
 };
 
 impl ClientConnection {
@@ -32,15 +31,15 @@ impl ClientConnection {
         let response = self.perform(&ctx, &field).await.unwrap_or_else(ConsoleResponse::Rejected);
         let response = DescribeClusterResponse::default()
             .with_cluster_id(text(self.shared.context.cluster.as_str()))
-            .with_unknown_tagged_field(TAG, encode(&response));
+            .with_unknown_tagged_field(private_tags::CONSOLE, encode(&response));
         self.enqueue(meta, HandlerResult::message(response)).await
     }
 
     async fn perform(&mut self, ctx: &RequestContext, field: &[u8]) -> Result<ConsoleResponse, String> {
-        self.check_connection(ctx)?;
+        check_connection(&self.shared.context, ctx)?;
         let request =
             (field.len() <= REQUEST_BYTES_MAX).then(|| serde_json::from_slice(field).ok()).flatten();
-        match request.ok_or(UNKNOWN_REQUEST)? {
+        match request.ok_or("the request is invalid, or belongs to a later release")? {
             ConsoleRequest::DescribeListeners => Ok(ConsoleResponse::Listeners(
                 self.shared.authenticators.describe(&self.shared.context.config.console),
             )),
@@ -51,27 +50,6 @@ impl ClientConnection {
             ConsoleRequest::Impersonate { user, address, sender } => {
                 self.impersonate(user, address, sender).await
             }
-            ConsoleRequest::ConfirmSender { secret } => {
-                Ok(ConsoleResponse::SenderConfirmed(self.shared.context.sender_secrets.is_own(&secret)))
-            }
-        }
-    }
-
-    /// These requests need ClusterAction and a listener for nodes. Without an authorizer an anonymous client may do
-    /// anything, so a dedicated controller that does not know the inter-broker listener may use another one.
-    fn check_connection(&self, ctx: &RequestContext) -> Result<(), String> {
-        let (peer, inter_broker) = (&self.peer, &self.shared.context.config.inter_broker_listener);
-        if peer.connection.impersonator().is_some() {
-            return Err("the connection already acts as a user".to_owned());
-        }
-        if !ctx.authorize(Operation::ClusterAction, Resource::CLUSTER) {
-            return Err(format!("{} lacks ClusterAction on the cluster", peer.principal));
-        }
-        let is_internal =
-            peer.listener.kind == ListenerKind::Controller || peer.listener.name == *inter_broker;
-        match is_internal || (!ctx.is_restricted() && peer.principal.is_anonymous()) {
-            true => Ok(()),
-            false => Err(format!("{} is not the inter-broker listener {inter_broker}", peer.listener.name)),
         }
     }
 

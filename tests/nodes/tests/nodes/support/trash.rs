@@ -1,6 +1,7 @@
 //! Lists the trash of a cluster.
 
-use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, TAG, TrashEntry, TrashQuery, operation};
+use model::private_tags;
+use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, TrashEntry, TrashQuery, operation};
 use wire::messages::{DescribeClusterRequest, ResponseKind};
 
 use super::Client;
@@ -10,11 +11,13 @@ pub async fn entries(client: &Client) -> Vec<TrashEntry> {
     let trash = Some(TrashQuery::default());
     let field =
         DiagnosisRequest { node_id: -1, trash, ..DiagnosisRequest::new(operation::LIST_TRASH) }.to_bytes();
-    let request = DescribeClusterRequest::default().with_unknown_tagged_field(TAG, field.into());
+    let request =
+        DescribeClusterRequest::default().with_unknown_tagged_field(private_tags::DIAGNOSIS, field.into());
     let ResponseKind::DescribeCluster(response) = client.send(0, request).await else {
         panic!("unexpected response type")
     };
-    let response = DiagnosisResponse::from_bytes(&response.unknown_tagged_fields[&TAG]).expect("valid");
+    let response = DiagnosisResponse::from_bytes(&response.unknown_tagged_fields[&private_tags::DIAGNOSIS])
+        .expect("valid");
     response.trash.unwrap_or_else(|| panic!("{}", response.error_message)).entries
 }
 

@@ -1,7 +1,8 @@
 //! Connections that act as a user: authorization, quotas, limits and the audit log.
 
 use auth::{Operation, ResourceType};
-use model::ErrorCode;
+use model::{ErrorCode, private_tags};
+use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, SenderCheck, operation};
 use serde_json::{Value, json};
 use wire::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use wire::messages::create_acls_request::AclCreation;
@@ -100,6 +101,30 @@ fn only_a_node_may_impersonate_and_only_once() {
         let token = node.send(2, CreateDelegationTokenRequest::default().with_max_lifetime_ms(-1)).await;
         let not_allowed = ErrorCode::DelegationTokenRequestNotAllowed.code();
         assert!(matches!(token, ResponseKind::CreateDelegationToken(it) if it.error_code == not_allowed));
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn checking_a_secret_needs_cluster_action() {
+    run(async {
+        let cluster = Cluster::start_configured(1, 1, SECURED).await;
+        let identify = DiagnosisRequest::new(operation::IDENTIFY);
+        let field = DiagnosisRequest { sender_secret: Some(String::new()), ..identify }.to_bytes();
+        let request = DescribeClusterRequest::default()
+            .with_unknown_tagged_field(private_tags::DIAGNOSIS, field.into());
+        for (user, password, expected) in [
+            ("alice", "al1ce", (ErrorCode::ClusterAuthorizationFailed, None)),
+            ("node", "n0de", (ErrorCode::None, Some(SenderCheck { is_own: false }))),
+        ] {
+            let response = client(&cluster, user, password).await.send(0, request.clone()).await;
+            let ResponseKind::DescribeCluster(response) = response else {
+                panic!("unexpected response type")
+            };
+            let field = &response.unknown_tagged_fields[&private_tags::DIAGNOSIS];
+            let response = DiagnosisResponse::from_bytes(field).expect("valid");
+            assert_eq!((ErrorCode::from_code(response.error_code), response.sender), expected);
+        }
         cluster.stop_all().await;
     });
 }

@@ -1,7 +1,7 @@
 //! The recent log of a dedicated controller, which a broker fetches for its client.
 
-use model::ErrorCode;
-use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, TAG, operation};
+use model::{ErrorCode, private_tags};
+use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, operation};
 use wire::messages::{DescribeClusterRequest, ResponseKind};
 
 use super::start_separate;
@@ -10,11 +10,13 @@ use crate::support::{Client, run};
 /// Returns the error code, and whether the response has a log.
 async fn read(client: &Client, node_id: i32) -> (ErrorCode, bool) {
     let field = DiagnosisRequest { node_id, ..DiagnosisRequest::new(operation::RECENT_LOG) }.to_bytes();
-    let request = DescribeClusterRequest::default().with_unknown_tagged_field(TAG, field.into());
+    let request =
+        DescribeClusterRequest::default().with_unknown_tagged_field(private_tags::DIAGNOSIS, field.into());
     let ResponseKind::DescribeCluster(response) = client.send(0, request).await else {
         panic!("unexpected response type")
     };
-    let response = DiagnosisResponse::from_bytes(&response.unknown_tagged_fields[&TAG]).expect("valid");
+    let response = DiagnosisResponse::from_bytes(&response.unknown_tagged_fields[&private_tags::DIAGNOSIS])
+        .expect("valid");
     (ErrorCode::from_code(response.error_code), response.log.is_some())
 }
 
