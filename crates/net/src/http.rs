@@ -1,17 +1,26 @@
-//! A minimal HTTP/1.1 client for JWKS, token endpoints and metrics collectors: one request per connection.
+//! HTTP/1.1 requests for JWKS, token endpoints and metrics collectors: hyper's client on a [`Network`]'s streams.
 //!
-//! Redirects are not followed, because they lead to a host that the operator did not configure. The caller provides TLS
-//! and the timeout.
+//! Each request has its own connection. Redirects are not followed, because they lead to a host that the operator did
+//! not configure. The caller provides TLS and the timeout.
 
-use std::fmt;
-use std::io;
+use std::error::Error;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll};
 use std::time::Duration;
+use std::{fmt, io, iter};
 
-use httparse::{EMPTY_HEADER, Header, Response, Status, parse_chunk_size};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use bytes::Bytes;
+use futures_util::future::{Either, select};
+use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
+use hyper::client::conn::http1;
+use hyper::header::{ACCEPT, CONNECTION, CONTENT_LENGTH, HOST, RETRY_AFTER, USER_AGENT};
+use hyper::http::request;
+use hyper::{Method, Request, Uri};
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, ReadBuf};
 
 use crate::addresses::exchange_with_any;
-use crate::network::{Network, Stream};
+use crate::network::{Halves, Network, ReadHalf, Stream};
 
 /// The time without a response after which a request is also sent to the host's next address. It is far above the
 /// delay between connection attempts, because the server may then handle the request twice.
@@ -40,7 +49,7 @@ pub struct Url {
 /// The headers and body of a POST request.
 #[derive(Clone, Copy)]
 pub struct PostRequest<'a> {
-    /// Names and values of headers, `Content-Type` among them; none has a line break.
+    /// Names and values of headers, `Content-Type` among them.
     pub headers: &'a [(String, String)],
     /// The body.
     pub body: &'a [u8],
@@ -60,30 +69,22 @@ pub struct HttpResponse {
 impl Url {
     /// Parses an HTTP or HTTPS URL without user information.
     pub fn parse(text: &str) -> Option<Self> {
-        let (scheme, rest) = text.split_once("://")?;
-        let is_secure = match scheme.to_ascii_lowercase().as_str() {
+        let uri: Uri = text.parse().ok()?;
+        let is_secure = match uri.scheme_str()? {
             "https" => true,
             "http" => false,
             _ => return None,
         };
-        // A space or a line break could inject a header.
-        if !rest.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return None;
-        }
-        let rest = rest.split('#').next().unwrap_or_default();
-        let end = rest.find(['/', '?']).unwrap_or(rest.len());
-        let (authority, path) = rest.split_at(end);
-        let port_begins = authority.rfind(':').filter(|at| !authority[*at..].contains(']'));
-        let (host, port) = match port_begins {
-            Some(at) => (&authority[..at], authority[at + 1..].parse().ok()?),
-            None => (authority, if is_secure { 443 } else { 80 }),
+        let (authority, host) = (uri.authority()?.to_string(), uri.host()?);
+        // User information fails here, and so does an invalid port, which `Uri` treats as none.
+        let port = match authority.strip_prefix(host)? {
+            "" if is_secure => 443,
+            "" => 80,
+            rest => rest.strip_prefix(':')?.parse().ok()?,
         };
-        let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-        if host.is_empty() || authority.contains('@') {
-            return None;
-        }
-        let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };
-        Some(Self { is_secure, host: host.to_owned(), port, authority: authority.to_owned(), path })
+        let host = host.trim_matches(['[', ']']).to_owned();
+        let path = uri.path_and_query()?.to_string();
+        (!host.is_empty()).then_some(Self { is_secure, host, port, authority, path })
     }
 }
 
@@ -97,13 +98,9 @@ impl fmt::Display for Url {
 
 /// Sends a GET request for JSON and returns the body. For an `https` URL, `network` must provide TLS.
 pub async fn get_json(network: &dyn Network, url: &Url) -> io::Result<Vec<u8>> {
-    let Url { authority, path, .. } = url;
     // Web application firewalls commonly block requests without a user agent.
-    let request = format!(
-        "GET {path} HTTP/1.1\r\nHost: {authority}\r\nUser-Agent: kastle\r\nAccept: application/json\r\n\
-         Connection: close\r\n\r\n"
-    );
-    let response = exchange(network, url, request.as_bytes(), &[]).await?;
+    let head = head(Method::GET, url).header(USER_AGENT, "kastle").header(ACCEPT, "application/json");
+    let response = exchange(network, url, head, &[]).await?;
     match response.status {
         200 => Ok(response.body),
         status @ 300..400 => Err(invalid_data(format!(
@@ -115,51 +112,67 @@ pub async fn get_json(network: &dyn Network, url: &Url) -> io::Result<Vec<u8>> {
 
 /// Sends a POST request and returns the response, whatever its status.
 pub async fn post(network: &dyn Network, url: &Url, content: PostRequest<'_>) -> io::Result<HttpResponse> {
-    exchange(network, url, head("POST", url, content.headers, content.body.len()).as_bytes(), content.body)
-        .await
+    let head = head(Method::POST, url).header(CONTENT_LENGTH, content.body.len());
+    let head = content.headers.iter().fold(head, |head, (name, value)| head.header(name, value));
+    exchange(network, url, head, content.body).await
 }
 
-fn head(method: &str, url: &Url, headers: &[(String, String)], length: usize) -> String {
-    let Url { authority, path, .. } = url;
-    let mut head = format!(
-        "{method} {path} HTTP/1.1\r\nHost: {authority}\r\nConnection: close\r\nContent-Length: {length}\r\n"
-    );
-    for (name, value) in headers {
-        assert!(
-            ![name, value].iter().any(|text| text.contains(['\r', '\n'])),
-            "header {name} contains a line break"
-        );
-        head.push_str(&format!("{name}: {value}\r\n"));
-    }
-    head + "\r\n"
+fn head(method: Method, url: &Url) -> request::Builder {
+    Request::builder().method(method).uri(&url.path).header(HOST, &url.authority).header(CONNECTION, "close")
 }
 
-async fn exchange(network: &dyn Network, url: &Url, head: &[u8], body: &[u8]) -> io::Result<HttpResponse> {
-    let exchange = |stream| exchange_on(stream, head, body);
+async fn exchange(
+    network: &dyn Network,
+    url: &Url,
+    head: request::Builder,
+    body: &[u8],
+) -> io::Result<HttpResponse> {
+    let request = &head.body(Full::new(Bytes::copy_from_slice(body))).map_err(io::Error::other)?;
+    let exchange = |stream: Box<dyn Stream>| async move {
+        exchange_on(stream.split()?, request.clone()).await.map_err(|error| io_error(&*error))
+    };
     exchange_with_any(network, &url.host, url.port, RESEND_DELAY, exchange).await
 }
 
-async fn exchange_on(stream: Box<dyn Stream>, head: &[u8], body: &[u8]) -> io::Result<HttpResponse> {
-    let (mut read, mut write) = stream.split()?;
-    write.write_all(head).await?;
-    write.write_all(body).await?;
-    write.flush().await?;
-    let mut response = Vec::new();
-    loop {
-        let count = match read.read_buf(&mut response).await {
-            // Many servers close a TLS connection without a close_notify alert.
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => 0,
-            count => count?,
-        };
-        if let Some(response) = parse_response(&response, count == 0).map_err(invalid_data)? {
-            return Ok(response);
+async fn exchange_on(
+    (read, write): Halves,
+    request: Request<Full<Bytes>>,
+) -> Result<HttpResponse, BoxedError> {
+    let stream = TokioIo::new(tokio::io::join(UncleanCloseAsEnd(read), write));
+    let mut options = http1::Builder::new();
+    options.title_case_headers(true).max_header_size(HEAD_BYTES_MAX).max_headers(HEADERS_MAX);
+    let (mut sender, connection) = options.handshake(stream).await?;
+    let response = pin!(async {
+        let (head, body) = sender.send_request(request).await?.into_parts();
+        let body = Limited::new(body, BODY_BYTES_MAX).collect().await?.to_bytes().into();
+        // The date form depends on two clocks, and is ignored.
+        let seconds = head.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+        Ok(HttpResponse { status: head.status.as_u16(), retry_after: seconds.map(Duration::from_secs), body })
+    });
+    // An error of the connection also fails the response, unless that is complete.
+    match select(response, Box::pin(connection)).await {
+        Either::Left((response, _)) => response,
+        Either::Right((_, response)) => response.await,
+    }
+}
+
+/// Keeps the kind of a network error. Any other failure is `InvalidData`.
+fn io_error(error: &(dyn Error + 'static)) -> io::Error {
+    let causes = iter::successors(Some(error), |&error| error.source());
+    let cause = causes.filter(|it| it.is::<io::Error>() || it.is::<hyper::Error>()).last().unwrap_or(error);
+    let is_truncated =
+        cause.downcast_ref().is_some_and(|it: &hyper::Error| it.is_incomplete_message() || it.is_canceled());
+    match cause.downcast_ref().map(io::Error::kind) {
+        _ if error.is::<LengthLimitError>() => {
+            invalid_data(format!("the response is longer than {BODY_BYTES_MAX} bytes"))
         }
-        if count == 0 {
-            return Err(invalid_data("the response is truncated"));
+        kind if is_truncated || kind == Some(io::ErrorKind::UnexpectedEof) => {
+            invalid_data("the response is truncated")
         }
-        if response.len() > BODY_BYTES_MAX + HEAD_BYTES_MAX {
-            return Err(invalid_data(format!("the response is longer than {BODY_BYTES_MAX} bytes")));
+        None | Some(io::ErrorKind::InvalidInput) => {
+            invalid_data(format!("the response is not HTTP: {cause}"))
         }
+        Some(kind) => io::Error::new(kind, cause.to_string()),
     }
 }
 
@@ -167,46 +180,21 @@ fn invalid_data(reason: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.into())
 }
 
-/// Parses a response once it is complete. Without a length, the body ends with the connection.
-fn parse_response(response: &[u8], has_ended: bool) -> Result<Option<HttpResponse>, String> {
-    let mut headers = [EMPTY_HEADER; HEADERS_MAX];
-    let mut head = Response::new(&mut headers);
-    let parsed = head.parse(response).map_err(|error| format!("the response is not HTTP: {error}"))?;
-    let Status::Complete(begin) = parsed else { return Ok(None) };
-    let body = &response[begin..];
-    let value = |name: &str| {
-        let found = head.headers.iter().find(|header: &&Header<'_>| header.name.eq_ignore_ascii_case(name));
-        found.map(|header| String::from_utf8_lossy(header.value).trim().to_ascii_lowercase())
-    };
-    let complete = if value("Transfer-Encoding").is_some_and(|coding| coding == "chunked") {
-        decode_chunked(body)?
-    } else if let Some(length) = value("Content-Length") {
-        let length: usize = length.parse().map_err(|_| "invalid Content-Length")?;
-        body.get(..length).map(<[u8]>::to_vec)
-    } else {
-        has_ended.then(|| body.to_vec())
-    };
-    // The date form depends on two clocks, and is ignored.
-    let retry_after = value("Retry-After").and_then(|seconds| seconds.parse().ok()).map(Duration::from_secs);
-    Ok(complete.map(|body| HttpResponse { status: head.code.unwrap_or_default(), retry_after, body }))
-}
+type BoxedError = Box<dyn Error + Send + Sync>;
 
-/// Joins the chunks of a body, once the last has arrived.
-fn decode_chunked(mut rest: &[u8]) -> Result<Option<Vec<u8>>, String> {
-    let mut body = Vec::new();
-    loop {
-        let size = parse_chunk_size(rest).map_err(|_| "a chunk of the response has no size")?;
-        let Status::Complete((begin, size)) = size else { return Ok(None) };
-        if size == 0 {
-            return Ok(Some(body));
-        }
-        let size = usize::try_from(size).ok().filter(|size| *size <= BODY_BYTES_MAX);
-        let size = size.ok_or("a chunk of the response is too long")?;
-        let Some(chunk) = rest.get(begin..begin + size) else { return Ok(None) };
-        body.extend_from_slice(chunk);
-        // A line end follows.
-        let Some(next) = rest.get(begin + size + 2..) else { return Ok(None) };
-        rest = next;
+/// Accepts the end of a TLS connection without a close_notify alert, which many servers omit.
+struct UncleanCloseAsEnd(Box<dyn ReadHalf>);
+
+impl AsyncRead for UncleanCloseAsEnd {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(cx, buf).map(|read| match read {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(()),
+            read => read,
+        })
     }
 }
 
@@ -214,10 +202,8 @@ fn decode_chunked(mut rest: &[u8]) -> Result<Option<Vec<u8>>, String> {
 mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-    use std::time::Duration;
-
-    use super::{HttpResponse, PostRequest, Url, get_json, parse_response, post};
-    use crate::network::{Listener, Network};
+    use super::*;
+    use crate::network::Listener;
     use crate::pipe::{PipeHost, PipeNetwork};
 
     fn check(url: &str, expected: Option<(&str, u16, &str)>) {
@@ -237,6 +223,8 @@ mod tests {
             "ftp://h/",
             "http:///x",
             "http://u:p@h/",
+            "http://h:1@h/",
+            "http://:1/",
             "http://h:x/",
             "http://h/a b",
             "http://h/\r\nX:",
@@ -259,7 +247,9 @@ mod tests {
                 tokio::join!(serve(listener.as_mut(), response), get_json(&client, &url));
             assert_eq!(fetched.expect("a response"), b"keys", "{response}");
             assert!(
-                request.starts_with("GET /token HTTP/1.1\r\nHost: idp\r\nUser-Agent: kastle\r\n"),
+                request.starts_with(
+                    "GET /token HTTP/1.1\r\nHost: idp\r\nConnection: close\r\nUser-Agent: kastle\r\n"
+                ),
                 "{request}"
             );
         }
@@ -281,10 +271,11 @@ mod tests {
             let length = read.read(&mut part).await.expect("a request");
             request.push_str(&String::from_utf8_lossy(&part[..length]));
         }
+        // The client closes the connection as soon as it rejects the response.
         for part in response.as_bytes().chunks(7) {
-            write.write_all(part).await.expect("it listens");
+            let _ = write.write_all(part).await;
         }
-        write.shutdown().await.expect("it ends");
+        let _ = write.shutdown().await;
         request
     }
 
@@ -306,39 +297,62 @@ mod tests {
         );
     }
 
-    #[tokio::test]
-    async fn redirects_are_not_followed() {
+    /// Returns the text of the error that `response` causes.
+    async fn rejection(response: &str) -> String {
         let (mut listener, client) = hosts().await;
         let url = Url::parse("http://idp/keys").expect("a URL");
-        let response = "HTTP/1.1 302 Found\r\nLocation: http://elsewhere/\r\n\r\n";
         let (_, fetched) = tokio::join!(serve(listener.as_mut(), response), get_json(&client, &url));
-        assert!(
-            fetched.expect_err("a redirect").to_string().starts_with("HTTP status 302; redirects are not")
-        );
+        let error = fetched.expect_err("an invalid response");
+        assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{error}");
+        error.to_string()
     }
 
-    #[test]
-    fn truncated_and_malformed_responses_are_rejected() {
-        let response = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nkeys\r\n0\r\n\r\n";
-        let complete = response.len() - 2;
-        for end in 0..complete {
-            assert_eq!(parse_response(&response[..end], true), Ok(None), "{end}");
+    #[tokio::test]
+    async fn redirects_are_not_followed() {
+        let error = rejection("HTTP/1.1 302 Found\r\nLocation: http://elsewhere/\r\n\r\n").await;
+        assert!(error.starts_with("HTTP status 302; redirects are not"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn truncated_malformed_and_oversized_responses_are_rejected() {
+        let chunked = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";
+        let sized = "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\n";
+        for response in [format!("{chunked}4\r\nkeys\r\n0\r\n\r\n"), format!("{sized}keys")] {
+            for end in 0..response.len() {
+                assert_eq!(rejection(&response[..end]).await, "the response is truncated", "{end}");
+            }
         }
-        let keys = HttpResponse { status: 200, retry_after: None, body: b"keys".to_vec() };
-        assert_eq!(parse_response(&response[..complete], false), Ok(Some(keys)));
         for (response, reason) in [
-            ("SSH-2.0-OpenSSH\r\n\r\n", "the response is not HTTP: invalid HTTP version"),
-            ("HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n", "invalid Content-Length"),
+            ("SSH-2.0-OpenSSH\r\n\r\n".to_owned(), "the response is not HTTP: invalid HTTP version"),
+            (sized.replace('4', "x"), "invalid content-length"),
+            (format!("{chunked}zz\r\n"), "chunk size"),
+            (format!("{chunked}fffffffffffffffff\r\n"), "chunk size"),
+            (format!("HTTP/1.1 200 OK\r\nA: {}\r\n\r\n", "a".repeat(HEAD_BYTES_MAX)), "head is too large"),
+            (format!("HTTP/1.1 200 OK\r\n{}\r\n", "A: a\r\n".repeat(HEADERS_MAX + 1)), "head is too large"),
             (
-                "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n",
-                "a chunk of the response has no size",
-            ),
-            (
-                "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nffffffffffffffff\r\n",
-                "a chunk of the response is too long",
+                format!("HTTP/1.1 200 OK\r\n\r\n{}", "a".repeat(BODY_BYTES_MAX + 1)),
+                "longer than 1048576 bytes",
             ),
         ] {
-            assert_eq!(parse_response(response.as_bytes(), true), Err(reason.to_owned()));
+            let error = rejection(&response).await;
+            assert!(error.contains(reason), "{error}");
         }
+    }
+
+    struct NoCloseNotify;
+
+    impl AsyncRead for NoCloseNotify {
+        fn poll_read(self: Pin<&mut Self>, _: &mut Context<'_>, _: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+            Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()))
+        }
+    }
+
+    #[tokio::test]
+    async fn a_body_may_end_without_close_notify() {
+        let (mut listener, client) = hosts().await;
+        let (read, write) = client.connect("idp", 80).await.expect("it listens").split().expect("in memory");
+        let exchange = exchange_on((Box::new(read.chain(NoCloseNotify)), write), Request::default());
+        let (_, response) = tokio::join!(serve(listener.as_mut(), "HTTP/1.0 200 OK\r\n\r\nkeys"), exchange);
+        assert_eq!(response.expect("a response").body, b"keys");
     }
 }
