@@ -89,7 +89,7 @@ pub(crate) fn read(reader: &mut Reader<'_>, roles: Roles, node: NodeId) -> Quoru
     if auto_join && !roles.is_controller() {
         let cause =
             format!("{AUTO_JOIN} is only supported when process.roles contains the 'controller' role.");
-        reader.conflict(&[AUTO_JOIN, "process.roles"], cause, "remove the line: a broker cannot be a voter");
+        reader.conflict(&[AUTO_JOIN, "process.roles"], cause, "remove the key: a broker cannot be a voter");
     }
     QuorumConfig {
         voters,

@@ -184,13 +184,13 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Returns ` or remove the line (default 3)` if the key has a default.
+/// Returns ` or remove the key (default 3)` if the key has a default.
 fn or_remove(name: &str) -> String {
     let default = table::find(Scope::Broker, name).and_then(|key| match key.default {
         crate::key::Default::Text(text) if !text.is_empty() && key.kind != Kind::Password => Some(text),
         _ => None,
     });
-    default.map_or_else(String::new, |text| format!(" or remove the line (default {text})"))
+    default.map_or_else(String::new, |text| format!(" or remove the key (default {text})"))
 }
 
 /// Returns the location of an entry, for warnings.

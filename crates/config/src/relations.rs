@@ -31,7 +31,7 @@ pub(crate) fn check(reader: &mut Reader<'_>, log_dirs: &[PathBuf], listeners: &L
     let queued = number(reader, QUEUED_BYTES);
     if queued > 0 && queued < number(reader, REQUEST_BYTES) {
         let cause = format!("{QUEUED_BYTES} must be larger or equal to {REQUEST_BYTES}");
-        reader.conflict(&[QUEUED_BYTES, REQUEST_BYTES], cause, "raise it, or remove the line");
+        reader.conflict(&[QUEUED_BYTES, REQUEST_BYTES], cause, "raise it, or remove the key");
     }
     check_cordoned(reader, log_dirs);
     check_early(reader, listeners);

@@ -80,7 +80,7 @@ pub(crate) fn read(reader: &mut Reader<'_>, roles: Roles) -> Option<RemoteConfig
     if reader.text(MANAGER).is_some() {
         let cause = "Kastle runs no Java classes, and cannot read the data that this plugin has stored";
         let advice =
-            format!("remove the line, and set {LOCATION} to a bucket or a directory that all brokers share");
+            format!("remove the key, and set {LOCATION} to a bucket or a directory that all brokers share");
         reader.problem(MANAGER, cause, advice);
     } else if location.is_none() {
         let cause = format!(

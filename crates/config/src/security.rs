@@ -238,7 +238,7 @@ pub(crate) fn listener_value(reader: &mut Reader<'_>, listener: &str, key: &str)
     match known.parse(text) {
         Ok(value) => (own, Some(value)),
         Err(invalid) => {
-            reader.problem(&own, invalid.to_string(), "correct the value or remove the line");
+            reader.problem(&own, invalid.to_string(), "correct the value or remove the key");
             (own, known.default_value())
         }
     }

@@ -26,7 +26,7 @@ pub(crate) fn read(reader: &mut Reader<'_>) -> ReplicaSelector {
         Some(_) => {
             let cause =
                 "Kastle runs no Java classes; it supports rack-aware and leader, also by Kafka's class names";
-            reader.problem(KEY, cause, "write rack-aware, or remove the line to fetch from leaders only");
+            reader.problem(KEY, cause, "write rack-aware, or remove the key to fetch from leaders only");
             ReplicaSelector::Leader
         }
     }

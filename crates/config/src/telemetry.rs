@@ -193,7 +193,7 @@ mod tests {
             "",
             "OTEL_METRIC_EXPORT_INTERVAL=soon",
             "OTEL_METRIC_EXPORT_INTERVAL: otlp.metrics.interval.ms=soon: Invalid value soon for configuration \
-             otlp.metrics.interval.ms: Not a number of type INT; correct the value or remove the line (default 60000)",
+             otlp.metrics.interval.ms: Not a number of type INT; correct the value or remove the key (default 60000)",
         );
     }
 }

@@ -12,7 +12,7 @@ pub(crate) fn check(reader: &mut Reader<'_>) {
         if reader.text(key).is_some() {
             let cause =
                 format!("Kastle runs no Java classes, and would accept {validated} that this policy forbids");
-            reader.problem(key, cause, "remove the line to start without the policy");
+            reader.problem(key, cause, "remove the key to start without the policy");
         }
     }
 }

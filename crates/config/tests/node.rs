@@ -208,7 +208,7 @@ fn unsupported_plugins_and_incomplete_tiering_settings_are_errors() {
     );
     check(
         "create.topic.policy.class.name=com.example.Mine",
-        "Kastle runs no Java classes, and would accept new topics that this policy forbids; remove the line",
+        "Kastle runs no Java classes, and would accept new topics that this policy forbids; remove the key",
     );
     check("alter.config.policy.class.name=com.example.Mine", "would accept configs that this policy forbids");
 }
@@ -275,7 +275,7 @@ fn all_problems_are_reported_with_their_lines() {
     for expected in [
         "server.properties:2: node.id=x: Invalid value x",
         "server.properties:3: num.partitions=0: Invalid value 0 for configuration num.partitions: Value must be at \
-         least 1; correct the value or remove the line (default 1)",
+         least 1; correct the value or remove the key (default 1)",
         "server.properties:4: auto.create.topics.enable=yes: Invalid value yes",
         "server.properties: controller.listener.names: Missing required",
         "server.properties: controller.quorum.bootstrap.servers: If using process.roles",

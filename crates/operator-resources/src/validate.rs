@@ -203,9 +203,7 @@ fn check_node_config(kastle: &Kastle, pool: &Pool) -> Vec<InvalidField> {
         _ => format!("spec.config[{key}]"),
     };
     let known = errors.0.into_iter().filter(|problem| !is_unknown(&problem.key));
-    known
-        .map(|it| InvalidField::new(field(&it.key), it.cause, it.advice.replace("the line", "the key")))
-        .collect()
+    known.map(|it| InvalidField::new(field(&it.key), it.cause, it.advice)).collect()
 }
 
 #[cfg(test)]

@@ -12,4 +12,9 @@ impl StoreError {
     pub(crate) fn new(place: String, cause: String) -> Self {
         Self { place, cause }
     }
+
+    /// Names the setting with `prefix`, for a client whose `ssl.*` keys have one.
+    pub fn with_key_prefix(self, prefix: &str) -> Self {
+        Self { place: format!("{prefix}{}", self.place), ..self }
+    }
 }

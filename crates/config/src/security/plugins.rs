@@ -113,7 +113,7 @@ pub(super) fn check_tls(reader: &mut Reader<'_>, listener: &str) {
     for (key, names) in TLS_NAMES {
         let (key, Some(Value::Text(name))) = listener_value(reader, listener, key) else { continue };
         if !name.is_empty() && !names.iter().any(|known| known.eq_ignore_ascii_case(&name)) {
-            let advice = format!("remove the line, or use one of {}", names.join(", "));
+            let advice = format!("remove the key, or use one of {}", names.join(", "));
             reader.problem(
                 &key,
                 "Kastle loads no Java security providers, and does not support this",
@@ -129,7 +129,7 @@ pub(super) fn check_assertions(reader: &mut Reader<'_>, listener: &str) {
     for prefix in ["", &own, &format!("{own}oauthbearer.")] {
         for key in ASSERTIONS.map(|key| format!("{prefix}{key}")) {
             if reader.raw(&key).is_some_and(|file| !file.trim().is_empty()) {
-                let advice = "remove the line, and use a client secret or a file: URL with a token";
+                let advice = "remove the key, and use a client secret or a file: URL with a token";
                 reader.problem(&key, "Kastle cannot request tokens with an assertion", advice);
             }
         }
@@ -142,6 +142,6 @@ fn check_class(reader: &mut Reader<'_>, key: &str, base: &str) {
     let class = reader.raw(key).unwrap_or_default().trim();
     if !class.is_empty() && !class.strip_prefix(PACKAGE).is_some_and(|name| built_in.contains(&name)) {
         let cause = "Kastle runs no Java classes, so this security setting would have no effect";
-        reader.problem(key, cause, "remove the line to use the built-in behavior");
+        reader.problem(key, cause, "remove the key to use the built-in behavior");
     }
 }

@@ -95,7 +95,7 @@ fn check_used(
     if takes_effect(key) {
         if base.name == CLIENT_AUTH && !protocol.has_tls() && entry.value.trim() == "required" {
             let cause = format!("the listener is {protocol}, so it cannot require client certificates");
-            let advice = "map it to SSL or SASL_SSL in listener.security.protocol.map, or remove the line";
+            let advice = "map it to SSL or SASL_SSL in listener.security.protocol.map, or remove the key";
             reader.problem(key, cause, advice);
         }
         let is_unused = base.name.starts_with("sasl.") && !protocol.has_sasl();

@@ -191,6 +191,9 @@ pub enum GroupError {
     /// A field of the request is missing or invalid.
     #[error("{0}")]
     InvalidRequest(Cow<'static, str>),
+    /// The member ID of a share group heartbeat is empty or too long.
+    #[error("the member ID is empty or too long")]
+    InvalidMemberId,
     /// The assignor is not in `group.consumer.assignors`.
     #[error("ServerAssignor {name} is not supported. Supported assignors: {offered}.")]
     UnsupportedAssignor {
@@ -298,7 +301,7 @@ impl GroupError {
             | Self::StreamsGroupsDisabled
             | Self::NoDescriptionPlugin => ErrorCode::UnsupportedVersion,
             Self::InvalidTopology(_) => ErrorCode::StreamsInvalidTopology,
-            Self::InvalidRequest(_) => ErrorCode::InvalidRequest,
+            Self::InvalidRequest(_) | Self::InvalidMemberId => ErrorCode::InvalidRequest,
             Self::UnsupportedAssignor { .. } => ErrorCode::UnsupportedAssignor,
             Self::InvalidRegex { .. } => ErrorCode::InvalidRegularExpression,
             Self::ConsumerGroupFull { .. } | Self::ShareGroupFull { .. } | Self::StreamsGroupFull { .. } => {

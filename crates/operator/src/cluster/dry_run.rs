@@ -128,7 +128,7 @@ fn node_ports(services: &[Service]) -> BTreeSet<i32> {
     ports.filter_map(|port| port.node_port).collect()
 }
 
-/// The API server has no distinct reason for this rejection.
+/// Only the text identifies a quota: every admission plugin rejects with the reason `Forbidden`, and this one adds no cause.
 fn exceeds_quota(error: &Error) -> bool {
     error.code() == Some(403) && error.to_string().contains("exceeded quota")
 }

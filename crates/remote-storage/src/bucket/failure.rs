@@ -51,8 +51,11 @@ pub enum OpenError {
 impl OpenError {
     /// Drops the text of a JSON error, which may quote the private key.
     pub(super) fn from_key_file_error(error: object_store::Error) -> Self {
-        // The library's error type for credentials is private.
-        if error.to_string().contains("Unable to decode") { Self::KeyFile } else { Self::Client(error) }
+        if causes(&error).any(|cause| cause.is::<serde_json::Error>()) {
+            Self::KeyFile
+        } else {
+            Self::Client(error)
+        }
     }
 }
 

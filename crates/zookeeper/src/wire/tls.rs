@@ -6,6 +6,7 @@ use std::sync::Arc;
 use config::TlsConfig;
 use rustls::pki_types::ServerName;
 use rustls::{CertificateError, Error};
+use tls::TlsError;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -14,8 +15,10 @@ use crate::jute::invalid;
 
 /// Loads the key store and truststore. An error names the `zookeeper.ssl.*` setting.
 pub(super) fn connector(config: &TlsConfig) -> Result<TlsConnector, String> {
-    let config = tls::client_config(config);
-    let config = config.map_err(|error| error.to_string().replacen("use ssl.", "use zookeeper.ssl.", 1))?;
+    let config = tls::client_config(config).map_err(|error| match error {
+        TlsError::Store(error) => error.with_key_prefix("zookeeper.").to_string(),
+        other => other.to_string(),
+    })?;
     Ok(TlsConnector::from(Arc::new(config)))
 }
 

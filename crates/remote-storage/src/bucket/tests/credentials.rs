@@ -161,6 +161,15 @@ async fn gcs_signs_a_token_with_the_key_of_a_service_account() {
 }
 
 #[tokio::test]
+async fn a_malformed_gcs_key_file_is_not_quoted() {
+    let (mock, key) = (Mock::start().await, file(r#"{"type":"hush"}"#));
+    let settings =
+        format!("location=gs://b gcs.endpoint=MOCK gcs.credentials.location={}", key.path().display());
+    let error = super::try_open(&mock, &settings).err().expect("an invalid key");
+    assert!(error.contains("is not a service account's JSON key") && !error.contains("hush"), "{error}");
+}
+
+#[tokio::test]
 async fn azure_uses_a_sas_token_a_workload_identity_a_client_secret_or_a_managed_identity() {
     let (mock, token) = (Mock::start().await, file("federated"));
     mock.script(|request| {

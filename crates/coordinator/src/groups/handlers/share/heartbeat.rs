@@ -43,11 +43,7 @@ pub(crate) fn check_enabled(op: &Operation<'_>) -> Result<(), GroupError> {
 
 /// Returns the error message for a response, or `None` where Kafka sends none.
 pub(crate) fn error_message(error: &GroupError) -> Option<StrBytes> {
-    let has_no_message = match error {
-        GroupError::ShareGroupsDisabled => true,
-        GroupError::InvalidRequest(message) => message.is_empty(),
-        _ => false,
-    };
+    let has_no_message = matches!(error, GroupError::ShareGroupsDisabled | GroupError::InvalidMemberId);
     (!has_no_message).then(|| text(&error.to_string()))
 }
 
@@ -57,7 +53,7 @@ fn validate_request(op: &Operation<'_>, request: &ShareGroupHeartbeatRequest) ->
     let is_blank = |text: &str| text.trim().is_empty();
     let member = &request.member_id;
     if member.is_empty() || member.encode_utf16().count() > ID_CHARS_MAX {
-        return invalid("");
+        return Err(GroupError::InvalidMemberId);
     }
     if is_blank(member) {
         return invalid("MemberId can't be empty.");
