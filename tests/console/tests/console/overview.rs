@@ -7,7 +7,7 @@ use client::{ClusterClient, Destination};
 use kastle_console_tests::{ADMIN, Api, Mode, RESTRICTED, TIMEOUT, TestCluster, User, open};
 use model::ErrorCode;
 use needs::wait::eventually;
-use record_schemas::diagnosis::{DiagnosisRequest, StatisticsQuery, operation};
+use private_rpc::diagnosis::{DiagnosisRequest, StatisticsQuery, operation};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 use tools::client_config::ClientConfig;

@@ -6,17 +6,9 @@
 
 use std::ops::RangeInclusive;
 
-#[cfg(test)]
-use crate::codec::tests::arbitrary::{Arbitrary, Random};
-#[allow(unused_imports, reason = "each generated file uses a different subset")]
-use crate::codec::{
-    DecodeError, EncodeError, Form, Message, Reader, Tags, Wire, get_null_from, put_null_from,
-};
+use record_schemas::codec::{DecodeError, EncodeError, Form, Message, Reader, Tags, Wire};
 
 include!("generated/rebalances.rs");
-
-/// The tag in both the request and the response: `KS` in ASCII. Kafka's own tags start at 0.
-pub const TAG: i32 = 0x4b53;
 
 /// The only version.
 const VERSION: i16 = 0;
