@@ -11,8 +11,12 @@ mod cluster_client;
 mod connection_error;
 pub mod coordinator;
 mod error;
+mod fan_out;
+pub mod groups;
 pub mod nodes;
+pub mod offsets;
 mod retry;
+pub mod transactions;
 
 pub use address::{Address, format_address, parse_addresses};
 pub use cluster_client::{
@@ -21,4 +25,5 @@ pub use cluster_client::{
 };
 pub use connection_error::{ConnectionError, ConnectionErrorKind, Sources};
 pub use error::{Error, Resource, ResponseError, Result};
+pub use fan_out::{FanOut, from_coordinator};
 pub use retry::{PropagationWait, RETRY_BACKOFF, RETRY_TIMEOUT, UnreachableRetry};

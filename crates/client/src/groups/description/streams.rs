@@ -9,10 +9,8 @@ use wire::messages::streams_group_describe_response::{
 };
 
 use super::{GroupSummary, MemberSummary, PartitionsByTopic, rebalances};
-use crate::failure::CommandResult;
-use crate::groups::offsets;
-use crate::groups::selection::NamedPartition;
-use client::ClusterClient;
+use crate::offsets::{self, NamedPartition};
+use crate::{ClusterClient, Result};
 
 /// A member's tasks, by subtopology.
 #[derive(Debug, Default, PartialEq)]
@@ -31,7 +29,7 @@ pub struct MemberTasks {
 pub async fn summarize(
     cluster: &mut ClusterClient,
     groups: &[(i32, DescribedGroup)],
-) -> CommandResult<Vec<GroupSummary>> {
+) -> Result<Vec<GroupSummary>> {
     let topics: BTreeSet<String> =
         groups.iter().flat_map(|(_, group)| subtopologies(group)).flat_map(sources).collect();
     let existing = offsets::partitions_of(cluster, &topics).await?;

@@ -1,20 +1,22 @@
 //! Measures lag in time, by fetching the first unconsumed record at each committed offset.
 //!
 //! A Fetch request covers many partitions, but only one offset of each. It starts at the lowest offset that is
-//! still needed, and its records serve all groups whose offsets they cover.
+//! still needed, and its records serve all groups whose offsets they cover. The records never leave this module.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, stream};
 use model::ErrorCode;
 use records::batch::{BatchHeader, Batches};
+use tokio::time::{Instant, timeout_at};
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::{BrokerId, FetchRequest, WireUuid, topic};
 
-use crate::failure::{CommandResult, FailureKind};
-use crate::groups::offsets::{self, EARLIEST, partitions_of};
-use crate::groups::selection::NamedPartition;
-use crate::progress::Progress;
-use client::{ClusterClient, Destination};
+use crate::groups::lag::{FirstRecord, PartitionLag};
+use crate::offsets::{NamedPartition, Topics};
+use crate::{ClusterClient, Destination, Result};
 
 /// The largest batch that is decompressed.
 const RECORDS_BYTES_MAX: usize = 64 << 20;
@@ -24,13 +26,12 @@ const LAST_TOPIC_NAME_VERSION: i16 = 12;
 const PARTITION_BYTES_MIN: usize = 4 << 10;
 const PARTITION_BYTES_MAX: usize = 2 << 20;
 const FETCH_BYTES_MAX: usize = 16 << 20;
-
-/// Timestamps by offset.
-pub type Timestamps = BTreeMap<i64, i64>;
+/// The number of leaders that are read at once, each with up to [`FETCH_BYTES_MAX`] in memory.
+const CONCURRENT_MAX: usize = 16;
 
 /// The search for the timestamps in one partition.
-pub struct Search {
-    pub partition_id: NamedPartition,
+struct Search {
+    partition_id: NamedPartition,
     topic_id: WireUuid,
     /// The offsets without a result.
     offsets: BTreeSet<i64>,
@@ -38,54 +39,94 @@ pub struct Search {
     skip_to: i64,
     /// The size limit of the next fetch. It adapts to the batch size and to the density of `offsets`.
     bytes_max: usize,
-    pub found: Timestamps,
-    /// Whether the search has seen a record, with or without a timestamp.
-    has_seen_record: bool,
+    /// Timestamps by offset.
+    found: BTreeMap<i64, i64>,
+    /// The offset of the last record that the search has seen, with or without a timestamp.
+    last_record: Option<i64>,
 }
 
-/// Returns the timestamp of the first record at or after each offset. An offset whose timestamp is unavailable is
-/// omitted, so that the rest of the lag report can still be shown.
-pub async fn first_unconsumed_timestamps(
-    cluster: &mut ClusterClient,
-    from: BTreeMap<NamedPartition, BTreeSet<i64>>,
-) -> CommandResult<BTreeMap<NamedPartition, Timestamps>> {
-    let topics = from.keys().map(|partition_id| partition_id.topic.clone()).collect();
-    let routes = partitions_of(cluster, &topics).await?;
-    // If retention deleted the next record, the oldest unconsumed one is at the log start offset.
-    let (starts, _) =
-        offsets::list_available(cluster, from.keys().cloned().collect(), EARLIEST, false).await?;
-    let progress = Progress::items("reading timestamps", from.values().map(|it| it.len() as u64).sum());
+/// Whether the age of a partition's lag needs a fetch, and the user may be able to send it.
+pub fn needs_fetch(partition: &PartitionLag, topics: &Topics) -> bool {
+    let is_readable = partition.start.is_some() && !topics.unreadable.contains(&partition.id.topic);
+    is_readable && partition.has_lag() && partition.age_ms(0).is_none()
+}
+
+/// Sets the first record of the partitions that need a fetch. It stays unknown if the leader is unreachable or does not
+/// return it within `timeout`. `on_progress` gets the number of newly finished offsets, and that of all.
+pub async fn read(
+    cluster: &ClusterClient,
+    topics: &Topics,
+    mut partitions: Vec<&mut PartitionLag>,
+    timeout: Option<Duration>,
+    on_progress: &(dyn Fn(u64, u64) + Sync),
+) -> Result {
+    partitions.retain(|it| needs_fetch(it, topics));
+    let mut searches: BTreeMap<NamedPartition, Search> = BTreeMap::new();
+    for it in &partitions {
+        let (Some(route), Some(start)) = (topics.routes.get(&it.id), it.start) else { continue };
+        // If retention deleted the next record, the oldest unconsumed one is at the log start offset.
+        let new = || Search::new(it.id.clone(), route.topic, BTreeSet::new(), start);
+        searches.entry(it.id.clone()).or_insert_with(new).offsets.extend(it.committed);
+    }
+    let total = searches.values().map(|it| it.offsets.len() as u64).sum();
+    let on_progress = |finished| on_progress(finished, total);
     let mut by_leader: BTreeMap<i32, Vec<Search>> = BTreeMap::new();
-    for (partition_id, offsets) in from {
-        if let (Some(route), Some(&start)) = (routes.get(&partition_id), starts.get(&partition_id)) {
-            let search = Search::new(partition_id, route.topic, offsets, start);
-            by_leader.entry(route.leader).or_default().push(search);
+    for (id, search) in searches {
+        by_leader.entry(topics.routes[&id].leader).or_default().push(search);
+    }
+    let deadline = timeout.map(|timeout| Instant::now() + timeout);
+    let mut running: Vec<BoxFuture<'_, Result<Vec<Search>>>> = Vec::new();
+    for (leader, searches) in by_leader {
+        running.push(Box::pin(search_leader(cluster.fork(), leader, searches, deadline, &on_progress)));
+    }
+    let (mut finished, mut outcome) = (BTreeMap::new(), Ok(()));
+    for result in stream::iter(running).buffer_unordered(CONCURRENT_MAX).collect::<Vec<_>>().await {
+        match result {
+            Ok(searches) => finished.extend(searches.into_iter().map(|it| (it.partition_id.clone(), it))),
+            Err(error) => outcome = Err(error),
         }
     }
-    let mut timestamps = BTreeMap::new();
-    for (leader, mut searches) in by_leader {
-        while !searches.is_empty() {
-            match advance(cluster, leader, &mut searches).await {
-                Ok(resolved) => progress.advance(resolved),
-                Err(failure) if failure.kind == FailureKind::Unreachable => {
-                    searches.iter_mut().for_each(|search| search.offsets.clear());
-                }
-                Err(failure) => return Err(failure),
-            }
-            let finished = searches.extract_if(.., |search| search.is_finished());
-            timestamps.extend(finished.map(|search| (search.partition_id, search.found)));
+    for it in partitions {
+        if let (Some(search), Some(committed), Some(end)) = (finished.get(&it.id), it.committed, it.end) {
+            it.first_record = search.first_record(committed, end);
         }
     }
-    Ok(timestamps)
+    outcome
+}
+
+/// Advances the searches of one leader until they are finished or the deadline passes, and returns them.
+async fn search_leader(
+    mut cluster: ClusterClient,
+    leader: i32,
+    mut searches: Vec<Search>,
+    deadline: Option<Instant>,
+    on_progress: &(dyn Fn(u64) + Sync),
+) -> Result<Vec<Search>> {
+    let mut finished = Vec::new();
+    while !searches.is_empty() {
+        let step = advance(&mut cluster, leader, &mut searches);
+        let outcome = match deadline {
+            Some(deadline) => timeout_at(deadline, step).await.ok(),
+            None => Some(step.await),
+        };
+        match outcome {
+            Some(Ok(resolved)) => on_progress(resolved),
+            Some(Err(error)) if !error.is_unreachable() => return Err(error),
+            _ => break,
+        }
+        finished.extend(searches.extract_if(.., |search| search.offsets.is_empty()));
+    }
+    finished.append(&mut searches);
+    Ok(finished)
 }
 
 /// Advances the searches with one request. The first search always advances or ends, because a broker returns the
 /// first batch of a response even if it exceeds the limits. Returns the number of offsets that need no more requests.
-pub async fn advance(
+async fn advance(
     cluster: &mut ClusterClient,
     leader: i32,
     searches: &mut [Search],
-) -> CommandResult<u64> {
+) -> Result<u64> {
     let mut bytes = 0;
     let fits = |search: &&Search| {
         bytes += search.bytes_max;
@@ -134,24 +175,23 @@ pub async fn advance(
 
 impl Search {
     /// Starts a search for the first record at or after each of `offsets`, in a log that starts at `skip_to`.
-    pub fn new(
+    fn new(
         partition_id: NamedPartition,
         topic_id: WireUuid,
         offsets: BTreeSet<i64>,
         skip_to: i64,
     ) -> Self {
-        let (bytes_max, found) = (PARTITION_BYTES_MIN, Timestamps::new());
-        Self { partition_id, topic_id, offsets, skip_to, bytes_max, found, has_seen_record: false }
+        let (bytes_max, found) = (PARTITION_BYTES_MIN, BTreeMap::new());
+        Self { partition_id, topic_id, offsets, skip_to, bytes_max, found, last_record: None }
     }
 
-    /// Whether the search needs no more requests.
-    pub fn is_finished(&self) -> bool {
-        self.offsets.is_empty()
-    }
-
-    /// Whether the search has reached `end` without seeing a record, as if only transaction markers are left.
-    pub fn has_no_record_before(&self, end: i64) -> bool {
-        !self.has_seen_record && self.skip_to >= end
+    /// Returns the result for one of the offsets, in a log whose high watermark is `end`.
+    fn first_record(&self, offset: i64, end: i64) -> FirstRecord {
+        match self.found.get(&offset) {
+            Some(&timestamp) => FirstRecord::At(timestamp),
+            None if self.last_record < Some(offset) && self.skip_to >= end => FirstRecord::NoneBefore(end),
+            None => FirstRecord::Unknown,
+        }
     }
 
     fn position(&self) -> i64 {
@@ -193,7 +233,7 @@ impl Search {
 
     /// Gives the timestamp of the record at `offset` to all offsets up to it.
     fn resolve(&mut self, offset: i64, timestamp: i64) {
-        self.has_seen_record = true;
+        self.last_record = Some(offset);
         while let Some(first) = self.offsets.first().copied().filter(|first| *first <= offset) {
             self.offsets.remove(&first);
             // A record may have no timestamp (-1), as in message format 0.
@@ -209,7 +249,7 @@ mod tests {
     use model::{LeaderEpoch, Offset, Timestamp};
     use records::batch::{BatchBuilder, NewRecord};
 
-    use super::{NamedPartition, PARTITION_BYTES_MIN, Search, WireUuid};
+    use super::{FirstRecord, NamedPartition, PARTITION_BYTES_MIN, Search, WireUuid};
 
     /// Returns batches of two records at these base offsets. A record's timestamp is its offset times ten.
     fn log(base_offsets: &[i64]) -> Vec<u8> {
@@ -242,6 +282,17 @@ mod tests {
             [(0, 30), (3, 30), (5, 80), (9, 90)]
         );
         assert_eq!(search.position(), 50);
+    }
+
+    #[test]
+    fn only_an_offset_after_the_last_record_has_no_record() {
+        let mut search = search(&[1, 2], 0);
+        search.read(&log(&[0]), true);
+        assert_eq!(search.first_record(2, 3), FirstRecord::Unknown);
+        // A transaction marker at offset 2 only advances the search.
+        search.skip_to = 3;
+        assert_eq!(search.first_record(1, 3), FirstRecord::At(10));
+        assert_eq!(search.first_record(2, 3), FirstRecord::NoneBefore(3));
     }
 
     #[test]

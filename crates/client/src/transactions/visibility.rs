@@ -2,14 +2,15 @@
 
 use model::ErrorCode;
 use wire::messages::{
-    DescribeAclsRequest, DescribeTransactionsRequest, ResponseKind, StrBytes, TransactionalId, text,
+    DescribeAclsRequest, DescribeTransactionsRequest, StrBytes, TransactionalId, text,
 };
 
-use crate::acls::ANY;
-use client::{ClusterClient, Destination};
+use crate::{ClusterClient, Destination};
 
 /// The code of DescribeAcls for the resource type of transactional ids.
 const TRANSACTIONAL_ID: i8 = 5;
+/// The code of DescribeAcls that matches any pattern type, operation or permission.
+const ANY: i8 = 1;
 
 /// Whether the principal is known to have Describe on every transactional id.
 pub async fn may_describe_all_ids(cluster: &mut ClusterClient) -> bool {
@@ -26,7 +27,7 @@ async fn may_describe_ids_with_acls(cluster: &mut ClusterClient) -> bool {
         .with_host_filter(None)
         .with_operation(ANY)
         .with_permission_type(ANY);
-    let Ok(ResponseKind::DescribeAcls(response)) = cluster.send(Destination::Any, request).await else {
+    let Ok(response) = cluster.call(Destination::Any, request).await else {
         return false;
     };
     match ErrorCode::from_code(response.error_code) {
@@ -43,10 +44,6 @@ async fn may_describe(cluster: &mut ClusterClient, ids: Vec<StrBytes>) -> bool {
     let ids = ids.into_iter().map(TransactionalId).collect();
     let request = DescribeTransactionsRequest::default().with_transactional_ids(ids);
     let denied = ErrorCode::TransactionalIdAuthorizationFailed.code();
-    match cluster.send(Destination::Any, request).await {
-        Ok(ResponseKind::DescribeTransactions(response)) => {
-            response.transaction_states.iter().all(|it| it.error_code != denied)
-        }
-        _ => false,
-    }
+    let response = cluster.call(Destination::Any, request).await;
+    response.is_ok_and(|response| response.transaction_states.iter().all(|it| it.error_code != denied))
 }

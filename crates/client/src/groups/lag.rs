@@ -2,12 +2,11 @@
 //!
 //! Invariant: a lag that is not known is `None`, never zero.
 
-use serde::Serialize;
-use tools::groups::selection::NamedPartition;
+use crate::offsets::NamedPartition;
 
 /// A group's position in one partition. The log's offsets are `None` if the leader did not return them.
 #[derive(Clone, Debug)]
-pub(super) struct PartitionLag {
+pub struct PartitionLag {
     pub id: NamedPartition,
     /// The committed offset, or the start offset of a share-partition.
     pub committed: Option<i64>,
@@ -22,13 +21,13 @@ pub(super) struct PartitionLag {
     /// The indexes of the assigned members. Only a share group has more than one.
     pub owners: Vec<usize>,
     pub first_record: FirstRecord,
-    /// The time at which the console first saw records waiting at this committed offset.
+    /// The time since which records have waited at this committed offset. Set by a caller that compares observations.
     pub waiting_since_ms: Option<i64>,
 }
 
 /// The first record that a group has not consumed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FirstRecord {
+pub enum FirstRecord {
     Unknown,
     /// It has this timestamp.
     At(i64),
@@ -37,9 +36,8 @@ pub(super) enum FirstRecord {
 }
 
 /// The relation of a committed offset to its partition's log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum OffsetStatus {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OffsetStatus {
     InRange,
     NeverCommitted,
     BeforeStart,
@@ -50,7 +48,7 @@ pub(super) enum OffsetStatus {
 
 /// The lag of several partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct TotalLag {
+pub struct TotalLag {
     /// The sum over the partitions whose lag is known.
     pub records: Option<i64>,
     /// Whether the sum lacks a partition that has a committed offset.
@@ -73,10 +71,20 @@ impl PartitionLag {
         }
     }
 
-    /// Returns the lag up to the high watermark, as `kastle groups lag` does.
+    /// Returns the lag up to the high watermark.
     pub fn records(&self) -> Option<i64> {
         let distance = self.end?.saturating_sub(self.committed?).max(0);
         Some(self.share_lag.unwrap_or(distance))
+    }
+
+    /// Returns the lag up to the last stable offset.
+    pub fn stable_records(&self) -> Option<i64> {
+        if self.share_lag.is_some() {
+            // The broker does not report how many of the acknowledged records are beyond the last stable
+            // offset.
+            return self.share_lag.filter(|_| self.stable == self.end);
+        }
+        Some(self.stable?.saturating_sub(self.committed?).max(0))
     }
 
     /// Whether the lag is known and positive.
@@ -127,7 +135,7 @@ impl TotalLag {
 }
 
 /// Returns the age of the oldest unconsumed record, unless no partition with a lag has a known age.
-pub(super) fn oldest_ms<'a>(
+pub fn oldest_ms<'a>(
     partitions: impl IntoIterator<Item = &'a PartitionLag>,
     now_ms: i64,
 ) -> Option<i64> {
@@ -138,4 +146,47 @@ pub(super) fn oldest_ms<'a>(
         has_unknown |= age.is_none() && partition.committed.is_some();
     }
     oldest.filter(|age| *age > 0 || !has_unknown)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{FirstRecord, NamedPartition, PartitionLag};
+
+    fn lag(committed: Option<i64>, end: Option<i64>, stable: Option<i64>) -> PartitionLag {
+        PartitionLag { committed, end, stable, ..PartitionLag::new(NamedPartition::new("t", 0)) }
+    }
+
+    #[test]
+    fn lag_is_measured_to_high_watermark_and_last_stable_offset() {
+        let check = |lag: PartitionLag, expected: (Option<i64>, Option<i64>)| {
+            assert_eq!((lag.records(), lag.stable_records()), expected, "{lag:?}");
+        };
+        check(lag(Some(4), Some(10), Some(7)), (Some(6), Some(3)));
+        check(lag(Some(10), Some(10), Some(7)), (Some(0), Some(0)));
+        check(lag(None, Some(10), Some(10)), (None, None));
+        check(lag(Some(4), None, None), (None, None));
+    }
+
+    #[test]
+    fn share_group_uses_the_reported_lag() {
+        let left =
+            |left, stable| PartitionLag { share_lag: Some(left), ..lag(Some(4), Some(10), Some(stable)) };
+        assert_eq!((left(2, 10).records(), left(2, 10).stable_records()), (Some(2), Some(2)));
+        assert_eq!((left(2, 7).records(), left(2, 7).stable_records()), (Some(2), None));
+    }
+
+    #[test]
+    fn age_is_zero_only_if_no_record_waits() {
+        let check = |start, committed, first_record, expected| {
+            let lag = PartitionLag { start: Some(start), first_record, ..lag(Some(committed), Some(10), None) };
+            assert_eq!(lag.age_ms(500), expected, "{lag:?}");
+        };
+        check(0, 4, FirstRecord::At(200), Some(300));
+        check(0, 4, FirstRecord::At(900), Some(0));
+        check(0, 4, FirstRecord::Unknown, None);
+        check(0, 10, FirstRecord::Unknown, Some(0));
+        check(10, 4, FirstRecord::Unknown, Some(0));
+        check(0, 9, FirstRecord::NoneBefore(10), Some(0));
+        check(0, 8, FirstRecord::NoneBefore(9), None);
+    }
 }

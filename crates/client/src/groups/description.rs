@@ -19,11 +19,8 @@ use wire::messages::{
     ShareGroupDescribeRequest, StrBytes, StreamsGroupDescribeRequest,
 };
 
-use crate::failure::{CommandResult, Failure, FailureKind};
-use crate::groups::coordinator::{self, GroupError};
-use crate::groups::selection::NamedPartition;
-use crate::legacy::{response_error, unexpected_response};
-use client::ClusterClient;
+use crate::groups::routing::{self, GroupError};
+use crate::{ClusterClient, Error, Resource, Result};
 
 /// Partitions by topic.
 pub type PartitionsByTopic = BTreeMap<String, Vec<i32>>;
@@ -86,27 +83,13 @@ impl GroupSummary {
     pub fn is_share(&self) -> bool {
         self.kind == SHARE
     }
-
-    /// Returns the assigned partitions, each with its member's id, or `None` if several members share it.
-    pub fn owners(&self) -> BTreeMap<NamedPartition, Option<&str>> {
-        let mut owners = BTreeMap::new();
-        for member in &self.members {
-            for (topic, partitions) in &member.assigned {
-                for &partition in partitions {
-                    let owner = owners.entry(NamedPartition::new(topic.as_str(), partition));
-                    owner.and_modify(|owner| *owner = None).or_insert(Some(member.id.as_str()));
-                }
-            }
-        }
-        owners
-    }
 }
 
 /// The descriptions of several groups. A group that is in neither map does not exist.
 #[derive(Default)]
 pub struct Descriptions {
     pub found: BTreeMap<String, GroupSummary>,
-    pub failures: BTreeMap<String, Failure>,
+    pub failures: BTreeMap<String, Error>,
 }
 
 /// The describe request of each group type, in the order in which they are tried.
@@ -129,32 +112,32 @@ const REQUESTS: [fn(Vec<GroupId>) -> RequestKind; 4] = [
 ];
 
 /// Describes a group, and fails if it does not exist.
-pub async fn describe(cluster: &mut ClusterClient, group: &str) -> CommandResult<GroupSummary> {
+pub async fn describe(cluster: &mut ClusterClient, group: &str) -> Result<GroupSummary> {
     find(cluster, group).await?.ok_or_else(|| not_found(group))
 }
 
 /// Returns the failure for a group that does not exist.
-pub fn not_found(group: &str) -> Failure {
-    response_error(&format!("describe {group}"), ErrorCode::GroupIdNotFound, None)
+pub fn not_found(group: &str) -> Error {
+    Resource::group(group).error("describe", ErrorCode::GroupIdNotFound, None)
 }
 
 /// Describes a group, or returns `None` if it does not exist.
-pub async fn find(cluster: &mut ClusterClient, group: &str) -> CommandResult<Option<GroupSummary>> {
-    let mut all = Box::pin(find_all(cluster, &[group.to_owned()])).await?;
+pub async fn find(cluster: &mut ClusterClient, group: &str) -> Result<Option<GroupSummary>> {
+    let mut all = find_all(cluster, &[group.to_owned()]).await?;
     all.failures.remove(group).map_or_else(|| Ok(all.found.remove(group)), Err)
 }
 
 /// Describes groups of any type, with a few requests per coordinator.
-pub async fn find_all(cluster: &mut ClusterClient, groups: &[String]) -> CommandResult<Descriptions> {
+pub async fn find_all(cluster: &mut ClusterClient, groups: &[String]) -> Result<Descriptions> {
     let mut all = Descriptions::default();
     let mut remaining = groups.to_vec();
     let mut streams_groups = Vec::new();
     for (index, request) in REQUESTS.iter().enumerate() {
         let mut read = |node, response| read_response(node, response, &mut all.found, &mut streams_groups);
-        match coordinator::send_all(cluster, &remaining, "describe", request, &mut read).await {
+        match routing::send_all(cluster, &remaining, "describe", request, &mut read).await {
             Ok(failures) => all.failures.extend(failures),
             // A broker that does not support a group type has no such groups.
-            Err(failure) if index > 0 && failure.kind == FailureKind::Rejected => {}
+            Err(failure) if index > 0 && !failure.is_unreachable() => {}
             Err(failure) => return Err(failure),
         }
         remaining.retain(|group| !all.found.contains_key(group) && !all.failures.contains_key(group));
@@ -170,7 +153,7 @@ fn read_response(
     response: ResponseKind,
     found: &mut BTreeMap<String, GroupSummary>,
     streams_groups: &mut Vec<(i32, streams::DescribedGroup)>,
-) -> CommandResult<Vec<GroupError>> {
+) -> Result<Vec<GroupError>> {
     let mut errors = Vec::new();
     let mut exists = |group: &GroupId, code: i16, message: &Option<StrBytes>| match ErrorCode::from_code(code)
     {
@@ -208,7 +191,7 @@ fn read_response(
             let groups = groups.filter(|it| exists(&it.group_id, it.error_code, &it.error_message));
             streams_groups.extend(groups.map(|it| (node, it)));
         }
-        _ => return Err(unexpected_response()),
+        _ => return Err(Error::unexpected_response()),
     }
     Ok(errors)
 }
@@ -334,7 +317,7 @@ pub fn assignment(bytes: &[u8]) -> Result<PartitionsByTopic, DecodeError> {
 
 #[cfg(test)]
 mod tests {
-    use super::{GroupSummary, MemberSummary, PartitionsByTopic, assignment};
+    use super::assignment;
 
     const TWO_PARTITIONS: &[u8] =
         &[0, 3, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 4, 0xff, 0xff, 0xff, 0xff];
@@ -344,20 +327,6 @@ mod tests {
         let parts = assignment(TWO_PARTITIONS).expect("a complete assignment");
         assert_eq!(parts["t"], [0, 4]);
         assert!(assignment(&[]).expect("a member without partitions").is_empty());
-    }
-
-    #[test]
-    fn shared_partition_has_no_single_owner() {
-        let member = |id: &str, partitions: &[i32]| MemberSummary {
-            id: id.to_owned(),
-            assigned: PartitionsByTopic::from([("t".to_owned(), partitions.to_vec())]),
-            ..MemberSummary::default()
-        };
-        let group = GroupSummary {
-            members: vec![member("a", &[0, 1]), member("b", &[1])],
-            ..GroupSummary::default()
-        };
-        assert_eq!(group.owners().into_values().collect::<Vec<_>>(), [Some("a"), None]);
     }
 
     #[test]

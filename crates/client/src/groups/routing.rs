@@ -4,12 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::ErrorCode;
 use tokio::time::Instant;
-use wire::messages::{FindCoordinatorRequest, GroupId, RequestKind, ResponseKind, StrBytes, text};
+use wire::messages::{ApiRequest, FindCoordinatorRequest, GroupId, RequestKind, ResponseKind, StrBytes, text};
 
-use crate::failure::{CommandResult, Failure, FailureKind};
-use crate::legacy::response_error;
-use client::coordinator::{CoordinatorKeyType, FIRST_BATCHED_VERSION, find};
-use client::{ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT};
+use crate::coordinator::{CoordinatorKeyType, FIRST_BATCHED_VERSION, find};
+use crate::{ClusterClient, Destination, Error, RETRY_BACKOFF, RETRY_TIMEOUT, Resource, Result};
 
 /// The number of groups in one request. It bounds the size of a response and the work for a coordinator.
 const GROUPS_PER_REQUEST: usize = 500;
@@ -24,7 +22,7 @@ pub struct GroupError {
 /// Builds the request for a batch of groups.
 pub type BuildRequest<'a> = &'a (dyn Fn(Vec<GroupId>) -> RequestKind + Sync);
 /// Stores the results in the response of the given coordinator, and returns the errors.
-pub type ReadResponse<'a> = &'a mut (dyn FnMut(i32, ResponseKind) -> CommandResult<Vec<GroupError>> + Send);
+pub type ReadResponse<'a> = &'a mut (dyn FnMut(i32, ResponseKind) -> Result<Vec<GroupError>> + Send);
 
 impl GroupError {
     pub fn new(group: &str, code: i16, message: Option<&StrBytes>) -> Self {
@@ -41,7 +39,7 @@ pub async fn send_all(
     verb: &str,
     build: BuildRequest<'_>,
     read: ReadResponse<'_>,
-) -> CommandResult<BTreeMap<String, Failure>> {
+) -> Result<BTreeMap<String, Error>> {
     let mut remaining: BTreeSet<String> = groups.iter().cloned().collect();
     let mut failures = BTreeMap::new();
     let deadline = Instant::now() + RETRY_TIMEOUT;
@@ -53,9 +51,9 @@ pub async fn send_all(
             for batch in groups.chunks(GROUPS_PER_REQUEST) {
                 if is_reachable {
                     let request = build(batch.iter().map(|group| GroupId(text(group))).collect());
-                    match cluster.send(Destination::Node(node), request).await.map_err(Failure::from) {
+                    match cluster.send(Destination::Node(node), request).await {
                         Ok(response) => errors.extend(read(node, response)?),
-                        Err(failure) if failure.kind == FailureKind::Unreachable => is_reachable = false,
+                        Err(failure) if failure.is_unreachable() => is_reachable = false,
                         Err(failure) => return Err(failure),
                     }
                 }
@@ -69,7 +67,7 @@ pub async fn send_all(
             if code.is_retriable() && Instant::now() < deadline {
                 remaining.insert(group);
             } else {
-                let failure = response_error(&format!("{verb} {group}"), code, message.as_deref());
+                let failure = Resource::group(&group).error(verb, code, message.as_deref());
                 failures.insert(group, failure);
             }
         }
@@ -89,7 +87,7 @@ async fn find_all(
     cluster: &mut ClusterClient,
     groups: BTreeSet<String>,
     errors: &mut Vec<GroupError>,
-) -> CommandResult<BTreeMap<i32, Vec<String>>> {
+) -> Result<BTreeMap<i32, Vec<String>>> {
     let groups: Vec<String> = groups.into_iter().collect();
     let mut by_node: BTreeMap<i32, Vec<String>> = BTreeMap::new();
     // Updates the addresses of the coordinators.
@@ -117,36 +115,32 @@ async fn find_all(
     Ok(by_node)
 }
 
-/// Sends `request` to the group's coordinator, retrying while it is unavailable or loading. Returns the
-/// coordinator's node id and the response. `code` extracts the group-level error from a response, and
-/// `action` completes "cannot ..." in errors.
-pub async fn send(
+/// Sends `request` to the group's coordinator, retrying while it is unavailable or loading. `code` extracts the
+/// group-level error from a response, which the caller checks. `verb` and the group's id complete "cannot ...".
+pub async fn send<R: ApiRequest + Clone>(
     cluster: &mut ClusterClient,
     group: &str,
-    action: &str,
-    request: impl Into<RequestKind>,
-    code: impl Fn(&ResponseKind) -> ErrorCode,
-) -> CommandResult<(i32, ResponseKind)> {
-    let request = request.into();
+    verb: &str,
+    request: R,
+    code: fn(&R::Response) -> i16,
+) -> Result<R::Response> {
     let deadline = Instant::now() + RETRY_TIMEOUT;
     loop {
         let last_error = match find(cluster, CoordinatorKeyType::Group, group).await? {
             Err(code) => code,
-            Ok(node) => {
-                match cluster.send(Destination::Node(node), request.clone()).await.map_err(Failure::from) {
-                    Ok(response) => match code(&response) {
-                        code @ (ErrorCode::NotCoordinator
-                        | ErrorCode::CoordinatorLoadInProgress
-                        | ErrorCode::CoordinatorNotAvailable) => code,
-                        _ => return Ok((node, response)),
-                    },
-                    Err(failure) if failure.kind == FailureKind::Unreachable => ErrorCode::NetworkException,
-                    Err(failure) => return Err(failure),
-                }
-            }
+            Ok(node) => match cluster.call(Destination::Node(node), request.clone()).await {
+                Ok(response) => match ErrorCode::from_code(code(&response)) {
+                    code @ (ErrorCode::NotCoordinator
+                    | ErrorCode::CoordinatorLoadInProgress
+                    | ErrorCode::CoordinatorNotAvailable) => code,
+                    _ => return Ok(response),
+                },
+                Err(error) if error.is_unreachable() => ErrorCode::NetworkException,
+                Err(error) => return Err(error),
+            },
         };
         if Instant::now() >= deadline || !last_error.is_retriable() {
-            return Err(response_error(action, last_error, None));
+            return Err(Resource::group(group).error(verb, last_error, None));
         }
         tokio::time::sleep(RETRY_BACKOFF).await;
     }

@@ -5,49 +5,42 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::ErrorCode;
 use wire::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
 use wire::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
 use wire::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use wire::messages::{
-    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, GroupId,
-    RequestKind, ResponseKind, text, topic,
+    AlterShareGroupOffsetsRequest, ApiRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, GroupId,
+    RequestKind, text, topic,
 };
 
-use crate::failure::{CommandResult, Failure};
-use crate::groups::coordinator::{self, GroupError};
-use crate::groups::offsets::Offsets;
-use crate::groups::selection::NamedPartition;
-use crate::legacy::{expect_response, response_error};
-use client::ClusterClient;
+use crate::groups::routing::{self, GroupError};
+use crate::offsets::{NamedPartition, Offsets};
+use crate::{ClusterClient, Error, Resource, Result};
 
 /// A share group's start offset and lag in one partition.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct ShareOffset {
+pub(super) struct ShareOffset {
     pub start: i64,
     /// The number of unprocessed records, if the coordinator reports it.
     pub lag: Option<i64>,
 }
 
-/// Returns the offsets of each initialized share-partition of a group.
-pub async fn describe(
-    cluster: &mut ClusterClient,
-    group: &str,
-) -> CommandResult<BTreeMap<NamedPartition, ShareOffset>> {
-    let mut found = BTreeMap::new();
-    let mut add = |_: &str, partition_id, offset| _ = found.insert(partition_id, offset);
-    let mut failures = Box::pin(for_each(cluster, &[group.to_owned()], &mut add)).await?;
+/// Returns the start offset of each initialized share-partition of a group.
+pub async fn fetch(cluster: &mut ClusterClient, group: &str) -> Result<Offsets> {
+    let mut found = Offsets::new();
+    let mut add = |_: &str, partition_id, offset: ShareOffset| _ = found.insert(partition_id, offset.start);
+    let mut failures = for_each(cluster, &[group.to_owned()], &mut add).await?;
     failures.remove(group).map_or(Ok(found), Err)
 }
 
 /// Calls `add` for each initialized share-partition of the groups. Returns the groups that failed.
-pub async fn for_each(
+pub(super) async fn for_each(
     cluster: &mut ClusterClient,
     groups: &[String],
     add: &mut (dyn FnMut(&str, NamedPartition, ShareOffset) + Send),
-) -> CommandResult<BTreeMap<String, Failure>> {
+) -> Result<BTreeMap<String, Error>> {
     let build = |ids: Vec<GroupId>| -> RequestKind {
         let all_topics =
             |id| DescribeShareGroupOffsetsRequestGroup::default().with_group_id(id).with_topics(None);
@@ -57,7 +50,7 @@ pub async fn for_each(
     };
     let mut read = |_, response| {
         let mut errors = Vec::new();
-        for group in expect_response!(DescribeShareGroupOffsets, response).groups {
+        for group in DescribeShareGroupOffsetsRequest::response(response).ok_or_else(Error::unexpected_response)?.groups {
             if group.error_code != 0 {
                 errors.push(GroupError::new(&group.group_id, group.error_code, group.error_message.as_ref()));
                 continue;
@@ -72,11 +65,11 @@ pub async fn for_each(
         }
         Ok(errors)
     };
-    coordinator::send_all(cluster, groups, "fetch the offsets of", &build, &mut read).await
+    routing::send_all(cluster, groups, "fetch the offsets of", &build, &mut read).await
 }
 
 /// Sets the start offsets of an empty share group.
-pub async fn alter(cluster: &mut ClusterClient, group: &str, starts: &Offsets) -> CommandResult {
+pub(super) async fn alter(cluster: &mut ClusterClient, group: &str, starts: &Offsets) -> Result {
     let mut topics: BTreeMap<&str, Vec<AlterShareGroupOffsetsRequestPartition>> = BTreeMap::new();
     for (partition_id, &start) in starts {
         let one =
@@ -89,25 +82,13 @@ pub async fn alter(cluster: &mut ClusterClient, group: &str, starts: &Offsets) -
     let request = AlterShareGroupOffsetsRequest::default()
         .with_group_id(GroupId(text(group)))
         .with_topics(topics.into_iter().map(one).collect());
-    let code = |response: &ResponseKind| match response {
-        ResponseKind::AlterShareGroupOffsets(response) => ErrorCode::from_code(response.error_code),
-        _ => ErrorCode::None,
-    };
-    let action = format!("reset {group}");
-    let (_, response) = coordinator::send(cluster, group, &action, request, code).await?;
-    let response = expect_response!(AlterShareGroupOffsets, response);
-    let code = ErrorCode::from_code(response.error_code);
-    if code.is_error() {
-        return Err(response_error(&action, code, response.error_message.as_deref()));
-    }
+    let response = routing::send(cluster, group, "reset", request, |it| it.error_code).await?;
+    Resource::group(group).check("reset", response.error_code, response.error_message.as_deref())?;
+    let action = format!("reset {group} in");
     for topic in &response.responses {
-        if let Some(it) = topic.partitions.iter().find(|it| it.error_code != 0) {
-            let action = format!("reset {group} in {}-{}", topic.topic_name.as_str(), it.partition_index);
-            return Err(response_error(
-                &action,
-                ErrorCode::from_code(it.error_code),
-                it.error_message.as_deref(),
-            ));
+        for it in &topic.partitions {
+            let partition = Resource::Partition(topic.topic_name.to_string(), it.partition_index);
+            partition.check(&action, it.error_code, it.error_message.as_deref())?;
         }
     }
     Ok(())
@@ -118,33 +99,18 @@ pub async fn delete(
     cluster: &mut ClusterClient,
     group: &str,
     topics: &BTreeSet<&str>,
-) -> CommandResult<Vec<(String, CommandResult)>> {
+) -> Result<Vec<(String, Result)>> {
     let one = |name: &&str| DeleteShareGroupOffsetsRequestTopic::default().with_topic_name(topic(name));
     let request = DeleteShareGroupOffsetsRequest::default()
         .with_group_id(GroupId(text(group)))
         .with_topics(topics.iter().map(one).collect());
-    let code = |response: &ResponseKind| match response {
-        ResponseKind::DeleteShareGroupOffsets(response) => ErrorCode::from_code(response.error_code),
-        _ => ErrorCode::None,
-    };
-    let action = format!("delete offsets of {group}");
-    let (_, response) = coordinator::send(cluster, group, &action, request, code).await?;
-    let response = expect_response!(DeleteShareGroupOffsets, response);
-    let code = ErrorCode::from_code(response.error_code);
-    if code.is_error() {
-        return Err(response_error(&action, code, response.error_message.as_deref()));
-    }
-    let outcome = |code: i16, message: Option<&str>, name: &str| -> Result<(), Failure> {
-        match ErrorCode::from_code(code) {
-            ErrorCode::None => Ok(()),
-            code => Err(response_error(&format!("delete the offsets of {group} for {name}"), code, message)),
-        }
-    };
+    const VERB: &str = "delete offsets of";
+    let response = routing::send(cluster, group, VERB, request, |it| it.error_code).await?;
+    Resource::group(group).check(VERB, response.error_code, response.error_message.as_deref())?;
+    let action = format!("delete the offsets of {group} for");
     let results = response.responses.iter().map(|it| {
-        (
-            it.topic_name.to_string(),
-            outcome(it.error_code, it.error_message.as_deref(), it.topic_name.as_str()),
-        )
+        let name = it.topic_name.as_str();
+        (name.to_owned(), Resource::topic(name).check(&action, it.error_code, it.error_message.as_deref()))
     });
     Ok(results.collect())
 }
