@@ -76,7 +76,9 @@ impl FanOut {
                 }
             } else if !self.unresponsive.contains(&node) {
                 let mut client = self.client.fork();
-                running.push(async move { (node, tokio::time::timeout(TIMEOUT, job(&mut client, node, input)).await) });
+                running.push(async move {
+                    (node, tokio::time::timeout(TIMEOUT, job(&mut client, node, input)).await)
+                });
             }
         }
         for (node, outcome) in join_all(running).await {
@@ -85,7 +87,9 @@ impl FanOut {
                 Ok(Err(error)) if !error.is_unreachable() => self.note(error),
                 _ => {
                     self.unresponsive.insert(node);
-                    self.note(Error::Unavailable(format!("cannot {action}: broker {node} is not responding")));
+                    self.note(Error::Unavailable(format!(
+                        "cannot {action}: broker {node} is not responding"
+                    )));
                 }
             }
         }
@@ -98,7 +102,8 @@ impl FanOut {
         action: &str,
         requests: Vec<(i32, R)>,
     ) -> Vec<(i32, R::Response)> {
-        let job: Job<R, R::Response> = |client, node, request| Box::pin(client.call(Destination::Node(node), request));
+        let job: Job<R, R::Response> =
+            |client, node, request| Box::pin(client.call(Destination::Node(node), request));
         self.run_each(action, requests, job).await
     }
 
@@ -112,7 +117,8 @@ impl FanOut {
     ) -> Result<(Vec<(i32, R::Response)>, bool)> {
         let action = format!("list the {noun} of broker");
         if self.is_interactive {
-            let requests: Vec<_> = self.client.node_ids().into_iter().map(|node| (node, request.clone())).collect();
+            let requests: Vec<_> =
+                self.client.node_ids().into_iter().map(|node| (node, request.clone())).collect();
             let count = requests.len();
             let responses = self.send_each(&format!("list all {noun}"), requests).await;
             let mut is_complete = responses.len() == count && count > 0;
@@ -182,7 +188,9 @@ impl FanOut {
             }
             (found, error.map(|(id, code)| id.error("read the offsets of", code, None)))
         } else {
-            let listed = offsets::list_available(&mut self.client, partitions.clone(), timestamp, committed_only).await;
+            let listed =
+                offsets::list_available(&mut self.client, partitions.clone(), timestamp, committed_only)
+                    .await;
             listed.unwrap_or_else(|error| (Offsets::new(), Some(error)))
         };
         error.into_iter().for_each(|error| self.note(error));
@@ -195,7 +203,9 @@ impl FanOut {
         if self.client.registered_brokers().await.is_ok_and(|all| all.iter().all(|it| !it.is_fenced)) {
             return;
         }
-        let Ok(topics) = self.topics(Some(&BTreeSet::from([internal_topic.to_owned()]))).await else { return };
+        let Ok(topics) = self.topics(Some(&BTreeSet::from([internal_topic.to_owned()]))).await else {
+            return;
+        };
         let nodes = self.client.node_ids();
         if topics.routes.values().any(|route| !nodes.contains(&route.leader)) {
             let cause = format!("a partition of {internal_topic} has no leader");

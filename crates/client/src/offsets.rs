@@ -199,7 +199,10 @@ pub(crate) fn requests(
 }
 
 /// Adds the offsets of a response to `found`, and returns the last error.
-pub(crate) fn read_response(response: ListOffsetsResponse, found: &mut Offsets) -> Option<(NamedPartition, ErrorCode)> {
+pub(crate) fn read_response(
+    response: ListOffsetsResponse,
+    found: &mut Offsets,
+) -> Option<(NamedPartition, ErrorCode)> {
     let mut last_error = None;
     for topic in response.topics {
         for it in topic.partitions {

@@ -32,9 +32,9 @@ use crate::consume::share::ShareConsumer;
 use crate::consume::start::Start;
 use crate::consume::subscription::{Routes, Subscription};
 use crate::failure::{CommandResult, Failure, print_note};
-use crate::groups::{description, offsets};
 use crate::{time, units};
 use client::ClusterClient;
+use client::groups::description;
 
 /// The numbers that are more likely an age or an offset than milliseconds since 1970.
 const FIRST_DAY: Range<i64> = 1..86_400_000;
@@ -220,8 +220,11 @@ async fn check_group(cluster: &mut ClusterClient, arguments: &Arguments, group: 
 async fn explain_start(cluster: &mut ClusterClient, arguments: &Arguments, routes: &Routes) -> CommandResult {
     let mut resumed = 0;
     if let Some(group) = &arguments.group {
-        resumed =
-            offsets::committed(cluster, group).await?.keys().filter(|id| routes.contains_key(id)).count();
+        resumed = client::groups::committed::fetch(cluster, group)
+            .await?
+            .keys()
+            .filter(|id| routes.contains_key(id))
+            .count();
         if resumed > 0 && arguments.explicit_start().is_some() {
             print_note(format_args!(
                 "{resumed} of {} partitions continue at the offsets of group {group}; to start elsewhere, use `kastle \

@@ -16,14 +16,14 @@ use wire::messages::{DeleteRecordsRequest, topic};
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, FailureKind, print_note};
-use crate::groups::offsets::{self, EARLIEST, LATEST};
-use crate::groups::selection::NamedPartition;
 use crate::legacy::{expect_response, response_error};
 use crate::partition_selection::{PartitionArguments, check_existing, file, summary, topics_of};
 use crate::progress::Progress;
 use crate::reassign::layout;
 use crate::trash::{Estimate, Removal, is_purged_routinely, notes};
 use crate::{configs, output, time, units};
+use client::offsets::NamedPartition;
+use client::offsets::{self, EARLIEST, LATEST};
 use client::{ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT};
 
 const ACTION: &str = "delete records";

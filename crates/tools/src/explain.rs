@@ -5,7 +5,6 @@ mod partition;
 
 use clap::Subcommand;
 
-pub use crate::explain::group::rebalance_advice;
 use crate::failure::CommandResult;
 
 #[derive(Subcommand)]

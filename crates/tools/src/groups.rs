@@ -3,20 +3,15 @@
 //! The commands cover classic groups, consumer groups (KIP-848), share groups (KIP-932) and streams groups
 //! (KIP-1071). Resetting offsets is a dry run unless `--execute` is given.
 
-pub(crate) mod coordinator;
-pub mod delete;
+mod delete;
 mod delete_offsets;
 mod describe;
-pub mod description;
-pub(crate) mod lag;
-pub(crate) mod list;
+mod lag;
+mod list;
 mod members;
-pub mod offsets;
 mod offsets_file;
-pub mod reset;
-pub mod selection;
-pub mod share_offsets;
-pub mod time_lag;
+mod reset;
+pub(crate) mod selection;
 
 use clap::Subcommand;
 

@@ -1,20 +1,13 @@
 //! `kastle transactions`: lists and describes transactions, and finds and aborts hanging ones.
 
 mod abort;
-mod coordinator;
 mod describe;
 mod find_hanging;
 mod list;
-mod producers;
-mod visibility;
 
 use clap::Subcommand;
 
 use crate::failure::CommandResult;
-pub use crate::transactions::abort::write_abort_marker;
-pub use crate::transactions::find_hanging::includes_partition;
-pub(crate) use crate::transactions::find_hanging::{coordinator_states, is_hanging};
-pub use crate::transactions::visibility::may_describe_all_ids;
 
 #[derive(Subcommand)]
 pub enum Command {

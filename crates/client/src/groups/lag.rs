@@ -135,10 +135,7 @@ impl TotalLag {
 }
 
 /// Returns the age of the oldest unconsumed record, unless no partition with a lag has a known age.
-pub fn oldest_ms<'a>(
-    partitions: impl IntoIterator<Item = &'a PartitionLag>,
-    now_ms: i64,
-) -> Option<i64> {
+pub fn oldest_ms<'a>(partitions: impl IntoIterator<Item = &'a PartitionLag>, now_ms: i64) -> Option<i64> {
     let (mut oldest, mut has_unknown) = (None, false);
     for partition in partitions {
         let age = partition.age_ms(now_ms);
@@ -178,7 +175,8 @@ mod tests {
     #[test]
     fn age_is_zero_only_if_no_record_waits() {
         let check = |start, committed, first_record, expected| {
-            let lag = PartitionLag { start: Some(start), first_record, ..lag(Some(committed), Some(10), None) };
+            let lag =
+                PartitionLag { start: Some(start), first_record, ..lag(Some(committed), Some(10), None) };
             assert_eq!(lag.age_ms(500), expected, "{lag:?}");
         };
         check(0, 4, FirstRecord::At(200), Some(300));

@@ -161,9 +161,10 @@ pub async fn fetch_committed(brokers: &mut FanOut, groups: &mut [&mut Group]) {
         by_coordinator.entry((group.coordinator, group.kind == "share")).or_default().push(group.id.clone());
     }
     let inputs = by_coordinator.into_iter().map(|((node, is_share), ids)| (node, (ids, is_share))).collect();
-    let results = brokers.run_each("fetch the offsets of some groups", inputs, |client, _, (ids, is_share)| {
-        Box::pin(committed_of(client, ids, is_share))
-    });
+    let results =
+        brokers.run_each("fetch the offsets of some groups", inputs, |client, _, (ids, is_share)| {
+            Box::pin(committed_of(client, ids, is_share))
+        });
     let mut fetched = BTreeMap::new();
     for (_, (offsets, failures)) in results.await {
         fetched.extend(offsets);

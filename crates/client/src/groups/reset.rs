@@ -68,7 +68,9 @@ async fn resolve(
     let Some(id) = ids.iter().find(|id| !is_resolved(id)) else { return Ok(found) };
     let cause = match (topics.routes[id].leader, brokers.errors.first()) {
         // A sequential lookup omits only the partitions that were deleted in the meantime.
-        _ if !brokers.is_interactive => return Err(id.error("find the partition", topics.error_code(&id.topic), None)),
+        _ if !brokers.is_interactive => {
+            return Err(id.error("find the partition", topics.error_code(&id.topic), None));
+        }
         (..0, _) => "it has no leader".to_owned(),
         (_, Some(error)) => error.to_string(),
         (_, None) => "its leader returned no offset".to_owned(),

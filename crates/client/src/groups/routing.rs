@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::ErrorCode;
 use tokio::time::Instant;
-use wire::messages::{ApiRequest, FindCoordinatorRequest, GroupId, RequestKind, ResponseKind, StrBytes, text};
+use wire::messages::{
+    ApiRequest, FindCoordinatorRequest, GroupId, RequestKind, ResponseKind, StrBytes, text,
+};
 
 use crate::coordinator::{CoordinatorKeyType, FIRST_BATCHED_VERSION, find};
 use crate::{ClusterClient, Destination, Error, RETRY_BACKOFF, RETRY_TIMEOUT, Resource, Result};

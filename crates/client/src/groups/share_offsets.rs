@@ -11,8 +11,8 @@ use wire::messages::alter_share_group_offsets_request::{
 use wire::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
 use wire::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use wire::messages::{
-    AlterShareGroupOffsetsRequest, ApiRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, GroupId,
-    RequestKind, text, topic,
+    AlterShareGroupOffsetsRequest, ApiRequest, DeleteShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsRequest, GroupId, RequestKind, text, topic,
 };
 
 use crate::groups::routing::{self, GroupError};
@@ -50,7 +50,10 @@ pub(super) async fn for_each(
     };
     let mut read = |_, response| {
         let mut errors = Vec::new();
-        for group in DescribeShareGroupOffsetsRequest::response(response).ok_or_else(Error::unexpected_response)?.groups {
+        for group in DescribeShareGroupOffsetsRequest::response(response)
+            .ok_or_else(Error::unexpected_response)?
+            .groups
+        {
             if group.error_code != 0 {
                 errors.push(GroupError::new(&group.group_id, group.error_code, group.error_message.as_ref()));
                 continue;

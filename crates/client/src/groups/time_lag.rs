@@ -122,11 +122,7 @@ async fn search_leader(
 
 /// Advances the searches with one request. The first search always advances or ends, because a broker returns the
 /// first batch of a response even if it exceeds the limits. Returns the number of offsets that need no more requests.
-async fn advance(
-    cluster: &mut ClusterClient,
-    leader: i32,
-    searches: &mut [Search],
-) -> Result<u64> {
+async fn advance(cluster: &mut ClusterClient, leader: i32, searches: &mut [Search]) -> Result<u64> {
     let mut bytes = 0;
     let fits = |search: &&Search| {
         bytes += search.bytes_max;
@@ -175,12 +171,7 @@ async fn advance(
 
 impl Search {
     /// Starts a search for the first record at or after each of `offsets`, in a log that starts at `skip_to`.
-    fn new(
-        partition_id: NamedPartition,
-        topic_id: WireUuid,
-        offsets: BTreeSet<i64>,
-        skip_to: i64,
-    ) -> Self {
+    fn new(partition_id: NamedPartition, topic_id: WireUuid, offsets: BTreeSet<i64>, skip_to: i64) -> Self {
         let (bytes_max, found) = (PARTITION_BYTES_MIN, BTreeMap::new());
         Self { partition_id, topic_id, offsets, skip_to, bytes_max, found, last_record: None }
     }

@@ -87,10 +87,7 @@ pub(super) async fn describe_listed(
 }
 
 /// Returns the coordinator and state of a transactional id, or `None` if it does not exist.
-pub async fn describe(
-    cluster: &mut ClusterClient,
-    id: &str,
-) -> Result<Option<(i32, TransactionState)>> {
+pub async fn describe(cluster: &mut ClusterClient, id: &str) -> Result<Option<(i32, TransactionState)>> {
     let deadline = Instant::now() + RETRY_TIMEOUT;
     loop {
         let last_error = match find(cluster, CoordinatorKeyType::Transaction, id).await? {

@@ -11,7 +11,9 @@ use std::fmt;
 
 use model::{ErrorCode, TRANSACTIONS_TOPIC};
 use wire::messages::describe_transactions_response::TransactionState;
-use wire::messages::{DescribeTransactionsRequest, ListTransactionsRequest, ProducerId, TransactionalId, text};
+use wire::messages::{
+    DescribeTransactionsRequest, ListTransactionsRequest, ProducerId, TransactionalId, text,
+};
 
 use crate::offsets::NamedPartition;
 use crate::transactions::producers::{self, OpenTransaction};
@@ -143,7 +145,9 @@ impl CoordinatorView {
     /// Checks that each partition of the coordinators' topic is loaded on one of the `listed` brokers. One that is
     /// offline or failed to load is missing from a listing without an error, but fails a request for one of its ids.
     async fn check_coordinators(&mut self, brokers: &mut FanOut, listed: &BTreeSet<i32>) {
-        let Ok(topics) = brokers.topics(Some(&BTreeSet::from([TRANSACTIONS_TOPIC.to_owned()]))).await else { return };
+        let Ok(topics) = brokers.topics(Some(&BTreeSet::from([TRANSACTIONS_TOPIC.to_owned()]))).await else {
+            return;
+        };
         if topics.routes.is_empty() {
             let code = topics.error_code(TRANSACTIONS_TOPIC);
             self.is_topic_hidden = code == ErrorCode::TopicAuthorizationFailed;
@@ -157,9 +161,11 @@ impl CoordinatorView {
             }
             requests.entry(route.leader).or_default().transactional_ids.push(TransactionalId(text(&id)));
         }
-        let responses = brokers.send_each("check the transaction coordinators", Vec::from_iter(requests)).await;
+        let responses =
+            brokers.send_each("check the transaction coordinators", Vec::from_iter(requests)).await;
         let states = responses.iter().flat_map(|(_, response)| &response.transaction_states);
-        let loaded = states.filter(|it| [0, ErrorCode::TransactionalIdNotFound.code()].contains(&it.error_code));
+        let loaded =
+            states.filter(|it| [0, ErrorCode::TransactionalIdNotFound.code()].contains(&it.error_code));
         self.are_all_loaded = loaded.count() == topics.routes.len();
     }
 }

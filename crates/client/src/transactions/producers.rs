@@ -37,10 +37,15 @@ pub async fn open_transactions(
         let topics = &mut requests.entry(*leader).or_default().topics;
         match topics.last_mut().filter(|it| it.name.as_str() == id.topic) {
             Some(last) => last.partition_indexes.push(id.partition),
-            None => topics.push(TopicRequest::default().with_name(topic(&id.topic)).with_partition_indexes(vec![id.partition])),
+            None => topics.push(
+                TopicRequest::default()
+                    .with_name(topic(&id.topic))
+                    .with_partition_indexes(vec![id.partition]),
+            ),
         }
     }
-    let responses = brokers.send_each("describe the producers of some partitions", Vec::from_iter(requests)).await;
+    let responses =
+        brokers.send_each("describe the producers of some partitions", Vec::from_iter(requests)).await;
     let (mut open, mut first_error) = (Vec::new(), None);
     for (leader, response) in responses {
         for topic in response.topics {
@@ -48,7 +53,8 @@ pub async fn open_transactions(
                 let id = NamedPartition::new(topic.name.as_str(), it.partition_index);
                 let code = ErrorCode::from_code(it.error_code);
                 if code.is_error() && first_error.is_none() {
-                    first_error = Some(id.error("describe the producers of", code, it.error_message.as_deref()));
+                    first_error =
+                        Some(id.error("describe the producers of", code, it.error_message.as_deref()));
                 }
                 let producers = it.active_producers.into_iter().filter(|it| it.current_txn_start_offset >= 0);
                 open.extend(producers.map(|producer| OpenTransaction { id: id.clone(), leader, producer }));
@@ -62,8 +68,9 @@ pub async fn open_transactions(
 /// Writes an abort marker. If the transaction is not hanging, this discards records that its producer may commit.
 pub async fn abort(cluster: &mut ClusterClient, transaction: &OpenTransaction) -> Result {
     let OpenTransaction { id, leader, producer } = transaction;
-    let marker_topic =
-        WritableTxnMarkerTopic::default().with_name(topic(&id.topic)).with_partition_indexes(vec![id.partition]);
+    let marker_topic = WritableTxnMarkerTopic::default()
+        .with_name(topic(&id.topic))
+        .with_partition_indexes(vec![id.partition]);
     // As in Kafka's tool, the marker has the partition's last known coordinator epoch, or 0.
     let marker = WritableTxnMarker::default()
         .with_producer_id(producer.producer_id)

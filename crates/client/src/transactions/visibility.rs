@@ -1,9 +1,7 @@
 //! Finds out whether ACLs may hide a transactional id, which makes its running transaction look like a hanging one.
 
 use model::ErrorCode;
-use wire::messages::{
-    DescribeAclsRequest, DescribeTransactionsRequest, StrBytes, TransactionalId, text,
-};
+use wire::messages::{DescribeAclsRequest, DescribeTransactionsRequest, StrBytes, TransactionalId, text};
 
 use crate::{ClusterClient, Destination};
 

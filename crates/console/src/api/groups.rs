@@ -1,16 +1,13 @@
 //! The routes for groups of all types: the list, one group with the causes of its lag, offset resets and deletion.
 
-pub(crate) mod brokers;
 mod delete;
 mod detail;
 mod findings;
-mod lag;
 mod list;
-mod observe;
 mod of_topic;
 mod progress;
+pub(crate) mod report;
 mod reset;
-mod timestamps;
 
 use axum::Router;
 use axum::routing::{get, post};

@@ -1,6 +1,5 @@
 //! The routes for transactions: the open ones, those that hang, and aborting one of those.
 
-mod coordinators;
 mod hanging;
 mod open;
 

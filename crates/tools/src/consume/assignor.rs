@@ -8,7 +8,7 @@ use bytes::{BufMut, Bytes};
 use record_schemas::DecodeError;
 use record_schemas::codec::Reader;
 
-use crate::groups::description::PartitionsByTopic;
+use client::groups::description::PartitionsByTopic;
 
 /// The assignors, in order of preference. The last one is the round-robin assignor of KafkaJS.
 pub const NAMES: [&str; 5] = [RANGE, "roundrobin", COOPERATIVE_STICKY, "sticky", "RoundRobinAssigner"];

@@ -18,11 +18,11 @@ use crate::consume::printer::Printer;
 use crate::consume::start::{self, Start, StartRequest};
 use crate::consume::subscription::{Routes, Subscription, has_same, topic_names};
 use crate::failure::{CommandResult, Failure, print_note};
-use crate::groups::offsets::{self, EARLIEST, LATEST, Offsets};
-use crate::groups::selection::NamedPartition;
 use crate::interrupt::Interrupt;
 use crate::progress::Progress;
 use client::ClusterClient;
+use client::offsets::NamedPartition;
+use client::offsets::{self, EARLIEST, LATEST, Offsets};
 
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which new topics and partitions are looked for.
@@ -169,7 +169,7 @@ impl<'a> Consumer<'a> {
     /// Starts to read partitions, at the group's committed offsets or as the arguments say.
     async fn assign(&mut self, partition_ids: BTreeSet<NamedPartition>) -> CommandResult {
         let committed = match &self.arguments.group {
-            Some(group) => offsets::committed(&mut self.cluster, group).await?,
+            Some(group) => client::groups::committed::fetch(&mut self.cluster, group).await?,
             None => Offsets::new(),
         };
         // A partition that the metadata still lacks is assigned again after the next refresh.

@@ -16,9 +16,9 @@ use wire::messages::{BrokerId, FetchRequest, ResponseKind, WireUuid, topic};
 
 use crate::consume::aborted::AbortedTransactions;
 use crate::failure::{CommandResult, Failure, FailureKind};
-use crate::groups::offsets::{PartitionRoute, partitions_of};
-use crate::groups::selection::NamedPartition;
 use crate::legacy::{expect_response, response_error};
+use client::offsets::NamedPartition;
+use client::offsets::{PartitionRoute, partitions_of};
 use client::{ClusterClient, PipelinedConnections, RETRY_BACKOFF, RETRY_TIMEOUT};
 
 /// The size limits of a Fetch response and of one partition in it.

@@ -20,10 +20,10 @@ use wire::messages::{
 use crate::consume::assignor::{self, MemberSubscription};
 use crate::consume::coordinator::GroupCoordinator;
 use crate::failure::{CommandResult, Failure};
-use crate::groups::description;
-use crate::groups::offsets::{Offsets, partitions_of};
-use crate::groups::selection::NamedPartition;
 use crate::legacy::{expect_response, response_error};
+use client::groups::description;
+use client::offsets::NamedPartition;
+use client::offsets::{Offsets, partitions_of};
 use client::{ClusterClient, RETRY_BACKOFF};
 
 const PROTOCOL_TYPE: &str = "consumer";

@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 
 use crate::consume::format::RecordFormat;
 use crate::failure::{CommandResult, Failure};
-use crate::groups::selection::NamedPartition;
+use client::offsets::NamedPartition;
 
 /// The size at which the buffer must be written.
 const BUFFER_BYTES: usize = 4 << 20;

@@ -24,10 +24,10 @@ use crate::consume::fetcher::for_each_record;
 use crate::consume::printer::Printer;
 use crate::consume::subscription::{Routes, Subscription, topic_names};
 use crate::failure::{CommandResult, FailureKind, print_note};
-use crate::groups::selection::NamedPartition;
 use crate::interrupt::Interrupt;
 use crate::legacy::{expect_response, response_error};
 use crate::storage::random_id;
+use client::offsets::NamedPartition;
 use client::{ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT};
 
 /// The acknowledgement types. A gap is an offset without a record.

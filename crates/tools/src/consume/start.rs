@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use crate::failure::{CommandResult, Failure, print_note};
-use crate::groups::offsets::{self, EARLIEST, LATEST, Offsets};
-use crate::groups::selection::NamedPartition;
 use client::ClusterClient;
+use client::offsets::NamedPartition;
+use client::offsets::{self, EARLIEST, LATEST, Offsets};
 
 /// The number of partitions that get a note of their own.
 const NOTES_MAX: usize = 5;

@@ -6,10 +6,10 @@ use model::{ErrorCode, is_internal_topic};
 use regex::Regex;
 
 use crate::failure::{CommandResult, Failure};
-use crate::groups::offsets::PartitionRoute;
-use crate::groups::selection::NamedPartition;
 use crate::legacy::response_error;
 use client::ClusterClient;
+use client::offsets::NamedPartition;
+use client::offsets::PartitionRoute;
 
 /// Partitions with their leaders.
 pub type Routes = BTreeMap<NamedPartition, PartitionRoute>;

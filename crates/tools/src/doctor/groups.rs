@@ -2,32 +2,35 @@
 
 use std::time::Duration;
 
+use client::groups::description;
+use client::groups::observe::{self, Group};
+use client::{ClusterClient, FanOut, Result, within};
 use diagnosis::health::{CommitBeyondEnd, Observed};
 
 use crate::doctor::visit;
-use crate::failure::CommandResult;
-use crate::groups::{description, lag, list};
-use crate::legacy::within;
-use client::ClusterClient;
 
 /// Returns such offsets of the groups and topics that the user may describe.
 pub(super) async fn commits_beyond_end(
-    mut client: ClusterClient,
+    client: ClusterClient,
     timeout: Duration,
 ) -> Observed<Vec<CommitBeyondEnd>> {
-    let found = within(timeout, find(&mut client)).await;
-    found.map_err(|failure| format!("the committed offsets are unknown: {}", visit::cause(&failure)))
+    let found = within(timeout, find(FanOut::sequential(client))).await;
+    found.map_err(|error| format!("the committed offsets are unknown: {}", visit::cause(&error.into())))
 }
 
-async fn find(client: &mut ClusterClient) -> CommandResult<Vec<CommitBeyondEnd>> {
-    let groups = list::group_ids(client).await?;
-    let described = description::find_all(client, &groups).await?;
-    let report = lag::for_groups(client, &described.found).await?;
-    let lags = report.groups.iter().flat_map(|(group, lags)| lags.iter().map(move |lag| (group, lag)));
+async fn find(mut brokers: FanOut) -> Result<Vec<CommitBeyondEnd>> {
+    let ids: Vec<String> = observe::listing(&mut brokers).await?.into_keys().collect();
+    let described = description::find_all(&mut brokers.client, &ids).await?;
+    let mut groups: Vec<Group> = described.found.into_values().map(Group::from).collect();
+    observe::measure(&mut brokers, &mut Vec::from_iter(&mut groups)).await;
+    if let Some(outage) = brokers.errors.into_iter().find(|error| error.is_unreachable()) {
+        return Err(outage);
+    }
+    let lags = groups.iter().flat_map(|group| group.partitions.values().map(move |lag| (&group.id, lag)));
     let beyond_end = lags.filter_map(|(group, lag)| {
         let (committed, end) =
             lag.committed.zip(lag.end).filter(|(committed, end)| (0..*committed).contains(end))?;
-        let (topic, partition) = (lag.partition_id.topic.clone(), lag.partition_id.partition);
+        let (topic, partition) = (lag.id.topic.clone(), lag.id.partition);
         Some(CommitBeyondEnd { group: group.clone(), topic, partition, committed, end })
     });
     Ok(beyond_end.collect())

@@ -5,34 +5,22 @@
 
 use clap::Args;
 use diagnosis::history::{Action, Event};
+use diagnosis::rebalances::RebalanceReason;
 use record_schemas::rebalances::Rebalance;
 use serde_json::{Value, json};
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::explain::partition::{self, BOOTSTRAP_TIMEOUT, RecentChanges};
 use crate::failure::{CommandResult, print_line};
-use crate::groups::description::{self, GroupSummary};
 use crate::metadata_history::format;
 use crate::metadata_history::selection::parse_time;
 use crate::{output, time};
 use client::ClusterClient;
+use client::groups::description::{self, GroupSummary};
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// The number of coordinator changes that are shown, which is that of the rebalances that a coordinator keeps.
 const CHANGES_MAX: usize = 16;
-/// Advice for the reasons that contain these words.
-const ADVICE: [(&str, &str); 4] = [
-    (
-        "poll timeout",
-        "the application called poll() too rarely; raise max.poll.interval.ms, or lower max.poll.records",
-    ),
-    (
-        "session timed out",
-        "the member crashed, paused or lost its network; check its log, or raise the session timeout",
-    ),
-    (" in time", "the member was busy for longer than its rebalance timeout; check max.poll.interval.ms"),
-    ("group.max.size", "raise group.max.size, or run fewer members"),
-];
 
 #[derive(Args)]
 pub struct Arguments {
@@ -116,7 +104,7 @@ fn rebalance_lines(rebalance: &Rebalance) -> Vec<String> {
         };
         lines.push(format!("  member: {member}{client}"));
     }
-    lines.extend(rebalance_advice(reason).map(|advice| format!("  fix: {advice}")));
+    lines.extend(RebalanceReason::parse(reason).advice().map(|advice| format!("  fix: {advice}")));
     lines
 }
 
@@ -130,11 +118,6 @@ fn move_lines(event: &Event) -> Vec<String> {
 fn rebalance_json(rebalance: &Rebalance) -> Value {
     json!({
         "at": rebalance.at, "epoch": rebalance.epoch, "member": rebalance.member, "client": rebalance.client_id,
-        "host": rebalance.client_host, "reason": rebalance.reason, "fix": rebalance_advice(&rebalance.reason),
+        "host": rebalance.client_host, "reason": rebalance.reason, "fix": RebalanceReason::parse(&rebalance.reason).advice(),
     })
-}
-
-/// Returns the usual fix for a rebalance with this reason, if there is one.
-pub fn rebalance_advice(reason: &str) -> Option<&'static str> {
-    ADVICE.iter().find(|(words, _)| reason.contains(words)).map(|(_, advice)| *advice)
 }

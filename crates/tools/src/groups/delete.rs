@@ -3,16 +3,14 @@
 use clap::Args;
 use model::ErrorCode;
 use serde_json::json;
-use wire::messages::{DeleteGroupsRequest, GroupId, ResponseKind, text};
 
 use crate::change::{ChangeArguments, describe_names};
 use crate::connection::{ConnectionArguments, run_with_client};
-use crate::failure::{CommandResult, print_line, record_failure};
-use crate::groups::{coordinator, description};
-use crate::legacy::{expect_response, response_error, unexpected_response};
+use crate::failure::{CommandResult, Failure, print_line, record_failure};
 use crate::output;
 use crate::progress::Progress;
-use client::ClusterClient;
+use client::groups::delete;
+use client::{ClusterClient, Resource};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -46,13 +44,15 @@ async fn delete(mut cluster: ClusterClient, arguments: &Arguments) -> CommandRes
         Progress::items(change.verb("deleting groups", "checking groups"), arguments.groups.len() as u64);
     for name in &arguments.groups {
         let code = match change.dry_run {
-            true => predict(&mut cluster, name).await,
-            false => delete_one(&mut cluster, name).await,
+            true => delete::predict(&mut cluster, name).await,
+            false => delete::delete(&mut cluster, name).await,
         };
-        match code {
+        match code.map_err(Failure::from) {
             Ok(ErrorCode::None) => deleted.push(name),
             Ok(ErrorCode::GroupIdNotFound) if arguments.if_exists => {}
-            Ok(code) => record_failure(&mut outcome, response_error(&format!("delete {name}"), code, None)),
+            Ok(code) => {
+                record_failure(&mut outcome, Resource::group(name).error("delete", code, None).into())
+            }
             // The groups that were deleted before must still be reported.
             Err(failure) if !deleted.is_empty() => {
                 record_failure(&mut outcome, failure);
@@ -72,29 +72,4 @@ async fn delete(mut cluster: ClusterClient, arguments: &Arguments) -> CommandRes
     }
     change.note_dry_run();
     outcome
-}
-
-/// Returns the result that a deletion would have.
-async fn predict(cluster: &mut ClusterClient, name: &str) -> CommandResult<ErrorCode> {
-    Ok(match description::find(cluster, name).await? {
-        None => ErrorCode::GroupIdNotFound,
-        Some(group) if group.is_inactive() => ErrorCode::None,
-        Some(_) => ErrorCode::NonEmptyGroup,
-    })
-}
-
-/// Deletes a group, and returns the error code of its coordinator.
-pub async fn delete_one(cluster: &mut ClusterClient, name: &str) -> CommandResult<ErrorCode> {
-    let request = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(name))]);
-    let code = |response: &ResponseKind| match response {
-        ResponseKind::DeleteGroups(response) => {
-            response.results.first().map_or(ErrorCode::None, |result| ErrorCode::from_code(result.error_code))
-        }
-        _ => ErrorCode::None,
-    };
-    let (_, response) = coordinator::send(cluster, name, &format!("delete {name}"), request, code).await?;
-    let Some(result) = expect_response!(DeleteGroups, response).results.into_iter().next() else {
-        return Err(unexpected_response());
-    };
-    Ok(ErrorCode::from_code(result.error_code))
 }

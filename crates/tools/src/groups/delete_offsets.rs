@@ -5,18 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::Args;
 use model::ErrorCode;
 use serde_json::json;
-use wire::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
-use wire::messages::{GroupId, OffsetDeleteRequest, ResponseKind, text, topic};
 
 use crate::change::{ChangeArguments, describe_names};
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note, record_failure};
-use crate::groups::description::GroupSummary;
-use crate::groups::selection::{NamedPartition, TopicSelection};
-use crate::groups::{coordinator, description, offsets, share_offsets};
-use crate::legacy::{expect_response, response_error};
+use crate::groups::selection::TopicSelection;
 use crate::output;
-use client::ClusterClient;
+use client::groups::description::{self, GroupSummary};
+use client::groups::{committed, share_offsets};
+use client::offsets::NamedPartition;
+use client::{ClusterClient, Resource};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -41,12 +39,11 @@ async fn delete(mut cluster: ClusterClient, arguments: &Arguments) -> CommandRes
     if found.is_share() {
         return delete_share_offsets(&mut cluster, arguments, &found).await;
     }
-    let action = format!("delete offsets of {group}");
-    let committed = offsets::committed(&mut cluster, group).await?;
+    let committed = committed::fetch(&mut cluster, group).await?;
     let selected = select_partitions(&arguments.topics, committed.keys());
     if selected.is_empty() {
         return Err(Failure::rejected(format!(
-            "cannot {action}: the group has no committed offsets for these topics; see `kastle groups lag \
+            "cannot delete offsets of {group}: the group has no committed offsets for these topics; see `kastle groups lag \
              {group}`"
         )));
     }
@@ -57,7 +54,15 @@ async fn delete(mut cluster: ClusterClient, arguments: &Arguments) -> CommandRes
         return predict(arguments, &found, &selected);
     }
     confirm(arguments, selected.keys().cloned().collect())?;
-    send(&mut cluster, arguments, &action, &selected).await
+    let (mut deleted, mut outcome) = (Vec::new(), Ok(()));
+    for result in committed::delete(&mut cluster, group, &selected).await? {
+        match result {
+            Ok(partition_id) => deleted.push(partition_id),
+            Err(error) => record_failure(&mut outcome, error.into()),
+        }
+    }
+    print_deleted(arguments, &deleted)?;
+    outcome
 }
 
 fn confirm(arguments: &Arguments, topics: Vec<String>) -> CommandResult {
@@ -78,57 +83,11 @@ fn predict(
             .iter()
             .any(|member| member.topics.contains(name) || member.assigned.contains_key(name))
         {
-            let action = format!("delete the offsets of {} for {name}", arguments.group);
-            record_failure(&mut outcome, response_error(&action, ErrorCode::GroupSubscribedToTopic, None));
+            let action = format!("delete the offsets of {} for", arguments.group);
+            let error = Resource::topic(name).error(&action, ErrorCode::GroupSubscribedToTopic, None);
+            record_failure(&mut outcome, error.into());
         } else {
             deleted.extend(partitions.iter().map(|&index| NamedPartition::new(name, index)));
-        }
-    }
-    print_deleted(arguments, &deleted)?;
-    outcome
-}
-
-async fn send(
-    cluster: &mut ClusterClient,
-    arguments: &Arguments,
-    action: &str,
-    selected: &BTreeMap<String, Vec<i32>>,
-) -> CommandResult {
-    let group = &arguments.group;
-    let one = |(name, partitions): (&String, &Vec<i32>)| {
-        let partition = |&index: &i32| OffsetDeleteRequestPartition::default().with_partition_index(index);
-        OffsetDeleteRequestTopic::default()
-            .with_name(topic(name))
-            .with_partitions(partitions.iter().map(partition).collect())
-    };
-    let request = OffsetDeleteRequest::default()
-        .with_group_id(GroupId(text(group)))
-        .with_topics(selected.iter().map(one).collect());
-    let code = |response: &ResponseKind| match response {
-        ResponseKind::OffsetDelete(response) => ErrorCode::from_code(response.error_code),
-        _ => ErrorCode::None,
-    };
-    let (_, response) = coordinator::send(cluster, group, action, request, code).await?;
-    let response = expect_response!(OffsetDelete, response);
-    let code = ErrorCode::from_code(response.error_code);
-    if code.is_error() {
-        return Err(response_error(action, code, None));
-    }
-    let (mut deleted, mut outcome): (Vec<NamedPartition>, CommandResult) = (Vec::new(), Ok(()));
-    for found in response.topics {
-        for partition in found.partitions {
-            let partition_id = NamedPartition::new(found.name.as_str(), partition.partition_index);
-            match ErrorCode::from_code(partition.error_code) {
-                ErrorCode::None => deleted.push(partition_id),
-                code => {
-                    let failure = response_error(
-                        &format!("delete the offset of {group} for {partition_id}"),
-                        code,
-                        None,
-                    );
-                    record_failure(&mut outcome, failure);
-                }
-            }
         }
     }
     print_deleted(arguments, &deleted)?;
@@ -150,14 +109,12 @@ async fn delete_share_offsets(
         )));
     }
     let topics: BTreeSet<&str> = arguments.topics.iter().map(|scope| scope.topic.as_str()).collect();
-    let existing = share_offsets::describe(cluster, group).await?;
+    let existing = share_offsets::fetch(cluster, group).await?;
     if arguments.change.dry_run {
         if !found.is_inactive() {
-            return Err(response_error(
-                &format!("delete offsets of {group}"),
-                ErrorCode::NonEmptyGroup,
-                None,
-            ));
+            return Err(Resource::group(group)
+                .error("delete offsets of", ErrorCode::NonEmptyGroup, None)
+                .into());
         }
         return predict(arguments, found, &select_partitions(&arguments.topics, existing.keys()));
     }
@@ -168,7 +125,7 @@ async fn delete_share_offsets(
             Ok(()) => {
                 deleted.extend(existing.keys().filter(|partition_id| partition_id.topic == name).cloned())
             }
-            Err(failure) => record_failure(&mut outcome, failure),
+            Err(error) => record_failure(&mut outcome, error.into()),
         }
     }
     print_deleted(arguments, &deleted)?;

@@ -1,16 +1,19 @@
 //! `kastle groups describe GROUP...`: prints a summary of each group, with the reasons for its recent
 //! rebalances.
 
+use std::collections::BTreeMap;
+
 use clap::Args;
+use client::groups::description::{self, GroupSummary};
+use client::groups::lag::TotalLag;
+use client::groups::observe::{self, Group};
+use client::{ClusterClient, FanOut};
 use record_schemas::rebalances::Rebalance;
 use serde_json::{Value, json};
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line};
-use crate::groups::description::{self, GroupSummary};
-use crate::groups::lag::{self, PartitionLag};
 use crate::{output, time};
-use client::ClusterClient;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -28,36 +31,36 @@ pub fn run(arguments: &Arguments) -> CommandResult {
 async fn describe(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let mut documents = Vec::new();
     let mut described = description::find_all(&mut cluster, &arguments.groups).await?;
-    let report = lag::for_groups(&mut cluster, &described.found).await?;
-    let mut outcome = report.failure.map_or(Ok(()), Err);
+    let mut found: BTreeMap<String, Group> =
+        described.found.into_iter().map(|(id, it)| (id, it.into())).collect();
+    let mut brokers = FanOut::sequential(cluster);
+    observe::measure(&mut brokers, &mut Vec::from_iter(found.values_mut())).await;
+    let mut outcome = brokers.check();
     for name in &arguments.groups {
-        let Some(group) = described.found.get(name) else {
+        let Some(group) = found.get(name) else {
             outcome = Err(described.failures.remove(name).unwrap_or_else(|| description::not_found(name)));
             continue;
         };
-        let Some(lags) = report.groups.get(name) else { continue };
+        let Group { description: Some(summary), has_offsets: true, partitions, .. } = group else { continue };
+        let lag = TotalLag::of(partitions.values()).records.unwrap_or(0);
         if arguments.target.json {
-            documents.push(to_json(group, lags));
+            documents.push(to_json(summary, partitions.len(), lag));
         } else {
-            print_group(group, lags)?;
+            print_group(summary, partitions.len(), lag)?;
         }
     }
     if arguments.target.json {
         output::json(&Value::Array(documents))?;
     }
-    outcome
+    Ok(outcome?)
 }
 
-fn total_lag(lags: &[PartitionLag]) -> i64 {
-    lags.iter().filter_map(PartitionLag::records).sum()
-}
-
-fn to_json(group: &GroupSummary, lags: &[PartitionLag]) -> Value {
+fn to_json(group: &GroupSummary, partitions: usize, lag: i64) -> Value {
     json!({
         "group": group.id, "type": group.kind, "state": group.state, "assignor": group.assignor,
         "coordinator": group.coordinator, "members": group.members.len(),
         "epoch": group.epochs.map(|(epoch, _)| epoch), "assignmentEpoch": group.epochs.map(|(_, target)| target),
-        "partitions": lags.len(), "lag": total_lag(lags),
+        "partitions": partitions, "lag": lag,
         "rebalances": group.rebalances.iter().map(rebalance_json).collect::<Vec<_>>(),
     })
 }
@@ -69,7 +72,7 @@ fn rebalance_json(rebalance: &Rebalance) -> Value {
     })
 }
 
-fn print_group(group: &GroupSummary, lags: &[PartitionLag]) -> CommandResult {
+fn print_group(group: &GroupSummary, partitions: usize, lag: i64) -> CommandResult {
     let GroupSummary { id, kind, state, assignor, coordinator, members, epochs, rebalances, .. } = group;
     print_line(format_args!(
         "{id}  type {kind}  state {state}  members {}  coordinator {coordinator}",
@@ -81,7 +84,7 @@ fn print_group(group: &GroupSummary, lags: &[PartitionLag]) -> CommandResult {
     if let Some((epoch, target)) = epochs {
         print_line(format_args!("  epoch {epoch}  assignment epoch {target}"))?;
     }
-    print_line(format_args!("  partitions {}  lag {}", lags.len(), total_lag(lags)))?;
+    print_line(format_args!("  partitions {partitions}  lag {lag}"))?;
     rebalances.iter().try_for_each(|rebalance| print_line(format_args!("  {}", line(rebalance))))
 }
 

@@ -1,19 +1,14 @@
 //! `kastle groups list`: collects the groups that each broker coordinates.
 
-use std::collections::BTreeMap;
-
 use clap::Args;
-use model::ErrorCode;
+use client::groups::observe;
+use client::{ClusterClient, FanOut};
 use serde_json::json;
-use tokio::time::Instant;
-use wire::messages::ListGroupsRequest;
 use wire::messages::list_groups_response::ListedGroup;
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_note};
-use crate::legacy::response_error;
 use crate::output;
-use client::{ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT};
 
 const STATES: [&str; 8] = [
     "Stable",
@@ -54,11 +49,11 @@ pub fn run(arguments: &Arguments) -> CommandResult {
     run_with_client(&arguments.target, |cluster| list(cluster, arguments))
 }
 
-async fn list(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+async fn list(cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let matches = |filter: &[String], value: &str| {
         filter.is_empty() || filter.iter().any(|it| it.eq_ignore_ascii_case(value))
     };
-    let mut groups = list_all(&mut cluster).await?;
+    let mut groups = observe::listing(&mut FanOut::sequential(cluster)).await?;
     groups.retain(|_, (_, group)| {
         matches(&arguments.state, &group.group_state) && matches(&arguments.kind, &group.group_type)
     });
@@ -80,32 +75,4 @@ async fn list(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResul
         &["GROUP", "TYPE", "STATE", "PROTOCOL", "COORDINATOR"],
         groups.into_iter().map(row).collect(),
     )
-}
-
-/// Returns the ids of all groups.
-pub async fn group_ids(cluster: &mut ClusterClient) -> CommandResult<Vec<String>> {
-    Ok(list_all(cluster).await?.into_keys().collect())
-}
-
-/// Returns all groups, each with its coordinator's node id.
-async fn list_all(cluster: &mut ClusterClient) -> CommandResult<BTreeMap<String, (i32, ListedGroup)>> {
-    cluster.metadata(Some(&[]), false).await?;
-    let mut groups = BTreeMap::new();
-    for node in cluster.node_ids() {
-        let deadline = Instant::now() + RETRY_TIMEOUT;
-        loop {
-            let response = cluster.call(Destination::Node(node), ListGroupsRequest::default()).await?;
-            let code = ErrorCode::from_code(response.error_code);
-            if !code.is_error() {
-                let listed = response.groups.into_iter();
-                groups.extend(listed.map(|group| (group.group_id.to_string(), (node, group))));
-                break;
-            }
-            if !code.is_retriable() || Instant::now() >= deadline {
-                return Err(response_error(&format!("list the groups of node {node}"), code, None));
-            }
-            tokio::time::sleep(RETRY_BACKOFF).await;
-        }
-    }
-    Ok(groups)
 }

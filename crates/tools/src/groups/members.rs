@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::CommandResult;
-use crate::groups::description::{self, MemberSummary, MemberTasks, PartitionsByTopic};
 use crate::output::{self, list};
 use client::ClusterClient;
+use client::groups::description::{self, MemberSummary, MemberTasks, PartitionsByTopic};
 
 #[derive(Args)]
 pub struct Arguments {

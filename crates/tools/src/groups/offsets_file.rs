@@ -10,8 +10,8 @@ use std::path::Path;
 use model::TopicName;
 
 use crate::failure::{CommandResult, Failure, print_note};
-use crate::groups::offsets::Offsets;
-use crate::groups::selection::NamedPartition;
+use client::offsets::NamedPartition;
+use client::offsets::Offsets;
 
 /// The field separators. If several fit equally well, the last one wins: commas also appear inside numbers.
 const SEPARATORS: [u8; 4] = *b",|;\t";

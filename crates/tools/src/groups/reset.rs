@@ -4,28 +4,23 @@
 //! is created, as a consumer group or, with `--type share`, as a share group. New offsets are clamped to the
 //! log's range.
 
-pub mod plan;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{ArgGroup, Args, ValueEnum};
-use model::ErrorCode;
+use client::groups::description;
+use client::groups::reset::{self, PartitionOffsets, PlannedOffset, ResetStrategy};
+use client::offsets::{NamedPartition, Offsets, Topics};
+use client::{ClusterClient, FanOut};
 use serde_json::{Value, json};
-use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use wire::messages::{GroupId, OffsetCommitRequest, ResponseKind, text, topic};
 
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
-use crate::groups::offsets::{EARLIEST, LATEST, Offsets};
-use crate::groups::reset::plan::{PartitionOffsets, ResetStrategy};
-use crate::groups::selection::{NamedPartition, TopicSelection};
-use crate::groups::{coordinator, description, offsets, offsets_file, share_offsets};
-use crate::legacy::{expect_response, response_error};
+use crate::groups::offsets_file;
+use crate::groups::selection::TopicSelection;
 use crate::{output, time, units};
-use client::ClusterClient;
 
 #[derive(Args)]
 #[command(group = ArgGroup::new("strategy").required(true))]
@@ -129,7 +124,7 @@ fn strategy(arguments: &Arguments) -> CommandResult<ResetStrategy> {
         return Ok(ResetStrategy::Time(now.saturating_sub(span).max(0)));
     }
     if let Some(path) = &arguments.from_file {
-        return Ok(ResetStrategy::FromFile(offsets_file::read(path, &arguments.group)?));
+        return Ok(ResetStrategy::PerPartition(offsets_file::read(path, &arguments.group)?));
     }
     Ok(match (arguments.to_offset, arguments.shift_by) {
         (Some(offset), _) => ResetStrategy::Offset(offset),
@@ -160,21 +155,17 @@ async fn reset(mut cluster: ClusterClient, strategy: ResetStrategy, arguments: &
             "cannot reset {group}: it is {state} with {members} members; stop them first"
         )));
     }
-    let committed = match is_share {
-        true => {
-            let offsets = share_offsets::describe(&mut cluster, group).await?;
-            offsets.into_iter().map(|(partition_id, offsets)| (partition_id, offsets.start)).collect()
-        }
-        false => offsets::committed(&mut cluster, group).await?,
-    };
-    let partition_ids = select_partitions(&mut cluster, &strategy, &committed, arguments).await?;
+    let committed = reset::current_offsets(&mut cluster, group, is_share).await?;
+    let mut brokers = FanOut::sequential(cluster);
+    let (topics, partition_ids) = select_partitions(&mut brokers, &strategy, &committed, arguments).await?;
     if partition_ids.is_empty() {
         return Err(Failure::rejected(format!(
             "cannot reset {group}: there is nothing to reset; see `kastle groups lag {group}` for its \
              offsets"
         )));
     }
-    let changes = plan_all(&mut cluster, &strategy, &committed, partition_ids, arguments.target.json).await?;
+    let current = reset::look_up(&mut brokers, &topics, &partition_ids, &committed, strategy.time()).await?;
+    let changes = plan_all(&strategy, current, arguments.target.json)?;
     if !exists && !arguments.target.json {
         print_note(format_args!("group {group} does not exist; the reset creates it"));
     }
@@ -182,10 +173,8 @@ async fn reset(mut cluster: ClusterClient, strategy: ResetStrategy, arguments: &
         arguments.change.confirm(&question(group, &changes))?;
     }
     let new_offsets: Offsets = changes.iter().map(|it| (it.partition_id.clone(), it.new)).collect();
-    match (arguments.is_executed(), is_share) {
-        (false, _) => {}
-        (_, true) => share_offsets::alter(&mut cluster, group, &new_offsets).await?,
-        (_, false) => commit(&mut cluster, group, &new_offsets).await?,
+    if arguments.is_executed() {
+        reset::apply(&mut brokers.client, group, is_share, &new_offsets).await?;
     }
     if arguments.target.json {
         let mut result = to_json(arguments, &changes);
@@ -209,119 +198,61 @@ fn question(group: &str, changes: &[OffsetChange]) -> String {
     )
 }
 
-/// Resolves the arguments to the set of partitions to reset.
+/// Resolves the arguments to the partitions to reset, with the metadata of their topics.
 async fn select_partitions(
-    cluster: &mut ClusterClient,
+    brokers: &mut FanOut,
     strategy: &ResetStrategy,
-    committed: &BTreeMap<NamedPartition, i64>,
+    committed: &Offsets,
     arguments: &Arguments,
-) -> CommandResult<BTreeSet<NamedPartition>> {
-    if let ResetStrategy::FromFile(offsets) = strategy {
-        let is_selected = |partition_id: &&NamedPartition| {
-            let matches = |scope: &TopicSelection| {
-                scope.topic == partition_id.topic
-                    && (scope.partitions.is_empty() || scope.partitions.contains(&partition_id.partition))
-            };
-            arguments.topics.is_empty() || arguments.topics.iter().any(matches)
+) -> CommandResult<(Topics, BTreeSet<NamedPartition>)> {
+    let is_selected = |partition_id: &&NamedPartition| {
+        let matches = |scope: &TopicSelection| {
+            scope.topic == partition_id.topic
+                && (scope.partitions.is_empty() || scope.partitions.contains(&partition_id.partition))
         };
-        return Ok(offsets.keys().filter(is_selected).cloned().collect());
+        arguments.topics.is_empty() || arguments.topics.iter().any(matches)
+    };
+    let (mut partition_ids, scopes): (BTreeSet<NamedPartition>, &[TopicSelection]) = match strategy {
+        ResetStrategy::PerPartition(offsets) => (offsets.keys().filter(is_selected).cloned().collect(), &[]),
+        _ if arguments.all_topics => (committed.keys().cloned().collect(), &[]),
+        _ => (BTreeSet::new(), &arguments.topics),
+    };
+    let names = partition_ids.iter().map(|it| &it.topic).chain(scopes.iter().map(|it| &it.topic));
+    let topics = brokers.topics(Some(&names.cloned().collect())).await?;
+    for scope in scopes {
+        partition_ids.extend(topics.select(&scope.topic, &scope.partitions)?);
     }
-    if arguments.all_topics {
-        return Ok(committed.keys().cloned().collect());
-    }
-    let topics: BTreeSet<String> = arguments.topics.iter().map(|scope| scope.topic.clone()).collect();
-    let existing = offsets::partitions_of(cluster, &topics).await?;
-    let mut partition_ids = BTreeSet::new();
-    for scope in &arguments.topics {
-        match scope.partitions.is_empty() {
-            true => partition_ids
-                .extend(existing.keys().filter(|partition_id| partition_id.topic == scope.topic).cloned()),
-            false => partition_ids.extend(
-                scope.partitions.iter().map(|&index| NamedPartition::new(scope.topic.as_str(), index)),
-            ),
-        }
-        if !partition_ids.iter().any(|partition_id| partition_id.topic == scope.topic) {
-            let code = ErrorCode::UnknownTopicOrPartition;
-            return Err(response_error(&format!("find the topic {}", scope.topic), code, None));
-        }
-    }
-    Ok(partition_ids)
+    Ok((topics, partition_ids))
 }
 
-async fn plan_all(
-    cluster: &mut ClusterClient,
+fn plan_all(
     strategy: &ResetStrategy,
-    committed: &BTreeMap<NamedPartition, i64>,
-    partition_ids: BTreeSet<NamedPartition>,
+    partitions: BTreeMap<NamedPartition, PartitionOffsets>,
     as_json: bool,
 ) -> CommandResult<Vec<OffsetChange>> {
-    let starts = offsets::list(cluster, partition_ids.clone(), EARLIEST, false).await?;
-    let ends = offsets::list(cluster, partition_ids.clone(), LATEST, false).await?;
-    let times = match strategy {
-        ResetStrategy::Time(time) => offsets::list(cluster, partition_ids.clone(), *time, false).await?,
-        _ => BTreeMap::new(),
-    };
-    let past_end = times.values().filter(|offset| **offset < 0).count();
-    if past_end > 0 && !as_json {
+    let past_end = partitions.values().filter(|it| it.at_time.is_none()).count();
+    if strategy.time().is_some() && past_end > 0 && !as_json {
         print_note(format_args!(
             "{past_end} of {} partitions have no record at or after that time, and get their latest offset",
-            times.len()
+            partitions.len()
         ));
     }
-    let mut changes = Vec::with_capacity(partition_ids.len());
-    for partition_id in partition_ids {
-        let (Some(&start), Some(&end)) = (starts.get(&partition_id), ends.get(&partition_id)) else {
-            let code = ErrorCode::UnknownTopicOrPartition;
-            return Err(response_error(&format!("find the partition {partition_id}"), code, None));
+    let mut changes = Vec::with_capacity(partitions.len());
+    for (partition_id, current) in partitions {
+        let Some(PlannedOffset { offset, requested }) = strategy.offset(&partition_id, current) else {
+            return Err(Failure::rejected(format!(
+                "cannot reset {partition_id}: it has no offset to shift; use --to-offset for this partition"
+            )));
         };
-        let old = committed.get(&partition_id).copied();
-        let at_time = times.get(&partition_id).copied().filter(|offset| *offset >= 0);
-        let planned =
-            strategy.offset(&partition_id, PartitionOffsets { start, end, committed: old, at_time });
-        let planned =
-            planned.map_err(|cause| Failure::rejected(format!("cannot reset {partition_id}: {cause}")))?;
-        if planned.is_clamped {
-            let requested = planned.requested;
+        let PartitionOffsets { start, end, committed, .. } = current;
+        if offset != requested {
             print_note(format_args!(
                 "{partition_id}: offset {requested} is outside the log's range, {start} to {end}"
             ));
         }
-        changes.push(OffsetChange { partition_id, old, new: planned.offset });
+        changes.push(OffsetChange { partition_id, old: committed, new: offset });
     }
     Ok(changes)
-}
-
-/// Commits the offsets as an admin client does, without a member id or generation.
-pub async fn commit(cluster: &mut ClusterClient, group: &str, offsets: &Offsets) -> CommandResult {
-    let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-    for (partition_id, new) in offsets {
-        let one = OffsetCommitRequestPartition::default()
-            .with_partition_index(partition_id.partition)
-            .with_committed_offset(*new)
-            .with_committed_leader_epoch(-1)
-            .with_committed_metadata(Some(text("")));
-        topics.entry(&partition_id.topic).or_default().push(one);
-    }
-    let one = |(name, partitions): (&str, Vec<OffsetCommitRequestPartition>)| {
-        OffsetCommitRequestTopic::default().with_name(topic(name)).with_partitions(partitions)
-    };
-    let request = OffsetCommitRequest::default()
-        .with_group_id(GroupId(text(group)))
-        .with_topics(topics.into_iter().map(one).collect());
-    let action = format!("reset {group}");
-    let (_, response) = coordinator::send(cluster, group, &action, request, first_error).await?;
-    let code = first_error(&response);
-    if code.is_error() {
-        return Err(response_error(&action, code, None));
-    }
-    let _ = expect_response!(OffsetCommit, response);
-    Ok(())
-}
-
-fn first_error(response: &ResponseKind) -> ErrorCode {
-    let ResponseKind::OffsetCommit(response) = response else { return ErrorCode::None };
-    let codes = response.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| it.error_code));
-    codes.map(ErrorCode::from_code).find(|code| code.is_error()).unwrap_or(ErrorCode::None)
 }
 
 fn show(arguments: &Arguments, changes: &[OffsetChange]) -> CommandResult {

@@ -1,26 +1,6 @@
 //! Parses partition selections: `TOPIC` or `TOPIC:0,2`.
 
-use std::fmt;
 use std::str::FromStr;
-
-/// A partition of a topic.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct NamedPartition {
-    pub topic: String,
-    pub partition: i32,
-}
-
-impl NamedPartition {
-    pub fn new(topic: impl Into<String>, partition: i32) -> Self {
-        Self { topic: topic.into(), partition }
-    }
-}
-
-impl fmt::Display for NamedPartition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.topic, self.partition)
-    }
-}
 
 /// A topic with a selection of its partitions. An empty list selects all.
 #[derive(Clone, Debug, PartialEq, Eq)]

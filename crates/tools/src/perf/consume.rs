@@ -8,10 +8,10 @@ use tokio::time::Instant;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::consume::fetcher::{Fetcher, for_each_record};
 use crate::failure::{CommandResult, Failure, print_note};
-use crate::groups::offsets::{self, EARLIEST, LATEST, Offsets};
 use crate::interrupt::Interrupt;
 use crate::perf::report::{self, LimitArguments, LiveDisplay, Measurements};
 use client::ClusterClient;
+use client::offsets::{self, EARLIEST, LATEST, Offsets};
 
 #[derive(Args)]
 #[command(after_help = "The command stops at the current end of the topic at the latest.")]

@@ -11,13 +11,13 @@ use tokio::time::Instant;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::consume::fetcher::{Fetcher, for_each_record};
 use crate::failure::{CommandResult, Failure};
-use crate::groups::offsets::{self, LATEST};
 use crate::interrupt::Interrupt;
 use crate::perf::load::{self, Load, Marker, Producers};
 use crate::perf::report::{self, DISPLAY_INTERVAL, LimitArguments, LiveDisplay, Measurements};
 use crate::perf::topic::{TestTopic, TopicArguments};
 use crate::produce::sender::SenderArguments;
 use crate::storage::random_id;
+use client::offsets::{self, LATEST};
 use client::{ClusterClient, RETRY_TIMEOUT};
 
 /// The number of records without `--records` and `--duration`.

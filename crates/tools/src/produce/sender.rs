@@ -20,9 +20,9 @@ use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::{MetadataRequest, ProduceRequest, ResponseKind, topic};
 
 use crate::failure::{CommandResult, Failure, FailureKind};
-use crate::groups::offsets::partitions_of;
 use crate::legacy::response_error;
 use crate::produce::sequences::{self, Sequences};
+use client::offsets::partitions_of;
 use client::{
     ClusterClient, PipelinedConnection, PipelinedConnections, RETRY_BACKOFF, RETRY_TIMEOUT, TopicLeaders,
 };

@@ -7,8 +7,9 @@ use wire::messages::describe_transactions_response::TransactionState;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line};
 use crate::output;
-use crate::transactions::{coordinator, now};
+use crate::transactions::now;
 use client::ClusterClient;
+use client::transactions::coordinators;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -26,7 +27,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
 async fn describe(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let (mut described, mut outcome) = (Vec::new(), Ok(()));
     for id in &arguments.ids {
-        let Some((node, state)) = coordinator::describe(&mut cluster, id).await? else {
+        let Some((node, state)) = coordinators::describe(&mut cluster, id).await? else {
             let advice = "see `kastle transactions list`";
             outcome = Err(Failure::rejected(format!(
                 "cannot describe {id}: there is no such transactional id; {advice}"

@@ -1,6 +1,8 @@
 //! `kastle transactions list`.
 
 use clap::Args;
+use client::FanOut;
+use client::transactions::coordinators;
 use serde_json::{Value, json};
 use wire::messages::list_transactions_response::TransactionState;
 use wire::messages::{ListTransactionsRequest, ProducerId, text};
@@ -8,7 +10,6 @@ use wire::messages::{ListTransactionsRequest, ProducerId, text};
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::CommandResult;
 use crate::output;
-use crate::transactions::coordinator;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -34,13 +35,13 @@ pub fn run(arguments: &Arguments) -> CommandResult {
         .with_producer_id_filters(arguments.producer_id.iter().copied().map(ProducerId).collect())
         .with_duration_filter(arguments.running_longer_than.unwrap_or(-1))
         .with_transactional_id_pattern(arguments.id_pattern.as_deref().map(text));
-    run_with_client(&arguments.target, |mut cluster| async move {
-        let listed = coordinator::list(&mut cluster, &request).await?;
+    run_with_client(&arguments.target, |cluster| async move {
+        let listed = coordinators::list(&mut FanOut::sequential(cluster), request).await?.transactions;
         match arguments.target.json {
-            true => output::json(&Value::Array(listed.iter().map(to_json).collect())),
+            true => output::json(&Value::Array(listed.values().map(to_json).collect())),
             false => output::table(
                 &["TRANSACTIONAL-ID", "COORDINATOR", "PRODUCER-ID", "STATE"],
-                listed.iter().map(row).collect(),
+                listed.values().map(row).collect(),
             ),
         }
     })

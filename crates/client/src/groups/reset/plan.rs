@@ -40,11 +40,7 @@ impl ResetStrategy {
     }
 
     /// Returns the new offset of a partition, or `None` if the strategy refers to an offset that the partition lacks.
-    pub fn offset(
-        &self,
-        partition_id: &NamedPartition,
-        current: PartitionOffsets,
-    ) -> Option<PlannedOffset> {
+    pub fn offset(&self, partition_id: &NamedPartition, current: PartitionOffsets) -> Option<PlannedOffset> {
         let requested = match self {
             Self::Earliest => current.start,
             Self::Latest => current.end,
@@ -68,12 +64,7 @@ mod tests {
     use super::{NamedPartition, PartitionOffsets, ResetStrategy};
 
     /// Checks a strategy against a log with offsets 10 to 90.
-    fn check(
-        strategy: ResetStrategy,
-        committed: Option<i64>,
-        at_time: Option<i64>,
-        expected: Option<i64>,
-    ) {
+    fn check(strategy: ResetStrategy, committed: Option<i64>, at_time: Option<i64>, expected: Option<i64>) {
         let current = PartitionOffsets { start: 10, end: 90, committed, at_time };
         let planned = strategy.offset(&NamedPartition::new("t", 0), current);
         assert_eq!(planned.map(|it| it.offset), expected, "{strategy:?}");
@@ -91,12 +82,7 @@ mod tests {
         check(ResetStrategy::Time(7), None, Some(33), Some(33));
         check(ResetStrategy::Time(7), None, None, Some(90));
         check(ResetStrategy::PerPartition([(NamedPartition::new("t", 0), 12)].into()), None, None, Some(12));
-        check(
-            ResetStrategy::PerPartition([(NamedPartition::new("t", 1), 12)].into()),
-            None,
-            None,
-            None,
-        );
+        check(ResetStrategy::PerPartition([(NamedPartition::new("t", 1), 12)].into()), None, None, None);
     }
 
     #[test]

@@ -2,9 +2,9 @@
 
 use axum::Json;
 use axum::extract::Query;
+use client::groups;
 use model::ErrorCode;
 use serde::{Deserialize, Serialize};
-use tools::groups::delete::delete_one;
 
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
@@ -16,7 +16,7 @@ pub(super) struct Deletion {
 }
 
 pub(super) async fn delete(caller: Caller, Query(deletion): Query<Deletion>) -> ApiResult<Json<Deletion>> {
-    let code = Box::pin(delete_one(&mut caller.client(), &deletion.id)).await?;
+    let code = groups::delete::delete(&mut caller.client(), &deletion.id).await?;
     let cause = match code {
         ErrorCode::None => return Ok(Json(deletion)),
         ErrorCode::NonEmptyGroup => Some("it has members; stop its consumers first"),

@@ -2,21 +2,23 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{Query, State};
+use client::groups::description::{self, GroupSummary};
+use client::groups::lag::{OffsetStatus, PartitionLag, TotalLag, oldest_ms};
+use client::groups::observe::{self, Group};
+use client::groups::time_lag;
+use client::offsets::{NamedPartition, Topics};
+use client::{FanOut, from_coordinator};
+use diagnosis::rebalances::RebalanceReason;
+use model::ErrorCode;
 use serde::{Deserialize, Serialize};
-use tools::explain::rebalance_advice;
-use tools::groups::description::{self, GroupSummary};
-use tools::groups::offsets::{EARLIEST, LATEST};
-use tools::groups::selection::NamedPartition;
 
-use crate::api::groups::brokers::{Brokers, Topics, from_coordinator, now_ms};
 use crate::api::groups::findings::{self, Diagnosis, Evidence};
-use crate::api::groups::lag::{OffsetStatus, PartitionLag, TotalLag, oldest_ms};
-use crate::api::groups::observe::{self, Group};
 use crate::api::groups::progress::{self, Observations};
-use crate::api::groups::timestamps;
+use crate::api::groups::report::{notices, now_ms};
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult, Notice};
 use crate::int64::Int64;
@@ -28,6 +30,10 @@ use crate::statistics::{self, LagHistory};
 const SORT_KEYS: [&str; 4] = ["partition", "lag_records", "lag_seconds", "owner"];
 /// The number of partitions with the most lag whose timestamps are read before those of the page.
 const TOP_PARTITIONS: usize = 8;
+/// The number of partitions whose timestamps one request reads, each of which costs up to a batch.
+const TIMESTAMPS_MAX: usize = 64;
+/// The time after which the page is shown without the remaining timestamps, such as those in remote storage.
+const TIMESTAMPS_TIMEOUT: Duration = Duration::from_millis(600);
 
 #[derive(Deserialize)]
 pub(super) struct Selection {
@@ -81,7 +87,7 @@ struct AssignedTopic {
 struct Partition {
     topic: String,
     partition: i32,
-    status: OffsetStatus,
+    status: &'static str,
     committed: Option<Int64>,
     start: Option<Int64>,
     end: Option<Int64>,
@@ -118,21 +124,23 @@ pub(super) async fn get(
     Query(Selection { id }): Query<Selection>,
 ) -> ApiResult<Json<GroupDetail>> {
     let key = paging.sort_key(&SORT_KEYS)?;
-    let mut brokers = Brokers::new(&caller);
+    let mut brokers = FanOut::interactive(caller.client());
     let (observed, history, positions) = tokio::join!(
-        Box::pin(measure(&mut brokers, &id)),
-        Box::pin(statistics::lag_history(&caller, &id)),
-        Box::pin(statistics::commit_positions(&caller, &id)),
+        measure(&mut brokers, &id),
+        statistics::lag_history(&caller, &id),
+        statistics::commit_positions(&caller, &id),
     );
     let (mut group, topics) = observed?;
     let shows_details = caller.can(Capability::Details);
     let observations = console.shared::<Observations>();
     let has_advanced = observations.compare(caller.cache_key(), &mut group, now_ms());
-    let order = reading_order(&group, &page(&group, &paging, key, shows_details, now_ms()));
-    Box::pin(timestamps::read(&brokers.client, &topics, &mut group, &order)).await;
+    let selected = to_read(&group, &topics, &page(&group, &paging, key, shows_details, now_ms()));
+    let partitions = group.partitions.values_mut().filter(|it| selected.contains(&it.id)).collect();
+    // After a failure, the page shows the age as unknown.
+    let _ = time_lag::read(&brokers.client, &topics, partitions, Some(TIMESTAMPS_TIMEOUT), &|_, _| {}).await;
     let now_ms = now_ms();
     observations.store(caller.cache_key(), &group, now_ms);
-    brokers.note_statistics(history.notices);
+    let notices = notices(brokers, history.notices);
 
     let (history, lag) = (history.value, TotalLag::of(group.partitions.values()));
     let samples = progress::samples_since_rewind(&group, &history);
@@ -159,40 +167,39 @@ pub(super) async fn get(
         partitions: page(&group, &paging, key, shows_details, now_ms),
         rebalances: details.map(rebalances),
         history,
-        notices: brokers.notices,
+        notices,
     }))
 }
 
-/// Describes a group, and fails if it does not exist.
-pub(super) async fn describe(brokers: &mut Brokers, id: &str) -> ApiResult<Group> {
+/// Describes a group, or returns `None` if it does not exist.
+pub(super) async fn find(brokers: &mut FanOut, id: &str) -> client::Result<Option<Group>> {
     let action = format!("describe the group {id}");
-    let found = match from_coordinator(&action, Box::pin(description::find(&mut brokers.client, id))).await {
+    match from_coordinator(&action, description::find(&mut brokers.client, id)).await {
         // Only a classic group can have the empty id, and the requests for the other types reject it.
-        Err(error) if error.code == "INVALID_GROUP_ID" => None,
-        found => found?,
-    };
-    let Some(description) = found else {
-        let message =
-            format!("cannot {action}: it does not exist; a group is removed when its offsets expire");
-        return Err(ApiError::new(axum::http::StatusCode::NOT_FOUND, "GROUP_ID_NOT_FOUND", message));
-    };
-    let mut group = Group::default();
-    group.set_description(description);
-    Ok(group)
+        Err(error) if error.code() == Some(ErrorCode::InvalidGroupId) => Ok(None),
+        found => Ok(found?.map(Group::from)),
+    }
+}
+
+pub(super) fn not_found(id: &str) -> ApiError {
+    let message = format!(
+        "cannot describe the group {id}: it does not exist; a group is removed when its offsets expire"
+    );
+    ApiError::new(axum::http::StatusCode::NOT_FOUND, "GROUP_ID_NOT_FOUND", message)
 }
 
 /// Returns a group with its position in every partition of its topics.
-async fn measure(brokers: &mut Brokers, id: &str) -> ApiResult<(Group, Topics)> {
-    let mut group = match describe(brokers, id).await {
+async fn measure(brokers: &mut FanOut, id: &str) -> ApiResult<(Group, Topics)> {
+    let mut group = match find(brokers, id).await {
         // The members are denied if they use a hidden topic, but the offsets of the other topics are not.
-        Err(error) if error.code == "TOPIC_AUTHORIZATION_FAILED" => {
+        Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
             let Some(listed) = observe::list(brokers).await?.into_iter().find(|it| it.id == id) else {
-                return Err(error);
+                return Err(error.into());
             };
             brokers.note(error);
             listed
         }
-        described => described?,
+        found => found?.ok_or_else(|| not_found(id))?,
     };
     observe::fetch_committed(brokers, &mut [&mut group]).await;
     let topics = observe::fetch_topics(brokers, &[&mut group]).await;
@@ -200,33 +207,30 @@ async fn measure(brokers: &mut Brokers, id: &str) -> ApiResult<(Group, Topics)> 
         group.partition(id);
     }
     observe::fetch_ends(brokers, &topics, &mut [&mut group]).await;
-    let ids = group.partitions.values().filter(|it| it.end.is_some()).map(|it| it.id.clone()).collect();
-    // Read after the high watermarks, a lower last stable offset shows an open transaction rather than a new record.
-    let stable = brokers.offsets(&topics, &ids, LATEST, true).await;
-    let starts = brokers.offsets(&topics, &ids, EARLIEST, false).await;
-    for it in group.partitions.values_mut() {
-        it.start = starts.get(&it.id).copied().min(it.end);
-        it.stable = stable.get(&it.id).copied().min(it.end);
-    }
+    observe::fetch_stable(brokers, &topics, &mut [&mut group]).await;
+    observe::fetch_starts(brokers, &topics, &mut [&mut group]).await;
     Ok((group, topics))
 }
 
-/// Orders the partitions by the importance of their timestamps, of which only a limited number is read.
-fn reading_order(group: &Group, page: &Page<Partition>) -> Vec<NamedPartition> {
+/// Selects the partitions whose timestamps are read, by their importance.
+fn to_read(group: &Group, topics: &Topics, page: &Page<Partition>) -> BTreeSet<NamedPartition> {
     let mut by_lag: Vec<&PartitionLag> = group.partitions.values().filter(|it| it.has_lag()).collect();
     by_lag.sort_by_key(|it| Reverse(it.records()));
     let mut by_lag = by_lag.into_iter().map(|it| it.id.clone());
     let mut order: Vec<NamedPartition> = by_lag.by_ref().take(TOP_PARTITIONS).collect();
     order.extend(page.items.iter().map(|it| NamedPartition::new(it.topic.as_str(), it.partition)));
     order.extend(by_lag);
-    order
+    let mut selected = BTreeSet::new();
+    for id in order {
+        if selected.len() < TIMESTAMPS_MAX && time_lag::needs_fetch(&group.partitions[&id], topics) {
+            selected.insert(id);
+        }
+    }
+    selected
 }
 
 fn page(group: &Group, paging: &PageQuery, key: &str, shows_details: bool, now_ms: i64) -> Page<Partition> {
-    let owner = |it: &PartitionLag| match (group.description.as_ref(), &it.owners[..]) {
-        (Some(description), [index]) if shows_details => description.members.get(*index),
-        _ => None,
-    };
+    let owner = |it: &PartitionLag| group.owner(it).filter(|_| shows_details);
     let matches = |it: &&PartitionLag| {
         paging.matches(&it.id.to_string())
             || owner(it).is_some_and(|it| paging.matches(&it.client) || paging.matches(&it.host))
@@ -241,7 +245,15 @@ fn page(group: &Group, paging: &PageQuery, key: &str, shows_details: bool, now_m
     paging.page(rows).map(|it| Partition {
         topic: it.id.topic.clone(),
         partition: it.id.partition,
-        status: if group.has_offsets || it.is_offline { it.status() } else { OffsetStatus::Unknown },
+        status: match it.status() {
+            OffsetStatus::Offline => "offline",
+            _ if !group.has_offsets => "unknown",
+            OffsetStatus::Unknown => "unknown",
+            OffsetStatus::InRange => "in_range",
+            OffsetStatus::NeverCommitted => "never_committed",
+            OffsetStatus::BeforeStart => "before_start",
+            OffsetStatus::AfterEnd => "after_end",
+        },
         committed: it.committed.map(Int64),
         start: it.start.map(Int64),
         end: it.end.map(Int64),
@@ -290,7 +302,7 @@ fn rebalances(description: &GroupSummary) -> Vec<Rebalance> {
         client_id: it.client_id.clone(),
         host: it.client_host.clone(),
         reason: it.reason.clone(),
-        advice: rebalance_advice(&it.reason),
+        advice: RebalanceReason::parse(&it.reason).advice(),
     });
     rebalances.collect()
 }

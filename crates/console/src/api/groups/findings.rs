@@ -8,13 +8,13 @@ mod wording;
 
 use std::collections::BTreeMap;
 
+use client::groups::lag::{OffsetStatus, PartitionLag, TotalLag, oldest_ms};
+use client::groups::observe::Group;
+use diagnosis::rebalances::{RebalanceCause, RebalanceReason};
 use record_schemas::rebalances::Rebalance;
 use serde::Serialize;
-use tools::explain::rebalance_advice;
 
 use crate::api::groups::findings::wording::{counted, duration, names, number, sentence};
-use crate::api::groups::lag::{OffsetStatus, PartitionLag, TotalLag, oldest_ms};
-use crate::api::groups::observe::Group;
 
 /// The age of a record from which its group is late. Clients commit every 5 s by default.
 const LATE_MS: i64 = 30_000;
@@ -279,7 +279,7 @@ impl Evidence<'_> {
         let recent: Vec<&Rebalance> =
             self.rebalances().iter().filter(|it| self.now_ms - it.at <= RECENT_MS).collect();
         let mut reasons: BTreeMap<&str, usize> = BTreeMap::new();
-        for it in recent.iter().filter(|it| !it.reason.starts_with("a member joined")) {
+        for it in recent.iter().filter(|it| !RebalanceReason::parse(&it.reason).is_join) {
             *reasons.entry(&it.reason).or_default() += 1;
         }
         if reasons.values().sum::<usize>() < FREQUENT_REBALANCES {
@@ -291,11 +291,13 @@ impl Evidence<'_> {
         let mut advice = None;
         if self.shows_details {
             message += &format!(" The cause of {times} of them: {reason}.");
-            // Unlike the Java client, librdkafka gives no reason when it leaves.
+            let reason = RebalanceReason::parse(reason);
             let unexplained = "a member leaves when it is closed, or when it does not call poll() within \
                                max.poll.interval.ms; check its log";
-            advice =
-                rebalance_advice(reason).or((reason == "a member left").then_some(unexplained)).map(sentence);
+            advice = reason
+                .advice()
+                .or((reason.cause == RebalanceCause::UnexplainedLeave).then_some(unexplained))
+                .map(sentence);
         }
         Some(Finding { kind: "frequent_rebalances", severity: Severity::Warning, message, advice })
     }

@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::Query;
+use client::FanOut;
+use client::groups::lag::TotalLag;
+use client::groups::observe::{self, Group};
 use serde::{Deserialize, Serialize};
 
-use crate::api::groups::brokers::Brokers;
-use crate::api::groups::lag::TotalLag;
-use crate::api::groups::observe::{self, Group};
+use crate::api::groups::report::notices;
 use crate::caller::Caller;
 use crate::error::{ApiResult, Notice};
 use crate::paging::{Page, PageQuery};
@@ -68,9 +69,8 @@ pub(super) async fn get(
     Query(filter): Query<Filter>,
 ) -> ApiResult<Json<GroupList>> {
     let key = paging.sort_key(&SORT_KEYS)?;
-    let mut brokers = Brokers::new(&caller);
-    let (groups, samples) =
-        tokio::join!(Box::pin(observe::list(&mut brokers)), Box::pin(statistics::group_lags(&caller)));
+    let mut brokers = FanOut::interactive(caller.client());
+    let (groups, samples) = tokio::join!(observe::list(&mut brokers), statistics::group_lags(&caller));
     let (mut entries, mut states) = (Vec::new(), BTreeMap::new());
     for group in groups? {
         *states.entry(group.state.clone()).or_default() += 1;
@@ -87,35 +87,35 @@ pub(super) async fn get(
     match key {
         "members" => {
             let mut groups: Vec<&mut Group> = entries.iter_mut().map(|it| &mut it.group).collect();
-            Box::pin(observe::describe(&mut brokers, &mut groups)).await;
+            observe::describe(&mut brokers, &mut groups).await;
         }
         "topics" | "lag_records" | "lag_seconds" => {
             let are_few = entries.len() <= MEASURED_MAX;
             let selected: Vec<&mut Entry> =
                 entries.iter_mut().filter(|it| are_few || it.sample.is_none()).take(MEASURED_MAX).collect();
-            Box::pin(measure(&mut brokers, selected)).await;
+            measure(&mut brokers, selected).await;
         }
         _ => {}
     }
     sort(&paging, key, &mut entries);
     let mut page = paging.page(entries);
     let unmeasured: Vec<&mut Entry> = page.items.iter_mut().filter(|it| !it.is_measured).collect();
-    Box::pin(measure(&mut brokers, unmeasured)).await;
+    measure(&mut brokers, unmeasured).await;
     sort(&paging, key, &mut page.items);
-    brokers.note_statistics(samples.notices);
-    Ok(Json(GroupList { page: page.map(Entry::into_row), states, notices: brokers.notices }))
+    Ok(Json(GroupList {
+        page: page.map(Entry::into_row),
+        states,
+        notices: notices(brokers, samples.notices),
+    }))
 }
 
-async fn measure(brokers: &mut Brokers, entries: Vec<&mut Entry>) {
+async fn measure(brokers: &mut FanOut, entries: Vec<&mut Entry>) {
     let mut groups = Vec::new();
     for entry in entries {
         entry.is_measured = true;
         groups.push(&mut entry.group);
     }
-    observe::describe(brokers, &mut groups).await;
-    observe::fetch_committed(brokers, &mut groups).await;
-    let topics = observe::fetch_topics(brokers, &groups).await;
-    observe::fetch_ends(brokers, &topics, &mut groups).await;
+    observe::measure(brokers, &mut groups).await;
 }
 
 fn sort(paging: &PageQuery, key: &str, entries: &mut [Entry]) {

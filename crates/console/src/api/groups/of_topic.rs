@@ -4,11 +4,12 @@ use std::cmp::Reverse;
 
 use axum::Json;
 use axum::extract::Query;
+use client::FanOut;
+use client::groups::lag::TotalLag;
+use client::groups::observe::{self, Group};
 use serde::{Deserialize, Serialize};
 
-use crate::api::groups::brokers::Brokers;
-use crate::api::groups::lag::TotalLag;
-use crate::api::groups::observe::{self, Group};
+use crate::api::groups::report::notices;
 use crate::caller::Caller;
 use crate::error::{ApiResult, Notice};
 
@@ -37,22 +38,22 @@ struct TopicGroup {
 }
 
 pub(super) async fn get(caller: Caller, Query(selection): Query<Selection>) -> ApiResult<Json<TopicGroups>> {
-    let mut brokers = Brokers::new(&caller);
-    let mut all = Box::pin(observe::list(&mut brokers)).await?;
+    let mut brokers = FanOut::interactive(caller.client());
+    let mut all = observe::list(&mut brokers).await?;
     let mut groups: Vec<&mut Group> = all.iter_mut().collect();
-    Box::pin(observe::describe(&mut brokers, &mut groups)).await;
-    Box::pin(observe::fetch_committed(&mut brokers, &mut groups)).await;
+    observe::describe(&mut brokers, &mut groups).await;
+    observe::fetch_committed(&mut brokers, &mut groups).await;
     groups.retain_mut(|group| {
         group.partitions.retain(|id, _| {
             id.topic == selection.topic && selection.partition.is_none_or(|it| it == id.partition)
         });
         !group.partitions.is_empty()
     });
-    let topics = Box::pin(observe::fetch_topics(&mut brokers, &groups)).await;
-    Box::pin(observe::fetch_ends(&mut brokers, &topics, &mut groups)).await;
+    let topics = observe::fetch_topics(&mut brokers, &groups).await;
+    observe::fetch_ends(&mut brokers, &topics, &mut groups).await;
     let mut groups: Vec<TopicGroup> = groups.iter().map(|group| row(group)).collect();
     groups.sort_by_key(|group| Reverse(group.lag_records));
-    Ok(Json(TopicGroups { groups, notices: brokers.notices }))
+    Ok(Json(TopicGroups { groups, notices: notices(brokers, Vec::new()) }))
 }
 
 fn row(group: &Group) -> TopicGroup {

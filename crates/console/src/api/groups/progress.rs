@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
 
+use client::groups::lag::{FirstRecord, PartitionLag};
+use client::groups::observe::Group;
+use client::offsets::NamedPartition;
 use locks::Mutex;
 use record_schemas::diagnosis::CommitPosition;
-use tools::groups::selection::NamedPartition;
 
-use crate::api::groups::lag::{FirstRecord, PartitionLag};
-use crate::api::groups::observe::Group;
 use crate::caller::CacheKey;
 use crate::statistics::LagHistory;
 

@@ -7,17 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axum::Json;
 use axum::http::StatusCode;
-use model::ErrorCode;
+use client::groups::observe::Group;
+use client::groups::reset::{self, PartitionOffsets, ResetStrategy};
+use client::offsets::{NamedPartition, Offsets, Topics};
+use client::{FanOut, from_coordinator};
 use serde::{Deserialize, Serialize};
-use tools::groups::offsets::{self, EARLIEST, LATEST, Offsets};
-use tools::groups::reset::plan::{PartitionOffsets, ResetStrategy};
-use tools::groups::selection::NamedPartition;
-use tools::groups::{reset, share_offsets};
 use wire::messages::from_wire_uuid;
 
-use crate::api::groups::brokers::{Brokers, Topics, from_coordinator, now_ms};
 use crate::api::groups::detail;
-use crate::api::groups::observe::Group;
+use crate::api::groups::report::now_ms;
 use crate::caller::{Caller, ReadOnly};
 use crate::error::{ApiError, ApiResult};
 use crate::int64::Int64;
@@ -104,44 +102,33 @@ pub(super) struct ResetResult {
     partitions: usize,
 }
 
-/// The current ranges of some partitions' logs.
-struct Logs {
-    starts: Offsets,
-    ends: Offsets,
-}
-
 pub(super) async fn preview(
     ReadOnly(caller): ReadOnly,
     Json(request): Json<PreviewRequest>,
 ) -> ApiResult<Json<Preview>> {
     let strategy = strategy(&request)?;
-    let mut brokers = Brokers::new(&caller);
-    let (group, committed) = Box::pin(current_offsets(&mut brokers, &request.group)).await?;
+    let mut brokers = FanOut::interactive(caller.client());
+    let (group, committed) = current_offsets(&mut brokers, &request.group).await?;
     let names = match &request.topics {
         Some(selections) => selections.iter().map(|it| it.topic.clone()).collect(),
         None => committed.keys().map(|id| id.topic.clone()).collect(),
     };
-    let topics = Box::pin(brokers.topics(Some(&names))).await?;
+    let topics = brokers.topics(Some(&names)).await?;
     let ids = match &request.topics {
         Some(selections) => select(selections, &topics)?,
         None => committed.keys().cloned().collect(),
     };
-    let Logs { starts, ends } = Box::pin(logs(&mut brokers, &topics, &ids)).await?;
-    let mut at_time = Offsets::new();
-    if let ResetStrategy::Time(time) = strategy {
-        at_time = Box::pin(resolve(&mut brokers, &topics, &ids, time)).await?;
-        at_time.retain(|_, offset| *offset >= 0);
-        if at_time.is_empty() && time > now_ms() {
-            return Err(ApiError::invalid(
-                "cannot reset to that time: it is in the future; check the time zone, or reset to the latest offset",
-            ));
-        }
+    check_count(&ids)?;
+    let current = reset::look_up(&mut brokers, &topics, &ids, &committed, strategy.time()).await?;
+    if strategy.time().is_some_and(|time| time > now_ms()) && current.values().all(|it| it.at_time.is_none())
+    {
+        return Err(ApiError::invalid(
+            "cannot reset to that time: it is in the future; check the time zone, or reset to the latest offset",
+        ));
     }
     let mut partitions = Vec::new();
-    for id in &ids {
-        let (committed, at_time) = (committed.get(id).copied(), at_time.get(id).copied());
-        let current = PartitionOffsets { start: starts[id], end: ends[id], committed, at_time };
-        partitions.push(plan(&strategy, id, topic_id(&topics, id), current)?);
+    for (id, current) in current {
+        partitions.push(plan(&strategy, &id, topic_id(&topics, &id), current)?);
     }
     Ok(Json(Preview {
         members: group.member_count().unwrap_or(0),
@@ -160,13 +147,14 @@ pub(super) async fn apply(caller: Caller, Json(request): Json<ResetRequest>) -> 
             return Err(ApiError::invalid(format!("cannot reset {id}: it is listed twice")));
         }
     }
-    let mut brokers = Brokers::new(&caller);
+    let mut brokers = FanOut::interactive(caller.client());
     let names = changes.keys().map(|id| id.topic.clone()).collect();
     let ids = changes.keys().cloned().collect();
-    let topics = Box::pin(brokers.topics(Some(&names))).await?;
-    let logs = Box::pin(logs(&mut brokers, &topics, &ids)).await?;
+    let topics = brokers.topics(Some(&names)).await?;
+    check_count(&ids)?;
+    let logs = reset::look_up(&mut brokers, &topics, &ids, &Offsets::new(), None).await?;
     // The group is read last, to leave the least time for another commit.
-    let (group, committed) = Box::pin(current_offsets(&mut brokers, &request.group)).await?;
+    let (group, committed) = current_offsets(&mut brokers, &request.group).await?;
     if group.member_count() != Some(0) {
         let message = format!("cannot reset the group {}: it has members; stop them first", group.id);
         return Err(ApiError::new(StatusCode::CONFLICT, "NON_EMPTY_GROUP", message));
@@ -175,17 +163,13 @@ pub(super) async fn apply(caller: Caller, Json(request): Json<ResetRequest>) -> 
     // first, so that the denial is audited and nothing is changed.
     let (mut denied, mut permitted) = (Offsets::new(), Offsets::new());
     for (id, change) in changes {
-        check_unchanged(&id, change, &topics, &logs, committed.get(&id).copied())?;
+        check_unchanged(&id, change, &topics, logs[&id], committed.get(&id).copied())?;
         let offsets = if topics.unreadable.contains(&id.topic) { &mut denied } else { &mut permitted };
         offsets.insert(id, change.new.0);
     }
     for offsets in [denied, permitted] {
-        if offsets.is_empty() {
-            continue;
-        }
-        match group.kind == "share" {
-            true => Box::pin(share_offsets::alter(&mut brokers.client, &group.id, &offsets)).await?,
-            false => Box::pin(reset::commit(&mut brokers.client, &group.id, &offsets)).await?,
+        if !offsets.is_empty() {
+            reset::apply(&mut brokers.client, &group.id, group.kind == "share", &offsets).await?;
         }
     }
     Ok(Json(ResetResult { group: group.id, partitions: ids.len() }))
@@ -208,77 +192,38 @@ fn strategy(request: &PreviewRequest) -> ApiResult<ResetStrategy> {
 }
 
 /// Returns an existing group of consumers with its committed offsets.
-async fn current_offsets(brokers: &mut Brokers, id: &str) -> ApiResult<(Group, Offsets)> {
-    let group = detail::describe(brokers, id).await?;
+async fn current_offsets(brokers: &mut FanOut, id: &str) -> ApiResult<(Group, Offsets)> {
+    let group = detail::find(brokers, id).await?.ok_or_else(|| detail::not_found(id))?;
     if let Some(protocol) = group.other_protocol() {
         return Err(ApiError::invalid(format!(
             "cannot reset the group {id}: its members use the protocol {protocol}, and are not consumers"
         )));
     }
     let action = format!("fetch the offsets of the group {id}");
-    let committed = if group.kind == "share" {
-        let offsets =
-            from_coordinator(&action, Box::pin(share_offsets::describe(&mut brokers.client, id))).await?;
-        offsets.into_iter().map(|(id, offset)| (id, offset.start)).collect()
-    } else {
-        from_coordinator(&action, Box::pin(offsets::committed(&mut brokers.client, id))).await?
-    };
+    let request = reset::current_offsets(&mut brokers.client, id, group.kind == "share");
+    let committed = from_coordinator(&action, request).await?;
     Ok((group, committed))
 }
 
 fn select(selections: &[TopicSelection], topics: &Topics) -> ApiResult<BTreeSet<NamedPartition>> {
     let mut ids = BTreeSet::new();
     for TopicSelection { topic, partitions } in selections {
-        if let Some(code) = topics.errors.get(topic) {
-            return Err(ApiError::kafka(&format!("find the topic {topic}"), *code, None));
+        if partitions.as_ref().is_some_and(Vec::is_empty) {
+            return Err(ApiError::invalid(format!("cannot reset {topic}: no partition is selected")));
         }
-        match partitions.as_deref() {
-            None => ids.extend(topics.partitions_of(topic).cloned()),
-            Some([]) => {
-                return Err(ApiError::invalid(format!("cannot reset {topic}: no partition is selected")));
-            }
-            Some(indexes) => ids.extend(indexes.iter().map(|&it| NamedPartition::new(topic.as_str(), it))),
-        }
+        ids.extend(topics.select(topic, partitions.as_deref().unwrap_or_default())?);
     }
     Ok(ids)
 }
 
-/// Returns the range of each partition's log, or fails.
-async fn logs(brokers: &mut Brokers, topics: &Topics, ids: &BTreeSet<NamedPartition>) -> ApiResult<Logs> {
+fn check_count(ids: &BTreeSet<NamedPartition>) -> ApiResult<()> {
     if !(1..=PARTITIONS_MAX).contains(&ids.len()) {
         return Err(ApiError::invalid(format!(
             "cannot reset {} partitions; select topics with 1 to {PARTITIONS_MAX} partitions",
             ids.len()
         )));
     }
-    if let Some(id) = ids.iter().find(|id| !topics.routes.contains_key(id)) {
-        let code = topics.errors.get(&id.topic).copied().unwrap_or(ErrorCode::UnknownTopicOrPartition);
-        return Err(ApiError::kafka(&format!("find the partition {id}"), code, None));
-    }
-    let starts = resolve(brokers, topics, ids, EARLIEST).await?;
-    Ok(Logs { starts, ends: resolve(brokers, topics, ids, LATEST).await? })
-}
-
-/// Returns every partition's offset for a ListOffsets timestamp, or fails.
-async fn resolve(
-    brokers: &mut Brokers,
-    topics: &Topics,
-    ids: &BTreeSet<NamedPartition>,
-    timestamp: i64,
-) -> ApiResult<Offsets> {
-    let found = brokers.offsets(topics, ids, timestamp, false).await;
-    // Only a search by time may find no offset.
-    let is_resolved =
-        |id: &NamedPartition| found.get(id).is_some_and(|offset| *offset >= 0 || timestamp >= 0);
-    let Some(id) = ids.iter().find(|id| !is_resolved(id)) else { return Ok(found) };
-    let cause = match (topics.routes[id].leader, brokers.notices.first()) {
-        (..0, _) => "it has no leader",
-        (_, Some(notice)) => &notice.message,
-        (_, None) => "its leader returned no offset",
-    };
-    Err(ApiError::unavailable(format!(
-        "cannot reset {id}: {cause}; retry when it is available, or select the other partitions"
-    )))
+    Ok(())
 }
 
 fn topic_id(topics: &Topics, id: &NamedPartition) -> String {
@@ -291,7 +236,7 @@ fn plan(
     topic_id: String,
     current: PartitionOffsets,
 ) -> ApiResult<PlannedChange> {
-    let planned = strategy.offset(id, current).map_err(|_| {
+    let planned = strategy.offset(id, current).ok_or_else(|| {
         ApiError::invalid(format!(
             "cannot shift {id}: the group has no offset there; select the other partitions, or another strategy"
         ))
@@ -324,10 +269,10 @@ fn check_unchanged(
     id: &NamedPartition,
     change: &OffsetChange,
     topics: &Topics,
-    logs: &Logs,
+    log: PartitionOffsets,
     committed: Option<i64>,
 ) -> ApiResult<()> {
-    let (old, new, start, end) = (change.old.map(|it| it.0), change.new.0, logs.starts[id], logs.ends[id]);
+    let (old, new, start, end) = (change.old.map(|it| it.0), change.new.0, log.start, log.end);
     let cause = if change.topic_id.as_ref().is_some_and(|it| *it != topic_id(topics, id)) {
         "the topic was recreated".to_owned()
     } else if old != committed {

@@ -2,20 +2,18 @@
 
 use axum::Json;
 use axum::extract::Query;
-use model::TRANSACTIONS_TOPIC;
+use client::FanOut;
+use client::transactions::coordinators;
 use serde::Serialize;
 use wire::messages::describe_transactions_response::TransactionState;
-use wire::messages::{ListTransactionsRequest, text};
 
-use crate::api::groups::brokers::{Brokers, now_ms};
-use crate::api::transactions::coordinators;
+use crate::api::groups::report::{notices, now_ms};
 use crate::caller::Caller;
 use crate::error::{ApiResult, Notice};
 use crate::int64::Int64;
 use crate::paging::{Page, PageQuery};
 use crate::policy::Capability;
 
-const OPEN_STATES: [&str; 4] = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
 const SORT_KEYS: [&str; 4] = ["started", "id", "state", "age"];
 
 #[derive(Serialize)]
@@ -47,30 +45,19 @@ struct TransactionTopic {
 pub(super) async fn get(caller: Caller, Query(paging): Query<PageQuery>) -> ApiResult<Json<TransactionList>> {
     caller.require(Capability::Details)?;
     let key = paging.sort_key(&SORT_KEYS)?;
-    let mut brokers = Brokers::new(&caller);
-    let filter = ListTransactionsRequest::default().with_state_filters(OPEN_STATES.map(text).to_vec());
-    let described = Box::pin(coordinators::describe(&mut brokers, filter)).await;
-    if Box::pin(brokers.has_fenced_broker()).await
-        && matches!(Box::pin(brokers.has_all_coordinators(TRANSACTIONS_TOPIC)).await, Ok(false))
-    {
-        let message =
-            format!("cannot list all transactions: a partition of {TRANSACTIONS_TOPIC} has no leader");
-        brokers.note(Notice::new("COORDINATOR_NOT_AVAILABLE", message));
-    }
+    let mut brokers = FanOut::interactive(caller.client());
+    let open = coordinators::describe_open(&mut brokers).await?;
     let now_ms = now_ms();
     let mut rows: Vec<Transaction> =
-        described.states.into_values().map(|(coordinator, state)| row(coordinator, state, now_ms)).collect();
-    rows.retain(|it| {
-        let matches = paging.matches(&it.id) || it.topics.iter().any(|it| paging.matches(&it.topic));
-        matches && OPEN_STATES.contains(&it.state.as_str())
-    });
+        open.into_iter().map(|(coordinator, state)| row(coordinator, state, now_ms)).collect();
+    rows.retain(|it| paging.matches(&it.id) || it.topics.iter().any(|it| paging.matches(&it.topic)));
     match key {
         "id" => paging.sort_by(&mut rows, |a, b| a.id.cmp(&b.id)),
         "state" => paging.sort_by(&mut rows, |a, b| a.state.cmp(&b.state)),
         "age" => paging.sort_by_optional(&mut rows, |it| it.age_ms),
         _ => paging.sort_by_optional(&mut rows, |it| it.started_ms),
     }
-    Ok(Json(TransactionList { page: paging.page(rows), notices: brokers.notices }))
+    Ok(Json(TransactionList { page: paging.page(rows), notices: notices(brokers, Vec::new()) }))
 }
 
 fn row(coordinator: i32, state: TransactionState, now_ms: i64) -> Transaction {

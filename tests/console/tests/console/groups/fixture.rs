@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use anyhow::{Result, anyhow, bail, ensure};
 use client::ClusterClient;
+use client::groups::committed;
+use client::offsets::NamedPartition;
 use kastle_console_tests::{Api, Mode, TIMEOUT, TestCluster, eventually};
 use model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use net::{ConnectOptions, Connection, Network, TcpNetwork};
 use records::batch::{BatchBuilder, BatchProducer, NewRecord};
 use serde_json::Value;
 use tools::client_config::ClientConfig;
-use tools::groups::selection::NamedPartition;
-use tools::groups::{offsets, reset};
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::{ProduceRequest, RequestKind, ResponseKind, TransactionalId, text, topic};
 
@@ -102,13 +102,13 @@ impl<'a> Fixture<'a> {
     pub fn commit(&mut self, group: &str, name: &str, offsets: &[i64]) -> Result<()> {
         let offsets =
             (0..).zip(offsets).map(|(index, offset)| (NamedPartition::new(name, index), *offset)).collect();
-        eventually(|| convert(self.runtime.block_on(reset::commit(&mut self.client, group, &offsets))))
+        eventually(|| convert(self.runtime.block_on(committed::commit(&mut self.client, group, &offsets))))
     }
 
     /// Waits until a group has these offsets, ordered by topic and partition.
     pub fn expect_committed(&mut self, group: &str, expected: &[i64]) -> Result<()> {
         eventually(|| {
-            let found = convert(self.runtime.block_on(offsets::committed(&mut self.client, group)))?;
+            let found = convert(self.runtime.block_on(committed::fetch(&mut self.client, group)))?;
             ensure!(found.values().eq(expected), "{group} has {found:?}, not {expected:?}");
             Ok(())
         })

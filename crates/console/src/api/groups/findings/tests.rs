@@ -1,12 +1,12 @@
 //! Situations of a group, and the sentences that explain each.
 
+use client::groups::description::{GroupSummary, MemberSummary};
+use client::groups::lag::FirstRecord;
+use client::groups::observe::Group;
+use client::offsets::NamedPartition;
 use record_schemas::rebalances::Rebalance;
-use tools::groups::description::{GroupSummary, MemberSummary};
-use tools::groups::selection::NamedPartition;
 
 use super::{Evidence, diagnose};
-use crate::api::groups::lag::FirstRecord;
-use crate::api::groups::observe::Group;
 
 const NOW_MS: i64 = 1_000_000_000;
 
@@ -42,8 +42,7 @@ fn check(situation: &str, expected: &[&str]) {
     let default_state = if members.is_empty() { "Empty" } else { "Stable" };
     let rebalances =
         pairs("rebalances").into_iter().map(|(at, reason)| Rebalance { at, reason, ..Default::default() });
-    let mut group = Group { has_offsets: !parts[0].contains("unavailable"), ..Group::default() };
-    group.set_description(GroupSummary {
+    let mut group = Group::from(GroupSummary {
         kind: "classic",
         protocol_type: value(parts[0], "protocol").unwrap_or_else(|| "consumer".to_owned()),
         state: value(parts[0], "state").unwrap_or_else(|| default_state.to_owned()),
@@ -51,6 +50,7 @@ fn check(situation: &str, expected: &[&str]) {
         rebalances: rebalances.collect(),
         ..GroupSummary::default()
     });
+    group.has_offsets = !parts[0].contains("unavailable");
     for (index, part) in (0..).zip(&parts[1..]) {
         let it = group.partition(&NamedPartition::new("t", index));
         (it.committed, it.end, it.is_offline) =

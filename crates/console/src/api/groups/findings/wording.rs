@@ -1,6 +1,6 @@
 //! Formats the numbers, durations and partitions in the sentences of a diagnosis.
 
-use crate::api::groups::lag::PartitionLag;
+use client::groups::lag::PartitionLag;
 
 /// The number of partitions that a sentence names.
 const NAMES_MAX: usize = 3;
