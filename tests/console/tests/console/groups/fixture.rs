@@ -1,18 +1,17 @@
 //! Prepares topics, groups and transactions over the Kafka protocol, as the super user.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::{Result, anyhow, bail, ensure};
 use client::ClusterClient;
 use client::groups::committed;
 use client::offsets::NamedPartition;
+use config::{ClientSecurity, Properties};
 use kastle_console_tests::{Api, Mode, TIMEOUT, TestCluster, eventually};
 use model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use net::{ConnectOptions, Connection, Network, TcpNetwork};
 use records::batch::{BatchBuilder, BatchProducer, NewRecord};
 use serde_json::Value;
-use tools::client_config::ClientConfig;
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::{ProduceRequest, RequestKind, ResponseKind, TransactionalId, text, topic};
 
@@ -34,11 +33,13 @@ pub struct Fixture<'a> {
 
 impl<'a> Fixture<'a> {
     pub fn new(cluster: &'a TestCluster) -> Result<Self> {
-        let config = match cluster.mode {
-            Mode::Open => ClientConfig::from_values("the test", &BTreeMap::new()),
-            Mode::Secured => convert(ClientConfig::read(&cluster.dir().join("admin.properties")))?,
+        let security = match cluster.mode {
+            Mode::Open => ClientSecurity::default(),
+            Mode::Secured => {
+                let bytes = std::fs::read(cluster.dir().join("admin.properties"))?;
+                convert(config::client_security(&convert(Properties::parse("admin.properties", &bytes))?))?
+            }
         };
-        let security = convert(config.security())?;
         let client = convert(ClusterClient::new(&cluster.bootstrap(), &security))?;
         let network = tls::secure_network(Arc::new(TcpNetwork), &security)?.network;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
