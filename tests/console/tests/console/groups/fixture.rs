@@ -1,19 +1,18 @@
 //! Prepares topics, groups and transactions over the Kafka protocol, as the super user.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::{Result, anyhow, bail, ensure};
 use client::ClusterClient;
+use client::groups::committed;
+use client::offsets::NamedPartition;
+use config::{ClientSecurity, Properties};
 use kastle_console_tests::{Api, Mode, TIMEOUT, TestCluster};
 use model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use needs::wait::eventually;
 use net::{ConnectOptions, Connection, Network, TcpNetwork};
 use records::batch::{BatchBuilder, BatchProducer, NewRecord};
 use serde_json::Value;
-use tools::client_config::ClientConfig;
-use tools::groups::selection::NamedPartition;
-use tools::groups::{offsets, reset};
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::{ProduceRequest, RequestKind, ResponseKind, TransactionalId, text, topic};
 
@@ -35,11 +34,13 @@ pub struct Fixture<'a> {
 
 impl<'a> Fixture<'a> {
     pub fn new(cluster: &'a TestCluster) -> Result<Self> {
-        let config = match cluster.mode {
-            Mode::Open => ClientConfig::from_values("the test", &BTreeMap::new()),
-            Mode::Secured => convert(ClientConfig::read(&cluster.dir().join("admin.properties")))?,
+        let security = match cluster.mode {
+            Mode::Open => ClientSecurity::default(),
+            Mode::Secured => {
+                let bytes = std::fs::read(cluster.dir().join("admin.properties"))?;
+                convert(config::client_security(&convert(Properties::parse("admin.properties", &bytes))?))?
+            }
         };
-        let security = convert(config.security())?;
         let client = convert(ClusterClient::new(&cluster.bootstrap(), &security))?;
         let network = tls::secure_network(Arc::new(TcpNetwork), &security)?.network;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -104,14 +105,14 @@ impl<'a> Fixture<'a> {
         let offsets =
             (0..).zip(offsets).map(|(index, offset)| (NamedPartition::new(name, index), *offset)).collect();
         eventually(TIMEOUT, || {
-            convert(self.runtime.block_on(reset::commit(&mut self.client, group, &offsets)))
+            convert(self.runtime.block_on(committed::commit(&mut self.client, group, &offsets)))
         })
     }
 
     /// Waits until a group has these offsets, ordered by topic and partition.
     pub fn expect_committed(&mut self, group: &str, expected: &[i64]) -> Result<()> {
         eventually(TIMEOUT, || {
-            let found = convert(self.runtime.block_on(offsets::committed(&mut self.client, group)))?;
+            let found = convert(self.runtime.block_on(committed::fetch(&mut self.client, group)))?;
             ensure!(found.values().eq(expected), "{group} has {found:?}, not {expected:?}");
             Ok(())
         })
