@@ -2,6 +2,7 @@
 //!
 //! Each request uses the highest version that both sides support.
 
+mod concurrent;
 mod diagnosis;
 mod pipelined;
 mod pool;

@@ -64,6 +64,8 @@ pub enum Resource {
     TransactionalId(String),
     /// A user with SCRAM credentials.
     User(String),
+    /// A client metrics subscription.
+    Subscription(String),
 }
 
 impl Error {
@@ -106,6 +108,14 @@ impl Error {
         }
     }
 
+    /// Replaces the action of an error response, for a caller whose operation has another name.
+    pub fn with_action(mut self, action: &str) -> Self {
+        if let Self::Response(error) | Self::Retriable(error) = &mut self {
+            action.clone_into(&mut error.action);
+        }
+        self
+    }
+
     /// Marks a retriable error code for [`UnreachableRetry`](crate::UnreachableRetry).
     pub fn retriable(self) -> Self {
         match self {
@@ -144,6 +154,7 @@ impl fmt::Display for ResponseError {
             Resource::Topic(name)
             | Resource::Group(name)
             | Resource::TransactionalId(name)
+            | Resource::Subscription(name)
             | Resource::User(name) => write!(f, " {name}")?,
         }
         match &self.message {

@@ -6,15 +6,24 @@
 //! This crate has no presentation: it does not print, and knows no options, JSON shapes or exit codes. A front end
 //! chooses those, and its advice, from the fields of an [`Error`].
 
+pub mod acls;
 mod address;
+mod batch;
 mod cluster_client;
+pub mod configs;
 mod connection_error;
 pub mod coordinator;
 mod error;
 pub mod nodes;
+pub mod quotas;
 mod retry;
+pub mod tokens;
+pub mod topics;
+pub mod trash;
+pub mod users;
 
 pub use address::{Address, format_address, parse_addresses};
+pub use batch::Outcomes;
 pub use cluster_client::{
     ClusterClient, ConnectFailure, ConnectionPool, Connector, Destination, DiagnosisReply,
     PipelinedConnection, PipelinedConnections, REQUEST_TIMEOUT, TopicLeaders, UnreachableAddresses, within,

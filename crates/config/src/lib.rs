@@ -44,6 +44,7 @@ mod share_coordinator;
 mod table;
 mod telemetry;
 mod topic;
+pub mod units;
 mod unsupported;
 mod warnings;
 

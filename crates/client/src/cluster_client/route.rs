@@ -44,6 +44,11 @@ impl Route {
         Self { sources, ..Self::default() }
     }
 
+    /// Returns the route of a second client for the same cluster, which shares the connection failures.
+    pub(super) fn sibling(&self) -> Self {
+        Self { sources: self.sources.clone(), unreachable: self.unreachable.clone(), ..Self::default() }
+    }
+
     /// Returns the route of a client for a single node.
     pub(super) fn for_node(&self) -> Self {
         Self::new(self.sources.security.as_deref())

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use wire::messages::RequestKind;
 
-use super::REQUEST_TIMEOUT;
+use super::{ClusterClient, REQUEST_TIMEOUT};
 use crate::retry::RETRY_TIMEOUT;
 
 /// The timeouts of one client.
@@ -19,6 +19,15 @@ pub(super) struct Timeouts {
     pub(super) failover: Duration,
     /// The time for which retriable errors are retried.
     pub(super) retry: Duration,
+}
+
+impl ClusterClient {
+    /// Returns the time for which a broker may work on a change. It leaves time for the response to arrive.
+    pub(crate) fn operation_timeout_ms(&self) -> i32 {
+        let timeout = self.timeouts.change;
+        let shorter = timeout.saturating_sub(Duration::from_secs(5)).max(timeout / 2);
+        i32::try_from(shorter.as_millis()).unwrap_or(i32::MAX)
+    }
 }
 
 impl Timeouts {

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::{TopicId, TrashCause};
 use record_schemas::diagnosis::{TrashEntry, TrashListing};
-use serde::Serialize;
 
 /// The entries of one topic ID that have one cause.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,7 +31,7 @@ pub struct TrashGroup {
 }
 
 /// The extent of some entries.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TrashAmount {
     /// The number of entries.
     pub entries: usize,

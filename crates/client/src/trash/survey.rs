@@ -8,31 +8,18 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use model::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
-use wire::messages::describe_configs_request::DescribeConfigsResource;
-use wire::messages::describe_configs_response::DescribeConfigsResourceResult;
-use wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use wire::messages::{
-    BrokerId, DescribeConfigsRequest, DescribeLogDirsRequest, ListOffsetsRequest, RequestKind, ResponseKind,
-    text, topic,
-};
+use wire::messages::{ApiRequest, DescribeConfigsRequest, DescribeConfigsResponse};
 
-use crate::legacy::within;
-use client::{ClusterClient, Destination};
+use crate::cluster_client::{ClusterClient, Destination, within};
+use crate::configs::{Configs, DescribeOptions, EntityType, describe_request};
+use crate::topics::logs::{offset_requests, size_requests};
 
-/// The ListOffsets timestamps that select the start and the end of the log.
-pub const EARLIEST: i64 = -2;
-pub const LATEST: i64 = -1;
-/// The resource types in DescribeConfigs.
-const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
 /// The longest wait for one response. A broker that is frozen must not delay the change for long.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Bounds the size of a DescribeConfigs response.
 const TOPICS_PER_REQUEST: usize = 5_000;
 
 pub type ByPartition<T> = BTreeMap<TopicPartition, T>;
-pub type Configs = Vec<DescribeConfigsResourceResult>;
 
 /// The partitions of some topics, and a client for each broker that has responded so far.
 pub struct Survey {
@@ -66,8 +53,11 @@ impl Survey {
 
     /// Returns the values of `keys` on each broker that may be described.
     pub async fn broker_configs(&mut self, keys: &[&str]) -> Vec<Configs> {
-        let requests =
-            self.brokers.keys().map(|id| (*id, describe(BROKER, &[id.to_string()], keys))).collect();
+        let requests = self
+            .brokers
+            .keys()
+            .map(|id| (*id, describe(EntityType::Broker, &[id.to_string()], keys)))
+            .collect();
         self.send(requests).await.into_iter().flat_map(configs_of).map(|(_, configs)| configs).collect()
     }
 
@@ -78,7 +68,7 @@ impl Survey {
         let mut found = BTreeMap::new();
         for names in names.chunks(TOPICS_PER_REQUEST) {
             let Some(id) = broker.or(self.brokers.keys().next().copied()) else { break };
-            let responses = self.send(BTreeMap::from([(id, describe(TOPIC, names, keys))])).await;
+            let responses = self.send(vec![(id, describe(EntityType::Topic, names, keys))]).await;
             found.extend(responses.into_iter().flat_map(configs_of));
         }
         found
@@ -86,21 +76,9 @@ impl Survey {
 
     /// Returns the offset for each partition's timestamp. It is negative if no record is as recent.
     pub async fn offsets(&mut self, timestamps: &ByPartition<i64>) -> ByPartition<i64> {
-        let mut requests = BTreeMap::new();
-        for (leader, topics) in self.by_leader(timestamps) {
-            let mut request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1));
-            for (name, partitions) in topics {
-                let partitions = partitions.into_iter().map(|(index, timestamp)| {
-                    ListOffsetsPartition::default().with_partition_index(index).with_timestamp(timestamp)
-                });
-                let entry = ListOffsetsTopic::default().with_name(topic(&name));
-                request.topics.push(entry.with_partitions(partitions.collect()));
-            }
-            requests.insert(leader, request.into());
-        }
+        let requests = offset_requests(self.with_leaders(timestamps));
         let mut found = BTreeMap::new();
         for response in self.send(requests).await {
-            let ResponseKind::ListOffsets(response) = response else { continue };
             for topic in &response.topics {
                 for it in topic.partitions.iter().filter(|it| it.error_code == 0) {
                     found.extend(name(&topic.name, it.partition_index).map(|name| (name, it.offset)));
@@ -112,18 +90,11 @@ impl Survey {
 
     /// Returns the size of the leader's local log for each of `partitions`.
     pub async fn sizes(&mut self, partitions: &ByPartition<i64>) -> ByPartition<u64> {
-        let mut requests = BTreeMap::new();
-        for (leader, topics) in self.by_leader(partitions) {
-            let topics = topics.into_iter().map(|(name, partitions)| {
-                let indexes = partitions.into_iter().map(|(index, _)| index).collect();
-                DescribableLogDirTopic::default().with_topic(topic(&name)).with_partitions(indexes)
-            });
-            requests
-                .insert(leader, DescribeLogDirsRequest::default().with_topics(Some(topics.collect())).into());
-        }
+        let replicas =
+            self.with_leaders(partitions).into_iter().map(|(leader, name, index, _)| (leader, name, index));
+        let requests = size_requests(replicas.collect());
         let mut found = BTreeMap::new();
         for response in self.send(requests).await {
-            let ResponseKind::DescribeLogDirs(response) = response else { continue };
             for topic in response.results.iter().flat_map(|dir| &dir.topics) {
                 for it in topic.partitions.iter().filter(|it| !it.is_future_key) {
                     found.extend(
@@ -135,22 +106,19 @@ impl Survey {
         found
     }
 
-    fn by_leader(&self, values: &ByPartition<i64>) -> BTreeMap<i32, BTreeMap<String, Vec<(i32, i64)>>> {
-        let mut leaders: BTreeMap<i32, BTreeMap<String, Vec<_>>> = BTreeMap::new();
-        for (name, value) in values {
-            let Some((leader, _)) = self.partitions.get(name) else { continue };
-            let topics = leaders.entry(*leader).or_default();
-            topics.entry(name.topic.to_string()).or_default().push((name.partition.get(), *value));
-        }
-        leaders
+    fn with_leaders<'a>(&self, values: &'a ByPartition<i64>) -> Vec<(i32, &'a str, i32, i64)> {
+        let known = values.iter().filter_map(|(name, value)| {
+            Some((self.partitions.get(name)?.0, name.topic.as_str(), name.partition.get(), *value))
+        });
+        known.collect()
     }
 
     /// Sends each broker its request, and drops the brokers that do not respond.
-    async fn send(&mut self, mut requests: BTreeMap<i32, RequestKind>) -> Vec<ResponseKind> {
-        let mut pending = Vec::new();
+    async fn send<R: ApiRequest>(&mut self, requests: Vec<(i32, R)>) -> Vec<R::Response> {
+        let (mut requests, mut pending) = (BTreeMap::from_iter(requests), Vec::new());
         for (id, client) in &mut self.brokers {
             let Some(request) = requests.remove(id) else { continue };
-            pending.push(async move { (*id, within(TIMEOUT, client.send(Destination::Any, request)).await) });
+            pending.push(async move { (*id, within(TIMEOUT, client.call(Destination::Any, request)).await) });
         }
         let mut responses = Vec::new();
         for (id, response) in join_all(pending).await {
@@ -167,18 +135,11 @@ fn name(topic: &str, index: i32) -> Option<TopicPartition> {
     Some(TopicPartition { topic: TopicName::new(topic).ok()?, partition: PartitionIndex::new(index) })
 }
 
-fn describe(kind: i8, names: &[String], keys: &[&str]) -> RequestKind {
-    let resources = names.iter().map(|name| {
-        DescribeConfigsResource::default()
-            .with_resource_type(kind)
-            .with_resource_name(text(name))
-            .with_configuration_keys(Some(keys.iter().map(|key| text(key)).collect()))
-    });
-    DescribeConfigsRequest::default().with_resources(resources.collect()).with_include_synonyms(true).into()
+fn describe(kind: EntityType, names: &[String], keys: &[&str]) -> DescribeConfigsRequest {
+    describe_request(kind, names, DescribeOptions { keys, synonyms: true, documentation: false })
 }
 
-fn configs_of(response: ResponseKind) -> Vec<(String, Configs)> {
-    let ResponseKind::DescribeConfigs(response) = response else { return Vec::new() };
+fn configs_of(response: DescribeConfigsResponse) -> Vec<(String, Configs)> {
     let described = response.results.into_iter().filter(|it| it.error_code == 0);
     described.map(|it| (it.resource_name.to_string(), it.configs)).collect()
 }

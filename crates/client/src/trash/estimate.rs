@@ -5,15 +5,15 @@
 //! only whole segments. Bytes are those of one replica, and assume records of equal size.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::time::Duration;
 
 use model::TopicPartition;
-use serde_json::{Value, json};
+use net::{Clock, SystemClock};
 
-use crate::trash::survey::{ByPartition, Configs, EARLIEST, LATEST, Survey};
-use crate::{output, size, time};
-use client::ClusterClient;
+use crate::cluster_client::ClusterClient;
+use crate::configs::{Configs, value};
+use crate::topics::logs::{EARLIEST, LATEST};
+use crate::trash::survey::{ByPartition, Survey};
 
 const BROKER_KEYS: [&str; 5] = [
     model::TRASH_RETENTION_KEY,
@@ -54,7 +54,7 @@ pub enum ConfigTarget<'a> {
     Cluster,
 }
 
-/// The records that a change removes. It displays as `up to 1000 records (about 1.5 MB)`.
+/// The records that a change removes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Estimate {
     /// An upper bound for the partitions that could be counted.
@@ -69,7 +69,7 @@ pub struct Estimate {
     pub trash: TrashRetention,
 }
 
-/// The time for which the trash keeps records. It displays as a sentence about "them".
+/// The time for which the trash keeps records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TrashRetention {
     /// The shortest time of all brokers.
@@ -159,27 +159,9 @@ impl Estimate {
         self.is_complete && self.records == 0
     }
 
-    /// Returns the sentences for a confirmation: the amount, its limitations, and whether the trash keeps it.
-    pub fn describe(&self) -> String {
-        let notes = self.notes.iter().filter(|note| !self.is_nothing() || **note == DESCRIBABLE);
-        let notes = notes.fold(String::new(), |all, note| all + " " + note);
-        match self.is_nothing() {
-            true => format!("This removes no records at present.{notes}"),
-            false => format!("This removes {self}.{notes} {}", self.trash),
-        }
-    }
-
-    /// Returns the JSON of the commands. `trashRetentionMs` is 0 without a trash, and null if it is unknown.
-    pub fn to_json(&self) -> Value {
-        let retention_ms = match self.trash {
-            TrashRetention::For(time) => u64::try_from(time.as_millis()).ok(),
-            TrashRetention::Never => Some(0),
-            TrashRetention::Unknown => None,
-        };
-        json!({
-            "records": self.records, "isComplete": self.is_complete, "bytes": self.bytes, "notes": self.notes,
-            "trashRetentionMs": retention_ms,
-        })
+    /// Returns the notes that qualify the amount. Few do if the change removes nothing.
+    pub fn relevant_notes(&self) -> impl Iterator<Item = &'static str> {
+        self.notes.iter().copied().filter(|note| !self.is_nothing() || *note == DESCRIBABLE)
     }
 
     fn omit(&mut self, note: &'static str) {
@@ -223,7 +205,7 @@ impl Estimate {
     async fn count(&mut self, survey: &mut Survey, affected: &ByPartition<Limits>, removal: Removal<'_>) {
         let all = |timestamp: i64| affected.keys().map(|name| (name.clone(), timestamp)).collect();
         let (earliest, latest, now): (ByPartition<_>, ByPartition<_>, _) =
-            (all(EARLIEST), all(LATEST), time::now());
+            (all(EARLIEST), all(LATEST), SystemClock::new().wall().get());
         let cutoffs =
             affected.iter().filter_map(|(name, it)| Some((name.clone(), (now - it.age_ms?).max(0))));
         let cutoffs: ByPartition<_> = cutoffs.collect();
@@ -261,31 +243,13 @@ impl Estimate {
     }
 }
 
-impl fmt::Display for Estimate {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let records = output::count(self.records, "record");
-        let size = self.bytes.map_or_else(String::new, |bytes| format!(" (about {})", size::text(bytes)));
-        match (self.is_complete, self.records) {
-            (true, 0) => f.write_str("no records"),
-            (false, 0) => f.write_str("an unknown number of records"),
-            (true, _) => write!(f, "up to {records}{size}"),
-            (false, _) => write!(f, "up to {records}{size} and an unknown number of others"),
-        }
-    }
-}
-
-impl fmt::Display for TrashRetention {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl TrashRetention {
+    /// Returns the time in milliseconds, which is 0 without a trash, or `None` if it is unknown.
+    pub fn millis(self) -> Option<u64> {
         match self {
-            Self::For(time) => {
-                write!(
-                    f,
-                    "The trash keeps them for {}, unless disk space runs low.",
-                    time::format_duration(*time)
-                )
-            }
-            Self::Never => f.write_str("No trash keeps them, so this cannot be undone."),
-            Self::Unknown => f.write_str("It is unknown whether a trash keeps them."),
+            Self::For(time) => u64::try_from(time.as_millis()).ok(),
+            Self::Never => Some(0),
+            Self::Unknown => None,
         }
     }
 }
@@ -352,10 +316,6 @@ fn new_limits(
 fn static_retention_ms(broker: &Configs) -> Option<i64> {
     let millis = |key, unit: i64| Some(value(broker, key)?.parse::<i64>().ok()?.saturating_mul(unit));
     millis("log.retention.minutes", 60_000).or_else(|| millis("log.retention.hours", 3_600_000))
-}
-
-fn value<'a>(configs: &'a Configs, key: &str) -> Option<&'a str> {
-    configs.iter().find(|it| it.name.as_str() == key)?.value.as_deref()
 }
 
 /// Returns the share `part / whole` of `amount`, rounded up.

@@ -1,0 +1,84 @@
+//! Splits the items of an operation into requests, and holds the result of each item.
+
+use std::collections::BTreeMap;
+
+use crate::error::{Error, Result};
+
+/// The number of items in one request.
+const ITEMS_MAX: usize = 1_000;
+/// The controller rejects a whole request that needs more metadata records.
+const RECORDS_MAX: usize = 10_000;
+
+/// The result for each item of a batch, in the order of the responses. A rejected item does not affect the others.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use = "the cluster may have rejected some items"]
+pub struct Outcomes<K, T = ()>(pub Vec<(K, Result<T>)>);
+
+impl<K, T> Outcomes<K, T> {
+    /// Returns the values of all items, or the first error.
+    pub fn all(self) -> Result<Vec<T>> {
+        self.0.into_iter().map(|(_, result)| result).collect()
+    }
+
+    /// Returns the result of a batch with one item.
+    pub fn single(self) -> Result<T> {
+        self.all()?.pop().ok_or_else(Error::unexpected_response)
+    }
+}
+
+impl<K, T> IntoIterator for Outcomes<K, T> {
+    type Item = (K, Result<T>);
+    type IntoIter = std::vec::IntoIter<Self::Item>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.0.into_iter()
+    }
+}
+
+/// Splits `items` into requests within the controller's limit, given the `records` that each needs. An item above the
+/// limit is sent alone, so that only it is rejected.
+pub(crate) fn batches<T>(mut items: &[T], records: fn(&T) -> usize) -> Vec<&[T]> {
+    let mut batches = Vec::new();
+    while !items.is_empty() {
+        let mut total = 0_usize;
+        let fitting = items.iter().take(ITEMS_MAX).take_while(|item| {
+            total = total.saturating_add(records(item));
+            total <= RECORDS_MAX
+        });
+        let (batch, rest) = items.split_at(fitting.count().max(1));
+        batches.push(batch);
+        items = rest;
+    }
+    batches
+}
+
+/// Groups the entries for partitions by broker, and then by topic.
+pub(crate) fn by_broker<'a, V>(
+    entries: impl IntoIterator<Item = (i32, &'a str, V)>,
+) -> BTreeMap<i32, BTreeMap<&'a str, Vec<V>>> {
+    let mut brokers: BTreeMap<i32, BTreeMap<&str, Vec<V>>> = BTreeMap::new();
+    for (broker, topic, entry) in entries {
+        brokers.entry(broker).or_default().entry(topic).or_default().push(entry);
+    }
+    brokers
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Outcomes, batches};
+    use crate::error::Error;
+
+    #[test]
+    fn a_batch_stays_within_the_limits_and_an_oversized_item_is_sent_alone() {
+        let sizes =
+            |items: &[usize]| batches(items, |&count| count).iter().map(|it| it.len()).collect::<Vec<_>>();
+        assert_eq!(sizes(&[1; 2_050]), [1_000, 1_000, 50]);
+        assert_eq!(sizes(&[6_000, 4_000, 1, 50_000, 1]), [2, 1, 1, 1]);
+        assert!(sizes(&[]).is_empty());
+    }
+
+    #[test]
+    fn a_response_without_the_item_is_not_a_success() {
+        assert_eq!(Outcomes::<(), ()>(Vec::new()).single(), Err(Error::unexpected_response()));
+    }
+}

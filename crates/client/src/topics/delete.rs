@@ -1,0 +1,86 @@
+//! Deletes topics by name or by ID, and predicts the result of a deletion.
+
+use model::{ErrorCode, TopicId};
+use wire::messages::delete_topics_request::DeleteTopicState;
+use wire::messages::delete_topics_response::DeletableTopicResult;
+use wire::messages::{DeleteTopicsRequest, from_wire_uuid, to_wire_uuid, topic};
+
+use crate::batch::{Outcomes, batches};
+use crate::cluster_client::ClusterClient;
+use crate::configs;
+use crate::error::{Error, Resource, Result};
+
+/// The topic config that makes the controller reject a deletion. Brokers describe it only while it is set.
+pub const PROTECTION_KEY: &str = "deletion.protection.enable";
+/// The first DeleteTopics version that lists the topics in `topics` rather than in `topic_names`.
+const TOPIC_STATES_VERSION: i16 = 6;
+const ACTION: &str = "delete";
+
+/// Deletes topics by name, and returns the ID of each. It is zero with Kafka before 2.8.
+pub async fn delete(cluster: &mut ClusterClient, names: &[String]) -> Result<Outcomes<String, TopicId>> {
+    let (controller, mut outcomes) = (cluster.controller().await?, Vec::new());
+    let empty = DeleteTopicsRequest::default().with_timeout_ms(cluster.operation_timeout_ms());
+    let version = cluster.version_for(controller, &empty.clone().into()).await?;
+    for batch in batches(names, |_| 1) {
+        let request = if version >= TOPIC_STATES_VERSION {
+            let one = |name: &String| DeleteTopicState::default().with_name(Some(topic(name)));
+            empty.clone().with_topics(batch.iter().map(one).collect())
+        } else {
+            empty.clone().with_topic_names(batch.iter().map(|name| topic(name)).collect())
+        };
+        for it in cluster.call(controller, request).await?.responses {
+            let name = it.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
+            outcomes.push((name, check(&it).map(|()| from_wire_uuid(it.topic_id))));
+        }
+    }
+    Ok(Outcomes(outcomes))
+}
+
+/// Deletes topics by ID, so that a newer topic of the same name is safe. A missing one fails with UNKNOWN_TOPIC_ID.
+pub async fn delete_by_id(cluster: &mut ClusterClient, ids: &[TopicId]) -> Result<Outcomes<TopicId>> {
+    let (controller, mut outcomes) = (cluster.controller().await?, Vec::new());
+    for batch in batches(ids, |_| 1) {
+        let one = |id: &TopicId| DeleteTopicState::default().with_name(None).with_topic_id(to_wire_uuid(*id));
+        let request = DeleteTopicsRequest::default()
+            .with_topics(batch.iter().map(one).collect())
+            .with_timeout_ms(cluster.operation_timeout_ms());
+        for it in cluster.call(controller, request).await?.responses {
+            outcomes.push((from_wire_uuid(it.topic_id), check(&it)));
+        }
+    }
+    Ok(Outcomes(outcomes))
+}
+
+/// Predicts the results of [`delete()`] from the metadata, because DeleteTopics cannot only validate.
+pub async fn predict_deletion(
+    cluster: &mut ClusterClient,
+    names: &[String],
+) -> Result<Outcomes<String, TopicId>> {
+    let topics = cluster.metadata(Some(names), false).await?.topics;
+    // A deletion does not require the permission to describe configs.
+    let protections = configs::topic_values(cluster, names, PROTECTION_KEY).await.unwrap_or_default();
+    let outcomes = topics.into_iter().map(|it| {
+        let name = it.name.map(|name| name.to_string()).unwrap_or_default();
+        let code = match protections.get(&name) {
+            Some(Ok(value)) if value.eq_ignore_ascii_case("true") => ErrorCode::PolicyViolation.code(),
+            _ if it.error_code == ErrorCode::LeaderNotAvailable.code() => 0,
+            _ => it.error_code,
+        };
+        let checked = Resource::topic(&name).check(ACTION, code, None);
+        (name, checked.map(|()| from_wire_uuid(it.topic_id)))
+    });
+    Ok(Outcomes(outcomes.collect()))
+}
+
+/// Whether a deletion failed because of [`PROTECTION_KEY`]. Kafka and Kastle have no other policy for deletions.
+pub fn is_protected(error: &Error) -> bool {
+    error.code() == Some(ErrorCode::PolicyViolation)
+}
+
+fn check(result: &DeletableTopicResult) -> Result {
+    let name = result
+        .name
+        .as_ref()
+        .map_or_else(|| from_wire_uuid(result.topic_id).to_string(), |name| name.to_string());
+    Resource::Topic(name).check(ACTION, result.error_code, result.error_message.as_deref())
+}

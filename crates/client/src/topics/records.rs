@@ -1,0 +1,136 @@
+//! Deletes the records before an offset, by advancing the log start offset.
+//!
+//! A request has only explicit offsets, so a record that is produced after they were chosen is never deleted.
+
+use std::collections::BTreeMap;
+
+use model::{ErrorCode, TopicPartition};
+use tokio::time::Instant;
+use wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use wire::messages::{DeleteRecordsRequest, topic};
+
+use crate::batch::{Outcomes, by_broker};
+use crate::cluster_client::ClusterClient;
+use crate::error::{Error, Resource, Result};
+use crate::retry::RETRY_BACKOFF;
+use crate::topics::describe::{describe, leader};
+
+/// The deletion in one partition.
+pub struct Deletion {
+    /// Unknown while the leader cannot load the remote manifest, which a deletion may be needed to repair.
+    pub start: Option<i64>,
+    /// The offset to delete up to. It can be below the start.
+    pub offset: i64,
+    pub end: i64,
+    /// The last error, until a leader has confirmed the deletion.
+    pub error: Option<ErrorCode>,
+}
+
+pub type Deletions = BTreeMap<TopicPartition, Deletion>;
+
+impl Deletion {
+    pub fn new_start(&self) -> i64 {
+        self.offset.max(self.start.unwrap_or(0))
+    }
+
+    /// Returns the number of deleted offsets. Transaction markers and compaction make it exceed that of records.
+    pub fn length(&self) -> i64 {
+        self.new_start() - self.start.unwrap_or(0)
+    }
+}
+
+/// Sends the deletions to the leaders, and retries during leader changes. Repeating a deletion is harmless.
+pub async fn apply(cluster: &mut ClusterClient, deletions: &mut Deletions) -> Result {
+    // Without records to delete, the request still confirms an earlier deletion that timed out.
+    deletions.values_mut().for_each(|it| it.error = Some(ErrorCode::LeaderNotAvailable));
+    let deadline = Instant::now() + cluster.retry_timeout();
+    let is_pending = |it: &Deletion| it.error.is_some_and(ErrorCode::is_retriable);
+    while deletions.values().any(is_pending) && Instant::now() < deadline {
+        let pending: Vec<_> = deletions
+            .iter()
+            .filter(|(_, it)| is_pending(it))
+            .map(|(name, it)| (name.clone(), it.offset))
+            .collect();
+        let mut names: Vec<String> = pending.iter().map(|(name, _)| name.topic.to_string()).collect();
+        names.dedup();
+        let mut leaders = BTreeMap::new();
+        for (name, topic) in describe(cluster, Some(&names), false).await? {
+            match topic {
+                Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
+                topic => leaders.extend(
+                    topic?
+                        .partitions
+                        .iter()
+                        .filter_map(|it| Some(((name.clone(), it.partition_index), leader(it)?))),
+                ),
+            }
+        }
+        let routed = pending.into_iter().filter_map(|(name, offset)| {
+            Some((*leaders.get(&(name.topic.to_string(), name.partition.get()))?, name, offset))
+        });
+        let routed: Vec<_> = routed.collect();
+        for (name, result) in delete_once(cluster, &routed).await {
+            let error = match result {
+                Err(error) if error.is_unreachable() => continue,
+                Err(error) => Some(error.code().ok_or(error)?),
+                Ok(_) => None,
+            };
+            deletions.entry(name).and_modify(|it| it.error = error);
+        }
+        if deletions.values().any(is_pending) {
+            tokio::time::sleep(RETRY_BACKOFF).await;
+        }
+    }
+    Ok(())
+}
+
+/// Sends each deletion once, given as its leader, partition and offset. Returns the new log start offsets.
+pub async fn delete_once(
+    cluster: &ClusterClient,
+    deletions: &[(i32, TopicPartition, i64)],
+) -> Outcomes<TopicPartition, i64> {
+    let (mut responses, mut results) = (BTreeMap::new(), BTreeMap::new());
+    for (broker, response) in cluster.call_each(requests(deletions, cluster.operation_timeout_ms())).await {
+        for topic in response.iter().flat_map(|response| &response.topics) {
+            for it in &topic.partitions {
+                results
+                    .insert((topic.name.to_string(), it.partition_index), (it.error_code, it.low_watermark));
+            }
+        }
+        responses.insert(broker, response.map(drop));
+    }
+    let outcomes = deletions.iter().map(|(leader, name, _)| {
+        let (topic, index) = (name.topic.to_string(), name.partition.get());
+        let result = responses[leader].clone().and_then(|()| {
+            let &(code, start) =
+                results.get(&(topic.clone(), index)).ok_or_else(Error::unexpected_response)?;
+            Resource::Partition(topic, index).check("delete records of", code, cause(code)).map(|()| start)
+        });
+        (name.clone(), result)
+    });
+    Outcomes(outcomes.collect())
+}
+
+fn requests(deletions: &[(i32, TopicPartition, i64)], timeout_ms: i32) -> Vec<(i32, DeleteRecordsRequest)> {
+    let entries = deletions.iter().map(|(leader, name, offset)| {
+        let entry = DeleteRecordsPartition::default().with_partition_index(name.partition.get());
+        (*leader, name.topic.as_str(), entry.with_offset(*offset))
+    });
+    let requests = by_broker(entries).into_iter().map(|(leader, topics)| {
+        let topics = topics.into_iter().map(|(name, partitions)| {
+            DeleteRecordsTopic::default().with_name(topic(name)).with_partitions(partitions)
+        });
+        (leader, DeleteRecordsRequest::default().with_topics(topics.collect()).with_timeout_ms(timeout_ms))
+    });
+    requests.collect()
+}
+
+/// Explains an error of DeleteRecords, which has no messages.
+fn cause(code: i16) -> Option<&'static str> {
+    match ErrorCode::from_code(code) {
+        ErrorCode::PolicyViolation => Some("its cleanup.policy does not include delete"),
+        ErrorCode::OffsetOutOfRange => Some("the offset is past the end of the partition"),
+        ErrorCode::RequestTimedOut => Some("a replica has not confirmed the deletion yet"),
+        _ => None,
+    }
+}
