@@ -6,12 +6,11 @@ mod list;
 mod remove;
 mod resource;
 
+use auth::ResourceType;
 use auth::acl::{Acl, Pattern, Permission};
-use auth::{Operation, Principal, ResourceType};
 use clap::Subcommand;
 
-pub use crate::acls::list::{ANY, describe_acl_records};
-use crate::failure::{CommandResult, Failure};
+use crate::failure::CommandResult;
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -32,26 +31,6 @@ pub fn run(command: Command) -> CommandResult {
         Command::Remove(arguments) => remove::run(&arguments),
         Command::Check(arguments) => check::run(&arguments),
     }
-}
-
-/// Parses a principal. A bare name such as `alice` means `User:alice`.
-pub fn parse_principal(text: &str) -> Principal {
-    text.parse().unwrap_or_else(|_| Principal::user(text))
-}
-
-/// Parses an operation name or `all` into its protocol code, ignoring case, dashes and underscores.
-pub fn parse_operation(text: &str) -> CommandResult<i8> {
-    let normalized = text.trim().replace(['-', '_'], "");
-    let operations = || (0..=i8::MAX).filter_map(Operation::from_code);
-    if normalized.eq_ignore_ascii_case("all") {
-        return Ok(Operation::ALL);
-    }
-    let found = operations().find(|it| format!("{it:?}").eq_ignore_ascii_case(&normalized));
-    found.map(|it| it as i8).ok_or_else(|| {
-        let names: Vec<String> = operations().map(|it| format!("{it:?}")).collect();
-        let names = names.join(", ");
-        Failure::usage(format!("unknown operation {text}; use All or one of {names}"))
-    })
 }
 
 /// Formats an ACL as a table row.

@@ -1,18 +1,12 @@
-//! `kastle configs`, and the config requests that other commands share.
+//! `kastle configs`: shows and changes configs and log levels.
 
 mod edits;
 mod entity;
-mod requests;
 mod set;
 mod show;
 
 use clap::Subcommand;
 
-pub use crate::configs::edits::can_delete_records;
-pub use crate::configs::requests::{
-    BROKER, TOPIC, TOPIC_SOURCE, alter, alter_topics, broker_value, change, describe, describe_each,
-    topic_values,
-};
 use crate::failure::CommandResult;
 
 #[derive(Subcommand)]

@@ -7,31 +7,27 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
-use model::{ErrorCode, NodeId, TopicPartition, is_internal_topic};
+use client::topics::records::{self, Deletion, Deletions};
+use client::trash::{Estimate, Removal, is_purged_routinely};
+use client::{ClusterClient, Resource, configs};
+use model::{ErrorCode, TopicPartition, is_internal_topic};
 use serde_json::{Value, json};
-use tokio::time::Instant;
-use wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use wire::messages::{DeleteRecordsRequest, topic};
 
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
-use crate::failure::{CommandResult, Failure, FailureKind, print_note};
+use crate::failure::{CommandResult, Failure, print_note};
 use crate::groups::offsets::{self, EARLIEST, LATEST};
 use crate::groups::selection::NamedPartition;
-use crate::legacy::{expect_response, response_error};
 use crate::partition_selection::{PartitionArguments, check_existing, file, summary, topics_of};
 use crate::progress::Progress;
 use crate::reassign::layout;
-use crate::trash::{Estimate, Removal, is_purged_routinely, notes};
-use crate::{configs, output, time, units};
-use client::{ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT};
+use crate::trash::notes;
+use crate::{output, time, units};
 
 const ACTION: &str = "delete records";
 const EXAMPLE: &str = r#"{"partitions":[{"topic":"orders","partition":0,"offset":100}]}"#;
 /// The offset that stands for the high watermark.
 const END: i64 = -1;
-/// The time for which a leader waits for its followers, which is below the client's timeout.
-const TIMEOUT_MS: i32 = 25_000;
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -68,30 +64,6 @@ pub struct Arguments {
 }
 
 type Offsets = BTreeMap<TopicPartition, i64>;
-
-/// The deletion in one partition.
-struct Deletion {
-    /// Unknown while the leader cannot load the remote manifest, which a deletion may be needed to repair.
-    start: Option<i64>,
-    /// The offset to delete up to. It can be below the start.
-    offset: i64,
-    end: i64,
-    /// The last error, until a leader has confirmed the deletion.
-    error: Option<ErrorCode>,
-}
-
-type Deletions = BTreeMap<TopicPartition, Deletion>;
-
-impl Deletion {
-    fn new_start(&self) -> i64 {
-        self.offset.max(self.start.unwrap_or(0))
-    }
-
-    /// Returns the number of deleted offsets. Transaction markers and compaction make it exceed that of records.
-    fn length(&self) -> i64 {
-        self.new_start() - self.start.unwrap_or(0)
-    }
-}
 
 pub fn run(Command::Delete(arguments): Command) -> CommandResult {
     let from_file = match &arguments.from_file {
@@ -151,7 +123,9 @@ async fn delete(
     if arguments.change.dry_run {
         return report(&deletions, estimate.as_ref(), arguments);
     }
-    apply(&mut cluster, &mut deletions).await?;
+    let spinner = Progress::spinner("deleting records");
+    records::apply(&mut cluster, &mut deletions).await?;
+    drop(spinner);
     let outcome = report(&deletions, estimate.as_ref(), arguments);
     let mut topics =
         topics_of(deletions.iter().filter(|(_, it)| it.length() > 0 && it.error.is_none()).map(|it| it.0));
@@ -198,8 +172,13 @@ async fn plan(
     let mut deletions = Deletions::new();
     for (name, &offset) in requested {
         let of = |offsets: &BTreeMap<NamedPartition, i64>| {
-            let unknown =
-                || response_error(&format!("{ACTION} of {name}"), ErrorCode::UnknownTopicOrPartition, None);
+            let unknown = || {
+                Resource::Partition(name.topic.to_string(), name.partition.get()).error(
+                    "delete records of",
+                    ErrorCode::UnknownTopicOrPartition,
+                    None,
+                )
+            };
             offsets.get(&named(name)).copied().ok_or_else(unknown)
         };
         let (start, end) = (of(&starts).ok(), of(&ends)?);
@@ -213,58 +192,6 @@ async fn plan(
         deletions.insert(name.clone(), Deletion { start, offset, end, error: None });
     }
     Ok(deletions)
-}
-
-/// Sends the deletions to the leaders, and retries during leader changes. Repeating a deletion is harmless.
-async fn apply(cluster: &mut ClusterClient, deletions: &mut Deletions) -> CommandResult {
-    // Without records to delete, the request still confirms an earlier deletion that timed out.
-    deletions.values_mut().for_each(|it| it.error = Some(ErrorCode::LeaderNotAvailable));
-    let (deadline, _spinner) = (Instant::now() + RETRY_TIMEOUT, Progress::spinner("deleting records"));
-    loop {
-        let is_pending = |it: &Deletion| it.error.is_some_and(ErrorCode::is_retriable);
-        let pending: Offsets = deletions
-            .iter()
-            .filter(|(_, it)| is_pending(it))
-            .map(|(name, it)| (name.clone(), it.offset))
-            .collect();
-        if pending.is_empty() || Instant::now() >= deadline {
-            return Ok(());
-        }
-        let partitions = layout::partitions(cluster, Some(&topics_of(pending.keys()))).await?;
-        let mut by_leader: BTreeMap<NodeId, Vec<DeleteRecordsTopic>> = BTreeMap::new();
-        for (name, &offset) in &pending {
-            let Some(leader) = partitions.get(name).and_then(|it| it.leader) else { continue };
-            let topics = by_leader.entry(leader).or_default();
-            if topics.last().is_none_or(|last| last.name.as_str() != name.topic.as_str()) {
-                topics.push(DeleteRecordsTopic::default().with_name(topic(name.topic.as_str())));
-            }
-            let entry = DeleteRecordsPartition::default()
-                .with_partition_index(name.partition.get())
-                .with_offset(offset);
-            topics.last_mut().expect("the topic was added").partitions.push(entry);
-        }
-        for (leader, topics) in by_leader {
-            let request = DeleteRecordsRequest::default().with_topics(topics).with_timeout_ms(TIMEOUT_MS);
-            let response =
-                match cluster.send(Destination::Node(leader.get()), request).await.map_err(Failure::from) {
-                    Err(failure) if failure.kind == FailureKind::Unreachable => continue,
-                    response => expect_response!(DeleteRecords, response?),
-                };
-            for topic in &response.topics {
-                for result in &topic.partitions {
-                    if let Some(deletion) =
-                        deletions.get_mut(&layout::name(&topic.name, result.partition_index)?)
-                    {
-                        deletion.error =
-                            Some(ErrorCode::from_code(result.error_code)).filter(|it| it.is_error());
-                    }
-                }
-            }
-        }
-        if deletions.values().any(is_pending) {
-            tokio::time::sleep(RETRY_BACKOFF).await;
-        }
-    }
 }
 
 fn report(deletions: &Deletions, estimate: Option<&Estimate>, arguments: &Arguments) -> CommandResult {
@@ -290,7 +217,8 @@ fn report(deletions: &Deletions, estimate: Option<&Estimate>, arguments: &Argume
     let failed = || deletions.iter().filter_map(|(name, it)| Some((name, it.error?)));
     let Some((_, code)) = failed().next() else { return Ok(()) };
     let message = (code == ErrorCode::RequestTimedOut).then_some("a replica has not confirmed the deletion");
-    Err(response_error(&format!("{ACTION} of {}", summary(failed().map(|(name, _)| name))), code, message))
+    let action = format!("{ACTION} of {}", summary(failed().map(|(name, _)| name)));
+    Err(Resource::Cluster.error(&action, code, message).into())
 }
 
 /// Rejects the future, which a mistyped year would be.

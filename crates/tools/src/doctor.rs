@@ -83,7 +83,8 @@ async fn examine(mut cluster: ClusterClient, arguments: &Arguments) -> CommandRe
 
 fn parse_free_space(text: &str) -> Result<FreeSpace, String> {
     let Some(percent) = text.strip_suffix('%') else {
-        return units::parse_bytes(text).map(|bytes| FreeSpace::Bytes(bytes.try_into().unwrap_or(i64::MAX)));
+        return config::units::parse_bytes(text)
+            .map(|bytes| FreeSpace::Bytes(bytes.try_into().unwrap_or(i64::MAX)));
     };
     let percent = percent.trim().parse().ok().filter(|percent| (0.0..=100.0).contains(percent));
     percent.map(FreeSpace::Percent).ok_or_else(|| "expected a percentage from 0% to 100%".to_owned())

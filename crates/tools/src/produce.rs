@@ -30,7 +30,8 @@ use crate::produce::input::{InputFormat, InputRecord, LineParser};
 use crate::produce::lines::{InputLine, LineReader};
 use crate::produce::sender::{Acks, Batch, Sender, SenderArguments};
 use crate::progress::Progress;
-use crate::{configs, output, time};
+use crate::{output, time};
+use client::configs;
 use client::{ClusterClient, TopicLeaders};
 
 /// The size at which a batch is sent. It is well below the usual limit of 1 MiB, and large enough to make the

@@ -5,14 +5,9 @@ mod remove;
 mod set;
 
 use clap::{Args, Subcommand};
-use model::ErrorCode;
-use wire::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use wire::messages::{AlterClientQuotasRequest, text};
+use client::quotas::Entity;
 
 use crate::failure::{CommandResult, Failure};
-use crate::legacy::response_error;
-pub use crate::quotas::list::describe_quotas;
-use client::{ClusterClient, Destination};
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -57,18 +52,18 @@ pub struct EntityArguments {
 
 impl EntityArguments {
     /// Returns the entity's types and names. The name `None` is the default entity.
-    fn components(&self) -> Vec<(&'static str, Option<&str>)> {
+    fn components(&self) -> Entity {
         let parts = [
             ("user", &self.user, self.user_defaults),
             ("client-id", &self.client_id, self.client_defaults),
             ("ip", &self.ip, self.ip_defaults),
         ];
         let given = parts.into_iter().filter(|(_, name, is_default)| name.is_some() || *is_default);
-        given.map(|(kind, name, _)| (kind, name.as_deref())).collect()
+        given.map(|(kind, name, _)| (kind.to_owned(), name.clone())).collect()
     }
 
     /// Like `components`, but fails if no entity is given.
-    fn required(&self, action: &str) -> CommandResult<Vec<(&'static str, Option<&str>)>> {
+    fn required(&self, action: &str) -> CommandResult<Entity> {
         let parts = self.components();
         if parts.is_empty() {
             return Err(Failure::usage(format!(
@@ -78,28 +73,4 @@ impl EntityArguments {
         }
         Ok(parts)
     }
-}
-
-/// Alters the quotas of one entity. `action` completes "cannot ..." in errors.
-pub async fn alter(
-    cluster: &mut ClusterClient,
-    entity: &[(&str, Option<&str>)],
-    ops: Vec<OpData>,
-    action: &str,
-    validate_only: bool,
-) -> CommandResult {
-    let part = |(kind, name): &(&str, Option<&str>)| {
-        EntityData::default().with_entity_type(text(kind)).with_entity_name(name.map(text))
-    };
-    let entry = EntryData::default().with_entity(entity.iter().map(part).collect()).with_ops(ops);
-    let request =
-        AlterClientQuotasRequest::default().with_entries(vec![entry]).with_validate_only(validate_only);
-    let response = cluster.call(Destination::Any, request).await?;
-    for result in response.entries {
-        let code = ErrorCode::from_code(result.error_code);
-        if code.is_error() {
-            return Err(response_error(action, code, result.error_message.as_deref()));
-        }
-    }
-    Ok(())
 }

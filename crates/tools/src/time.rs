@@ -1,7 +1,7 @@
-//! Parses and formats timestamps and durations, in the forms that Kafka's tools also accept.
+//! Parses and formats timestamps, in the forms that Kafka's tools also accept.
 //!
 //! Timestamps: `2026-01-31T08:30:00.000Z`, `2026-01-31 08:30+02:00`, `2026-01-31`, `20260131`, or milliseconds since
-//! 1970. The default time zone is UTC. A value with two plausible meanings is rejected. Durations: `P1DT2H30M5S`.
+//! 1970. The default time zone is UTC. A value with two plausible meanings is rejected.
 
 use std::ops::{Range, RangeInclusive};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -12,7 +12,6 @@ use chrono::{DateTime, Datelike, FixedOffset, NaiveDate, NaiveTime, SecondsForma
 const YEARS: RangeInclusive<i32> = 1970..=9999;
 /// The largest time zone offset, as in Java.
 const OFFSET_SECONDS_MAX: i32 = 18 * 3_600;
-const DAY_MS: i64 = 86_400_000;
 /// The numbers that are a time from 1973 to 5138 in seconds, but one before 1973 in milliseconds.
 const LIKELY_SECONDS: Range<i64> = 100_000_000..100_000_000_000;
 /// The numbers that are a time in those years in microseconds or nanoseconds. The largest one stands for "never".
@@ -98,39 +97,6 @@ fn text_with(timestamp: i64, format: SecondsFormat) -> String {
     }
 }
 
-/// Parses an ISO 8601 duration into milliseconds: `P1DT2H30M5.5S`.
-pub fn duration(text: &str) -> Option<i64> {
-    let (mut total, mut number, mut is_time, mut units) = (0_i64, String::new(), false, 0);
-    for letter in text.strip_prefix('P')?.chars() {
-        match letter {
-            'T' if !is_time && number.is_empty() => is_time = true,
-            '0'..='9' | '.' => number.push(letter),
-            unit => {
-                let scale = scale(unit.to_ascii_uppercase(), is_time)?;
-                let ms = if unit.eq_ignore_ascii_case(&'S') {
-                    seconds(&number)?
-                } else {
-                    number.parse::<i64>().ok()?.checked_mul(scale)?
-                };
-                total = total.checked_add(ms)?;
-                number.clear();
-                units += 1;
-            }
-        }
-    }
-    (number.is_empty() && units > 0).then_some(total)
-}
-
-fn scale(unit: char, is_time: bool) -> Option<i64> {
-    match (unit, is_time) {
-        ('D', _) => Some(DAY_MS),
-        ('H', true) => Some(3_600_000),
-        ('M', true) => Some(60_000),
-        ('S', true) => Some(1_000),
-        _ => None,
-    }
-}
-
 /// Parses a date that starts with its year, and an optional time of day. Both may lack their separators.
 fn date_time(text: &str) -> Option<i64> {
     let text = text.to_ascii_uppercase();
@@ -167,17 +133,11 @@ fn split_offset(text: &str) -> Option<(&str, FixedOffset)> {
     (offset.local_minus_utc().abs() <= OFFSET_SECONDS_MAX).then_some((time, offset))
 }
 
-/// Parses `5` or `5.25` seconds, made of digits and points only, into milliseconds.
-fn seconds(text: &str) -> Option<i64> {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
-    fraction.parse::<u64>().ok()?;
-    let digits: String = fraction.chars().chain("000".chars()).take(3).collect();
-    whole.parse::<i64>().ok()?.checked_mul(1_000)?.checked_add(digits.parse().ok()?)
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{DAY_MS, cutoff, duration, text, timestamp};
+    use super::{cutoff, text, timestamp};
+
+    const DAY_MS: i64 = 86_400_000;
 
     #[test]
     fn timestamps_round_trip() {
@@ -248,17 +208,6 @@ mod tests {
             ("2026-12-27 08:30 CET", "expected a time"),
         ] {
             assert!(cutoff(time).is_err_and(|error| error.contains(cause)), "{time}: {:?}", cutoff(time));
-        }
-    }
-
-    #[test]
-    fn durations_parse_in_iso_form() {
-        let check = |text: &str, expected: Option<i64>| assert_eq!(duration(text), expected, "{text}");
-        check("P1D", Some(86_400_000));
-        check("PT1H", Some(3_600_000));
-        check("P1DT2H30M5.5S", Some(86_400_000 + 9_000_000 + 5_500));
-        for invalid in ["", "5", "h", "-5s", "P", "PT", "P1H", "P5", "99999999999999999d", "5é"] {
-            check(invalid, None);
         }
     }
 }

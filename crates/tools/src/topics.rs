@@ -48,9 +48,6 @@ pub fn run(command: Command) -> CommandResult {
     }
 }
 
-/// The timeout in CreateTopics, CreatePartitions and DeleteTopics requests.
-const TIMEOUT_MS: i32 = 25_000;
-
 /// Splits `KEY=VALUE`, and converts a duration or size in the value.
 fn split_config<'a>(flag: &str, text: &'a str) -> CommandResult<(&'a str, String)> {
     let pair = text.split_once('=').map(|(key, value)| (key.trim(), value));

@@ -1,23 +1,14 @@
-//! `kastle trash`, the requests of the trash, and estimates of what a change removes.
+//! `kastle trash`: lists, restores and purges the trash.
 
-mod estimate;
 mod list;
 pub(crate) mod notes;
 mod purge;
-mod requests;
 pub(crate) mod restore;
 mod selection;
-mod summary;
-mod survey;
 
 use clap::Subcommand;
 
 use crate::failure::CommandResult;
-pub use crate::trash::estimate::{
-    ConfigTarget, Estimate, Removal, TrashRetention, estimate, is_estimated, is_purged_routinely,
-};
-pub use crate::trash::requests::{TrashError, list, purge, restore_records, restore_topic};
-pub use crate::trash::summary::{TrashAmount, TrashGroup, group_causes, summarize};
 
 #[derive(Subcommand)]
 pub enum Command {

@@ -4,7 +4,7 @@
 
 mod acl;
 mod acls;
-pub(super) mod authorizer;
+mod authorizer;
 mod change_client;
 mod check;
 mod principals;

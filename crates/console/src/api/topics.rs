@@ -7,21 +7,18 @@ mod configs;
 mod create;
 mod delete;
 mod details;
+mod errors;
 mod list;
-mod logs;
 mod metadata;
 mod partitions;
 mod purge;
 mod removal;
-mod requests;
 mod summary;
 
 use axum::Router;
 use axum::routing::get;
 
 use crate::state::Console;
-
-pub(crate) use self::metadata::await_topic;
 
 pub(crate) fn routes() -> Router<Console> {
     Router::new()

@@ -1,17 +1,15 @@
 //! `kastle acls add PRINCIPAL --allow OPERATIONS --topic NAME`.
 
-use auth::acl::Permission;
+use auth::acl::{Filter, Permission};
 use clap::Args;
-use model::ErrorCode;
-use wire::messages::create_acls_request::AclCreation;
-use wire::messages::{CreateAclsRequest, text};
+use client::acls::{self, parse_operation, parse_principal};
+use model::Uuid;
+use record_schemas::metadata::AccessControlEntryRecord;
 
 use super::resource::{ResourceArguments, pattern_type};
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line};
-use crate::legacy::response_error;
-use client::Destination;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -50,33 +48,25 @@ pub fn run(arguments: &Arguments) -> CommandResult {
     let (kind, name) = arguments.resource.required()?;
     let mut creations = Vec::new();
     for operation in operations {
-        creations.push(
-            AclCreation::default()
-                .with_resource_type(kind as i8)
-                .with_resource_name(text(name))
-                .with_resource_pattern_type(pattern_type(arguments.prefix))
-                .with_principal(text(&super::parse_principal(&arguments.principal).to_string()))
-                .with_host(text(&arguments.host))
-                .with_operation(super::parse_operation(operation)?)
-                .with_permission_type(permission as i8),
-        );
+        creations.push(AccessControlEntryRecord {
+            id: Uuid::ZERO,
+            resource_type: kind as i8,
+            resource_name: name.to_owned(),
+            pattern_type: pattern_type(arguments.prefix),
+            principal: parse_principal(&arguments.principal).to_string(),
+            host: arguments.host.clone(),
+            operation: parse_operation(operation)?,
+            permission_type: permission as i8,
+        });
     }
     let count = creations.len();
-    let request = CreateAclsRequest::default().with_creations(creations);
     run_with_client(&arguments.target, async |mut cluster| {
         if arguments.change.dry_run {
             // Fails if the cluster has no authorizer.
-            let filter = super::list::literal_filter((kind, name), &arguments.principal);
-            super::list::describe_acls(&mut cluster, filter).await?;
+            acls::describe(&mut cluster, Filter::equal_to(&creations[0])).await?;
             return arguments.change.print_result(&format!("would add {count}"), None);
         }
-        let response = cluster.call(Destination::Any, request).await?;
-        for result in response.results {
-            let code = ErrorCode::from_code(result.error_code);
-            if code.is_error() {
-                return Err(response_error("add the ACL", code, result.error_message.as_deref()));
-            }
-        }
+        acls::create(&mut cluster, &creations).await?.all()?;
         print_line(format_args!("added {count}"))
     })
 }

@@ -3,13 +3,11 @@
 
 use std::net::IpAddr;
 
-use auth::acl::{AclDecision, Acls};
+use auth::acl::{AclDecision, Filter};
 use auth::{Operation, Resource};
 use clap::Args;
-use model::Uuid;
-use wire::messages::DescribeAclsRequest;
+use client::acls::{self, ALL, parse_operation, parse_principal};
 
-use super::list::{ANY, describe_acls};
 use super::resource::ResourceArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line};
@@ -31,22 +29,12 @@ pub struct Arguments {
 
 pub fn run(arguments: &Arguments) -> CommandResult {
     let (kind, name) = arguments.resource.required()?;
-    let operation = Operation::from_code(super::parse_operation(&arguments.operation)?)
+    let operation = Operation::from_code(parse_operation(&arguments.operation)?)
         .ok_or_else(|| Failure::usage("cannot check All: name a single operation, such as Read"))?;
-    let principal = super::parse_principal(&arguments.principal);
+    let principal = parse_principal(&arguments.principal);
     run_with_client(&arguments.target, async |mut cluster| {
-        let request = DescribeAclsRequest::default()
-            .with_resource_type_filter(kind as i8)
-            .with_resource_name_filter(None)
-            .with_pattern_type_filter(ANY)
-            .with_principal_filter(None)
-            .with_host_filter(None)
-            .with_operation(ANY)
-            .with_permission_type(ANY);
-        let mut acls = Acls::default();
-        for (number, acl) in describe_acls(&mut cluster, request).await?.into_iter().enumerate() {
-            acls.insert(Uuid::from_bytes((number as u128 + 2).to_be_bytes()), acl);
-        }
+        let acls =
+            acls::index(&acls::describe(&mut cluster, Filter { resource_type: kind as i8, ..ALL }).await?);
         let decision = match acls.authorize(&principal, arguments.host, operation, Resource { kind, name }) {
             AclDecision::Allowed(acl) => format!("yes: {acl}"),
             AclDecision::Denied(acl) => format!("no: {acl}"),

@@ -9,10 +9,10 @@ use model::NodeId;
 use serde_json::json;
 
 use crate::change::ChangeArguments;
-use crate::configs::{self, BROKER};
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure};
 use crate::{output, size};
+use client::configs::{self, EntityType};
 use client::{ClusterClient, Destination, PropagationWait};
 
 const KEY: &str = "replica.move.max.bytes.per.second";
@@ -59,7 +59,15 @@ async fn set(cluster: &mut ClusterClient, rate: Rate) -> CommandResult {
     // Fail before the change if the brokers cannot be listed.
     cluster.unfenced_brokers().await?;
     let change = configs::change(KEY, rate.0.map(|bytes| bytes.to_string()).as_deref());
-    configs::alter(cluster, Destination::Any, (BROKER, ""), vec![change], "set the throttle").await?;
+    configs::alter(
+        cluster,
+        Destination::Any,
+        (EntityType::BrokerDefaults, ""),
+        &[change],
+        false,
+        "set the throttle",
+    )
+    .await?;
     let propagation = PropagationWait::start();
     while let Some((node, _)) = rates(cluster).await?.into_iter().find(|(_, actual)| *actual != rate) {
         if !propagation.next_poll().await {
@@ -82,7 +90,7 @@ async fn rates(cluster: &mut ClusterClient) -> CommandResult<Vec<(NodeId, Rate)>
 }
 
 fn parse_rate(text: &str) -> Result<Rate, &'static str> {
-    match size::parse(text.trim_end_matches("/s")) {
+    match config::units::size(text.trim_end_matches("/s")) {
         Some(bytes) if bytes > 0 => Ok(Rate(Some(bytes))),
         _ if text.eq_ignore_ascii_case("none") => Ok(Rate(None)),
         _ => Err("expected a positive number of bytes per second, such as 50MB or 1GiB, or `none`"),

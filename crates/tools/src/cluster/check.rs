@@ -21,7 +21,7 @@ use crate::cluster::problems::{self, BrokerHealth, BrokerStatus};
 use crate::cluster::tiering;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
-use crate::{configs, output, quorum_describe};
+use crate::{output, quorum_describe};
 use client::{ClusterClient, Destination};
 
 const MIN_ISR: &str = "min.insync.replicas";
@@ -138,7 +138,7 @@ async fn min_isr(
     for names in names.into_iter().collect::<Vec<_>>().chunks(TOPICS_PER_REQUEST) {
         let resource = |name: &String| {
             DescribeConfigsResource::default()
-                .with_resource_type(configs::TOPIC)
+                .with_resource_type(client::configs::EntityType::Topic.resource_type())
                 .with_resource_name(text(name))
                 .with_configuration_keys(Some(vec![text(MIN_ISR)]))
         };

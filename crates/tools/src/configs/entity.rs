@@ -1,9 +1,8 @@
 //! The resources that `kastle configs` works on, selected by Kafka's options.
 
 use clap::Args;
-use config::Scope;
+use client::configs::EntityType;
 
-use crate::configs::requests::{BROKER, TOPIC, TOPIC_SOURCE};
 use crate::failure::{CommandResult, Failure};
 
 #[derive(Args)]
@@ -28,7 +27,7 @@ pub struct EntityArguments {
     client_metrics: Vec<String>,
     /// Resource type: topics, brokers, broker-loggers, groups or client-metrics. Without a name, `describe`
     /// shows all resources of the type.
-    #[arg(long, value_name = "TYPE", value_parser = EntityType::parse)]
+    #[arg(long, value_name = "TYPE", value_parser = parse_type)]
     entity_type: Option<EntityType>,
     /// Name of a resource of --entity-type. Can be repeated.
     #[arg(long, value_name = "NAME", requires = "entity_type")]
@@ -36,16 +35,6 @@ pub struct EntityArguments {
     /// With --entity-type brokers, the same as --broker-defaults.
     #[arg(long, requires = "entity_type", conflicts_with = "entity_name")]
     entity_default: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EntityType {
-    Topic,
-    Broker,
-    BrokerDefaults,
-    BrokerLogger,
-    Group,
-    ClientMetrics,
 }
 
 /// Resources of one type.
@@ -92,7 +81,9 @@ impl EntityArguments {
         for name in names {
             // The empty name of an unset shell variable would select the defaults of all brokers.
             valid.push(match name.trim().parse::<i32>() {
-                _ if name.is_empty() => return invalid(&format!("the name of the {} is empty", kind.name())),
+                _ if name.is_empty() => {
+                    return invalid(&format!("the name of the {} is empty", option_name(kind)));
+                }
                 _ if !kind.is_per_node() => name.clone(),
                 Ok(id) if id >= 0 => id.to_string(),
                 _ => return invalid(&format!("'{name}' is not a node id; see `kastle cluster describe`")),
@@ -104,91 +95,38 @@ impl EntityArguments {
     }
 }
 
-impl EntityType {
-    fn parse(text: &str) -> Result<Self, &'static str> {
-        match text.trim_end_matches('s') {
-            "topic" => Ok(Self::Topic),
-            "broker" => Ok(Self::Broker),
-            "broker-logger" => Ok(Self::BrokerLogger),
-            "group" => Ok(Self::Group),
-            "client-metric" => Ok(Self::ClientMetrics),
-            "user" | "client" | "ip" => {
-                Err("use `kastle quotas` for quotas, and `kastle users` for passwords")
-            }
-            _ => Err("expected topics, brokers, broker-loggers, groups or client-metrics"),
-        }
+fn parse_type(text: &str) -> Result<EntityType, &'static str> {
+    match text.trim_end_matches('s') {
+        "topic" => Ok(EntityType::Topic),
+        "broker" => Ok(EntityType::Broker),
+        "broker-logger" => Ok(EntityType::BrokerLogger),
+        "group" => Ok(EntityType::Group),
+        "client-metric" => Ok(EntityType::ClientMetrics),
+        "user" | "client" | "ip" => Err("use `kastle quotas` for quotas, and `kastle users` for passwords"),
+        _ => Err("expected topics, brokers, broker-loggers, groups or client-metrics"),
     }
+}
 
-    /// Returns the resource type in requests.
-    pub fn resource_type(self) -> i8 {
-        match self {
-            Self::Topic => TOPIC,
-            Self::Broker | Self::BrokerDefaults => BROKER,
-            Self::BrokerLogger => 8,
-            Self::ClientMetrics => 16,
-            Self::Group => 32,
-        }
+/// Returns the name in JSON, which is that of the type's option.
+pub fn option_name(kind: EntityType) -> &'static str {
+    match kind {
+        EntityType::Topic => "topic",
+        EntityType::Broker => "broker",
+        EntityType::BrokerDefaults => "broker-defaults",
+        EntityType::BrokerLogger => "broker-logger",
+        EntityType::Group => "group",
+        EntityType::ClientMetrics => "client-metrics",
     }
+}
 
-    /// Returns the source of the configs that are set on a resource of this type.
-    pub fn own_source(self) -> i8 {
-        match self {
-            Self::Topic => TOPIC_SOURCE,
-            Self::Broker => 2,
-            Self::BrokerDefaults => 3,
-            Self::BrokerLogger => 6,
-            Self::ClientMetrics => 7,
-            Self::Group => 8,
-        }
-    }
-
-    /// Returns the scope of the keys. Loggers have none.
-    pub fn scope(self) -> Option<Scope> {
-        match self {
-            Self::Topic => Some(Scope::Topic),
-            Self::Broker | Self::BrokerDefaults => Some(Scope::Broker),
-            Self::Group => Some(Scope::Group),
-            Self::ClientMetrics => Some(Scope::Client),
-            Self::BrokerLogger => None,
-        }
-    }
-
-    /// Whether the name is the id of the node that must handle the request.
-    pub fn is_per_node(self) -> bool {
-        matches!(self, Self::Broker | Self::BrokerLogger)
-    }
-
-    /// Returns the name in JSON, which is that of the type's option.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Topic => "topic",
-            Self::Broker => "broker",
-            Self::BrokerDefaults => "broker-defaults",
-            Self::BrokerLogger => "broker-logger",
-            Self::Group => "group",
-            Self::ClientMetrics => "client-metrics",
-        }
-    }
-
-    /// Names a resource in a sentence.
-    pub fn label(self, name: &str) -> String {
-        match self {
-            Self::BrokerDefaults => "the broker defaults".to_owned(),
-            Self::BrokerLogger => format!("the loggers of node {name}"),
-            Self::ClientMetrics => format!("subscription {name}"),
-            Self::Topic | Self::Broker | Self::Group => format!("{} {name}", self.name()),
-        }
-    }
-
-    /// Suggests a key for one that does not exist.
-    pub fn advice_for(self, key: &str) -> String {
-        let as_broker_key = |scope| config::find(scope, &format!("log.{key}"));
-        let Some(scope) = self.scope() else {
-            return "see `kastle configs describe` for the loggers".to_owned();
-        };
-        match as_broker_key(scope).or_else(|| config::nearest(scope, key)) {
-            Some(nearest) => format!("did you mean {}?", nearest.name),
-            None => "see `kastle configs describe --all` for the keys".to_owned(),
-        }
+/// Suggests a key for one that does not exist.
+pub fn advice_for(kind: EntityType, key: &str) -> String {
+    let as_broker_key = |scope| config::find(scope, &format!("log.{key}"));
+    let Some(scope) = kind.scope() else {
+        return "see `kastle configs describe` for the loggers".to_owned();
+    };
+    match as_broker_key(scope).or_else(|| config::nearest(scope, key)) {
+        Some(nearest) => format!("did you mean {}?", nearest.name),
+        None => "see `kastle configs describe --all` for the keys".to_owned(),
     }
 }

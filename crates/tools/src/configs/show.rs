@@ -3,20 +3,16 @@
 //! Results are printed as they arrive, so memory does not grow with the number of resources.
 
 use clap::Args;
-use serde_json::{Value, json};
-use wire::messages::describe_configs_response::{
-    DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
-};
-use wire::messages::{DescribeConfigsRequest, ListConfigResourcesRequest};
-
-use crate::configs::entity::{Entities, EntityArguments, EntityType};
-use crate::configs::requests::describe_each;
-use crate::connection::{ConnectionArguments, run_with_client};
-use crate::failure::{CommandResult, Failure, print_line, print_note};
-use crate::legacy::check;
-use crate::output;
+use client::ClusterClient;
+use client::configs::{Configs, DescribeOptions, EntityType, describe_each, list_names};
 use client::nodes::ClusterNodes;
-use client::{ClusterClient, Destination};
+use serde_json::{Value, json};
+use wire::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
+
+use crate::configs::entity::{Entities, EntityArguments, advice_for, option_name};
+use crate::connection::{ConnectionArguments, run_with_client};
+use crate::failure::{CommandResult, Failure, print_line, print_note, record_failure};
+use crate::output;
 
 /// The number of rows after which a table is printed and a new one begins.
 const ROWS_MAX: usize = 50_000;
@@ -73,10 +69,9 @@ pub fn run(arguments: &Arguments) -> CommandResult {
 
 async fn describe(mut cluster: ClusterClient, entities: Entities, arguments: &Arguments) -> CommandResult {
     let Entities { kind, mut names } = entities;
-    let request = DescribeConfigsRequest::default()
-        .with_include_synonyms(arguments.synonyms)
-        .with_include_documentation(arguments.docs);
     let keys: Vec<&str> = arguments.keys.iter().map(String::as_str).collect();
+    let options =
+        DescribeOptions { keys: &keys, synonyms: arguments.synonyms, documentation: arguments.docs };
     let mut printer =
         Printer { arguments, kind, rows: Vec::new(), pending: None, shown_configs: 0, outcome: Ok(()) };
     if kind.is_per_node() {
@@ -86,8 +81,7 @@ async fn describe(mut cluster: ClusterClient, entities: Entities, arguments: &Ar
         for id in ids {
             let described = async {
                 let (mut client, names) = (nodes.client(&cluster, id)?, [id.to_string()]);
-                let resources = (kind.resource_type(), &names[..]);
-                describe_each(&mut client, resources, &keys, request.clone(), &mut |it| printer.add(it)).await
+                describe_each(&mut client, (kind, &names), options, |name, it| printer.add(&name, it)).await
             };
             if let Err(failure) = described.await {
                 printer.fail(failure);
@@ -95,68 +89,40 @@ async fn describe(mut cluster: ClusterClient, entities: Entities, arguments: &Ar
         }
     } else {
         if names.is_empty() {
-            names = all_names(&mut cluster, kind).await?;
+            names = list_names(&mut cluster, kind).await?.ok_or_else(|| {
+                Failure::rejected("cannot list the groups with configs: the broker is too old; use --group")
+            })?;
         }
-        describe_each(&mut cluster, (kind.resource_type(), &names), &keys, request, &mut |it| {
-            printer.add(it)
-        })
-        .await?;
+        describe_each(&mut cluster, (kind, &names), options, |name, it| printer.add(&name, it)).await?;
     }
     printer.finish()
 }
 
-/// Lists all topics, or the groups or subscriptions that have configs.
-async fn all_names(cluster: &mut ClusterClient, kind: EntityType) -> CommandResult<Vec<String>> {
-    let mut names: Vec<String> = if kind == EntityType::Topic {
-        let topics = cluster.metadata(None, false).await?.topics;
-        topics.iter().filter_map(|topic| Some(topic.name.as_ref()?.to_string())).collect()
-    } else {
-        // Version 0 lists only subscriptions, and cannot encode a type.
-        let mut request = ListConfigResourcesRequest::default();
-        cluster.api_versions().await?;
-        if cluster.version_for(Destination::Any, &request.clone().into()).await? > 0 {
-            request.resource_types.push(kind.resource_type());
-        } else if kind == EntityType::Group {
-            return Err(Failure::rejected(
-                "cannot list the groups with configs: the broker is too old; use --group",
-            ));
-        }
-        let response = cluster.call(Destination::Any, request).await?;
-        check("list the resources with configs", response.error_code, None)?;
-        response.config_resources.iter().map(|it| it.resource_name.to_string()).collect()
-    };
-    names.sort_unstable();
-    Ok(names)
-}
-
 impl Printer<'_> {
-    fn add(&mut self, result: DescribeConfigsResult) -> CommandResult {
-        let (arguments, name) = (self.arguments, result.resource_name.as_str());
-        let label = self.kind.label(name);
-        let action = format!("describe the configs of {label}");
-        if let Err(failure) = check(&action, result.error_code, result.error_message.as_deref()) {
-            self.fail(failure);
+    fn add(&mut self, name: &str, result: client::Result<Configs>) -> CommandResult {
+        let (arguments, label) = (self.arguments, self.kind.label(name));
+        let action = format!("describe the configs of {}", self.kind.noun());
+        let Ok(mut configs) = result.map_err(|error| self.fail(error.with_action(&action).into())) else {
             return Ok(());
-        }
-        for key in
-            arguments.keys.iter().filter(|key| !result.configs.iter().any(|it| it.name.as_str() == *key))
-        {
+        };
+        for key in arguments.keys.iter().filter(|key| !configs.iter().any(|it| it.name.as_str() == *key)) {
             match self.kind.scope().and_then(|scope| config::find(scope, key)) {
                 Some(_) => print_note(format_args!("{key} is not set on {label}")),
                 None => {
-                    let advice = self.kind.advice_for(key);
-                    self.fail(Failure::rejected(format!("cannot {action}: there is no key {key}; {advice}")));
+                    let advice = advice_for(self.kind, key);
+                    self.fail(Failure::rejected(format!(
+                        "cannot describe the configs of {label}: there is no key {key}; {advice}"
+                    )));
                 }
             }
         }
         let shows_inherited = arguments.all || !arguments.keys.is_empty();
-        let mut configs = result.configs;
         configs.retain(|it| shows_inherited || it.config_source == self.kind.own_source());
         configs.sort_by(|one, other| one.name.cmp(&other.name));
         self.shown_configs += configs.len();
         if arguments.target.json {
             let configs: Vec<Value> = configs.iter().map(|it| to_json(it, arguments)).collect();
-            let mut element = json!({ "type": self.kind.name(), "name": name });
+            let mut element = json!({ "type": option_name(self.kind), "name": name });
             element["configs"] = configs.into();
             let earlier = self.pending.replace(element.to_string());
             return print_line(earlier.map_or_else(|| "[".to_owned(), |earlier| earlier + ","));
@@ -179,9 +145,7 @@ impl Printer<'_> {
     }
 
     fn fail(&mut self, failure: Failure) {
-        if let Err(earlier) = std::mem::replace(&mut self.outcome, Err(failure)) {
-            print_note(earlier);
-        }
+        record_failure(&mut self.outcome, failure);
     }
 
     fn flush(&mut self) -> CommandResult {

@@ -20,7 +20,7 @@ use crate::failure::{CommandResult, Failure, print_note};
 use crate::interrupt::Interrupt;
 use crate::perf::report::{LimitArguments, Measurements};
 use crate::produce::sender::{Batch, Sender, SenderArguments};
-use crate::{size, time, units};
+use crate::{size, time};
 use client::{ClusterClient, TopicLeaders};
 
 /// The header with the run's id and the time at which the record was due.
@@ -86,7 +86,7 @@ struct Generator {
 
 /// Parses the size of a record or a batch.
 pub fn parse_size(text: &str) -> Result<usize, String> {
-    let bytes = units::parse_bytes(text)?;
+    let bytes = config::units::parse_bytes(text)?;
     if bytes > BYTES_MAX { Err("the maximum is 64MiB".to_owned()) } else { Ok(bytes as usize) }
 }
 

@@ -1,8 +1,7 @@
 //! `kastle quotas remove`.
 
 use clap::Args;
-use wire::messages::alter_client_quotas_request::OpData;
-use wire::messages::text;
+use client::quotas::{self, QuotaChange};
 
 use super::EntityArguments;
 use crate::change::ChangeArguments;
@@ -25,7 +24,8 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments) -> CommandResult {
     let entity = arguments.entity.required("remove the quotas")?;
     run_with_client(&arguments.target, async |mut cluster| {
-        let mut keys = super::list::quota_keys(&mut cluster, &entity).await?;
+        let limits = quotas::limits(&mut cluster, &entity).await?;
+        let mut keys: Vec<String> = limits.into_iter().map(|(key, _)| key).collect();
         if !arguments.keys.is_empty() {
             keys.retain(|key| arguments.keys.contains(key));
         }
@@ -38,15 +38,8 @@ pub fn run(arguments: &Arguments) -> CommandResult {
         }
         let change = arguments.change;
         change.confirm(&format!("Remove the quotas {}?", keys.join(", ")))?;
-        let op = |key: &String| OpData::default().with_key(text(key)).with_remove(true);
-        super::alter(
-            &mut cluster,
-            &entity,
-            keys.iter().map(op).collect(),
-            "remove the quotas",
-            change.dry_run,
-        )
-        .await?;
+        let removal = QuotaChange { entity, limits: keys.iter().map(|key| (key.clone(), None)).collect() };
+        quotas::alter(&mut cluster, &[removal], change.dry_run, "remove the quotas").await?.single()?;
         change.print_result(&format!("{} {}", change.verb("removed", "would remove"), keys.join(" ")), None)
     })
 }

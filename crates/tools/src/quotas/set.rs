@@ -2,8 +2,7 @@
 
 use auth::quota::QuotaType;
 use clap::Args;
-use wire::messages::alter_client_quotas_request::OpData;
-use wire::messages::text;
+use client::quotas::{self, QuotaChange};
 
 use super::EntityArguments;
 use crate::change::ChangeArguments;
@@ -29,9 +28,10 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments) -> CommandResult {
     let entity = arguments.entity.required("set the quotas")?;
     let change = arguments.change;
-    let ops = arguments.limits.iter().map(|quota| read(quota)).collect::<CommandResult<Vec<_>>>()?;
+    let limits = arguments.limits.iter().map(|quota| read(quota).map(|(key, value)| (key, Some(value))));
+    let new = QuotaChange { entity, limits: limits.collect::<CommandResult<_>>()? };
     run_with_client(&arguments.target, async |mut cluster| {
-        super::alter(&mut cluster, &entity, ops, "set the quotas", change.dry_run).await?;
+        quotas::alter(&mut cluster, &[new], change.dry_run, "set the quotas").await?.single()?;
         change.print_result(
             &format!("{} {}", change.verb("set", "would set"), arguments.limits.join(" ")),
             None,
@@ -39,11 +39,10 @@ pub fn run(arguments: &Arguments) -> CommandResult {
     })
 }
 
-fn read(quota: &str) -> CommandResult<OpData> {
+fn read(quota: &str) -> CommandResult<(String, f64)> {
     let (key, value) = quota.split_once('=').unwrap_or_default();
     let value = units::config_value(key, value)?;
-    let read = QuotaType::from_key(key)
-        .and_then(|_| Some(OpData::default().with_key(text(key)).with_value(value.parse().ok()?)));
+    let read = QuotaType::from_key(key).and_then(|_| Some((key.to_owned(), value.parse().ok()?)));
     read.ok_or_else(|| {
         let keys = QuotaType::ALL.map(QuotaType::key).join(", ");
         Failure::usage(format!("invalid quota {quota}: expected KEY=NUMBER, where KEY is one of {keys}"))
@@ -56,7 +55,7 @@ mod tests {
 
     #[test]
     fn quota_parses_as_key_and_number() {
-        let read = |quota| read(quota).ok().map(|op| (op.key.to_string(), op.value));
+        let read = |quota| read(quota).ok();
         assert_eq!(read("request_percentage=2.5"), Some(("request_percentage".to_owned(), 2.5)));
         assert_eq!(read("producer_byte_rate=1MB"), Some(("producer_byte_rate".to_owned(), 1e6)));
         assert_eq!(

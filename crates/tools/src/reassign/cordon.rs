@@ -5,8 +5,8 @@ use std::path::Path;
 use model::NodeId;
 use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
-use crate::configs::{self, BROKER};
 use crate::failure::{CommandResult, Failure};
+use client::configs::{self, EntityType};
 use client::{ClusterClient, Destination, PropagationWait};
 
 const KEY: &str = "cordoned.log.dirs";
@@ -27,19 +27,26 @@ pub async fn is_cordoned(
 
 /// Cordons a running broker.
 pub async fn cordon(cluster: &mut ClusterClient, node: NodeId) -> CommandResult {
-    change(cluster, node, Some(ALL), &format!("cordon broker {node}")).await
+    change(cluster, node, Some(ALL), "cordon broker").await
 }
 
 /// Uncordons a running broker.
 pub async fn uncordon(cluster: &mut ClusterClient, node: NodeId) -> CommandResult {
-    change(cluster, node, None, &format!("uncordon broker {node}")).await
+    change(cluster, node, None, "uncordon broker").await
 }
 
 /// Deletes the cordon of a removed broker, so that a future broker with its id does not inherit it.
 pub async fn clear(cluster: &mut ClusterClient, node: NodeId) -> CommandResult {
-    let (name, action) = (node.to_string(), format!("uncordon broker {node}"));
-    configs::alter(cluster, Destination::Any, (BROKER, &name), vec![configs::change(KEY, None)], &action)
-        .await
+    let (name, changes) = (node.to_string(), [configs::change(KEY, None)]);
+    Ok(configs::alter(
+        cluster,
+        Destination::Any,
+        (EntityType::Broker, &name),
+        &changes,
+        false,
+        "uncordon broker",
+    )
+    .await?)
 }
 
 async fn change(
@@ -48,14 +55,21 @@ async fn change(
     value: Option<&str>,
     action: &str,
 ) -> CommandResult {
-    let changes = vec![configs::change(KEY, value)];
-    configs::alter(cluster, Destination::Node(node.get()), (BROKER, &node.to_string()), changes, action)
-        .await?;
+    let changes = [configs::change(KEY, value)];
+    configs::alter(
+        cluster,
+        Destination::Node(node.get()),
+        (EntityType::Broker, &node.to_string()),
+        &changes,
+        false,
+        action,
+    )
+    .await?;
     let propagation = PropagationWait::start();
     while (configs::broker_value(cluster, node, KEY).await? == ALL) != value.is_some() {
         if !propagation.next_poll().await {
             return Err(Failure::rejected(format!(
-                "cannot {action}: the broker did not apply the change; check its log, and {KEY} in its \
+                "cannot {action} {node}: the broker did not apply the change; check its log, and {KEY} in its \
                  server.properties"
             )));
         }

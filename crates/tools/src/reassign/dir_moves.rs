@@ -18,7 +18,8 @@ use crate::legacy::{expect_response, response_error};
 use crate::partition_selection::by_topic;
 use crate::progress::Progress;
 use crate::reassign::{layout, throttles};
-use crate::{configs, output, size};
+use crate::{output, size};
+use client::configs;
 use client::{ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT, UnreachableRetry};
 
 const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";

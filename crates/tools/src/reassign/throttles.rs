@@ -7,12 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::{NodeId, TopicPartition};
 use reassignment::PartitionMove;
-use wire::messages::incremental_alter_configs_request::AlterableConfig;
 
-use crate::configs::{self, BROKER};
 use crate::failure::{CommandResult, print_note};
 use crate::partition_selection::by_topic;
 use crate::reassign::ongoing;
+use client::configs::{self, Edit, EntityType};
 use client::{ClusterClient, Destination};
 
 const RATES: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
@@ -30,7 +29,7 @@ pub async fn set(
     let copies: Vec<&PartitionMove> = moves.iter().filter(|it| it.adding().next().is_some()).collect();
     let topics = by_topic(copies.iter().map(|it| &it.partition));
     let names: Vec<String> = topics.keys().map(|name| (*name).to_owned()).collect();
-    let mut changes: BTreeMap<String, Vec<AlterableConfig>> = BTreeMap::new();
+    let mut changes: BTreeMap<String, Vec<Edit>> = BTreeMap::new();
     for key in [LEADER_REPLICAS, FOLLOWER_REPLICAS] {
         let mut added: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for it in &copies {
@@ -48,7 +47,7 @@ pub async fn set(
             }
         }
     }
-    configs::alter_topics(cluster, changes, "throttle the replicas of").await?;
+    configs::alter_topics(cluster, changes, "throttle the replicas of").await?.all()?;
     let nodes = copies.iter().flat_map(|it| it.from.iter().chain(&it.to)).copied().collect();
     set_rates(cluster, &nodes, &RATES, Some(bytes_per_second)).await
 }
@@ -57,7 +56,7 @@ pub async fn set(
 pub async fn clear(cluster: &mut ClusterClient, partitions: &[&TopicPartition]) -> CommandResult {
     let topics = by_topic(partitions.iter().copied());
     let names: Vec<String> = topics.keys().map(|name| (*name).to_owned()).collect();
-    let mut changes: BTreeMap<String, Vec<AlterableConfig>> = BTreeMap::new();
+    let mut changes: BTreeMap<String, Vec<Edit>> = BTreeMap::new();
     for key in [LEADER_REPLICAS, FOLLOWER_REPLICAS] {
         for (name, list) in configs::topic_values(cluster, &names, key).await? {
             // The topic may be deleted, and an unthrottled plan needs no permission for configs.
@@ -78,7 +77,7 @@ pub async fn clear(cluster: &mut ClusterClient, partitions: &[&TopicPartition]) 
         let nodes = cluster.unfenced_brokers().await?.into_iter().collect();
         set_rates(cluster, &nodes, &RATES, None).await?;
     }
-    configs::alter_topics(cluster, changes, "remove the throttle of").await?;
+    configs::alter_topics(cluster, changes, "remove the throttle of").await?.all()?;
     let rest = if keeps_rates { "; the brokers keep their rates for the other reassignments" } else { "" };
     print_note(format_args!("removed the replication throttle{rest}"));
     Ok(())
@@ -93,16 +92,24 @@ pub async fn set_rates(
 ) -> CommandResult {
     let value = bytes_per_second.map(|rate| rate.to_string());
     for node in cluster.unfenced_brokers().await?.into_iter().filter(|node| nodes.contains(node)) {
-        let changes = keys.iter().map(|key| configs::change(key, value.as_deref())).collect();
-        let (name, action) = (node.to_string(), format!("change the throttle of broker {node}"));
-        configs::alter(cluster, Destination::Node(node.get()), (BROKER, &name), changes, &action).await?;
+        let changes: Vec<_> = keys.iter().map(|key| configs::change(key, value.as_deref())).collect();
+        let (name, action) = (node.to_string(), "change the throttle of broker");
+        configs::alter(
+            cluster,
+            Destination::Node(node.get()),
+            (EntityType::Broker, &name),
+            &changes,
+            false,
+            action,
+        )
+        .await?;
     }
     Ok(())
 }
 
 /// Parses the argument of a throttle.
 pub fn parse_rate(text: &str) -> Result<u64, String> {
-    match crate::units::parse_bytes_per_second(text)? {
+    match config::units::parse_bytes_per_second(text)? {
         0 => Err("expected more than 0 bytes per second, such as 50MB".to_owned()),
         rate => Ok(rate),
     }

@@ -1,21 +1,13 @@
 //! `kastle tokens create`.
 
 use clap::Args;
-use wire::messages::create_delegation_token_request::CreatableRenewers;
-use wire::messages::describe_delegation_token_response::{
-    DescribedDelegationToken, DescribedDelegationTokenRenewer,
-};
-use wire::messages::{CreateDelegationTokenRequest, text};
+use client::tokens;
 
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure};
-use crate::legacy::check;
 use crate::tokens::list;
 use crate::units;
-use client::Destination;
-
-const USER: &str = "User";
 
 #[derive(Args)]
 pub struct Arguments {
@@ -35,36 +27,18 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments) -> CommandResult {
-    let renewer = |name: &String| {
-        CreatableRenewers::default().with_principal_type(text(USER)).with_principal_name(text(name))
-    };
-    let request = CreateDelegationTokenRequest::default()
-        .with_owner_principal_type(arguments.user.as_ref().map(|_| text(USER)))
-        .with_owner_principal_name(arguments.user.as_deref().map(text))
-        .with_renewers(arguments.renewer.iter().map(renewer).collect())
-        .with_max_lifetime_ms(parse_duration("create a token", arguments.lifetime.as_deref())?.unwrap_or(-1));
+    let lifetime = parse_duration("create a token", arguments.lifetime.as_deref())?;
     run_with_client(&arguments.target, async |mut cluster| {
         if arguments.change.dry_run {
             // Fails if tokens are disabled, or if this connection may not manage them.
-            super::describe_all(&mut cluster).await?;
+            tokens::describe_all(&mut cluster).await?;
             let json = arguments.target.json.then(|| serde_json::json!([]));
             return arguments.change.print_result("would create a token", json);
         }
-        let response = cluster.call(Destination::Any, request).await?;
-        check("create a token", response.error_code, None)?;
-        let token = DescribedDelegationToken::default()
-            .with_principal_name(response.principal_name)
-            .with_expiry_timestamp(response.expiry_timestamp_ms)
-            .with_max_timestamp(response.max_timestamp_ms)
-            .with_token_id(response.token_id)
-            .with_hmac(response.hmac)
-            .with_renewers(arguments.renewer.iter().map(|name| described_renewer(name)).collect());
+        let token =
+            tokens::create(&mut cluster, arguments.user.as_deref(), &arguments.renewer, lifetime).await?;
         list::show(&[token], arguments.target.json)
     })
-}
-
-fn described_renewer(name: &str) -> DescribedDelegationTokenRenewer {
-    DescribedDelegationTokenRenewer::default().with_principal_type(text(USER)).with_principal_name(text(name))
 }
 
 /// Parses an optional duration into milliseconds.

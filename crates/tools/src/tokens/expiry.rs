@@ -1,15 +1,14 @@
 //! `kastle tokens renew ID` and `kastle tokens expire ID`: change a token's expiry time.
 
 use clap::Args;
-use wire::messages::{ExpireDelegationTokenRequest, RenewDelegationTokenRequest};
+use client::ClusterClient;
+use client::tokens::{self, Token};
 
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
-use crate::failure::{CommandResult, print_line};
-use crate::legacy::check;
+use crate::failure::{CommandResult, Failure, print_line};
 use crate::time;
 use crate::tokens::create::parse_duration;
-use client::Destination;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -27,40 +26,40 @@ pub struct Arguments {
 }
 
 pub fn renew(arguments: &Arguments) -> CommandResult {
-    let period = parse_duration("renew the token", arguments.after.as_deref())?.unwrap_or(-1);
+    let period = parse_duration("renew the token", arguments.after.as_deref())?;
     run_with_client(&arguments.target, async |mut cluster| {
-        let hmac = super::find_hmac(&mut cluster, &arguments.token).await?;
+        let token = find(&mut cluster, &arguments.token).await?;
         if arguments.change.dry_run {
             return arguments.change.print_result(&format!("would renew {}", arguments.token), None);
         }
-        let request = RenewDelegationTokenRequest::default().with_hmac(hmac).with_renew_period_ms(period);
-        let renewed = cluster.call(Destination::Any, request).await?;
-        check("renew the token", renewed.error_code, None)?;
-        print_line(format_args!("{} expires at {}", arguments.token, time::text(renewed.expiry_timestamp_ms)))
+        let expiry = tokens::renew(&mut cluster, token, period).await?;
+        print_line(format_args!("{} expires at {}", arguments.token, time::text(expiry)))
     })
 }
 
 pub fn expire(arguments: &Arguments) -> CommandResult {
-    let period = parse_duration("expire the token", arguments.after.as_deref())?.unwrap_or(-1);
+    let period = parse_duration("expire the token", arguments.after.as_deref())?;
     run_with_client(&arguments.target, async |mut cluster| {
-        let hmac = super::find_hmac(&mut cluster, &arguments.token).await?;
+        let token = find(&mut cluster, &arguments.token).await?;
         if arguments.change.dry_run {
             return arguments.change.print_result(&format!("would expire {}", arguments.token), None);
         }
         arguments
             .change
             .confirm(&format!("Expire token {}, and disconnect its clients?", arguments.token))?;
-        let request =
-            ExpireDelegationTokenRequest::default().with_hmac(hmac).with_expiry_time_period_ms(period);
-        let expired = cluster.call(Destination::Any, request).await?;
-        check("expire the token", expired.error_code, None)?;
+        let expiry = tokens::expire(&mut cluster, token, period).await?;
         match period {
-            ..0 => print_line(format_args!("{} has expired", arguments.token)),
-            _ => print_line(format_args!(
-                "{} expires at {}",
-                arguments.token,
-                time::text(expired.expiry_timestamp_ms)
-            )),
+            None => print_line(format_args!("{} has expired", arguments.token)),
+            Some(_) => print_line(format_args!("{} expires at {}", arguments.token, time::text(expiry))),
         }
+    })
+}
+
+async fn find(cluster: &mut ClusterClient, id: &str) -> CommandResult<Token> {
+    let token = tokens::describe_all(cluster).await?.into_iter().find(|token| token.token_id.as_str() == id);
+    token.ok_or_else(|| {
+        Failure::rejected(format!(
+            "cannot change token {id}: it does not exist or is not visible to you; see `kastle tokens list`"
+        ))
     })
 }

@@ -3,8 +3,8 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
+use client::tokens::{Token, describe_all};
 use serde_json::json;
-use wire::messages::describe_delegation_token_response::DescribedDelegationToken;
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::CommandResult;
@@ -18,16 +18,16 @@ pub struct Arguments {
 
 pub fn run(arguments: &Arguments) -> CommandResult {
     run_with_client(&arguments.target, async |mut cluster| {
-        let tokens = super::describe_all(&mut cluster).await?;
+        let tokens = describe_all(&mut cluster).await?;
         show(&tokens, arguments.target.json)
     })
 }
 
-pub(super) fn show(tokens: &[DescribedDelegationToken], as_json: bool) -> CommandResult {
+pub(super) fn show(tokens: &[Token], as_json: bool) -> CommandResult {
     if as_json {
         return output::json(&tokens.iter().map(to_json).collect());
     }
-    let row = |token: &DescribedDelegationToken| {
+    let row = |token: &Token| {
         vec![
             token.token_id.to_string(),
             token.principal_name.to_string(),
@@ -41,11 +41,11 @@ pub(super) fn show(tokens: &[DescribedDelegationToken], as_json: bool) -> Comman
     output::table(&header, tokens.iter().map(row).collect())
 }
 
-fn renewers(token: &DescribedDelegationToken) -> impl Iterator<Item = &str> {
+fn renewers(token: &Token) -> impl Iterator<Item = &str> {
     token.renewers.iter().map(|renewer| renewer.principal_name.as_str())
 }
 
-fn to_json(token: &DescribedDelegationToken) -> serde_json::Value {
+fn to_json(token: &Token) -> serde_json::Value {
     json!({
         "token": token.token_id.as_str(),
         "owner": token.principal_name.as_str(),

@@ -1,19 +1,17 @@
 //! `kastle topics alter NAME`: adds partitions and changes configs.
 
 use clap::Args;
-use wire::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
-use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use wire::messages::{CreatePartitionsRequest, IncrementalAlterConfigsRequest, text, topic};
+use client::configs::{self, DescribeOptions, Edit, EntityType};
+use client::topics::{self, NewPartitions};
+use client::trash::{self, ConfigTarget, Removal};
+use client::{ClusterClient, Destination};
 
 use crate::change::ChangeArguments;
-use crate::configs;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure};
-use crate::legacy::check;
 use crate::topics::assignment::ReplicaAssignment;
-use crate::topics::{TIMEOUT_MS, split_config};
-use crate::trash::{self, ConfigTarget, Removal, notes};
-use client::{ClusterClient, Destination};
+use crate::topics::split_config;
+use crate::trash::notes;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -48,7 +46,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
     run_with_client(&arguments.target, |cluster| alter(cluster, configs, arguments))
 }
 
-fn configs(arguments: &Arguments) -> CommandResult<Vec<AlterableConfig>> {
+fn configs(arguments: &Arguments) -> CommandResult<Vec<Edit>> {
     let mut configs = Vec::new();
     for entry in &arguments.set {
         let (key, value) = split_config("--set", entry)?;
@@ -58,18 +56,14 @@ fn configs(arguments: &Arguments) -> CommandResult<Vec<AlterableConfig>> {
     Ok(configs)
 }
 
-async fn alter(
-    mut cluster: ClusterClient,
-    configs: Vec<AlterableConfig>,
-    arguments: &Arguments,
-) -> CommandResult {
+async fn alter(mut cluster: ClusterClient, configs: Vec<Edit>, arguments: &Arguments) -> CommandResult {
     let (name, change) = (&arguments.name, arguments.change);
     let mut estimate = None;
     if change.will_prompt() || change.dry_run {
-        send(&mut cluster, configs.clone(), arguments, true).await?;
+        send(&mut cluster, &configs, arguments, true).await?;
         let (risks, is_estimated) = risks(&mut cluster, &configs, arguments).await;
         if is_estimated {
-            let new = |it: &AlterableConfig| (it.name.to_string(), it.value.as_deref().map(str::to_owned));
+            let new = |it: &Edit| (it.key.clone(), it.result(None));
             let changes: Vec<_> = configs.iter().map(new).collect();
             estimate =
                 notes::preview(&mut cluster, change, Removal::Configs(ConfigTarget::Topic(name), &changes))
@@ -80,7 +74,7 @@ async fn alter(
         }
     }
     if !change.dry_run {
-        send(&mut cluster, configs, arguments, false).await?;
+        send(&mut cluster, &configs, arguments, false).await?;
     }
     let json = arguments
         .target
@@ -90,20 +84,16 @@ async fn alter(
 }
 
 /// Describes the risky changes, and says whether an estimate covers one of them.
-async fn risks(
-    cluster: &mut ClusterClient,
-    changes: &[AlterableConfig],
-    arguments: &Arguments,
-) -> (Vec<String>, bool) {
+async fn risks(cluster: &mut ClusterClient, changes: &[Edit], arguments: &Arguments) -> (Vec<String>, bool) {
     // Without permission to read the old values, every such change counts as a risk.
-    let old = configs::describe(cluster, Destination::Any, (configs::TOPIC, &arguments.name), None).await;
+    let topic = (EntityType::Topic, arguments.name.as_str());
+    let old = configs::describe(cluster, Destination::Any, topic, DescribeOptions::default()).await;
     let old = old.unwrap_or_default();
     let (mut risks, mut is_estimated) = (Vec::new(), false);
     for change in changes {
-        let old = old.iter().find(|it| it.name == change.name).and_then(|it| it.value.as_deref());
-        let new = change.value.as_deref();
-        if may_delete_records(&change.name, old, new) {
-            let (key, old, new) = (&change.name, old.unwrap_or("its value"), new.unwrap_or("the default"));
+        let (key, old, new) = (&change.key, configs::value(&old, &change.key), change.result(None));
+        if may_delete_records(key, old, new.as_deref()) {
+            let (old, new) = (old.unwrap_or("its value"), new.as_deref().unwrap_or("the default"));
             risks.push(format!("Changing {key} from {old} to {new} can delete records"));
             is_estimated |= trash::is_estimated(key);
         }
@@ -128,45 +118,26 @@ fn may_delete_records(key: &str, old: Option<&str>, new: Option<&str>) -> bool {
 
 async fn send(
     cluster: &mut ClusterClient,
-    configs: Vec<AlterableConfig>,
+    edits: &[Edit],
     arguments: &Arguments,
     validate_only: bool,
-) -> CommandResult {
+) -> client::Result {
     let name = &arguments.name;
-    let action = format!("alter {name}");
-    if !configs.is_empty() {
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(configs::TOPIC)
-            .with_resource_name(text(name))
-            .with_configs(configs);
-        let request = IncrementalAlterConfigsRequest::default()
-            .with_resources(vec![resource])
-            .with_validate_only(validate_only);
-        let response = cluster.call(Destination::Any, request).await?;
-        response
-            .responses
-            .iter()
-            .try_for_each(|it| check(&action, it.error_code, it.error_message.as_deref()))?;
+    if !edits.is_empty() {
+        configs::alter(cluster, Destination::Any, (EntityType::Topic, name), edits, validate_only, "alter")
+            .await?;
     }
     let Some(count) = arguments.partitions else { return Ok(()) };
-    let mut assignments = None;
+    let mut new = NewPartitions { topic: name.clone(), count, assignment: None };
     if let Some(ReplicaAssignment(all)) = &arguments.replica_assignment {
         let topics = cluster.metadata(Some(std::slice::from_ref(name)), false).await?.topics;
-        let new = all.iter().skip(topics.first().map_or(0, |it| it.partitions.len()));
-        assignments =
-            Some(new.map(|ids| CreatePartitionsAssignment::default().with_broker_ids(ids.clone())).collect());
+        new.assignment =
+            Some(all.iter().skip(topics.first().map_or(0, |it| it.partitions.len())).cloned().collect());
     }
-    let request_topic = CreatePartitionsTopic::default()
-        .with_name(topic(name))
-        .with_count(count)
-        .with_assignments(assignments);
-    let request = CreatePartitionsRequest::default()
-        .with_topics(vec![request_topic])
-        .with_timeout_ms(TIMEOUT_MS)
-        .with_validate_only(validate_only);
-    let controller = cluster.controller().await?;
-    let response = cluster.call(controller, request).await?;
-    response.results.iter().try_for_each(|it| check(&action, it.error_code, it.error_message.as_deref()))
+    topics::add_partitions(cluster, &[new], validate_only)
+        .await?
+        .single()
+        .map_err(|error| error.with_action("alter"))
 }
 
 #[cfg(test)]

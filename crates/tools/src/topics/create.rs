@@ -3,21 +3,18 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use client::ClusterClient;
+use client::topics::{self, NewTopic};
 use model::ErrorCode;
 use serde_json::json;
-use wire::messages::create_topics_request::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
-};
-use wire::messages::{CreateTopicsRequest, from_wire_uuid, text, topic};
+use wire::messages::to_wire_uuid;
 
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line, record_failure};
-use crate::legacy::response_error;
 use crate::output;
 use crate::topics::assignment::ReplicaAssignment;
-use crate::topics::{TIMEOUT_MS, split_config};
-use client::ClusterClient;
+use crate::topics::split_config;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -46,61 +43,35 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments) -> CommandResult {
-    let request = request(arguments)?;
-    run_with_client(&arguments.target, |cluster| create(cluster, request, arguments))
-}
-
-fn request(arguments: &Arguments) -> CommandResult<CreateTopicsRequest> {
     let mut configs = Vec::new();
     for entry in &arguments.config {
         let (key, value) = split_config("--config", entry)?;
-        configs.push(CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(&value))));
+        configs.push((key.to_owned(), value));
     }
-    let assignments = (0..).zip(arguments.replica_assignment.iter().flat_map(|it| it.0.clone()));
-    let assignments: Vec<_> = assignments
-        .map(|(index, ids)| {
-            CreatableReplicaAssignment::default().with_partition_index(index).with_broker_ids(ids)
-        })
-        .collect();
-    let one = |name: &String| {
-        CreatableTopic::default()
-            .with_name(topic(name))
-            .with_num_partitions(arguments.partitions.unwrap_or(-1))
-            .with_replication_factor(arguments.replication_factor.unwrap_or(-1))
-            .with_assignments(assignments.clone())
-            .with_configs(configs.clone())
-    };
-    Ok(CreateTopicsRequest::default()
-        .with_topics(arguments.names.iter().map(one).collect())
-        .with_timeout_ms(TIMEOUT_MS)
-        .with_validate_only(arguments.change.dry_run))
+    let new = arguments.names.iter().map(|name| NewTopic {
+        name: name.clone(),
+        partitions: arguments.partitions,
+        replication_factor: arguments.replication_factor,
+        assignment: arguments.replica_assignment.clone().map(|it| it.0).unwrap_or_default(),
+        configs: configs.clone(),
+    });
+    let new: Vec<_> = new.collect();
+    run_with_client(&arguments.target, |cluster| create(cluster, &new, arguments))
 }
 
-async fn create(
-    mut cluster: ClusterClient,
-    request: CreateTopicsRequest,
-    arguments: &Arguments,
-) -> CommandResult {
-    let controller = cluster.controller().await?;
-    let response = cluster.call(controller, request).await?;
-    let mut outcome = Ok(());
-    let mut created = Vec::new();
-    let mut ids = BTreeMap::new();
-    for result in response.topics {
-        let (name, code) = (result.name.to_string(), ErrorCode::from_code(result.error_code));
-        match code {
-            ErrorCode::None => {
+async fn create(mut cluster: ClusterClient, new: &[NewTopic], arguments: &Arguments) -> CommandResult {
+    let (mut outcome, mut created, mut ids) = (Ok(()), Vec::new(), BTreeMap::new());
+    for (name, result) in topics::create(&mut cluster, new, arguments.change.dry_run).await? {
+        match result {
+            Ok(topic) => {
                 created.push(json!({
-                    "name": name, "id": from_wire_uuid(result.topic_id).to_string(), "partitions": result.num_partitions,
-                    "replicationFactor": result.replication_factor,
+                    "name": name, "id": topic.id.to_string(), "partitions": topic.partitions,
+                    "replicationFactor": topic.replication_factor,
                 }));
-                ids.insert(name, result.topic_id);
+                ids.insert(name, to_wire_uuid(topic.id));
             }
-            ErrorCode::TopicAlreadyExists if arguments.if_not_exists => {}
-            _ => record_failure(
-                &mut outcome,
-                response_error(&format!("create {name}"), code, result.error_message.as_deref()),
-            ),
+            Err(error) if arguments.if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => {}
+            Err(error) => record_failure(&mut outcome, error.into()),
         }
     }
     if !arguments.change.dry_run {

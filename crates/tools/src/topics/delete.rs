@@ -1,20 +1,18 @@
 //! `kastle topics delete NAME...`.
 
 use clap::Args;
+use client::ClusterClient;
+use client::topics::{self, PROTECTION_KEY};
+use client::trash::{self, Estimate, Removal, TrashRetention};
 use model::{ErrorCode, OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC, TopicId};
 use record_schemas::diagnosis::TrashQuery;
 use serde_json::json;
-use wire::messages::delete_topics_request::DeleteTopicState;
-use wire::messages::{DeleteTopicsRequest, from_wire_uuid, topic};
 
 use crate::change::{ChangeArguments, describe_names};
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note, record_failure};
-use crate::legacy::response_error;
-use crate::topics::TIMEOUT_MS;
-use crate::trash::{self, Estimate, Removal, TrashError, TrashRetention, notes};
-use crate::{configs, output};
-use client::{ClusterClient, Destination};
+use crate::output;
+use crate::trash::notes;
 
 /// The internal topics, and the state that is lost with each.
 const INTERNAL_TOPICS: [(&str, &str); 3] = [
@@ -22,11 +20,6 @@ const INTERNAL_TOPICS: [(&str, &str); 3] = [
     (TRANSACTIONS_TOPIC, "the state of all transactions"),
     (SHARE_GROUPS_TOPIC, "the state of all share groups"),
 ];
-
-const PROTECTION: &str = "deletion.protection.enable";
-
-/// The result for one topic: its name, ID, error code and error message.
-type TopicResult = (String, TopicId, i16, Option<String>);
 
 #[derive(Args)]
 pub struct Arguments {
@@ -51,18 +44,19 @@ pub fn run(arguments: &Arguments) -> CommandResult {
 
 async fn delete(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let (names, change) = (&arguments.names, arguments.change);
-    let controller = cluster.controller().await?;
+    // Fail before the prompt if the cluster is unreachable.
+    cluster.controller().await?;
     let estimate = preview(&mut cluster, arguments).await;
     confirm(names, change)?;
     let results = match change.dry_run {
-        true => look_up(&mut cluster, names).await?,
-        false => send(&mut cluster, controller, names).await?,
+        true => topics::predict_deletion(&mut cluster, names).await?,
+        false => topics::delete(&mut cluster, names).await?,
     };
     let mut outcome = Ok(());
     let mut deleted = Vec::new();
-    for (name, id, code, message) in results {
-        match ErrorCode::from_code(code) {
-            ErrorCode::None => {
+    for (name, result) in results {
+        match result {
+            Ok(id) => {
                 if arguments.purge
                     && !change.dry_run
                     && let Err(failure) = purge(&mut cluster, &name, id).await
@@ -71,17 +65,15 @@ async fn delete(mut cluster: ClusterClient, arguments: &Arguments) -> CommandRes
                 }
                 deleted.push(name);
             }
-            ErrorCode::UnknownTopicOrPartition if arguments.if_exists => {}
-            ErrorCode::PolicyViolation if message.as_deref().is_some_and(|it| it.contains(PROTECTION)) => {
+            Err(error) if arguments.if_exists && error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
+            }
+            Err(error) if topics::is_protected(&error) => {
                 let text = format!(
-                    "cannot delete {name}: it is protected (POLICY_VIOLATION); if you mean to delete it, run `kastle configs unset --topic {name} {PROTECTION}`"
+                    "cannot delete {name}: it is protected (POLICY_VIOLATION); if you mean to delete it, run `kastle configs unset --topic {name} {PROTECTION_KEY}`"
                 );
                 record_failure(&mut outcome, Failure::rejected(text));
             }
-            code => record_failure(
-                &mut outcome,
-                response_error(&format!("delete {name}"), code, message.as_deref()),
-            ),
+            Err(error) => record_failure(&mut outcome, error.into()),
         }
     }
     if arguments.target.json {
@@ -102,11 +94,11 @@ async fn preview(cluster: &mut ClusterClient, arguments: &Arguments) -> Option<E
     if !arguments.change.dry_run && !arguments.change.will_prompt() {
         return None;
     }
-    let mut estimate = Box::pin(trash::estimate(cluster, Removal::Topics(&arguments.names))).await;
+    let mut estimate = trash::estimate(cluster, Removal::Topics(&arguments.names)).await;
     if arguments.purge {
         estimate.trash = TrashRetention::Never;
     }
-    print_note(estimate.describe());
+    print_note(notes::describe(&estimate));
     Some(estimate)
 }
 
@@ -123,8 +115,8 @@ async fn purge(cluster: &mut ClusterClient, name: &str, topic_id: TopicId) -> Co
     {
         Ok(listing) => notes::print_pending_purge(&listing),
         // The trash is off.
-        Err(TrashError::Rejected { code: ErrorCode::UnknownTopicOrPartition, .. }) => {}
-        Err(error) => return Err(error.into_failure(&action)),
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
+        Err(error) => return Err(notes::failure(error.with_action(&action))),
     }
     Ok(())
 }
@@ -143,48 +135,4 @@ fn confirm(names: &[String], change: ChangeArguments) -> CommandResult {
         return Ok(());
     }
     change.confirm(&format!("Delete {} with all records?", describe_names("topic", &ordinary)))
-}
-
-/// Predicts the results from the metadata, because DeleteTopics cannot only validate.
-async fn look_up(cluster: &mut ClusterClient, names: &[String]) -> CommandResult<Vec<TopicResult>> {
-    let topics = cluster.metadata(Some(names), false).await?.topics.into_iter();
-    // A deletion does not require the permission to describe configs.
-    let protections = configs::topic_values(cluster, names, PROTECTION).await.unwrap_or_default();
-    let results = topics.map(|it| {
-        let (name, id) =
-            (it.name.map(|name| name.to_string()).unwrap_or_default(), from_wire_uuid(it.topic_id));
-        if matches!(protections.get(&name), Some(Ok(value)) if value.eq_ignore_ascii_case("true")) {
-            return (name, id, ErrorCode::PolicyViolation.code(), Some(PROTECTION.to_owned()));
-        }
-        let code = if it.error_code == ErrorCode::LeaderNotAvailable.code() { 0 } else { it.error_code };
-        (name, id, code, None)
-    });
-    Ok(results.collect())
-}
-
-async fn send(
-    cluster: &mut ClusterClient,
-    controller: Destination,
-    names: &[String],
-) -> CommandResult<Vec<TopicResult>> {
-    // Versions up to 5 list the topics in `topic_names`, later ones in `topics`.
-    let request = DeleteTopicsRequest::default().with_timeout_ms(TIMEOUT_MS);
-    let version = cluster.version_for(controller, &request.clone().into()).await?;
-    let request = if version >= 6 {
-        let one = |name: &String| DeleteTopicState::default().with_name(Some(topic(name)));
-        request.with_topics(names.iter().map(one).collect())
-    } else {
-        request.with_topic_names(names.iter().map(|name| topic(name)).collect())
-    };
-    let response = cluster.call(controller, request).await?;
-    let results = response.responses.into_iter().map(|it| {
-        let message = it.error_message.map(|message| message.to_string());
-        (
-            it.name.map(|name| name.to_string()).unwrap_or_default(),
-            from_wire_uuid(it.topic_id),
-            it.error_code,
-            message,
-        )
-    });
-    Ok(results.collect())
 }

@@ -3,19 +3,16 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use model::ErrorCode;
+use client::configs::{self, Configs, DescribeOptions, EntityType, TOPIC_SOURCE};
+use client::{ClusterClient, Resource};
 use serde_json::{Value, json};
-use wire::messages::describe_configs_response::DescribeConfigsResult;
+use wire::messages::from_wire_uuid;
 use wire::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-use wire::messages::{DescribeConfigsRequest, from_wire_uuid};
 
-use crate::configs::{self, TOPIC, TOPIC_SOURCE};
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line};
-use crate::legacy::{check, response_error};
 use crate::output::{self, list};
 use crate::topics::filter::{SelectedTopic, TopicFilter};
-use client::ClusterClient;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -39,23 +36,18 @@ async fn describe(mut cluster: ClusterClient, arguments: &Arguments) -> CommandR
     let metadata = cluster.metadata(names, false).await?;
     let (mut topics, mut outcome) = (BTreeMap::new(), Ok(()));
     for topic in arguments.filter.apply(&mut cluster, metadata).await? {
-        match ErrorCode::from_code(topic.metadata.error_code) {
-            ErrorCode::None => drop(topics.insert(topic.name.clone(), topic)),
-            code => outcome = Err(response_error(&format!("describe {}", topic.name), code, None)),
+        match Resource::topic(&topic.name).check("describe", topic.metadata.error_code, None) {
+            Ok(()) => drop(topics.insert(topic.name.clone(), topic)),
+            Err(error) => outcome = Err(error.into()),
         }
     }
     let names: Vec<String> = topics.keys().cloned().collect();
     // The elements are held as text, which takes a fraction of the memory of JSON values.
     let mut described = Vec::new();
-    let mut print = |result: DescribeConfigsResult| {
-        let Some(topic) = topics.remove(result.resource_name.as_str()) else { return Ok(()) };
-        let action = format!("describe the configs of {}", topic.name);
-        if let Err(failure) = check(&action, result.error_code, result.error_message.as_deref()) {
-            outcome = Err(failure);
-            return Ok(());
-        }
-        let selected =
-            result.configs.iter().filter(|it| arguments.configs || it.config_source == TOPIC_SOURCE);
+    let print = |name: String, result: client::Result<Configs>| {
+        let Some(topic) = topics.remove(&name) else { return Ok(()) };
+        let Ok(all) = result.map_err(|error| outcome = Err(error.into())) else { return Ok(()) };
+        let selected = all.iter().filter(|it| arguments.configs || it.config_source == TOPIC_SOURCE);
         let configs: Vec<_> =
             selected.map(|it| (it.name.as_str(), it.value.as_deref().unwrap_or_default())).collect();
         if arguments.target.json {
@@ -64,7 +56,7 @@ async fn describe(mut cluster: ClusterClient, arguments: &Arguments) -> CommandR
         }
         show(&topic, &configs)
     };
-    configs::describe_each(&mut cluster, (TOPIC, &names), &[], DescribeConfigsRequest::default(), &mut print)
+    configs::describe_each(&mut cluster, (EntityType::Topic, &names), DescribeOptions::default(), print)
         .await?;
     if arguments.target.json {
         print_line(format_args!("[{}]", described.join(",")))?;

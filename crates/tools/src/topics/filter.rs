@@ -4,16 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clap::Args;
-use regex::Regex;
-use wire::messages::describe_configs_response::DescribeConfigsResult;
-use wire::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-use wire::messages::{DescribeConfigsRequest, MetadataResponse};
-
-use crate::configs;
-use crate::failure::{CommandResult, print_note};
-use crate::legacy::check;
-use crate::reassign::ongoing;
 use client::ClusterClient;
+use client::configs::{self, Configs, DescribeOptions, EntityType, TOPIC_SOURCE};
+use regex::Regex;
+use wire::messages::MetadataResponse;
+use wire::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
+
+use crate::failure::{CommandResult, print_note};
+use crate::reassign::ongoing;
 
 /// The time after which the controller counts as unavailable, and reassignments are not considered.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -131,21 +129,11 @@ fn names(topics: &[MetadataResponseTopic]) -> Vec<String> {
 
 async fn with_overrides(cluster: &mut ClusterClient, names: &[String]) -> CommandResult<BTreeSet<String>> {
     let mut overridden = BTreeSet::new();
-    let mut collect = |result: DescribeConfigsResult| {
-        let name = result.resource_name.as_str();
-        if result.configs.iter().any(|it| it.config_source == configs::TOPIC_SOURCE) {
-            overridden.insert(name.to_owned());
-        }
-        check(&format!("describe the configs of {name}"), result.error_code, result.error_message.as_deref())
+    let collect = |name: String, configs: client::Result<Configs>| -> client::Result {
+        overridden.extend(configs?.iter().any(|it| it.config_source == TOPIC_SOURCE).then_some(name));
+        Ok(())
     };
-    configs::describe_each(
-        cluster,
-        (configs::TOPIC, names),
-        &[],
-        DescribeConfigsRequest::default(),
-        &mut collect,
-    )
-    .await?;
+    configs::describe_each(cluster, (EntityType::Topic, names), DescribeOptions::default(), collect).await?;
     Ok(overridden)
 }
 

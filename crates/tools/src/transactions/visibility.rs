@@ -5,7 +5,7 @@ use wire::messages::{
     DescribeAclsRequest, DescribeTransactionsRequest, ResponseKind, StrBytes, TransactionalId, text,
 };
 
-use crate::acls::ANY;
+use client::acls::ANY;
 use client::{ClusterClient, Destination};
 
 /// The code of DescribeAcls for the resource type of transactional ids.

@@ -1,14 +1,14 @@
 //! `kastle trash list [TOPIC]`: shows one row per topic and cause, or each entry.
 
 use clap::Args;
+use client::trash::{self, TrashGroup, summarize};
 use record_schemas::diagnosis::{TrashEntry, TrashListing};
 use serde_json::{Value, json};
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_note};
-use crate::trash::requests;
+use crate::trash::notes;
 use crate::trash::selection::{EntryFilter, parse_name};
-use crate::trash::summary::{TrashGroup, summarize};
 use crate::{output, size, time};
 
 #[derive(Args)]
@@ -28,8 +28,7 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments) -> CommandResult {
     run_with_client(&arguments.target, async |mut cluster| {
         let query = arguments.filter.query(arguments.topic.as_deref().unwrap_or_default());
-        let listing = requests::list(&mut cluster, query).await;
-        let mut listing = listing.map_err(|error| error.into_failure("list the trash"))?;
+        let mut listing = trash::list(&mut cluster, query).await.map_err(notes::failure)?;
         listing
             .entries
             .sort_by_cached_key(|it| (it.topic.clone(), it.partition, it.start_offset, it.broker_id));

@@ -1,13 +1,14 @@
 //! The notes of commands that remove records: the estimate before the change, and the way to undo it afterwards.
 
+use client::trash::{Estimate, Removal, TrashRetention, estimate, retention};
+use client::{ClusterClient, Error};
+use model::ErrorCode;
 use record_schemas::diagnosis::TrashListing;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::change::ChangeArguments;
-use crate::failure::print_note;
-use crate::time;
-use crate::trash::estimate::{Estimate, Removal, TrashRetention, estimate, retention};
-use client::ClusterClient;
+use crate::failure::{Failure, print_note};
+use crate::{output, size, time};
 
 /// Prints and returns the estimate in a dry run or before a prompt. Other runs do not wait for one.
 pub async fn preview(
@@ -18,15 +19,54 @@ pub async fn preview(
     if !change.dry_run && !change.will_prompt() {
         return None;
     }
-    let estimate = Box::pin(estimate(cluster, removal)).await;
-    print_note(estimate.describe());
+    let estimate = estimate(cluster, removal).await;
+    print_note(describe(&estimate));
     Some(estimate)
+}
+
+/// Returns the sentences for a confirmation: the amount, its limitations, and whether the trash keeps it.
+pub fn describe(estimate: &Estimate) -> String {
+    let notes = estimate.relevant_notes().fold(String::new(), |all, note| all + " " + note);
+    let records = output::count(estimate.records, "record");
+    let size = estimate.bytes.map_or_else(String::new, |bytes| format!(" (about {})", size::text(bytes)));
+    let amount = match (estimate.is_complete, estimate.records) {
+        (true, 0) => return format!("This removes no records at present.{notes}"),
+        (false, 0) => "an unknown number of records".to_owned(),
+        (true, _) => format!("up to {records}{size}"),
+        (false, _) => format!("up to {records}{size} and an unknown number of others"),
+    };
+    let trash = match estimate.trash {
+        TrashRetention::For(time) => {
+            format!("The trash keeps them for {}, unless disk space runs low.", time::format_duration(time))
+        }
+        TrashRetention::Never => "No trash keeps them, so this cannot be undone.".to_owned(),
+        TrashRetention::Unknown => "It is unknown whether a trash keeps them.".to_owned(),
+    };
+    format!("This removes {amount}.{notes} {trash}")
+}
+
+/// Converts the error of a trash operation, without the general advice where the broker's message has its own.
+pub fn failure(error: Error) -> Failure {
+    use ErrorCode as E;
+    match error.code() {
+        Some(
+            E::UnknownTopicOrPartition
+            | E::TopicAlreadyExists
+            | E::InvalidRequest
+            | E::PolicyViolation
+            | E::UnsupportedVersion,
+        ) => Failure::rejected(error.to_string()),
+        _ => error.into(),
+    }
 }
 
 /// Adds the estimate to a JSON result, as `removes`.
 pub fn with_estimate(mut result: Value, estimate: Option<&Estimate>) -> Value {
     if let Some(estimate) = estimate {
-        result["removes"] = estimate.to_json();
+        result["removes"] = json!({
+            "records": estimate.records, "isComplete": estimate.is_complete, "bytes": estimate.bytes,
+            "notes": estimate.notes, "trashRetentionMs": estimate.trash.millis(),
+        });
     }
     result
 }
@@ -38,7 +78,7 @@ pub async fn print_undo(cluster: &mut ClusterClient, command: &str, topics: &[St
         [name] => name,
         _ => "TOPIC",
     };
-    match Box::pin(retention(cluster)).await {
+    match retention(cluster).await {
         TrashRetention::For(duration) => {
             let until = time::now().saturating_add(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX));
             print_note(format_args!(

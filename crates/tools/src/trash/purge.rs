@@ -1,6 +1,8 @@
 //! `kastle trash purge TOPIC|--all`: erases trash entries before they expire.
 
 use clap::Args;
+use client::ClusterClient;
+use client::trash::{self, TrashGroup, summarize};
 use model::TopicId;
 use record_schemas::diagnosis::TrashQuery;
 
@@ -8,12 +10,8 @@ use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line, print_note};
 use crate::trash::selection::{parse_name, parse_topic_id};
-use crate::trash::summary::{TrashGroup, summarize};
-use crate::trash::{list, notes, requests};
+use crate::trash::{list, notes};
 use crate::{output, size};
-use client::ClusterClient;
-
-const ACTION: &str = "purge the trash";
 
 #[derive(Args)]
 pub struct Arguments {
@@ -42,7 +40,7 @@ async fn purge(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResu
         let (topic, topic_id) =
             (arguments.topic.clone().unwrap_or_default(), arguments.topic_id.unwrap_or_default());
         let query = TrashQuery { topic, topic_id, is_dry_run, ..TrashQuery::default() };
-        requests::purge(&mut cluster, query).await.map_err(|error| error.into_failure(ACTION))
+        trash::purge(&mut cluster, query).await.map_err(notes::failure)
     };
     if change.will_prompt() {
         let listing = send(true).await?;

@@ -2,27 +2,20 @@
 //!
 //! A restore removes nothing, so it asks for no confirmation.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
 use clap::Args;
+use client::ClusterClient;
+use client::trash::{self, restored_start};
 use model::TopicId;
 use record_schemas::diagnosis::{RestorePlan, RestoredPartition, TrashQuery};
 use serde_json::{Value, json};
-use tokio::time::Instant;
 
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_note};
 use crate::progress::Progress;
-use crate::trash::requests;
+use crate::trash::notes;
 use crate::trash::selection::{EntryFilter, parse_name, parse_topic_id};
-use crate::trash::survey::{ByPartition, EARLIEST, LATEST, Survey};
 use crate::{output, size};
-use client::{ClusterClient, RETRY_BACKOFF};
-
-/// The longest wait for the leaders to serve the records, which lets the next command of a script read them.
-const SERVING_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Args)]
 pub struct TopicArguments {
@@ -70,8 +63,7 @@ pub fn run_topic(arguments: &TopicArguments) -> CommandResult {
         ..TrashQuery::default()
     };
     run_with_client(&arguments.target, async |mut cluster| {
-        let plan = requests::restore_topic(&mut cluster, query).await;
-        let plan = plan.map_err(|error| error.into_failure(&format!("restore {}", arguments.name)))?;
+        let plan = trash::restore_topic(&mut cluster, query).await.map_err(notes::failure)?;
         report(&mut cluster, &plan, arguments.change, arguments.target.json).await
     })
 }
@@ -83,9 +75,7 @@ pub fn run_records(arguments: &RecordsArguments) -> CommandResult {
         ..arguments.filter.query(&arguments.topic)
     };
     run_with_client(&arguments.target, async |mut cluster| {
-        let plan = requests::restore_records(&mut cluster, query).await;
-        let plan =
-            plan.map_err(|error| error.into_failure(&format!("restore records of {}", arguments.topic)))?;
+        let plan = trash::restore_records(&mut cluster, query).await.map_err(notes::failure)?;
         report(&mut cluster, &plan, arguments.change, arguments.target.json).await
     })
 }
@@ -108,7 +98,7 @@ async fn report(
     let sum = |field: fn(&RestoredPartition) -> i64| {
         plan.partitions.iter().map(|it| u64::try_from(field(it)).unwrap_or(0)).fold(0, u64::saturating_add)
     };
-    let (records, bytes) = (sum(|it| it.end_offset.saturating_sub(start(it))), sum(|it| it.bytes));
+    let (records, bytes) = (sum(|it| it.end_offset.saturating_sub(restored_start(it))), sum(|it| it.bytes));
     // Records that stayed in a segment of the live log have no size of their own.
     let size = if bytes > 0 { format!(" ({})", size::text(bytes)) } else { String::new() };
     let bound = if plan.partitions.iter().all(|it| it.is_available) { "" } else { "at least " };
@@ -123,44 +113,16 @@ async fn report(
     change.print_result(&line, json.then(|| to_json(plan, records, bytes)))
 }
 
-/// Waits until each available partition serves the restored offsets. Returns `false` after the timeout.
 async fn await_serving(cluster: &mut ClusterClient, plan: &RestorePlan) -> bool {
-    let (deadline, _spinner) =
-        (Instant::now() + SERVING_TIMEOUT, Progress::spinner("waiting for the leaders"));
-    while Instant::now() < deadline {
-        if let Some(mut survey) = Survey::start(cluster, Some(std::slice::from_ref(&plan.target))).await {
-            let all = |time| survey.partitions.keys().map(|name| (name.clone(), time)).collect();
-            let (earliest, latest): (ByPartition<_>, ByPartition<_>) = (all(EARLIEST), all(LATEST));
-            let (starts, ends) = (survey.offsets(&earliest).await, survey.offsets(&latest).await);
-            let served = starts
-                .iter()
-                .filter_map(|(name, start)| Some((name.partition.get(), (*start, *ends.get(name)?))));
-            let served: BTreeMap<_, _> = served.collect();
-            let is_served = |it: &RestoredPartition| {
-                let is_whole = |&(first, end): &(i64, i64)| {
-                    end >= it.end_offset && (!plan.is_in_place || first <= start(it))
-                };
-                !it.is_available || served.get(&it.partition).is_some_and(is_whole)
-            };
-            if plan.partitions.iter().all(is_served) {
-                return true;
-            }
-        }
-        tokio::time::sleep(RETRY_BACKOFF).await;
-    }
-    false
-}
-
-/// Returns the first restored offset, which may be in remote storage.
-fn start(partition: &RestoredPartition) -> i64 {
-    if partition.remote_start_offset >= 0 { partition.remote_start_offset } else { partition.start_offset }
+    let _spinner = Progress::spinner("waiting for the leaders");
+    trash::await_serving(cluster, plan).await
 }
 
 fn to_json(plan: &RestorePlan, records: u64, bytes: u64) -> Value {
     let partitions = plan.partitions.iter().map(|it| {
         let known = |value: i64| Some(value).filter(|value| *value >= 0);
         json!({
-            "partition": it.partition, "brokers": it.holders, "isAvailable": it.is_available, "start": known(start(it)),
+            "partition": it.partition, "brokers": it.holders, "isAvailable": it.is_available, "start": known(restored_start(it)),
             "end": known(it.end_offset), "bytes": known(it.bytes),
         })
     });

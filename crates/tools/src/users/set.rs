@@ -3,17 +3,13 @@
 
 use auth::sasl::{ITERATIONS_MAX, ITERATIONS_MIN, Scram};
 use clap::Args;
+use client::{ClusterClient, users};
 use model::Mechanism;
-use wire::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
-use wire::messages::{AlterUserScramCredentialsRequest, text};
 
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line};
 use crate::secret_input;
-use client::ClusterClient;
-
-const SALT_BYTES: usize = 24;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -49,26 +45,9 @@ pub fn run(arguments: &Arguments) -> CommandResult {
     }
     let password = secret_input::read(&format!("Password for {}:", arguments.name))?;
     run_with_client(&arguments.target, async |mut cluster| {
-        set_password(&mut cluster, &arguments.name, &password, &scrams, arguments.iterations).await?;
+        users::set_password(&mut cluster, &arguments.name, &password, &scrams, arguments.iterations).await?;
         print_line(format_args!("set the password of {}", arguments.name))
     })
-}
-
-/// Creates or replaces a user's credentials for these mechanisms. Only the salted password is sent.
-pub async fn set_password(
-    cluster: &mut ClusterClient,
-    name: &str,
-    password: &str,
-    scrams: &[Scram],
-    iterations: i32,
-) -> CommandResult {
-    // A user may appear only once per request, so send one request per mechanism.
-    for scram in scrams {
-        let credentials = vec![credential(*scram, name, password, iterations)?];
-        let request = AlterUserScramCredentialsRequest::default().with_upsertions(credentials);
-        super::alter(cluster, request, "set the password of").await?;
-    }
-    Ok(())
 }
 
 /// Prints what would be done. Does not read the password.
@@ -79,28 +58,7 @@ async fn predict(mut cluster: ClusterClient, arguments: &Arguments) -> CommandRe
             "cannot set the password of {name}: --iterations must be from {ITERATIONS_MIN} to {ITERATIONS_MAX}"
         )));
     }
-    let exists = super::list::describe_all(&mut cluster).await?.iter().any(|it| it.user.as_str() == name);
+    let exists = users::find(&mut cluster, name).await?.is_some();
     let action = if exists { "change the password of" } else { "create user" };
     arguments.change.print_result(&format!("would {action} {name}"), None)
-}
-
-fn credential(
-    scram: Scram,
-    name: &str,
-    password: &str,
-    iterations: i32,
-) -> CommandResult<ScramCredentialUpsertion> {
-    let mut salt = vec![0; SALT_BYTES];
-    getrandom::fill(&mut salt).map_err(|error| {
-        Failure::rejected(format!(
-            "cannot generate a salt: {error}; the system's random source is unavailable"
-        ))
-    })?;
-    let salted = scram.salted_password(password.as_bytes(), &salt, iterations);
-    Ok(ScramCredentialUpsertion::default()
-        .with_name(text(name))
-        .with_mechanism(scram.code())
-        .with_iterations(iterations)
-        .with_salt(salt.into())
-        .with_salted_password(salted.into()))
 }

@@ -49,9 +49,9 @@ impl AclBinding {
             resource_type: parse_resource_type(&self.resource_type)? as i8,
             resource_name: self.name.clone(),
             pattern_type: parse_name("pattern", &self.pattern, &[Pattern::Literal, Pattern::Prefixed])? as i8,
-            principal: tools::acls::parse_principal(&self.principal).to_string(),
+            principal: client::acls::parse_principal(&self.principal).to_string(),
             host: self.host.clone(),
-            operation: tools::acls::parse_operation(&self.operation)?,
+            operation: client::acls::parse_operation(&self.operation)?,
             permission_type: parse_name(
                 "permission",
                 &self.permission,

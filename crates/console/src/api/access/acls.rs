@@ -1,19 +1,14 @@
 //! Lists, adds and removes ACLs.
 
-use auth::acl::{Acl, Host};
+use auth::acl::{Acl, Filter, Host};
 use axum::Json;
 use axum::extract::Query;
-use client::{ClusterClient, Destination, PropagationWait};
+use client::acls::{self, await_visible, parse_principal};
 use record_schemas::metadata::AccessControlEntryRecord;
 use serde::{Deserialize, Serialize};
-use tools::acls::parse_principal;
-use tools::legacy::unexpected_response;
-use wire::messages::create_acls_request::AclCreation;
-use wire::messages::delete_acls_request::DeleteAclsFilter;
-use wire::messages::{CreateAclsRequest, DeleteAclsRequest, ResponseKind, text};
 
 use super::acl::{AclBinding, check_applies, parse_resource_type};
-use super::authorizer::{self, AuthorizerSettings};
+use super::authorizer;
 use super::change_client::change_client;
 use super::warnings::{self, AclChange};
 use crate::caller::Caller;
@@ -71,8 +66,7 @@ pub(super) async fn list(
     let sort = paging.sort_key(&["principal", "name", "operation", "permission", "host"])?;
     let kind = query.resource_type.as_deref().map(parse_resource_type).transpose()?;
     let principal = query.principal.as_deref().map(parse_principal);
-    let (records, settings) =
-        tokio::join!(authorizer::read_acls(caller.client()), AuthorizerSettings::read(caller.client()));
+    let (records, settings) = authorizer::read(caller.client(), caller.client()).await;
     let records = records?;
     let is_selected = |record: &&AccessControlEntryRecord| {
         let written = || parse_principal(&record.principal);
@@ -112,27 +106,12 @@ pub(super) async fn add(caller: Caller, Json(request): Json<AddRequest>) -> ApiR
     let records = request.acls.iter().map(validate).collect::<ApiResult<Vec<_>>>()?;
     let warnings = find_warnings(&caller, AclChange { added: &records, removed: None }).await?;
     if !request.dry_run {
-        let creations = records.iter().map(|it| {
-            AclCreation::default()
-                .with_resource_type(it.resource_type)
-                .with_resource_name(text(&it.resource_name))
-                .with_resource_pattern_type(it.pattern_type)
-                .with_principal(text(&it.principal))
-                .with_host(text(&it.host))
-                .with_operation(it.operation)
-                .with_permission_type(it.permission_type)
-        });
-        let creation = CreateAclsRequest::default().with_creations(creations.collect());
         let mut client = change_client(&caller);
-        let ResponseKind::CreateAcls(response) = client.send(Destination::Any, creation).await? else {
-            return Err(unexpected_response().into());
-        };
-        let added = response.results.iter().filter(|result| result.error_code == 0).count();
+        let results = acls::create(&mut client, &records).await?;
+        let added = results.0.iter().filter(|(_, result)| result.is_ok()).count();
         let action =
             if added == 0 { "add the ACLs".to_owned() } else { format!("add all ACLs ({added} were added)") };
-        for result in &response.results {
-            ApiError::check(&action, result.error_code, result.error_message.as_deref())?;
-        }
+        results.all().map_err(|error| error.with_action(&action))?;
         for record in &records {
             if !await_visible(&mut client, record, true).await {
                 break;
@@ -150,25 +129,12 @@ pub(super) async fn remove(
     let warnings = find_warnings(&caller, AclChange { added: &[], removed: Some(&record) }).await?;
     let mut client = change_client(&caller);
     let existed = if request.dry_run {
-        authorizer::exists(&mut client, &record).await?
+        acls::exists(&mut client, &record).await?
     } else {
-        let filter = DeleteAclsFilter::default()
-            .with_resource_type_filter(record.resource_type)
-            .with_resource_name_filter(Some(text(&record.resource_name)))
-            .with_pattern_type_filter(record.pattern_type)
-            .with_principal_filter(Some(text(&record.principal)))
-            .with_host_filter(Some(text(&record.host)))
-            .with_operation(record.operation)
-            .with_permission_type(record.permission_type);
-        let deletion = DeleteAclsRequest::default().with_filters(vec![filter]);
-        let ResponseKind::DeleteAcls(response) = client.send(Destination::Any, deletion).await? else {
-            return Err(unexpected_response().into());
-        };
-        for result in &response.filter_results {
-            ApiError::check("remove the ACL", result.error_code, result.error_message.as_deref())?;
-        }
+        let removed = acls::delete(&mut client, &[Filter::equal_to(&record)]).await?.single();
+        let removed = removed.map_err(|error| error.with_action("remove the ACL"))?;
         await_visible(&mut client, &record, false).await;
-        response.filter_results.iter().any(|result| !result.matching_acls.is_empty())
+        removed > 0
     };
     if !existed {
         return Err(ApiError::not_found("cannot remove the ACL: it does not exist; reload the list"));
@@ -200,10 +166,7 @@ fn validate(binding: &AclBinding) -> ApiResult<AccessControlEntryRecord> {
 }
 
 async fn find_warnings(caller: &Caller, change: AclChange<'_>) -> ApiResult<Vec<Notice>> {
-    let (existing, settings) = tokio::join!(
-        authorizer::read_acls(change_client(caller)),
-        AuthorizerSettings::read(change_client(caller))
-    );
+    let (existing, settings) = authorizer::read(change_client(caller), change_client(caller)).await;
     let existing = match existing {
         // The change itself is sent, so that the broker denies and audits it.
         Err(error) if error.is_denied() => return Ok(vec![error.into()]),
@@ -215,19 +178,4 @@ async fn find_warnings(caller: &Caller, change: AclChange<'_>) -> ApiResult<Vec<
     })?;
     let principal = parse_principal(caller.principal());
     Ok(warnings::find(&existing, &change, settings?.as_ref(), &principal, caller.address()))
-}
-
-/// Waits until the ACL's presence is as expected, and returns whether it is. The change may deny the caller this read.
-async fn await_visible(
-    client: &mut ClusterClient,
-    acl: &AccessControlEntryRecord,
-    should_exist: bool,
-) -> bool {
-    let wait = PropagationWait::start();
-    while let Ok(exists) = authorizer::exists(client, acl).await {
-        if exists == should_exist || !wait.next_poll().await {
-            return exists == should_exist;
-        }
-    }
-    false
 }

@@ -8,11 +8,11 @@ use auth::acl::{ANY, Acl, AclDecision, Acls, Host, Pattern};
 use auth::{Operation, Principal, Resource, ResourceType};
 use axum::Json;
 use axum::extract::Query;
+use client::acls::{AuthorizerSettings, index, is_allowed, parse_operation, parse_principal};
 use serde::{Deserialize, Serialize};
-use tools::acls::{parse_operation, parse_principal};
 
 use super::acl::{AclBinding, check_applies, parse_resource_type};
-use super::authorizer::{self, AuthorizerSettings, is_allowed};
+use super::authorizer;
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::policy::Capability;
@@ -84,9 +84,8 @@ pub(super) async fn check(caller: Caller, Query(query): Query<CheckQuery>) -> Ap
     let host = query.host.as_deref().filter(|host| !["", ANY].contains(host)).map(str::parse).transpose();
     let host =
         host.map_err(|_| ApiError::invalid("cannot check the access: the host is not an IP address"))?;
-    let (records, settings) =
-        tokio::join!(authorizer::read_acls(caller.client()), AuthorizerSettings::read(caller.client()));
-    let acls = records?.map(|records| authorizer::index(&records));
+    let (records, settings) = authorizer::read(caller.client(), caller.client()).await;
+    let acls = records?.map(|records| index(&records));
     let settings = settings?;
     let check = |(operation, resource): (Operation, Resource<'_>)| OperationCheck {
         operation: format!("{operation:?}"),

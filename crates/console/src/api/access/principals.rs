@@ -7,10 +7,12 @@ use std::collections::BTreeMap;
 use auth::Principal;
 use axum::Json;
 use axum::extract::Query;
+use client::acls::parse_principal;
+use client::quotas::USER;
+use client::users;
 use serde::{Deserialize, Serialize};
-use tools::acls::parse_principal;
 
-use super::authorizer::{self, AuthorizerSettings};
+use super::authorizer;
 use super::quotas::{self, Quota};
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult, Notice};
@@ -80,7 +82,7 @@ pub(super) async fn describe(
     // The defaults for users apply where the user has no quota of its own.
     let applies = |quota: &Quota| {
         let is_selected = |user: &Option<String>| user.as_ref().is_none_or(|user| *user == principal.name);
-        principal.kind == Principal::USER && quota.entity.get(quotas::USER).is_some_and(is_selected)
+        principal.kind == Principal::USER && quota.entity.get(USER).is_some_and(is_selected)
     };
     let quotas = all.quotas.map(|quotas| quotas.into_iter().filter(applies).collect());
     Ok(Json(PrincipalDetails { row, quotas, notices: all.notices }))
@@ -90,11 +92,10 @@ impl Principals {
     async fn read(caller: &Caller) -> ApiResult<Self> {
         caller.require(Capability::Details)?;
         let (mut for_users, mut for_quotas) = (caller.client(), caller.client());
-        let (users, acls, quotas, settings) = tokio::join!(
-            tools::users::describe_all(&mut for_users),
-            authorizer::read_acls(caller.client()),
-            quotas::read(&mut for_quotas, None),
-            AuthorizerSettings::read(caller.client()),
+        let (users, (acls, settings), quotas) = tokio::join!(
+            users::describe_all(&mut for_users),
+            authorizer::read(caller.client(), caller.client()),
+            quotas::read(&mut for_quotas),
         );
         let users = users.map_err(ApiError::from);
         if acls.is_err() && quotas.is_err() && users.is_err() {
@@ -115,14 +116,14 @@ impl Principals {
         let has_authorizer = acls.as_ref().map(Option::is_some);
         let mut all = Self { rows: BTreeMap::new(), empty, has_authorizer, quotas: None, notices };
         for user in users.into_iter().flatten() {
-            let mechanisms = user.credential_infos.iter().map(|it| tools::users::mechanism(it.mechanism));
+            let mechanisms = user.credential_infos.iter().map(|it| users::mechanism(it.mechanism));
             all.row(Principal::user(&user.user).to_string()).mechanisms = Some(mechanisms.collect());
         }
         for acl in acls.into_iter().flatten().flatten() {
             *all.row(acl.principal).acl_count.get_or_insert(0) += 1;
         }
         for quota in quotas.iter().flatten() {
-            if let Some(Some(user)) = quota.entity.get(quotas::USER) {
+            if let Some(Some(user)) = quota.entity.get(USER) {
                 *all.row(Principal::user(user).to_string()).quota_count.get_or_insert(0) +=
                     quota.limits.len();
             }

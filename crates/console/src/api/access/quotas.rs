@@ -4,21 +4,15 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::Query;
-use client::{ClusterClient, PropagationWait};
+use client::ClusterClient;
+use client::quotas::{self, Entity, QuotaChange};
 use serde::{Deserialize, Serialize};
-use wire::messages::alter_client_quotas_request::OpData;
-use wire::messages::text;
 
 use super::change_client::change_client;
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::paging::{Page, PageQuery};
 use crate::policy::Capability;
-
-pub(super) const USER: &str = "user";
-
-/// Names by entity type: `user`, `client-id` or `ip`. `None` is the default entity of its type.
-type Entity = BTreeMap<String, Option<String>>;
 
 /// The quotas of one entity.
 #[derive(Serialize)]
@@ -44,7 +38,7 @@ pub(super) struct RemoveRequest {
 pub(super) async fn list(caller: Caller, Query(paging): Query<PageQuery>) -> ApiResult<Json<Page<Quota>>> {
     caller.require(Capability::Details)?;
     paging.sort_key(&["entity"])?;
-    let mut rows = read(&mut caller.client(), None).await?;
+    let mut rows = read(&mut caller.client()).await?;
     rows.retain(|quota| {
         let mut parts = quota.entity.iter();
         parts.any(|(kind, name)| paging.matches(kind) || paging.matches(name.as_deref().unwrap_or("default")))
@@ -57,69 +51,30 @@ pub(super) async fn set(caller: Caller, Json(request): Json<SetRequest>) -> ApiR
     if request.limits.is_empty() {
         return Err(ApiError::invalid("cannot set the quotas: limits is empty; name at least one quota"));
     }
-    alter(&mut change_client(&caller), request.entity, &request.limits, "set the quotas").await.map(Json)
+    let change = QuotaChange { entity: request.entity, limits: request.limits.into_iter().collect() };
+    alter(&mut change_client(&caller), change, "set the quotas").await.map(Json)
 }
 
 pub(super) async fn remove(caller: Caller, Json(request): Json<RemoveRequest>) -> ApiResult<Json<Quota>> {
     let mut client = change_client(&caller);
-    let existing = read(&mut client, Some(&request.entity)).await?;
-    let limits: BTreeMap<_, _> =
-        existing.into_iter().flat_map(|it| it.limits.into_keys()).map(|key| (key, None)).collect();
+    let existing = quotas::limits(&mut client, &request.entity).await?;
+    let limits: Vec<_> = existing.into_iter().map(|(key, _)| (key, None)).collect();
     if limits.is_empty() {
         return Err(ApiError::not_found("cannot remove the quotas: the entity has none; reload the list"));
     }
-    alter(&mut client, request.entity, &limits, "remove the quotas").await.map(Json)
+    alter(&mut client, QuotaChange { entity: request.entity, limits }, "remove the quotas").await.map(Json)
 }
 
-/// Returns the quotas of exactly one entity, or of all.
-pub(super) async fn read(client: &mut ClusterClient, entity: Option<&Entity>) -> ApiResult<Vec<Quota>> {
-    let parts = entity.map(parts).unwrap_or_default();
-    let entries = tools::quotas::describe_quotas(client, &parts, entity.is_some()).await?;
-    let quotas = entries.into_iter().map(|entry| {
-        let parts = entry.entity.iter();
-        Quota {
-            entity: parts
-                .map(|it| (it.entity_type.to_string(), it.entity_name.as_deref().map(str::to_owned)))
-                .collect(),
-            limits: entry.values.iter().map(|it| (it.key.to_string(), it.value)).collect(),
-        }
-    });
-    Ok(quotas.collect())
+/// Returns the quotas of all entities.
+pub(super) async fn read(client: &mut ClusterClient) -> ApiResult<Vec<Quota>> {
+    let all = quotas::describe(client, &Entity::new(), false).await?.into_iter();
+    Ok(all.map(|it| Quota { entity: it.entity, limits: it.limits.into_iter().collect() }).collect())
 }
 
-/// Applies `limits`, and returns the entity's quotas once this node shows the change.
-async fn alter(
-    client: &mut ClusterClient,
-    entity: Entity,
-    limits: &BTreeMap<String, Option<f64>>,
-    action: &str,
-) -> ApiResult<Quota> {
-    let mut ops = Vec::new();
-    for (key, value) in limits {
-        ops.push(
-            OpData::default()
-                .with_key(text(key))
-                .with_value(value.unwrap_or(0.0))
-                .with_remove(value.is_none()),
-        );
-    }
-    tools::quotas::alter(client, &parts(&entity), ops, action, false).await?;
-    let wait = PropagationWait::start();
-    while let Ok(found) = read(client, Some(&entity)).await {
-        let current = found.into_iter().next().map(|it| it.limits).unwrap_or_default();
-        if limits.iter().all(|(key, value)| current.get(key) == value.as_ref()) {
-            return Ok(Quota { entity, limits: current });
-        }
-        if !wait.next_poll().await {
-            break;
-        }
-    }
-    Ok(Quota {
-        entity,
-        limits: limits.iter().filter_map(|(key, value)| Some((key.clone(), (*value)?))).collect(),
-    })
-}
-
-fn parts(entity: &Entity) -> Vec<(&str, Option<&str>)> {
-    entity.iter().map(|(kind, name)| (kind.as_str(), name.as_deref())).collect()
+/// Applies the change, and returns the entity's quotas once this node shows it.
+async fn alter(client: &mut ClusterClient, change: QuotaChange, action: &str) -> ApiResult<Quota> {
+    quotas::alter(client, std::slice::from_ref(&change), false, action).await?.single()?;
+    let current = quotas::await_applied(client, &change).await;
+    let requested = change.limits.into_iter().filter_map(|(key, value)| Some((key, value?)));
+    Ok(Quota { entity: change.entity, limits: current.unwrap_or_else(|| requested.collect()) })
 }

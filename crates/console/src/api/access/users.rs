@@ -5,11 +5,11 @@
 use auth::sasl::{ITERATIONS_MIN, Scram};
 use axum::Json;
 use axum::extract::Query;
-use client::{ClusterClient, PropagationWait};
+use client::ClusterClient;
+use client::users::{self, User, await_visible, find};
 use model::Mechanism;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use wire::messages::describe_user_scram_credentials_response::DescribeUserScramCredentialsResult as StoredUser;
 
 use super::change_client::change_client;
 use crate::caller::Caller;
@@ -64,7 +64,7 @@ pub(super) async fn create(
             format!("cannot create the user {name}: it already exists; change its password instead");
         return Err(ApiError::conflict(message));
     }
-    tools::users::set_password(&mut client, name, password, &scrams, ITERATIONS_MIN).await?;
+    users::set_password(&mut client, name, password, &scrams, ITERATIONS_MIN).await?;
     await_visible(&mut client, name, scrams.len()).await;
     Ok(response(name, &scrams))
 }
@@ -83,7 +83,7 @@ pub(super) async fn change_password(
     let mut client = change_client(&caller);
     let credentials = credentials(&caller, &require(&mut client, name).await?);
     for (scram, iterations) in credentials.clone() {
-        tools::users::set_password(&mut client, name, password, &[scram], iterations).await?;
+        users::set_password(&mut client, name, password, &[scram], iterations).await?;
     }
     Ok(response(name, &credentials.into_iter().map(|(scram, _)| scram).collect::<Vec<_>>()))
 }
@@ -95,7 +95,7 @@ pub(super) async fn delete(
     let mut client = change_client(&caller);
     let user = require(&mut client, &query.name).await?;
     let scrams: Vec<Scram> = credentials(&caller, &user).into_iter().map(|(scram, _)| scram).collect();
-    tools::users::delete_credentials(&mut client, &[user], &scrams).await?;
+    users::delete(&mut client, &[user], &scrams).await?;
     await_visible(&mut client, &query.name, 0).await;
     Ok(response(&query.name, &scrams))
 }
@@ -112,11 +112,7 @@ impl PasswordRequest {
     }
 }
 
-async fn find(client: &mut ClusterClient, name: &str) -> ApiResult<Option<StoredUser>> {
-    Ok(tools::users::describe_all(client).await?.into_iter().find(|user| user.user.as_str() == name))
-}
-
-async fn require(client: &mut ClusterClient, name: &str) -> ApiResult<StoredUser> {
+async fn require(client: &mut ClusterClient, name: &str) -> ApiResult<User> {
     let user = find(client, name).await?;
     user.ok_or_else(|| {
         ApiError::not_found(format!("cannot find the user {name}: it has no SCRAM credentials"))
@@ -125,22 +121,12 @@ async fn require(client: &mut ClusterClient, name: &str) -> ApiResult<StoredUser
 
 /// Returns a user's mechanisms with their iteration counts. The caller's own mechanism is last, because each needs a
 /// request, and changing that one ends the session of a user who changes itself.
-fn credentials(caller: &Caller, user: &StoredUser) -> Vec<(Scram, i32)> {
+fn credentials(caller: &Caller, user: &User) -> Vec<(Scram, i32)> {
     let known =
         user.credential_infos.iter().filter_map(|it| Some((Scram::from_code(it.mechanism)?, it.iterations)));
     let mut credentials: Vec<(Scram, i32)> = known.collect();
     credentials.sort_by_key(|(scram, _)| Some(scram.mechanism().name()) == caller.mechanism());
     credentials
-}
-
-/// Waits until this node shows the user with this number of credentials.
-async fn await_visible(client: &mut ClusterClient, name: &str, count: usize) {
-    let wait = PropagationWait::start();
-    while let Ok(user) = find(client, name).await {
-        if user.map_or(0, |user| user.credential_infos.len()) == count || !wait.next_poll().await {
-            break;
-        }
-    }
 }
 
 fn response(name: &str, scrams: &[Scram]) -> Json<UserResponse> {

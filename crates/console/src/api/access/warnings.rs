@@ -4,9 +4,9 @@ use std::net::IpAddr;
 
 use auth::acl::{ANY, Acl, Acls, Pattern, Permission};
 use auth::{Operation, Principal, Resource, ResourceType};
+use client::acls::{AuthorizerSettings, index, is_allowed};
 use record_schemas::metadata::AccessControlEntryRecord;
 
-use super::authorizer::{AuthorizerSettings, index, is_allowed};
 use crate::error::Notice;
 
 /// The ACLs that a request adds or removes.

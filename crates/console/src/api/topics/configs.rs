@@ -10,26 +10,20 @@ use axum::Json;
 use axum::extract::Query;
 use axum::http::StatusCode;
 use client::Destination;
+use client::configs::{self, DescribeOptions, EntityType, TOPIC_SOURCE, can_delete_records, change};
+use client::topics::PROTECTION_KEY;
+use client::trash::{ConfigTarget, Removal, is_estimated};
 use config::describe::ConfigEntry;
 use config::{Kind, Layers, Overrides, Scope, Source, Valid};
 use serde::{Deserialize, Serialize};
-use tools::configs::{TOPIC, TOPIC_SOURCE, can_delete_records, change};
-use tools::trash::{ConfigTarget, Removal};
-use wire::messages::describe_configs_request::DescribeConfigsResource;
 use wire::messages::describe_configs_response::DescribeConfigsResourceResult;
-use wire::messages::incremental_alter_configs_request::AlterConfigsResource;
-use wire::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest, ResponseKind, text};
 
-use crate::api::topics::metadata::{Topic, TopicQuery};
+use crate::api::topics::errors::topic_error;
+use crate::api::topics::metadata::{TopicQuery, check_id, find_topic};
 use crate::api::topics::removal::RemovalEstimate;
-use crate::api::topics::requests::{await_applied, check, unexpected};
-use crate::api::topics::summary::PROTECTION_KEY;
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::policy::Capability;
-
-/// The keys whose effect on the records can be estimated.
-const ESTIMATED_KEYS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
 
 /// The new value of each key, or `None` to reset it.
 type Edits = BTreeMap<String, Option<String>>;
@@ -69,7 +63,7 @@ pub(super) struct AlterRequest {
 #[derive(Serialize)]
 pub(super) struct Altered {
     changes: Vec<Change>,
-    /// Only for a validated change of [`ESTIMATED_KEYS`] that has a warning.
+    /// Only for a validated change of the retention or the cleanup policy that has a warning.
     removal: Option<RemovalEstimate>,
 }
 
@@ -85,7 +79,7 @@ struct Change {
 
 pub(super) async fn list(caller: Caller, Query(query): Query<TopicQuery>) -> ApiResult<Json<ConfigList>> {
     caller.require(Capability::Details)?;
-    let topic = Topic::find(&caller, &query.name).await?;
+    let topic = find_topic(&caller, &query.name).await?;
     Ok(Json(ConfigList { id: topic.id_text(), configs: describe(&caller, &topic.name).await? }))
 }
 
@@ -95,18 +89,29 @@ pub(super) async fn alter(
     Json(request): Json<AlterRequest>,
 ) -> ApiResult<Json<Altered>> {
     let action = format!("change the configs of {name}");
-    let topic = Topic::find(&caller, &name).await?;
-    topic.check_id(&action, request.id.as_deref())?;
+    let topic = find_topic(&caller, &name).await?;
+    check_id(&topic, &action, request.id.as_deref())?;
     let can_describe = topic.allows(Operation::DescribeConfigs);
     let current = if can_describe { describe(&caller, &name).await? } else { Vec::new() };
     let edits = edits(&request, &current, &action)?;
     let changes: Vec<Change> = edits.iter().map(|(key, value)| Change::new(key, value, &current)).collect();
     let unconfirmed = changes.iter().find_map(|it| it.warning).filter(|_| !request.confirm);
+    let sent: Vec<_> = edits.iter().map(|(key, value)| change(key, value.as_deref())).collect();
     // An invalid or denied change is reported as such, rather than as unconfirmed.
-    send(&caller, &name, &edits, request.validate_only || unconfirmed.is_some(), &action).await?;
+    let validate_only = request.validate_only || unconfirmed.is_some();
+    configs::alter(
+        &mut caller.client(),
+        Destination::Any,
+        (EntityType::Topic, &name),
+        &sent,
+        validate_only,
+        "alter",
+    )
+    .await
+    .map_err(|error| topic_error(&caller, (&action, Operation::AlterConfigs), error))?;
     if request.validate_only {
         let mut removal = None;
-        if changes.iter().any(|it| it.warning.is_some() && ESTIMATED_KEYS.contains(&it.name.as_str())) {
+        if changes.iter().any(|it| it.warning.is_some() && is_estimated(&it.name)) {
             let edits: Vec<_> = edits.into_iter().collect();
             let change = Removal::Configs(ConfigTarget::Topic(&name), &edits);
             removal = Some(RemovalEstimate::new(&caller, change).await);
@@ -118,14 +123,14 @@ pub(super) async fn alter(
         return Err(ApiError::new(StatusCode::CONFLICT, "CONFIRMATION_REQUIRED", message));
     }
     if can_describe {
-        await_applied(&caller, describe_request(&name).into(), &|response| shows(response, &edits)).await;
+        configs::await_topic_edits(&caller.client(), &name, &sent).await;
     }
     Ok(Json(Altered { changes, removal: None }))
 }
 
 /// Converts a duration or size, such as `7d`, to the number that the brokers expect.
 pub(super) fn without_units(key: &str, value: &str) -> ApiResult<String> {
-    let converted = tools::units::convert(key, value)
+    let converted = config::units::convert(key, value)
         .map_err(|cause| ApiError::invalid(format!("invalid value {value} for {key}: {cause}")))?;
     Ok(converted.map_or_else(|| value.trim().to_owned(), |(number, _)| number))
 }
@@ -212,67 +217,21 @@ fn warning(key: &str, before: Option<&str>, after: Option<&str>) -> Option<&'sta
     }
 }
 
-async fn send(
-    caller: &Caller,
-    name: &str,
-    edits: &Edits,
-    validate_only: bool,
-    action: &str,
-) -> ApiResult<()> {
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(TOPIC)
-        .with_resource_name(text(name))
-        .with_configs(edits.iter().map(|(key, value)| change(key, value.as_deref())).collect());
-    let request = IncrementalAlterConfigsRequest::default()
-        .with_resources(vec![resource])
-        .with_validate_only(validate_only);
-    let ResponseKind::IncrementalAlterConfigs(response) =
-        caller.client().send(Destination::Any, request).await?
-    else {
-        return Err(unexpected());
-    };
-    let result = response.responses.first().ok_or_else(unexpected)?;
-    check(caller, (action, Operation::AlterConfigs), result.error_code, result.error_message.as_deref())
-}
-
-/// Whether a broker's response shows the edits. A config's first synonym has its text as it was set.
-fn shows(response: &ResponseKind, edits: &Edits) -> bool {
-    let ResponseKind::DescribeConfigs(response) = response else { return true };
-    response.results.iter().flat_map(|result| &result.configs).all(|config| {
-        let own = config.synonyms.iter().find(|it| it.source == TOPIC_SOURCE);
-        match edits.get(config.name.as_str()) {
-            None => true,
-            Some(None) => own.is_none(),
-            Some(value) => own.is_some_and(|own| own.value.as_deref() == value.as_deref()),
-        }
-    })
-}
-
-fn describe_request(name: &str) -> DescribeConfigsRequest {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(TOPIC)
-        .with_resource_name(text(name))
-        .with_configuration_keys(None);
-    DescribeConfigsRequest::default()
-        .with_resources(vec![resource])
-        .with_include_synonyms(true)
-        .with_include_documentation(true)
-}
-
 /// Returns the configs by name, with those that are set on the topic first.
 async fn describe(caller: &Caller, name: &str) -> ApiResult<Vec<Config>> {
-    let response = caller.client().send(Destination::Any, describe_request(name)).await?;
-    let ResponseKind::DescribeConfigs(response) = response else { return Err(unexpected()) };
-    let result = response.results.first().ok_or_else(unexpected)?;
     let action = format!("describe the configs of {name}");
-    check(caller, (&action, Operation::DescribeConfigs), result.error_code, result.error_message.as_deref())?;
+    let options = DescribeOptions { keys: &[], synonyms: true, documentation: true };
+    let described =
+        configs::describe(&mut caller.client(), Destination::Any, (EntityType::Topic, name), options)
+            .await
+            .map_err(|error| topic_error(caller, (&action, Operation::DescribeConfigs), error))?;
     // A synonym can have another unit than the config, as `log.retention.hours` does.
-    let on_brokers = result.configs.iter().filter_map(|config| {
+    let on_brokers = described.iter().filter_map(|config| {
         let first = config.synonyms.iter().find(|it| it.source != TOPIC_SOURCE)?;
         Some((first.name.to_string(), first.value.as_ref()?.to_string()))
     });
     let defaults = inherited(&on_brokers.collect());
-    let mut configs: Vec<Config> = result.configs.iter().map(|it| Config::new(it, &defaults)).collect();
+    let mut configs: Vec<Config> = described.iter().map(|it| Config::new(it, &defaults)).collect();
     if configs.iter().all(|it| it.name != PROTECTION_KEY) {
         configs.push(Config::unprotected());
     }

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use auth::Operation;
 use axum::Json;
 use client::Destination;
+use client::configs::{self, DescribeOptions, EntityType};
+use client::topics::{self, NewTopic};
 use config::{Overrides, Source};
 use serde::{Deserialize, Serialize};
-use tools::configs::BROKER;
-use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use wire::messages::{CreateTopicsRequest, ResponseKind, from_wire_uuid, text, topic};
+use wire::messages::to_wire_uuid;
 
 use crate::api::topics::configs::{choices, inherited, without_units};
-use crate::api::topics::metadata::{await_metadata, reject_internal};
-use crate::api::topics::requests::{CHANGE_TIMEOUT_MS, check, send_to_controller, unexpected};
+use crate::api::topics::errors::topic_error;
+use crate::api::topics::metadata::reject_internal;
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::policy::Capability;
@@ -57,23 +57,18 @@ pub(super) async fn create(caller: Caller, Json(request): Json<CreateRequest>) -
     reject_internal(&action, &name)?;
     let mut configs = Vec::new();
     for (key, value) in &request.configs {
-        let value = text(&without_units(key, value)?);
-        configs.push(CreatableTopicConfig::default().with_name(text(key)).with_value(Some(value)));
+        configs.push((key.clone(), without_units(key, value)?));
     }
-    let entry = CreatableTopic::default()
-        .with_name(topic(&name))
-        .with_num_partitions(request.partitions.unwrap_or(-1))
-        .with_replication_factor(request.replication_factor.unwrap_or(-1))
-        .with_configs(configs);
-    let request = CreateTopicsRequest::default().with_topics(vec![entry]).with_timeout_ms(CHANGE_TIMEOUT_MS);
-    let ResponseKind::CreateTopics(response) = send_to_controller(&caller, request.into()).await? else {
-        return Err(unexpected());
-    };
-    let result = response.topics.first().ok_or_else(unexpected)?;
-    check(&caller, (&action, Operation::Create), result.error_code, result.error_message.as_deref())?;
-    let id = result.topic_id;
-    await_metadata(&caller, &name, &|it| it.error_code == 0 && (id.is_nil() || it.topic_id == id)).await;
-    Ok(Json(Created { name, id: from_wire_uuid(id).to_string() }))
+    let (partitions, replication_factor) = (request.partitions, request.replication_factor);
+    let new =
+        NewTopic { name: name.clone(), partitions, replication_factor, configs, assignment: Vec::new() };
+    let created = topics::create(&mut caller.client(), &[new], false).await?.single();
+    let id = created.map_err(|error| topic_error(&caller, (&action, Operation::Create), error))?.id;
+    topics::await_metadata(&caller.client(), &name, &|it| {
+        it.error_code == 0 && (id.is_zero() || it.topic_id == to_wire_uuid(id))
+    })
+    .await;
+    Ok(Json(Created { name, id: id.to_string() }))
 }
 
 pub(super) async fn defaults(caller: Caller) -> ApiResult<Json<Defaults>> {
@@ -84,9 +79,10 @@ pub(super) async fn defaults(caller: Caller) -> ApiResult<Json<Defaults>> {
     let (to, name) = (Destination::Node(broker.get()), broker.to_string());
     // The form works without the defaults, because the cluster applies them.
     let described =
-        tools::configs::describe(&mut client, to, (BROKER, &name), None).await.unwrap_or_default();
-    let number =
-        |key: &str| described.iter().find(|it| it.name.as_str() == key)?.value.as_deref()?.parse().ok();
+        configs::describe(&mut client, to, (EntityType::Broker, &name), DescribeOptions::default())
+            .await
+            .unwrap_or_default();
+    let number = |key: &str| configs::value(&described, key)?.parse().ok();
     let set = described.iter().filter(|it| it.config_source != Source::Default as i8);
     let set: Overrides =
         set.filter_map(|it| Some((it.name.to_string(), it.value.as_ref()?.to_string()))).collect();

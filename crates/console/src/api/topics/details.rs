@@ -5,11 +5,13 @@ use std::slice;
 use auth::Operation;
 use axum::Json;
 use axum::extract::Query;
+use client::Error;
+use client::topics::leader;
+use client::topics::logs::{LAST_UPLOADED, LOCAL_START, Ranges, Sizes, offsets, total};
 use serde::Serialize;
 
-use crate::api::topics::logs::{LAST_UPLOADED, LOCAL_START, Ranges, Sizes, distinct, offsets, total};
-use crate::api::topics::metadata::{Topic, TopicQuery, leader};
-use crate::api::topics::requests::unexpected;
+use crate::api::topics::errors::lookup_notices;
+use crate::api::topics::metadata::{TopicQuery, find_topic};
 use crate::api::topics::summary::{TopicSummary, sample_notices, summarize};
 use crate::caller::Caller;
 use crate::error::{ApiResult, Notice};
@@ -56,9 +58,9 @@ pub(super) async fn describe(
     caller: Caller,
     Query(query): Query<TopicQuery>,
 ) -> ApiResult<Json<TopicDetails>> {
-    let topic = Topic::find(&caller, &query.name).await?;
+    let topic = find_topic(&caller, &query.name).await?;
     let (mut summaries, notices) = summarize(&caller, slice::from_ref(&topic)).await;
-    let summary = summaries.pop().ok_or_else(unexpected)?;
+    let summary = summaries.pop().ok_or_else(Error::unexpected_response)?;
     // As in Kafka, the minimum that takes effect is at most the number of replicas.
     let under_min_isr_partitions = summary.configs.min_insync_replicas.map(|min| {
         let online = topic.partitions.iter().filter(|it| leader(it).is_some());
@@ -74,7 +76,7 @@ pub(super) async fn describe(
 }
 
 pub(super) async fn traffic(caller: Caller, Query(query): Query<TopicQuery>) -> ApiResult<Json<Traffic>> {
-    let topic = Topic::find(&caller, &query.name).await?;
+    let topic = find_topic(&caller, &query.name).await?;
     let sampled = statistics::topic_history(&caller, &topic.name).await;
     let notices = sample_notices(&sampled).collect();
     Ok(Json(Traffic { history: sampled.value, notices }))
@@ -82,13 +84,13 @@ pub(super) async fn traffic(caller: Caller, Query(query): Query<TopicQuery>) -> 
 
 pub(super) async fn tiering(caller: Caller, Query(query): Query<TopicQuery>) -> ApiResult<Json<Tiering>> {
     caller.require(Capability::Details)?;
-    let topic = &Topic::find(&caller, &query.name).await?;
-    let topics = slice::from_ref(topic);
+    let topic = &find_topic(&caller, &query.name).await?;
+    let (client, topics) = (caller.client(), slice::from_ref(topic));
     let (ranges, local_starts, uploaded, sizes) = tokio::join!(
-        Box::pin(Ranges::fetch(&caller, topics)),
-        Box::pin(offsets(&caller, topics, LOCAL_START)),
-        Box::pin(offsets(&caller, topics, LAST_UPLOADED)),
-        Box::pin(Sizes::fetch(&caller, topics)),
+        Box::pin(Ranges::fetch(&client, topics)),
+        Box::pin(offsets(&client, topics, LOCAL_START)),
+        Box::pin(offsets(&client, topics, LAST_UPLOADED)),
+        Box::pin(Sizes::fetch(&client, topics)),
     );
     let between = |from: i64, to: i64| Some((to - from).max(0));
     let local_records =
@@ -101,9 +103,11 @@ pub(super) async fn tiering(caller: Caller, Query(query): Query<TopicQuery>) -> 
     stalls.retain(|stall| concerns(stall, &topic.name));
     stalls.sort();
     stalls.dedup();
-    let notices =
-        [ranges.notices(), local_starts.notices, uploaded.notices, sizes.partitions.notices].concat();
-    Ok(Json(Tiering { local_records, remote_records, pending_records, stalls, notices: distinct(notices) }))
+    let notices = lookup_notices(
+        &caller,
+        &[&ranges.failures(), &local_starts.failures, &uploaded.failures, &sizes.partitions.failures],
+    );
+    Ok(Json(Tiering { local_records, remote_records, pending_records, stalls, notices }))
 }
 
 /// Whether a broker's report of a stall can concern the topic: it names one of its partitions, or none.

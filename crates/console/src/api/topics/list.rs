@@ -4,10 +4,12 @@
 
 use axum::Json;
 use axum::extract::Query;
+use client::topics::Topic;
+use client::topics::logs::{Ranges, Sizes, total};
 use serde::{Deserialize, Serialize};
 
-use crate::api::topics::logs::{Ranges, Sizes, distinct, total};
-use crate::api::topics::metadata::Topic;
+use crate::api::topics::errors::{distinct, lookup_notices};
+use crate::api::topics::metadata::list_topics;
 use crate::api::topics::summary::{
     MainConfigs, TopicSummary, main_configs, replication_factor, sample_notices, summarize, topic_rates,
 };
@@ -61,7 +63,7 @@ pub(super) async fn list(
     Query(paging): Query<PageQuery>,
 ) -> ApiResult<Json<TopicList>> {
     let key = paging.sort_key(&SORT_KEYS)?;
-    let mut topics = Topic::list(&caller, None).await?;
+    let mut topics = list_topics(&caller, None).await?;
     let cluster = Totals {
         topics: topics.len(),
         internal_topics: topics.iter().filter(|topic| topic.is_internal).count(),
@@ -97,13 +99,13 @@ async fn sort_values(
         "partitions" => each(&|it| Some(it.partitions.len() as i64)),
         "replication_factor" => each(&|it| Some(replication_factor(it) as i64)),
         "size" => {
-            let sizes = Sizes::fetch(caller, topics).await;
-            notices.extend_from_slice(&sizes.partitions.notices);
+            let sizes = Sizes::fetch(&caller.client(), topics).await;
+            notices.extend(lookup_notices(caller, &[&sizes.partitions.failures]));
             each(&|topic| total(topic, &|it| sizes.local(topic, it)))
         }
         "records" => {
-            let ranges = Ranges::fetch(caller, topics).await;
-            notices.extend(ranges.notices());
+            let ranges = Ranges::fetch(&caller.client(), topics).await;
+            notices.extend(lookup_notices(caller, &[&ranges.failures()]));
             each(&|topic| total(topic, &|it| ranges.records(topic, it)))
         }
         "records_in" | "bytes_in" | "bytes_out" => {

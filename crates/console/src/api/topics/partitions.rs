@@ -5,14 +5,14 @@ use std::slice;
 use auth::Operation;
 use axum::Json;
 use axum::extract::Query;
+use client::topics::logs::{LAST_UPLOADED, LOCAL_START, Ranges, Sizes, offsets};
+use client::topics::{self, NewPartitions, Topic, is_healthy, leader};
 use serde::{Deserialize, Serialize};
-use wire::messages::create_partitions_request::CreatePartitionsTopic;
+use wire::messages::BrokerId;
 use wire::messages::metadata_response::MetadataResponsePartition;
-use wire::messages::{BrokerId, CreatePartitionsRequest, ResponseKind};
 
-use crate::api::topics::logs::{LAST_UPLOADED, LOCAL_START, Ranges, Sizes, distinct, offsets};
-use crate::api::topics::metadata::{Topic, TopicQuery, await_metadata, is_healthy, leader, reject_internal};
-use crate::api::topics::requests::{CHANGE_TIMEOUT_MS, check, send_to_controller, unexpected};
+use crate::api::topics::errors::{distinct, lookup_notices, topic_error};
+use crate::api::topics::metadata::{TopicQuery, check_id, find_topic, reject_internal};
 use crate::caller::Caller;
 use crate::error::{ApiResult, Notice};
 use crate::int64::Int64;
@@ -68,12 +68,12 @@ pub(super) async fn list(
     Query(paging): Query<PageQuery>,
 ) -> ApiResult<Json<PartitionList>> {
     let key = paging.sort_key(&["partition", "leader", "isr", "records", "size"])?;
-    let mut topic = Topic::find(&caller, &query.name).await?;
+    let mut topic = find_topic(&caller, &query.name).await?;
     topic.partitions.retain(|it| !query.unhealthy || !is_healthy(it));
-    let all = slice::from_ref(&topic);
+    let (client, all) = (caller.client(), slice::from_ref(&topic));
     let ranges =
-        if key == "records" { Box::pin(Ranges::fetch(&caller, all)).await } else { Ranges::default() };
-    let sizes = if key == "size" { Box::pin(Sizes::fetch(&caller, all)).await } else { Sizes::default() };
+        if key == "records" { Box::pin(Ranges::fetch(&client, all)).await } else { Ranges::default() };
+    let sizes = if key == "size" { Box::pin(Sizes::fetch(&client, all)).await } else { Sizes::default() };
     let mut rows = std::mem::take(&mut topic.partitions);
     paging.sort_by_optional(&mut rows, |it| match key {
         "leader" => leader(it).map(i64::from),
@@ -85,17 +85,19 @@ pub(super) async fn list(
     let Page { items, total, offset, limit } = paging.page(rows);
     topic.partitions = items;
     let (items, notices) = describe(&caller, &topic).await;
-    let notices = distinct([ranges.notices(), sizes.partitions.notices, notices].concat());
+    let notices = distinct(
+        [lookup_notices(&caller, &[&ranges.failures(), &sizes.partitions.failures]), notices].concat(),
+    );
     Ok(Json(PartitionList { page: Page { items, total, offset, limit }, notices }))
 }
 
 async fn describe(caller: &Caller, topic: &Topic) -> (Vec<Partition>, Vec<Notice>) {
-    let topics = slice::from_ref(topic);
+    let (client, topics) = (caller.client(), slice::from_ref(topic));
     let (ranges, local_starts, uploaded, sizes) = tokio::join!(
-        Box::pin(Ranges::fetch(caller, topics)),
-        Box::pin(offsets(caller, topics, LOCAL_START)),
-        Box::pin(offsets(caller, topics, LAST_UPLOADED)),
-        Box::pin(Sizes::fetch(caller, topics)),
+        Box::pin(Ranges::fetch(&client, topics)),
+        Box::pin(offsets(&client, topics, LOCAL_START)),
+        Box::pin(offsets(&client, topics, LAST_UPLOADED)),
+        Box::pin(Sizes::fetch(&client, topics)),
     );
     let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect();
     let row = |it: &MetadataResponsePartition| Partition {
@@ -113,7 +115,13 @@ async fn describe(caller: &Caller, topic: &Topic) -> (Vec<Partition>, Vec<Notice
         remote_size_bytes: sizes.remote(topic, it),
     };
     let rows = topic.partitions.iter().map(row).collect();
-    (rows, [ranges.notices(), local_starts.notices, uploaded.notices, sizes.partitions.notices].concat())
+    (
+        rows,
+        lookup_notices(
+            caller,
+            &[&ranges.failures(), &local_starts.failures, &uploaded.failures, &sizes.partitions.failures],
+        ),
+    )
 }
 
 pub(super) async fn grow(
@@ -123,18 +131,11 @@ pub(super) async fn grow(
 ) -> ApiResult<Json<Grown>> {
     let action = format!("add partitions to {name}");
     reject_internal(&action, &name)?;
-    Topic::find(&caller, &name).await?.check_id(&action, id.as_deref())?;
-    let entry = CreatePartitionsTopic::default()
-        .with_name(wire::messages::topic(&name))
-        .with_count(count)
-        .with_assignments(None);
-    let request =
-        CreatePartitionsRequest::default().with_topics(vec![entry]).with_timeout_ms(CHANGE_TIMEOUT_MS);
-    let ResponseKind::CreatePartitions(response) = send_to_controller(&caller, request.into()).await? else {
-        return Err(unexpected());
-    };
-    let result = response.results.first().ok_or_else(unexpected)?;
-    check(&caller, (&action, Operation::Alter), result.error_code, result.error_message.as_deref())?;
-    await_metadata(&caller, &name, &|it| it.partitions.len() as i64 >= i64::from(count)).await;
+    check_id(&find_topic(&caller, &name).await?, &action, id.as_deref())?;
+    let new = NewPartitions { topic: name.clone(), count, assignment: None };
+    let added = topics::add_partitions(&mut caller.client(), &[new], false).await?.single();
+    added.map_err(|error| topic_error(&caller, (&action, Operation::Alter), error))?;
+    topics::await_metadata(&caller.client(), &name, &|it| it.partitions.len() as i64 >= i64::from(count))
+        .await;
     Ok(Json(Grown { partitions: count }))
 }

@@ -10,16 +10,17 @@ use std::slice;
 use auth::Operation;
 use axum::Json;
 use axum::extract::Query;
+use client::Error;
+use client::topics::logs::Ranges;
+use client::topics::{Topic, leader, records};
+use client::trash::Removal;
 use model::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
+use net::{Clock, SystemClock};
 use serde::{Deserialize, Serialize};
-use tools::trash::Removal;
-use wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use wire::messages::{DeleteRecordsRequest, RequestKind, ResponseKind};
 
-use crate::api::topics::logs::{Ranges, distinct};
-use crate::api::topics::metadata::{Topic, TopicQuery, leader, reject_internal};
+use crate::api::topics::errors::{lookup_notices, topic_error};
+use crate::api::topics::metadata::{TopicQuery, check_id, find_topic, reject_internal};
 use crate::api::topics::removal::RemovalEstimate;
-use crate::api::topics::requests::{CHANGE_TIMEOUT_MS, check, send_each, unexpected};
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult, Notice};
 use crate::int64::Int64;
@@ -62,13 +63,13 @@ pub(super) struct Purged {
 pub(super) async fn plan(caller: Caller, Query(query): Query<PlanQuery>) -> ApiResult<Json<Plan>> {
     let action = format!("purge the records of {}", query.name);
     reject_internal(&action, &query.name)?;
-    let mut topic = Topic::find(&caller, &query.name).await?;
-    topic.check_id(&action, query.id.as_deref())?;
+    let mut topic = find_topic(&caller, &query.name).await?;
+    check_id(&topic, &action, query.id.as_deref())?;
     let selected = parse_partitions(&query.partitions, topic.partitions.len())
         .map_err(|cause| ApiError::invalid(format!("cannot {action}: {cause}")))?;
     topic.partitions.retain(|it| selected.iter().any(|range| range.contains(&it.partition_index)));
-    let ranges = Box::pin(Ranges::fetch(&caller, slice::from_ref(&topic))).await;
-    let (mut before_offsets, mut notices) = (Offsets::new(), ranges.notices());
+    let ranges = Ranges::fetch(&caller.client(), slice::from_ref(&topic)).await;
+    let (mut before_offsets, mut notices) = (Offsets::new(), lookup_notices(&caller, &[&ranges.failures()]));
     let (mut total, mut unavailable) = (0_i64, 0);
     for partition in &topic.partitions {
         match ranges.records(&topic, partition).zip(ranges.ends.get(&topic, partition)) {
@@ -85,19 +86,12 @@ pub(super) async fn plan(caller: Caller, Query(query): Query<PlanQuery>) -> ApiR
             format!("{unavailable} of the selected partitions are unavailable, and will keep their records.");
         notices.push(Notice::new(ErrorCode::LeaderNotAvailable.name(), message));
     }
-    let name = TopicName::new(&topic.name).map_err(|_| unexpected())?;
-    let offsets = before_offsets.iter().map(|(&index, offset)| {
-        (TopicPartition { topic: name.clone(), partition: PartitionIndex::new(index) }, offset.0)
-    });
-    let offsets = offsets.collect();
+    let mut offsets = BTreeMap::new();
+    for (&index, offset) in &before_offsets {
+        offsets.insert(partition_of(&topic, index)?, offset.0);
+    }
     let removal = RemovalEstimate::new(&caller, Removal::Records(&offsets)).await;
-    Ok(Json(Plan {
-        id: topic.id_text(),
-        records: total,
-        before_offsets,
-        removal,
-        notices: distinct(notices),
-    }))
+    Ok(Json(Plan { id: topic.id_text(), records: total, before_offsets, removal, notices }))
 }
 
 pub(super) async fn purge(
@@ -107,23 +101,17 @@ pub(super) async fn purge(
 ) -> ApiResult<Json<Purged>> {
     let action = format!("purge the records of {name}");
     reject_internal(&action, &name)?;
-    let topic = Topic::find(&caller, &name).await?;
-    topic.check_id(&action, Some(&request.id))?;
-    let requests = requests(&topic, &request.before_offsets, &action)?;
-    let (mut start_offsets, mut first_error, time) = (Offsets::new(), None, tools::time::now());
-    for (_, response) in send_each(&caller, requests).await {
-        let results = match response {
-            Ok(ResponseKind::DeleteRecords(response)) => response.topics,
-            other => {
-                first_error.get_or_insert(other.map_or_else(Into::into, |_| unexpected()));
-                continue;
-            }
-        };
-        for it in results.iter().flat_map(|topic| &topic.partitions) {
-            let action = format!("{action}-{}", it.partition_index);
-            match check(&caller, (&action, Operation::Delete), it.error_code, cause(it.error_code)) {
-                Ok(()) => _ = start_offsets.insert(it.partition_index, Int64(it.low_watermark)),
-                Err(error) => _ = first_error.get_or_insert(error),
+    let topic = find_topic(&caller, &name).await?;
+    check_id(&topic, &action, Some(&request.id))?;
+    let deletions = deletions(&topic, &request.before_offsets, &action)?;
+    let (mut start_offsets, mut first_error, time) = (Offsets::new(), None, SystemClock::new().wall().get());
+    let results = records::delete_once(&caller.client(), &deletions).await;
+    for (TopicPartition { partition, .. }, result) in results {
+        let action = format!("{action}-{partition}");
+        match result {
+            Ok(start) => _ = start_offsets.insert(partition.get(), Int64(start)),
+            Err(error) => {
+                _ = first_error.get_or_insert(topic_error(&caller, (&action, Operation::Delete), error))
             }
         }
     }
@@ -136,9 +124,9 @@ pub(super) async fn purge(
     Err(error)
 }
 
-/// Validates all partitions, and returns the request for each leader.
-fn requests(topic: &Topic, offsets: &Offsets, action: &str) -> ApiResult<Vec<(i32, RequestKind)>> {
-    let mut by_leader: BTreeMap<i32, Vec<DeleteRecordsPartition>> = BTreeMap::new();
+/// Validates all partitions, and returns the leader and offset of each.
+fn deletions(topic: &Topic, offsets: &Offsets, action: &str) -> ApiResult<Vec<(i32, TopicPartition, i64)>> {
+    let mut deletions = Vec::new();
     for (&index, &Int64(offset)) in offsets {
         let Ok(position) = topic.partitions.binary_search_by_key(&index, |it| it.partition_index) else {
             return Err(ApiError::invalid(format!("cannot {action}: it has no partition {index}")));
@@ -152,32 +140,14 @@ fn requests(topic: &Topic, offsets: &Offsets, action: &str) -> ApiResult<Vec<(i3
                 "cannot {action}: partition {index} has no leader; select other partitions"
             ))
         })?;
-        let entry = DeleteRecordsPartition::default().with_partition_index(index).with_offset(offset);
-        by_leader.entry(leader).or_default().push(entry);
+        deletions.push((leader, partition_of(topic, index)?, offset));
     }
-    let requests = by_leader.into_iter().map(|(leader, partitions)| {
-        let entry = DeleteRecordsTopic::default()
-            .with_name(wire::messages::topic(&topic.name))
-            .with_partitions(partitions);
-        (
-            leader,
-            DeleteRecordsRequest::default()
-                .with_topics(vec![entry])
-                .with_timeout_ms(CHANGE_TIMEOUT_MS)
-                .into(),
-        )
-    });
-    Ok(requests.collect())
+    Ok(deletions)
 }
 
-/// Explains an error of DeleteRecords, which has no messages.
-fn cause(code: i16) -> Option<&'static str> {
-    match ErrorCode::from_code(code) {
-        ErrorCode::PolicyViolation => Some("its cleanup.policy does not include delete"),
-        ErrorCode::OffsetOutOfRange => Some("the offset is past the end of the partition"),
-        ErrorCode::RequestTimedOut => Some("a replica has not confirmed the deletion yet"),
-        _ => None,
-    }
+fn partition_of(topic: &Topic, index: i32) -> ApiResult<TopicPartition> {
+    let topic = TopicName::new(&topic.name).map_err(|_| Error::unexpected_response())?;
+    Ok(TopicPartition { topic, partition: PartitionIndex::new(index) })
 }
 
 fn parse_partitions(text: &str, count: usize) -> Result<Vec<RangeInclusive<i32>>, String> {

@@ -1,7 +1,7 @@
 //! The estimate of the records that a deletion or a config change removes, for its confirmation.
 
+use client::trash::{Removal, estimate};
 use serde::Serialize;
-use tools::trash::{Removal, TrashRetention, estimate};
 
 use crate::caller::Caller;
 use crate::policy::Capability;
@@ -18,12 +18,7 @@ pub(super) struct RemovalEstimate {
 
 impl RemovalEstimate {
     pub(super) async fn new(caller: &Caller, removal: Removal<'_>) -> Self {
-        let estimate = Box::pin(estimate(&mut caller.client(), removal)).await;
-        let retention_ms = match estimate.trash {
-            TrashRetention::For(time) => u64::try_from(time.as_millis()).ok(),
-            TrashRetention::Never => Some(0),
-            TrashRetention::Unknown => None,
-        };
+        let estimate = estimate(&mut caller.client(), removal).await;
         // The notes and the retention time reveal configs.
         let has_details = caller.can(Capability::Details);
         Self {
@@ -31,7 +26,7 @@ impl RemovalEstimate {
             is_complete: estimate.is_complete,
             size_bytes: estimate.bytes,
             notes: estimate.notes.into_iter().filter(|_| has_details).collect(),
-            trash_retention_ms: retention_ms.filter(|_| has_details),
+            trash_retention_ms: estimate.trash.millis().filter(|_| has_details),
         }
     }
 }

@@ -3,16 +3,14 @@
 use std::collections::BTreeMap;
 
 use auth::Operation;
-use client::Destination;
+use client::configs;
+use client::topics::logs::{Ranges, Sizes, total};
+use client::topics::{PROTECTION_KEY, Topic};
 use serde::Serialize;
-use tools::configs::TOPIC;
-use wire::messages::describe_configs_request::DescribeConfigsResource;
-use wire::messages::describe_configs_response::DescribeConfigsResult;
-use wire::messages::{DescribeConfigsRequest, ResponseKind, text};
+use wire::messages::describe_configs_response::DescribeConfigsResourceResult;
 
-use crate::api::topics::logs::{Ranges, Sizes, distinct, total};
-use crate::api::topics::metadata::Topic;
-use crate::api::topics::requests::unexpected;
+use crate::api::topics::errors::{distinct, lookup_notices};
+use crate::api::topics::metadata::list_topics;
 use crate::caller::Caller;
 use crate::error::{ApiResult, Notice};
 use crate::int64::Int64;
@@ -21,8 +19,6 @@ use crate::statistics::{self, Rates, Sampled};
 
 /// The number of groups that a summary names.
 const GROUPS_MAX: usize = 2;
-/// Brokers describe this key only while it is set.
-pub(super) const PROTECTION_KEY: &str = "deletion.protection.enable";
 const KEYS: [&str; 6] = [
     "cleanup.policy",
     "retention.ms",
@@ -79,14 +75,15 @@ pub(super) async fn summarize(caller: &Caller, topics: &[Topic]) -> (Vec<TopicSu
         return (Vec::new(), Vec::new());
     }
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
+    let client = caller.client();
     let (ranges, sizes, configs, rates, mut groups) = tokio::join!(
-        Box::pin(Ranges::fetch(caller, topics)),
-        Box::pin(Sizes::fetch(caller, topics)),
+        Box::pin(Ranges::fetch(&client, topics)),
+        Box::pin(Sizes::fetch(&client, topics)),
         Box::pin(main_configs(caller, topics)),
         Box::pin(statistics::rates_of(caller, &names)),
         Box::pin(statistics::topic_groups(caller, &names)),
     );
-    let mut notices = [ranges.notices(), sizes.partitions.notices.clone()].concat();
+    let mut notices = lookup_notices(caller, &[&ranges.failures(), &sizes.partitions.failures]);
     notices.extend(sample_notices(&rates).chain(sample_notices(&groups)));
     let mut configs = configs.map_err(|error| notices.push(error.into())).unwrap_or_default();
     let summaries = topics.iter().map(|topic| {
@@ -143,29 +140,22 @@ pub(super) async fn main_configs(
     let with_permissions;
     let mut topics = topics;
     if topics.iter().any(|topic| topic.operations.is_none()) {
-        let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
-        with_permissions = Topic::list(caller, Some(&names)).await?;
+        let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
+        with_permissions = list_topics(caller, Some(&names)).await?;
         topics = &with_permissions;
     }
-    let keys = KEYS.map(text).to_vec();
-    let resources = topics.iter().filter(|topic| topic.allows(Operation::DescribeConfigs)).map(|topic| {
-        DescribeConfigsResource::default()
-            .with_resource_type(TOPIC)
-            .with_resource_name(text(&topic.name))
-            .with_configuration_keys(Some(keys.clone()))
-    });
-    let request = DescribeConfigsRequest::default().with_resources(resources.collect());
-    let ResponseKind::DescribeConfigs(response) = caller.client().send(Destination::Any, request).await?
-    else {
-        return Err(unexpected());
-    };
-    Ok(response.results.iter().map(|it| (it.resource_name.to_string(), MainConfigs::new(it))).collect())
+    let allowed = |topic: &Topic| topic.allows(Operation::DescribeConfigs).then(|| topic.name.clone());
+    let names: Vec<String> = topics.iter().filter_map(allowed).collect();
+    let described = configs::describe_topics(&mut caller.client(), &names, &KEYS).await?;
+    Ok(described
+        .into_iter()
+        .map(|(name, configs)| (name, MainConfigs::new(&configs.unwrap_or_default())))
+        .collect())
 }
 
 impl MainConfigs {
-    fn new(result: &DescribeConfigsResult) -> Self {
-        let [policy, ms, bytes, min_isr, tiered, protected] =
-            KEYS.map(|key| result.configs.iter().find(|it| it.name.as_str() == key)?.value.as_deref());
+    fn new(described: &[DescribeConfigsResourceResult]) -> Self {
+        let [policy, ms, bytes, min_isr, tiered, protected] = KEYS.map(|key| configs::value(described, key));
         Self {
             cleanup_policy: policy.map(str::to_owned),
             retention_ms: ms.and_then(|it| it.parse().ok()).map(Int64),

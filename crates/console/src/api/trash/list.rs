@@ -2,12 +2,12 @@
 
 use axum::Json;
 use axum::extract::Query;
+use client::trash::{self, TrashAmount, TrashGroup, group_causes, summarize};
 use model::TrashCause;
 use record_schemas::diagnosis::{TrashEntry, TrashListing, TrashQuery};
 use serde::Serialize;
-use tools::trash::{TrashAmount, TrashGroup, group_causes, summarize};
 
-use crate::api::trash::selection::{Selection, api_error, notices};
+use crate::api::trash::selection::{Amount, Selection, notices};
 use crate::caller::Caller;
 use crate::error::{ApiResult, Notice};
 use crate::int64::Int64;
@@ -19,7 +19,7 @@ pub(super) struct Listing<T> {
     #[serde(flatten)]
     page: Page<T>,
     /// All selected entries, regardless of the search.
-    selected: TrashAmount,
+    selected: Amount,
     notices: Vec<Notice>,
 }
 
@@ -31,7 +31,7 @@ pub(super) struct Group {
     cause: String,
     is_deleted_topic: bool,
     #[serde(flatten)]
-    amount: TrashAmount,
+    amount: Amount,
     time: i64,
     expires_at: Option<i64>,
     principal: Option<String>,
@@ -74,7 +74,7 @@ pub(super) async fn groups(
         "time" => page.sort_by_optional(&mut groups, |it| Some(it.time)),
         _ => page.sort_by_optional(&mut groups, |it| it.expires_at),
     }
-    let selected = TrashAmount::of(&listing.entries);
+    let selected = TrashAmount::of(&listing.entries).into();
     Ok(Json(Listing { page: page.page(groups).map(Group::new), selected, notices: notices(&listing) }))
 }
 
@@ -85,7 +85,7 @@ pub(super) async fn entries(
 ) -> ApiResult<Json<Listing<Entry>>> {
     page.sort_key(&["partition"])?;
     let mut listing = fetch(&caller, &selection).await?;
-    let (selected, notices) = (TrashAmount::of(&listing.entries), notices(&listing));
+    let (selected, notices) = (TrashAmount::of(&listing.entries).into(), notices(&listing));
     listing.entries.retain(|it| page.matches(&it.topic));
     page.sort_by(&mut listing.entries, |one, other| {
         let position = |it: &TrashEntry| (it.partition, it.start_offset, it.broker_id);
@@ -98,8 +98,7 @@ pub(super) async fn entries(
 async fn fetch(caller: &Caller, selection: &Selection) -> ApiResult<TrashListing> {
     caller.require(Capability::Details)?;
     let query = TrashQuery { cause: String::new(), ..selection.query()? };
-    let listed = Box::pin(tools::trash::list(&mut caller.client(), query)).await;
-    let mut listing = listed.map_err(|error| api_error("list the trash", error))?;
+    let mut listing = trash::list(&mut caller.client(), query).await?;
     if !selection.cause.is_empty() {
         let entries = listing.entries.iter().zip(group_causes(&listing.entries));
         let selected = entries.filter(|(_, cause)| *cause == selection.cause);
@@ -116,7 +115,7 @@ impl Group {
             topic_id: (!group.topic_id.is_zero()).then(|| group.topic_id.to_string()),
             cause: group.cause,
             is_deleted_topic: group.is_deleted_topic,
-            amount: group.amount,
+            amount: group.amount.into(),
             time: group.time,
             expires_at: group.expires_at,
             principal: Some(group.principal).filter(|it| !it.is_empty()),

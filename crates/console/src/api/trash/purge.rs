@@ -2,10 +2,10 @@
 
 use axum::Json;
 use axum::extract::Query;
+use client::trash::{self, TrashAmount};
 use serde::{Deserialize, Serialize};
-use tools::trash::TrashAmount;
 
-use crate::api::trash::selection::{Selection, api_error, notices};
+use crate::api::trash::selection::{Amount, Selection, notices};
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult, Notice};
 
@@ -23,7 +23,7 @@ pub(super) struct PurgeQuery {
 #[derive(Serialize)]
 pub(super) struct Purged {
     #[serde(flatten)]
-    amount: TrashAmount,
+    amount: Amount,
     notices: Vec<Notice>,
 }
 
@@ -33,7 +33,6 @@ pub(super) async fn purge(caller: Caller, Query(query): Query<PurgeQuery>) -> Ap
         return Err(ApiError::invalid("cannot purge the trash: give either a topic or all=true"));
     }
     let query = Selection { topic, topic_id, ..Selection::default() }.query()?;
-    let purged = Box::pin(tools::trash::purge(&mut caller.client(), query)).await;
-    let listing = purged.map_err(|error| api_error("purge the trash", error))?;
-    Ok(Json(Purged { amount: TrashAmount::of(&listing.entries), notices: notices(&listing) }))
+    let listing = trash::purge(&mut caller.client(), query).await?;
+    Ok(Json(Purged { amount: TrashAmount::of(&listing.entries).into(), notices: notices(&listing) }))
 }

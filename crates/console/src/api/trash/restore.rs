@@ -2,13 +2,13 @@
 
 use axum::Json;
 use axum::extract::Query;
+use client::topics::await_metadata;
+use client::trash::{restore_records, restore_topic, restored_start};
 use model::TrashCause;
 use record_schemas::diagnosis::{RestorePlan, RestoredPartition, TrashQuery};
 use serde::Serialize;
-use tools::trash::{restore_records, restore_topic};
 
-use crate::api::topics::await_topic;
-use crate::api::trash::selection::{Selection, api_error};
+use crate::api::trash::selection::Selection;
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::policy::Capability;
@@ -38,7 +38,7 @@ pub(super) async fn plan(caller: Caller, Query(selection): Query<Selection>) -> 
 
 pub(super) async fn restore(caller: Caller, Json(selection): Json<Selection>) -> ApiResult<Json<Plan>> {
     let plan = send(&caller, &selection, false).await?;
-    await_topic(&caller, &plan.target).await;
+    await_metadata(&caller.client(), &plan.target, &|it| it.error_code == 0).await;
     Ok(Json(plan))
 }
 
@@ -48,10 +48,10 @@ async fn send(caller: &Caller, selection: &Selection, is_dry_run: bool) -> ApiRe
     }
     let (query, mut client) = (TrashQuery { is_dry_run, ..selection.query()? }, caller.client());
     let plan = match selection.cause == TrashCause::TopicDeleted.name() && selection.entry_id.is_empty() {
-        true => Box::pin(restore_topic(&mut client, TrashQuery { cause: String::new(), ..query })).await,
-        false => Box::pin(restore_records(&mut client, query)).await,
+        true => restore_topic(&mut client, TrashQuery { cause: String::new(), ..query }).await,
+        false => restore_records(&mut client, query).await,
     };
-    plan.map(Plan::new).map_err(|error| api_error(&format!("restore {}", selection.topic), error))
+    Ok(Plan::new(plan.map_err(|error| error.with_action("restore"))?))
 }
 
 impl Plan {
@@ -68,10 +68,7 @@ impl Plan {
             partitions: plan.partitions.len(),
             offline_partitions: count(|it| !it.is_available && !it.holders.is_empty()),
             missing_partitions: count(|it| it.holders.is_empty()),
-            records: sum(|it| {
-                let start = if it.remote_start_offset < 0 { it.start_offset } else { it.remote_start_offset };
-                it.end_offset.saturating_sub(start)
-            }),
+            records: sum(|it| it.end_offset.saturating_sub(restored_start(it))),
             size_bytes: sum(|it| it.bytes),
             warnings: plan.warnings,
             topic: plan.topic,

@@ -1,9 +1,9 @@
-//! The selection of trash entries in a request, and the errors and notices of the broker's response.
+//! The selection of trash entries in a request, and the amounts and notices of the response.
 
+use client::trash::TrashAmount;
 use model::{ErrorCode, TopicId, TrashCause};
 use record_schemas::diagnosis::{TrashListing, TrashQuery};
-use serde::Deserialize;
-use tools::trash::TrashError;
+use serde::{Deserialize, Serialize};
 
 use crate::error::{ApiError, ApiResult, Notice};
 
@@ -18,6 +18,21 @@ pub(super) struct Selection {
     pub since: i64,
     pub target: String,
     pub allow_missing: bool,
+}
+
+/// The JSON form of a [`TrashAmount`].
+#[derive(Serialize)]
+pub(super) struct Amount {
+    entries: usize,
+    partitions: usize,
+    records: u64,
+    size_bytes: u64,
+}
+
+impl From<TrashAmount> for Amount {
+    fn from(TrashAmount { entries, partitions, records, size_bytes }: TrashAmount) -> Self {
+        Self { entries, partitions, records, size_bytes }
+    }
 }
 
 impl Selection {
@@ -41,14 +56,6 @@ impl Selection {
             allows_missing: self.allow_missing,
             ..TrashQuery::default()
         })
-    }
-}
-
-/// Converts the failure of a trash operation. `action` completes "cannot ...".
-pub(super) fn api_error(action: &str, error: TrashError) -> ApiError {
-    match error {
-        TrashError::Failed(failure) => failure.into(),
-        TrashError::Rejected { code, message } => ApiError::kafka(action, code, Some(&message)),
     }
 }
 

@@ -15,13 +15,14 @@ use serde_json::{Value, json};
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
+use crate::output;
 use crate::partition_selection::{summary, topics_of};
 use crate::reassign::command::placement::PlacementArguments;
 use crate::reassign::command::targets::{self, ACTION, Targets};
 use crate::reassign::dir_moves::{self, DirMove};
 use crate::reassign::{execute, layout, ongoing, print, throttles};
-use crate::{configs, output};
 use client::ClusterClient;
+use client::configs;
 
 /// The number of reassignments that one request starts. Kafka's controller rejects more than 10,000.
 const MOVES_PER_REQUEST: usize = 5_000;
