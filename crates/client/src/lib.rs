@@ -14,11 +14,15 @@ pub mod configs;
 mod connection_error;
 pub mod coordinator;
 mod error;
+mod fan_out;
+pub mod groups;
 pub mod nodes;
+pub mod offsets;
 pub mod quotas;
 mod retry;
 pub mod tokens;
 pub mod topics;
+pub mod transactions;
 pub mod trash;
 pub mod users;
 
@@ -30,4 +34,5 @@ pub use cluster_client::{
 };
 pub use connection_error::{ConnectionError, ConnectionErrorKind, Sources};
 pub use error::{Error, Resource, ResponseError, Result};
+pub use fan_out::{FanOut, from_coordinator};
 pub use retry::{PropagationWait, RETRY_BACKOFF, RETRY_TIMEOUT, UnreachableRetry};

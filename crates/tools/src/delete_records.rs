@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
-use client::topics::records::{self, Deletion, Deletions};
+use client::topics::records::{self, Deletions, Plan};
 use client::trash::{Estimate, Removal, is_purged_routinely};
 use client::{ClusterClient, Resource, configs};
 use model::{ErrorCode, TopicPartition, is_internal_topic};
@@ -16,8 +16,6 @@ use serde_json::{Value, json};
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_note};
-use crate::groups::offsets::{self, EARLIEST, LATEST};
-use crate::groups::selection::NamedPartition;
 use crate::partition_selection::{PartitionArguments, check_existing, file, summary, topics_of};
 use crate::progress::Progress;
 use crate::reassign::layout;
@@ -107,7 +105,15 @@ async fn delete(
     }
     let before_time =
         arguments.before_time.or(arguments.older_than.map(|age| time::now().saturating_sub(age).max(0)));
-    let mut deletions = plan(&mut cluster, &requested, before_time).await?;
+    let note = |error: client::Error| print_note(Failure::from(error));
+    let mut deletions = match records::plan(&mut cluster, &requested, before_time, note).await? {
+        Plan::Ready(deletions) => deletions,
+        Plan::PastEnd { partition, offset, end } => {
+            return Err(Failure::rejected(format!(
+                "cannot {ACTION} of {partition}: the offset {offset} is past its end, {end}; see `kastle topics offsets`"
+            )));
+        }
+    };
     let affected: Vec<_> = deletions.iter().filter(|(_, it)| it.length() > 0).collect();
     let mut estimate = None;
     if affected.is_empty() {
@@ -151,47 +157,6 @@ async fn check_topics(cluster: &mut ClusterClient, topics: &[String]) -> Command
         }
     }
     Ok(())
-}
-
-async fn plan(
-    cluster: &mut ClusterClient,
-    requested: &Offsets,
-    before_time: Option<i64>,
-) -> CommandResult<Deletions> {
-    let named = |name: &TopicPartition| NamedPartition::new(name.topic.as_str(), name.partition.get());
-    let mut list = async |timestamp| {
-        offsets::list(cluster, requested.keys().map(named).collect::<Vec<_>>(), timestamp, false).await
-    };
-    // The end comes first: if no record is as recent as the time, none before this end is.
-    let ends = list(LATEST).await?;
-    let starts = list(EARLIEST).await.map_err(print_note).unwrap_or_default();
-    let by_time = match before_time {
-        Some(timestamp) => Some(list(timestamp).await?),
-        None => None,
-    };
-    let mut deletions = Deletions::new();
-    for (name, &offset) in requested {
-        let of = |offsets: &BTreeMap<NamedPartition, i64>| {
-            let unknown = || {
-                Resource::Partition(name.topic.to_string(), name.partition.get()).error(
-                    "delete records of",
-                    ErrorCode::UnknownTopicOrPartition,
-                    None,
-                )
-            };
-            offsets.get(&named(name)).copied().ok_or_else(unknown)
-        };
-        let (start, end) = (of(&starts).ok(), of(&ends)?);
-        if offset > end {
-            return Err(Failure::rejected(format!(
-                "cannot {ACTION} of {name}: the offset {offset} is past its end, {end}; see `kastle topics offsets`"
-            )));
-        }
-        let offset = by_time.as_ref().map_or(Ok(offset), of)?;
-        let offset = if offset < 0 { end } else { offset.min(end) };
-        deletions.insert(name.clone(), Deletion { start, offset, end, error: None });
-    }
-    Ok(deletions)
 }
 
 fn report(deletions: &Deletions, estimate: Option<&Estimate>, arguments: &Arguments) -> CommandResult {

@@ -1,7 +1,5 @@
 //! Sends requests to several brokers at once, each on a connection of its own.
 
-use std::collections::BTreeMap;
-
 use futures_util::future::join_all;
 use wire::messages::ApiRequest;
 
@@ -10,18 +8,6 @@ use crate::error::Result;
 use crate::retry::PropagationWait;
 
 impl ClusterClient {
-    /// Returns a client that knows the same nodes, and has no connection yet.
-    pub(crate) fn sibling(&self) -> Self {
-        Self {
-            transport: self.transport.clone(),
-            timeouts: self.timeouts,
-            bootstrap: self.bootstrap.clone(),
-            nodes: self.nodes.clone(),
-            connections: BTreeMap::new(),
-            route: self.route.sibling(),
-        }
-    }
-
     /// Sends each request to its broker.
     pub(crate) async fn call_each<R: ApiRequest>(
         &self,
@@ -29,7 +15,7 @@ impl ClusterClient {
     ) -> Vec<(i32, Result<R::Response>)> {
         let mut responses = Vec::new();
         for (broker, request) in requests {
-            let mut client = self.sibling();
+            let mut client = self.fork();
             responses.push(async move { (broker, client.call(Destination::Node(broker), request).await) });
         }
         join_all(responses).await

@@ -45,7 +45,7 @@ impl Route {
     }
 
     /// Returns the route of a second client for the same cluster, which shares the connection failures.
-    pub(super) fn sibling(&self) -> Self {
+    pub(super) fn fork(&self) -> Self {
         Self { sources: self.sources.clone(), unreachable: self.unreachable.clone(), ..Self::default() }
     }
 

@@ -18,11 +18,10 @@ use wire::{remote_sizes, upload_stalls};
 use crate::batch::by_broker;
 use crate::cluster_client::{ClusterClient, Destination};
 use crate::error::{Error, Resource, Result};
+use crate::offsets::{EARLIEST, LATEST};
 use crate::topics::describe::{Topic, leader};
 
-/// The special timestamps of ListOffsets.
-pub(crate) const LATEST: i64 = -1;
-pub(crate) const EARLIEST: i64 = -2;
+/// The special ListOffsets timestamps of tiered storage.
 pub const LOCAL_START: i64 = -4;
 pub const LAST_UPLOADED: i64 = -5;
 
@@ -229,7 +228,7 @@ async fn list_offsets(cluster: &ClusterClient, requests: Vec<(i32, ListOffsetsRe
 /// Checks the permission silently, so that repeated lookups do not each add a denial to the audit log.
 async fn check_size_permission(cluster: &ClusterClient) -> Result<(), LookupFailure> {
     let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
-    let response = cluster.sibling().call(Destination::Any, request).await.map_err(LookupFailure::Other)?;
+    let response = cluster.fork().call(Destination::Any, request).await.map_err(LookupFailure::Other)?;
     let is_allowed = response.cluster_authorized_operations & (1 << Operation::Describe as i32) != 0;
     if is_allowed { Ok(()) } else { Err(LookupFailure::SizesDenied) }
 }

@@ -12,8 +12,11 @@ use wire::messages::{DeleteRecordsRequest, topic};
 use crate::batch::{Outcomes, by_broker};
 use crate::cluster_client::ClusterClient;
 use crate::error::{Error, Resource, Result};
+use crate::offsets::{self, EARLIEST, LATEST, NamedPartition, Offsets};
 use crate::retry::RETRY_BACKOFF;
 use crate::topics::describe::{describe, leader};
+
+const ACTION: &str = "delete records of";
 
 /// The deletion in one partition.
 pub struct Deletion {
@@ -28,6 +31,17 @@ pub struct Deletion {
 
 pub type Deletions = BTreeMap<TopicPartition, Deletion>;
 
+/// The result of [`plan`].
+pub enum Plan {
+    Ready(Deletions),
+    /// A requested offset is above the high watermark.
+    PastEnd {
+        partition: TopicPartition,
+        offset: i64,
+        end: i64,
+    },
+}
+
 impl Deletion {
     pub fn new_start(&self) -> i64 {
         self.offset.max(self.start.unwrap_or(0))
@@ -37,6 +51,43 @@ impl Deletion {
     pub fn length(&self) -> i64 {
         self.new_start() - self.start.unwrap_or(0)
     }
+}
+
+/// Resolves the requested offsets, of which -1 is the current end, or instead the time. Changes nothing. Calls
+/// `on_unknown_starts` and continues if the log start offsets cannot be read.
+pub async fn plan(
+    cluster: &mut ClusterClient,
+    requested: &BTreeMap<TopicPartition, i64>,
+    before_time: Option<i64>,
+    on_unknown_starts: fn(Error),
+) -> Result<Plan> {
+    let named = |name: &TopicPartition| NamedPartition::new(name.topic.as_str(), name.partition.get());
+    let names: Vec<_> = requested.keys().map(named).collect();
+    // The end comes first: if no record is as recent as the time, none before this end is.
+    let ends = offsets::list(cluster, names.clone(), LATEST, false).await?;
+    let starts = offsets::list(cluster, names.clone(), EARLIEST, false)
+        .await
+        .map_err(on_unknown_starts)
+        .unwrap_or_default();
+    let by_time = match before_time {
+        Some(timestamp) => Some(offsets::list(cluster, names, timestamp, false).await?),
+        None => None,
+    };
+    let mut deletions = Deletions::new();
+    for (name, &offset) in requested {
+        let of = |offsets: &Offsets| {
+            let unknown = || named(name).error(ACTION, ErrorCode::UnknownTopicOrPartition, None);
+            offsets.get(&named(name)).copied().ok_or_else(unknown)
+        };
+        let (start, end) = (of(&starts).ok(), of(&ends)?);
+        if offset > end {
+            return Ok(Plan::PastEnd { partition: name.clone(), offset, end });
+        }
+        let offset = by_time.as_ref().map_or(Ok(offset), of)?;
+        let offset = if offset < 0 { end } else { offset.min(end) };
+        deletions.insert(name.clone(), Deletion { start, offset, end, error: None });
+    }
+    Ok(Plan::Ready(deletions))
 }
 
 /// Sends the deletions to the leaders, and retries during leader changes. Repeating a deletion is harmless.
@@ -104,7 +155,7 @@ pub async fn delete_once(
         let result = responses[leader].clone().and_then(|()| {
             let &(code, start) =
                 results.get(&(topic.clone(), index)).ok_or_else(Error::unexpected_response)?;
-            Resource::Partition(topic, index).check("delete records of", code, cause(code)).map(|()| start)
+            Resource::Partition(topic, index).check(ACTION, code, cause(code)).map(|()| start)
         });
         (name.clone(), result)
     });

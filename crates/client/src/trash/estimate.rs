@@ -12,7 +12,7 @@ use net::{Clock, SystemClock};
 
 use crate::cluster_client::ClusterClient;
 use crate::configs::{Configs, value};
-use crate::topics::logs::{EARLIEST, LATEST};
+use crate::offsets::{EARLIEST, LATEST};
 use crate::trash::survey::{ByPartition, Survey};
 
 const BROKER_KEYS: [&str; 5] = [

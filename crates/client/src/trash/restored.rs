@@ -7,8 +7,8 @@ use record_schemas::diagnosis::{RestorePlan, RestoredPartition};
 use tokio::time::Instant;
 
 use crate::cluster_client::ClusterClient;
+use crate::offsets::{EARLIEST, LATEST};
 use crate::retry::RETRY_BACKOFF;
-use crate::topics::logs::{EARLIEST, LATEST};
 use crate::trash::survey::{ByPartition, Survey};
 
 /// The longest wait for the leaders to serve the records, which lets the next command of a script read them.
