@@ -112,6 +112,7 @@ pub(super) async fn tiering(caller: Caller, Query(query): Query<TopicQuery>) -> 
 
 /// Whether a broker's report of a stall can concern the topic: it names one of its partitions, or none.
 fn concerns(stall: &str, name: &str) -> bool {
+    // Brokers report a stall only as text.
     let partition = stall.strip_prefix("uploads of ").and_then(|rest| rest.split_once(" are stalled: "));
     partition.is_none_or(|(partition, _)| partition.rsplit_once('-').is_some_and(|(topic, _)| topic == name))
 }
