@@ -23,6 +23,7 @@ impl ClusterClient {
         Self {
             bootstrap: self.bootstrap.clone(),
             nodes: self.nodes.clone(),
+            route: self.route.fork(),
             ..self.for_node(Address::default())
         }
     }

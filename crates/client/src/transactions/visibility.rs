@@ -3,12 +3,11 @@
 use model::ErrorCode;
 use wire::messages::{DescribeAclsRequest, DescribeTransactionsRequest, StrBytes, TransactionalId, text};
 
+use crate::acls::ANY;
 use crate::{ClusterClient, Destination};
 
 /// The code of DescribeAcls for the resource type of transactional ids.
 const TRANSACTIONAL_ID: i8 = 5;
-/// The code of DescribeAcls that matches any pattern type, operation or permission.
-const ANY: i8 = 1;
 
 /// Whether the principal is known to have Describe on every transactional id.
 pub async fn may_describe_all_ids(cluster: &mut ClusterClient) -> bool {
