@@ -9,9 +9,12 @@
 mod address;
 mod cluster_client;
 mod connection_error;
+pub mod consumer;
 pub mod coordinator;
 mod error;
+pub mod fetch;
 pub mod nodes;
+pub mod produce;
 mod retry;
 
 pub use address::{Address, format_address, parse_addresses};

@@ -5,6 +5,7 @@
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use client::fetch::TopicError;
 use client::{Error, Resource};
 use model::ErrorCode;
 use serde::Serialize;
@@ -81,6 +82,17 @@ impl ApiError {
     /// Whether an ACL or a config key denied the request.
     pub(crate) fn is_denied(&self) -> bool {
         self.status == StatusCode::FORBIDDEN
+    }
+}
+
+impl From<TopicError> for ApiError {
+    fn from(error: TopicError) -> Self {
+        match error {
+            TopicError::Other(error) => error.into(),
+            TopicError::Unknown(_) | TopicError::Deleted(_) => {
+                Self::new(StatusCode::NOT_FOUND, ErrorCode::UnknownTopicOrPartition.name(), error.to_string())
+            }
+        }
     }
 }
 
@@ -182,6 +194,7 @@ fn status_of(code: ErrorCode) -> StatusCode {
 
 #[cfg(test)]
 mod tests {
+    use client::fetch::TopicError;
     use client::{Error, Resource};
     use model::ErrorCode;
 

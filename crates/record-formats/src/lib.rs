@@ -4,12 +4,17 @@
 //! A value with a schema starts with a zero byte and the schema's id, as Confluent's serializers write it. Records
 //! and schemas are untrusted, so the size and the nesting of both are limited. A value that cannot be decoded is
 //! shown as text or hex, with the reason.
+//!
+//! [`output`], [`encoding`] and [`time`] have the text forms of whole records, of binary data and of timestamps.
 
 mod avro;
 mod consumer_offsets;
+pub mod encoding;
 mod json;
 pub mod json_text;
+pub mod output;
 mod protobuf;
+pub mod time;
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};

@@ -3,17 +3,9 @@
 //! Without a group, the command changes nothing in the cluster. Records of one partition are printed in order;
 //! partitions are interleaved as their responses arrive. Only records go to stdout.
 
-pub mod aborted;
-mod assignor;
 mod consumer;
-mod coordinator;
-pub(crate) mod fetcher;
-pub mod format;
-mod member;
 mod printer;
 mod share;
-mod start;
-mod subscription;
 
 use std::io::{self, IsTerminal};
 use std::ops::Range;
@@ -21,20 +13,20 @@ use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
+use client::consumer::{Consumer, ConsumerOptions, Routes, ShareConsumer, Start, Subscription};
+use client::fetch::CorruptBatch;
+use client::{ClusterClient, groups, offsets};
+use model::ErrorCode;
+use record_formats::output::RecordFormat;
+use record_formats::time;
 use regex::Regex;
 
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
-use crate::consume::consumer::Consumer;
-use crate::consume::format::RecordFormat;
 use crate::consume::printer::Printer;
-use crate::consume::share::ShareConsumer;
-use crate::consume::start::Start;
-use crate::consume::subscription::{Routes, Subscription};
 use crate::failure::{CommandResult, Failure, print_note};
-use crate::groups::{description, offsets};
-use crate::{time, units};
-use client::ClusterClient;
+use crate::storage::random_id;
+use crate::units;
 
 /// The numbers that are more likely an age or an offset than milliseconds since 1970.
 const FIRST_DAY: Range<i64> = 1..86_400_000;
@@ -45,7 +37,7 @@ pub struct Arguments {
     #[arg(value_name = "TOPIC", value_delimiter = ',', required_unless_present = "pattern")]
     topics: Vec<String>,
     /// Consume the topics whose whole name matches this regular expression, including those created later.
-    #[arg(long, aliases = ["include", "regex"], value_name = "REGEX", value_parser = subscription::parse_pattern)]
+    #[arg(long, aliases = ["include", "regex"], value_name = "REGEX", value_parser = parse_pattern)]
     pattern: Option<Regex>,
     /// Join this consumer group, continue at its offsets, and commit what was printed. With --dry-run, read from its
     /// offsets without joining or committing.
@@ -70,7 +62,7 @@ pub struct Arguments {
     #[arg(long, group = "from")]
     from_beginning: bool,
     /// Start at this offset in each partition. A negative value counts back from the end.
-    #[arg(long, group = "from", allow_hyphen_values = true, value_parser = Start::parse_offset)]
+    #[arg(long, group = "from", allow_hyphen_values = true, value_parser = parse_offset)]
     offset: Option<Start>,
     /// Start at the first record at or after this time, and print all that follow it.
     #[arg(long, group = "from", value_name = "TIME", value_parser = parse_time)]
@@ -134,8 +126,15 @@ impl Arguments {
     }
 }
 
+impl From<CorruptBatch> for Failure {
+    fn from(error: CorruptBatch) -> Self {
+        Self::rejected(format!("{error}; inspect the segment with `kastle log dump`"))
+    }
+}
+
 pub fn run(arguments: &Arguments) -> CommandResult {
-    let format = RecordFormat::parse(&arguments.format, arguments.target.json)?;
+    let format = RecordFormat::parse(&arguments.format, arguments.target.json)
+        .map_err(|error| Failure::usage(format!("invalid --format {}: {error}", arguments.format)))?;
     let is_in_group = arguments.group.is_some() || arguments.share_group.is_some();
     let printer = Printer::new(format.for_terminal(io::stdout().is_terminal()), arguments.max, is_in_group);
     let start = arguments.since.or(arguments.timestamp);
@@ -147,6 +146,28 @@ pub fn run(arguments: &Arguments) -> CommandResult {
         print_note(format_args!("{number} is {}: a number is milliseconds since 1970", time::text(number)));
     }
     run_with_client(&arguments.target, |cluster| Box::pin(consume(cluster, arguments, printer)))
+}
+
+/// Parses the value of `--offset`.
+fn parse_offset(text: &str) -> Result<Start, String> {
+    match (text.parse::<i64>(), text) {
+        (Ok(offset @ 0..), _) => Ok(Start::Offset(offset)),
+        (Ok(offset), _) => Ok(Start::BeforeEnd(offset.unsigned_abs())),
+        (_, "earliest" | "beginning") => Ok(Start::Beginning),
+        (_, "latest" | "end") => Ok(Start::End),
+        _ => Err("expected a number, earliest or latest".to_owned()),
+    }
+}
+
+/// Parses a pattern that must match a whole topic name, as in Kafka.
+fn parse_pattern(text: &str) -> Result<Regex, String> {
+    let cause = |error: regex::Error| {
+        let message = error.to_string();
+        let last = message.lines().last().unwrap_or_default().trim_start_matches("error: ");
+        format!("{last}; expected a regular expression such as 'orders.*'")
+    };
+    Regex::new(text).map_err(cause)?;
+    Regex::new(&format!("^(?:{text})$")).map_err(cause)
 }
 
 /// Parses a point in time into milliseconds since 1970.
@@ -169,19 +190,35 @@ async fn consume(mut cluster: ClusterClient, arguments: &Arguments, printer: Pri
         print_note(format_args!("{cause}; waiting for one"));
     }
     if let Some(group) = &arguments.share_group {
-        Box::pin(check_group(&mut cluster, arguments, group)).await?;
+        check_group(&mut cluster, arguments, group).await?;
         if arguments.change.dry_run {
             print_note("a share group cannot be read without acquiring its records; see `kastle groups lag`");
         } else {
-            Box::pin(ShareConsumer::new(cluster, arguments, group, (subscription, routes), printer)?.run())
-                .await?;
+            let member_id = random_id()?.to_string();
+            let consumer = ShareConsumer::new(cluster, (subscription, routes), group, &member_id, print_note);
+            share::run(consumer, arguments, printer).await?;
         }
     } else {
         if let Some(group) = &arguments.group {
-            Box::pin(check_group(&mut cluster, arguments, group)).await?;
+            check_group(&mut cluster, arguments, group).await?;
         }
-        Box::pin(explain_start(&mut cluster, arguments, &routes)).await?;
-        Box::pin(Consumer::new(cluster, arguments, (subscription, routes), printer).run()).await?;
+        explain_start(&mut cluster, arguments, &routes).await?;
+        let options = ConsumerOptions {
+            group: arguments.group.clone(),
+            joins_group: !arguments.change.dry_run,
+            start: arguments.start(),
+            is_read_committed: arguments.is_read_committed(),
+            needs_valid_offset: !arguments.exit_at_end && arguments.group.is_none(),
+            notify: print_note,
+        };
+        let started = Consumer::start(cluster, (subscription, routes), options).await;
+        let consumer = started.map_err(|error| match error.code() {
+            Some(ErrorCode::OffsetOutOfRange) => {
+                Failure::rejected(format!("{error}; see `kastle topics offsets`"))
+            }
+            _ => error.into(),
+        })?;
+        consumer::run(consumer, arguments, printer).await?;
     }
     arguments.change.note_dry_run();
     Ok(())
@@ -190,7 +227,7 @@ async fn consume(mut cluster: ClusterClient, arguments: &Arguments, printer: Pri
 /// Says that the group is new, checks its type, and asks before records are taken away from its members.
 async fn check_group(cluster: &mut ClusterClient, arguments: &Arguments, group: &str) -> CommandResult {
     let is_share = arguments.share_group.is_some();
-    let Some(found) = description::find(cluster, group).await? else {
+    let Some(found) = groups::find(cluster, group).await? else {
         let verb = arguments.change.verb("creating it", "it would be created");
         print_note(format_args!(
             "{}group {group} does not exist; {verb}",

@@ -8,6 +8,8 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
 use model::{ErrorCode, NodeId, TopicPartition, is_internal_topic};
+use net::{Clock, SystemClock};
+use record_formats::time;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 use wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -23,7 +25,7 @@ use crate::partition_selection::{PartitionArguments, check_existing, file, summa
 use crate::progress::Progress;
 use crate::reassign::layout;
 use crate::trash::{Estimate, Removal, is_purged_routinely, notes};
-use crate::{configs, output, time, units};
+use crate::{configs, output, units};
 use client::{ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT};
 
 const ACTION: &str = "delete records";
@@ -133,8 +135,9 @@ async fn delete(
             "cannot {ACTION}: {name} has no leader; see `kastle cluster check`, or select other partitions"
         )));
     }
-    let before_time =
-        arguments.before_time.or(arguments.older_than.map(|age| time::now().saturating_sub(age).max(0)));
+    let before_time = arguments
+        .before_time
+        .or(arguments.older_than.map(|age| SystemClock::new().wall().get().saturating_sub(age).max(0)));
     let mut deletions = plan(&mut cluster, &requested, before_time).await?;
     let affected: Vec<_> = deletions.iter().filter(|(_, it)| it.length() > 0).collect();
     let mut estimate = None;
@@ -295,7 +298,7 @@ fn report(deletions: &Deletions, estimate: Option<&Estimate>, arguments: &Argume
 
 /// Rejects the future, which a mistyped year would be.
 fn parse_time(text: &str) -> Result<i64, String> {
-    let time = Some(time::cutoff(text)?).filter(|time| *time <= time::now());
+    let time = Some(time::cutoff(text)?).filter(|time| *time <= SystemClock::new().wall().get());
     time.ok_or_else(|| "the time is in the future; use --all to delete all records".to_owned())
 }
 

@@ -3,13 +3,14 @@
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use model::ErrorCode;
+use record_formats::time;
 use record_schemas::diagnosis::{DiagnosisRequest, LOG_LEVELS, LogLine, LogPage, LogQuery, operation};
 use serde_json::{Value, json};
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::legacy::check;
-use crate::{output, time};
+use crate::output;
 use client::ClusterClient;
 use client::nodes::ClusterNodes;
 

@@ -7,9 +7,7 @@
 
 mod input;
 mod lines;
-pub mod partitioner;
-pub(crate) mod sender;
-pub mod sequences;
+pub(crate) mod options;
 mod utf16;
 
 use std::collections::BTreeMap;
@@ -19,6 +17,7 @@ use std::time::Duration;
 use clap::Args;
 use model::{ErrorCode, NodeId, Timestamp};
 use net::{Clock, SystemClock};
+use record_formats::time;
 use records::batch::NewRecord;
 use serde_json::json;
 use tokio::time::Instant;
@@ -28,9 +27,10 @@ use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::produce::input::{InputFormat, InputRecord, LineParser};
 use crate::produce::lines::{InputLine, LineReader};
-use crate::produce::sender::{Acks, Batch, Sender, SenderArguments};
+use crate::produce::options::SenderArguments;
 use crate::progress::Progress;
-use crate::{configs, output, time};
+use crate::{configs, output};
+use client::produce::{Acks, Batch, Sender, partition_for_key};
 use client::{ClusterClient, TopicLeaders};
 
 /// The size at which a batch is sent. It is well below the usual limit of 1 MiB, and large enough to make the
@@ -123,7 +123,9 @@ async fn produce(
     }
     let sender = match arguments.change.dry_run {
         true => None,
-        false => Some(Sender::start(cluster, &arguments.topic, topic_leaders, arguments.sender).await?),
+        false => {
+            Some(Sender::start(cluster, &arguments.topic, topic_leaders, arguments.sender.options()).await?)
+        }
     };
     let mut producer = Producer {
         arguments,
@@ -234,7 +236,7 @@ impl Producer<'_> {
         Ok(match &mut self.sender {
             None => format!("cannot read line {number}: {cause}; fix it (this dry run wrote nothing)"),
             Some(sender) => {
-                sender.finish().await?;
+                options::finish(sender).await?;
                 format!(
                     "cannot read line {number}: {cause}; fix it and resume from there ({count} earlier records were \
                      written)"
@@ -246,10 +248,10 @@ impl Producer<'_> {
     /// Prints the number of records produced.
     async fn finish(mut self) -> CommandResult {
         if let Some(sender) = &mut self.sender {
-            sender.finish().await?;
+            options::finish(sender).await?;
         }
         let Arguments { change, sender, target, .. } = self.arguments;
-        let status = if sender.acks == Acks::None { "sent" } else { "acknowledged" };
+        let status = if sender.options().acks == Acks::None { "sent" } else { "acknowledged" };
         if target.json {
             output::json(&change.mark(json!({status: self.produced})))?;
         } else {
@@ -317,7 +319,7 @@ impl Producer<'_> {
     fn choose_partition(&self, record: &InputRecord) -> i32 {
         match (record.partition, &record.key) {
             (Some(partition), _) => partition,
-            (None, Some(key)) => partitioner::partition(key, &self.partitions),
+            (None, Some(key)) => partition_for_key(key, &self.partitions),
             (None, None) => self.partitions[self.sticky % self.partitions.len()],
         }
     }
@@ -327,15 +329,15 @@ impl Producer<'_> {
         let Some(sender) = self.sender.as_mut().filter(|_| !self.batches.is_empty()) else { return Ok(()) };
         self.pending_bytes = 0;
         let batches = std::mem::take(&mut self.batches).into_values().collect();
-        let outcome = Box::pin(async {
+        let outcome = async {
             sender.send(batches).await?;
             sender.flush().await
-        });
+        };
         let outcome = outcome.await;
         self.produced += sender.take_acknowledged().iter().map(|batch| batch.count).sum::<u64>();
         let (count, next) = (self.produced, self.lines_written + 1);
         self.lines_written = self.lines_queued;
-        outcome.map_err(|failure| match next {
+        outcome.map_err(Failure::from).map_err(|failure| match next {
             1 => failure.with_hint(&format!("{count} records were written")),
             _ => {
                 failure.with_hint(&format!("{count} records were written, including all before line {next}"))

@@ -6,9 +6,10 @@
 use std::time::Duration;
 
 use net::{Clock, SystemClock};
+use record_formats::time;
 
 use crate::failure::{CommandResult, Failure, print_note};
-use crate::{size, time};
+use crate::size;
 
 const SECOND_MS: i64 = 1_000;
 const MINUTE_MS: i64 = 60 * SECOND_MS;

@@ -16,7 +16,6 @@ mod matcher;
 mod partition_scan;
 mod produce;
 mod query;
-mod reader;
 mod scan;
 mod source;
 mod view;

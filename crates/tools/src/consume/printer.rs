@@ -5,14 +5,14 @@
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
+use client::offsets::NamedPartition;
+use record_formats::output::RecordFormat;
 use records::batch::Record;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{FileType, fstat};
 use tokio::task::JoinHandle;
 
-use crate::consume::format::RecordFormat;
 use crate::failure::{CommandResult, Failure};
-use crate::groups::selection::NamedPartition;
 
 /// The size at which the buffer must be written.
 const BUFFER_BYTES: usize = 4 << 20;

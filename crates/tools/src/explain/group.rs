@@ -5,6 +5,7 @@
 
 use clap::Args;
 use diagnosis::history::{Action, Event};
+use record_formats::time;
 use record_schemas::rebalances::Rebalance;
 use serde_json::{Value, json};
 
@@ -14,7 +15,7 @@ use crate::failure::{CommandResult, print_line};
 use crate::groups::description::{self, GroupSummary};
 use crate::metadata_history::format;
 use crate::metadata_history::selection::parse_time;
-use crate::{output, time};
+use crate::output;
 use client::ClusterClient;
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";

@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use diagnosis::history::{Event, ResourceFilter, ResourceKind};
 use model::ErrorCode;
+use record_formats::time;
 use serde_json::{Value, json};
 use wire::messages::BrokerId;
 use wire::messages::metadata_response::MetadataResponsePartition;
@@ -17,7 +18,7 @@ use crate::legacy::{response_error, unexpected_response};
 use crate::metadata_history::log::MetadataLog;
 use crate::metadata_history::selection::parse_time;
 use crate::metadata_history::{format, keep_last};
-use crate::{output, time};
+use crate::output;
 use client::ClusterClient;
 
 /// The time for which a bootstrap server may be silent.

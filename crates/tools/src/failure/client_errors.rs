@@ -83,6 +83,7 @@ fn advice(code: ErrorCode) -> &'static str {
         ErrorCode::MessageTooLarge => "send smaller records, or raise max.message.bytes",
         ErrorCode::GroupIdNotFound => "see `kastle groups list`",
         ErrorCode::NonEmptyGroup | ErrorCode::UnknownMemberId => "stop the group's members first",
+        ErrorCode::InconsistentGroupProtocol => "use --dry-run to read from its offsets without joining",
         ErrorCode::GroupSubscribedToTopic => "stop the members that subscribe to the topic first",
         ErrorCode::DelegationTokenAuthDisabled => {
             "set delegation.token.secret.key to the same secret on all nodes, and restart them"

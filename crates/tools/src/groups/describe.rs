@@ -2,6 +2,7 @@
 //! rebalances.
 
 use clap::Args;
+use record_formats::time;
 use record_schemas::rebalances::Rebalance;
 use serde_json::{Value, json};
 
@@ -9,7 +10,7 @@ use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line};
 use crate::groups::description::{self, GroupSummary};
 use crate::groups::lag::{self, PartitionLag};
-use crate::{output, time};
+use crate::output;
 use client::ClusterClient;
 
 #[derive(Args)]

@@ -12,6 +12,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{ArgGroup, Args, ValueEnum};
 use model::ErrorCode;
+use record_formats::time;
 use serde_json::{Value, json};
 use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use wire::messages::{GroupId, OffsetCommitRequest, ResponseKind, text, topic};
@@ -24,7 +25,7 @@ use crate::groups::reset::plan::{PartitionOffsets, ResetStrategy};
 use crate::groups::selection::{NamedPartition, TopicSelection};
 use crate::groups::{coordinator, description, offsets, offsets_file, share_offsets};
 use crate::legacy::{expect_response, response_error};
-use crate::{output, time, units};
+use crate::{output, units};
 use client::ClusterClient;
 
 #[derive(Args)]

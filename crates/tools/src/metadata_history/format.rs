@@ -1,10 +1,10 @@
 //! Formats events and the extent of a metadata log, as text and as JSON.
 
 use diagnosis::history::{Change, Event, FieldChange, FieldValue};
+use record_formats::time;
 use serde_json::{Value, json};
 
 use crate::metadata_history::log::LogExtent;
-use crate::time;
 
 pub(crate) fn event_line(event: &Event) -> String {
     let Event { offset, time, change, cause } = event;

@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use diagnosis::history::{Event, ResourceFilter, ResourceKind};
+use record_formats::time;
 
 use crate::failure::{CommandResult, Failure};
 use crate::metadata_history::log::LogExtent;
-use crate::{time, units};
+use crate::units;
 
 /// The value of `--type` for the configs of all resources.
 const CONFIG: &str = "config";

@@ -1,17 +1,15 @@
 //! `kastle perf consume TOPIC`: measures read throughput, including checksums and decompression.
 
-use std::collections::BTreeSet;
-
 use clap::Args;
 use tokio::time::Instant;
 
 use crate::connection::{ConnectionArguments, run_with_client};
-use crate::consume::fetcher::{Fetcher, for_each_record};
 use crate::failure::{CommandResult, Failure, print_note};
-use crate::groups::offsets::{self, EARLIEST, LATEST, Offsets};
 use crate::interrupt::Interrupt;
 use crate::perf::report::{self, LimitArguments, LiveDisplay, Measurements};
 use client::ClusterClient;
+use client::fetch::Fetcher;
+use client::offsets::{self, EARLIEST, LATEST, Offsets};
 
 #[derive(Args)]
 #[command(after_help = "The command stops at the current end of the topic at the latest.")]
@@ -31,14 +29,10 @@ pub fn run(arguments: &Arguments) -> CommandResult {
 async fn measure(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let Arguments { topic, limits, target } = arguments;
     cluster.partitions(topic, false).await?;
-    let routes = offsets::partitions_of(&mut cluster, &BTreeSet::from([topic.clone()])).await?;
-    let starts = offsets::list(&mut cluster, routes.keys().cloned(), EARLIEST, false).await?;
-    let ends = offsets::list(&mut cluster, starts.keys().cloned(), LATEST, false).await?;
-    let (mut fetcher, mut available) = (Fetcher::new(false), 0);
-    for (partition_id, end) in ends.iter().filter(|(partition_id, end)| starts[*partition_id] < **end) {
-        fetcher.assign(partition_id.clone(), routes[partition_id], starts[partition_id]);
-        available += end.abs_diff(starts[partition_id]);
-    }
+    let mut fetcher = Fetcher::for_topic(&mut cluster, topic, EARLIEST).await?;
+    let ends =
+        offsets::list(&mut cluster, fetcher.positions().map(|(id, _)| id.clone()), LATEST, false).await?;
+    let available = fetcher.retain_before(&ends);
     if available == 0 {
         return Err(Failure::rejected(format!(
             "cannot measure {topic}: it is empty; fill it with `kastle perf produce {topic}`"
@@ -75,25 +69,20 @@ async fn read(
         let now = Instant::now();
         measured.add_latency(now - fetched.latency, now, 1);
     }
-    for (partition_id, data) in &fetched.partitions {
-        let end = ends[partition_id];
-        let next = for_each_record(partition_id, data, fetcher.position(partition_id), &mut |record| {
-            let is_wanted = record.offset.get() < end && measured.records < records;
-            if is_wanted {
-                measured.records += 1;
-                measured.bytes +=
-                    (record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len)) as u64;
-            }
-            is_wanted
-        })?;
-        fetcher.seek(partition_id, next);
-    }
+    fetcher.advance(&fetched, ends, |record| {
+        let is_wanted = measured.records < records;
+        if is_wanted {
+            measured.records += 1;
+            measured.bytes +=
+                (record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len)) as u64;
+        }
+        is_wanted
+    })?;
     measured.extend_to(Instant::now());
     for partition_id in &fetched.out_of_range {
         print_note(format_args!("skipping the rest of {partition_id}: its next records were deleted"));
     }
-    fetcher.retain(|partition_id, position| {
-        position < ends[partition_id] && !fetched.out_of_range.contains(partition_id)
-    });
+    fetcher.retain(|partition_id| !fetched.out_of_range.contains(partition_id));
+    fetcher.retain_before(ends);
     Ok(())
 }

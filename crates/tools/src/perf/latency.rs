@@ -3,21 +3,19 @@
 //! The producer and the consumer run in one process, so both times come from one monotonic clock. Records of other
 //! producers are ignored.
 
-use std::collections::BTreeSet;
-
 use clap::Args;
 use tokio::time::Instant;
 
 use crate::connection::{ConnectionArguments, run_with_client};
-use crate::consume::fetcher::{Fetcher, for_each_record};
 use crate::failure::{CommandResult, Failure};
-use crate::groups::offsets::{self, LATEST};
 use crate::interrupt::Interrupt;
 use crate::perf::load::{self, Load, Marker, Producers};
 use crate::perf::report::{self, DISPLAY_INTERVAL, LimitArguments, LiveDisplay, Measurements};
 use crate::perf::topic::{TestTopic, TopicArguments};
-use crate::produce::sender::SenderArguments;
+use crate::produce::options::SenderArguments;
 use crate::storage::random_id;
+use client::fetch::Fetcher;
+use client::offsets::{LATEST, Offsets};
 use client::{ClusterClient, RETRY_TIMEOUT};
 
 /// The number of records without `--records` and `--duration`.
@@ -59,7 +57,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
         rate: Some(arguments.rate),
         record_bytes: arguments.record_size,
         batch_bytes: BATCH_BYTES,
-        sender: arguments.sender,
+        sender: arguments.sender.options(),
         marker: Some(marker),
     };
     run_with_client(&arguments.target, |mut cluster| {
@@ -82,11 +80,7 @@ async fn measure(
 ) -> CommandResult {
     let interrupt = Interrupt::listen()?;
     let leaders = cluster.partitions(topic, false).await?;
-    let routes = offsets::partitions_of(cluster, &BTreeSet::from([topic.to_owned()])).await?;
-    let mut fetcher = Fetcher::new(false);
-    for (partition_id, end) in offsets::list(cluster, routes.keys().cloned(), LATEST, false).await? {
-        fetcher.assign(partition_id.clone(), routes[&partition_id], end);
-    }
+    let mut fetcher = Fetcher::for_topic(cluster, topic, LATEST).await?;
     // Opens the consumer's connections before the first record is due.
     fetcher.poll(cluster).await?;
     let mut producers = Producers::start(cluster, (topic, &leaders), load, 1, &interrupt);
@@ -136,19 +130,15 @@ async fn receive(
 ) -> CommandResult<bool> {
     let fetched = fetcher.poll(cluster).await?;
     let (now, before) = (Instant::now(), received.records);
-    for (partition_id, data) in &fetched.partitions {
-        let next = for_each_record(partition_id, data, fetcher.position(partition_id), &mut |record| {
-            if let Some(due) =
-                record.headers.into_iter().find_map(|header| marker.read(header.key, header.value))
-            {
-                received.records += 1;
-                received.bytes += record.value.map_or(0, <[u8]>::len) as u64;
-                received.add_latency(due, now, 1);
-            }
-            true
-        })?;
-        fetcher.seek(partition_id, next);
-    }
-    fetcher.retain(|partition_id, _| !fetched.out_of_range.contains(partition_id));
+    fetcher.advance(&fetched, &Offsets::new(), |record| {
+        if let Some(due) = record.headers.into_iter().find_map(|header| marker.read(header.key, header.value))
+        {
+            received.records += 1;
+            received.bytes += record.value.map_or(0, <[u8]>::len) as u64;
+            received.add_latency(due, now, 1);
+        }
+        true
+    })?;
+    fetcher.retain(|partition_id| !fetched.out_of_range.contains(partition_id));
     Ok(received.records > before)
 }

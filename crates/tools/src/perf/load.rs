@@ -11,6 +11,7 @@ use futures_util::FutureExt;
 use locks::{Mutex, MutexGuard};
 use model::Timestamp;
 use net::{Clock, SystemClock};
+use record_formats::time;
 use records::batch::NewRecord;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -19,8 +20,9 @@ use crate::connection::run_with_existing_client;
 use crate::failure::{CommandResult, Failure, print_note};
 use crate::interrupt::Interrupt;
 use crate::perf::report::{LimitArguments, Measurements};
-use crate::produce::sender::{Batch, Sender, SenderArguments};
-use crate::{size, time, units};
+use crate::produce::options;
+use crate::{size, units};
+use client::produce::{Batch, Sender, SenderOptions};
 use client::{ClusterClient, TopicLeaders};
 
 /// The header with the run's id and the time at which the record was due.
@@ -49,7 +51,7 @@ pub struct Load {
     pub rate: Option<f64>,
     pub record_bytes: usize,
     pub batch_bytes: usize,
-    pub sender: SenderArguments,
+    pub sender: SenderOptions,
     /// Marks the records, so that a consumer can measure their latency.
     pub marker: Option<Marker>,
 }
@@ -251,14 +253,12 @@ impl Generator {
                 // The runtime's timers have a resolution of 1 ms, which would add to every latency.
                 let wait = self.load.delay(self.generated).saturating_sub(elapsed).min(SLEEP_MAX);
                 sender
-                    .run_until(
-                        tokio::task::spawn_blocking(move || std::thread::sleep(wait)).map(drop).boxed_local(),
-                    )
+                    .run_until(tokio::task::spawn_blocking(move || std::thread::sleep(wait)).map(drop))
                     .await?;
             }
             self.measure(&mut sender, shared);
         }
-        sender.finish().await?;
+        options::finish(&mut sender).await?;
         self.measure(&mut sender, shared);
         Ok(())
     }

@@ -8,7 +8,7 @@ use crate::interrupt::Interrupt;
 use crate::perf::load::{self, Load, Producers};
 use crate::perf::report::{self, DISPLAY_INTERVAL, LimitArguments, LiveDisplay};
 use crate::perf::topic::{TestTopic, TopicArguments};
-use crate::produce::sender::SenderArguments;
+use crate::produce::options::SenderArguments;
 use client::ClusterClient;
 
 /// The amount of data and the number of records that limit a run without `--records` and `--duration`.
@@ -54,7 +54,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
         rate: arguments.rate.filter(|rate| *rate > 0.0),
         record_bytes: arguments.record_size,
         batch_bytes: arguments.batch_size,
-        sender: arguments.sender,
+        sender: arguments.sender.options(),
         marker: None,
     };
     run_with_client(&arguments.target, |mut cluster| {

@@ -3,10 +3,10 @@
 //! JSON is checked strictly, because a misspelled `value` would otherwise write a tombstone.
 
 use clap::ValueEnum;
+use record_formats::encoding::Encoding;
 use serde_json::{Map, Value};
 
 use crate::produce::lines::{BOM, InputLine};
-use crate::record_encoding::Encoding;
 
 /// A key or a value; `None` is null.
 type NullableBytes = Option<Vec<u8>>;

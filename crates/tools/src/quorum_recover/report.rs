@@ -8,11 +8,12 @@ use config::NodeConfig;
 use model::NodeId;
 use model::recovery::is_recovered_start;
 use quorum_recovery::{PartitionReport, RecoveryPlan, Survivor};
+use record_formats::time;
 use serde_json::{Value, json};
 
 use crate::change::ChangeArguments;
 use crate::failure::{CommandResult, print_line};
-use crate::{output, time};
+use crate::output;
 
 /// The number of names that one line lists. JSON has all of them.
 const LISTED_MAX: usize = 10;

@@ -74,7 +74,7 @@ pub async fn run(
             (interval + RETRY_BACKOFF / 4).min(MAX_POLL_INTERVAL)
         };
     }
-    print_note(format_args!("done in {}", crate::time::format_duration(started_at.elapsed())));
+    print_note(format_args!("done in {}", record_formats::time::format_duration(started_at.elapsed())));
     Ok(())
 }
 

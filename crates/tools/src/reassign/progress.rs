@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use reassignment::PartitionMove;
+use record_formats::time;
 
-use crate::{size, time};
+use crate::size;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The time without progress after which the line suggests commands for diagnosis.

@@ -1,13 +1,13 @@
 //! `kastle tokens renew ID` and `kastle tokens expire ID`: change a token's expiry time.
 
 use clap::Args;
+use record_formats::time;
 use wire::messages::{ExpireDelegationTokenRequest, RenewDelegationTokenRequest};
 
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line};
 use crate::legacy::check;
-use crate::time;
 use crate::tokens::create::parse_duration;
 use client::Destination;
 

@@ -3,12 +3,13 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
+use record_formats::time;
 use serde_json::json;
 use wire::messages::describe_delegation_token_response::DescribedDelegationToken;
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::CommandResult;
-use crate::{output, time};
+use crate::output;
 
 #[derive(Args)]
 pub struct Arguments {

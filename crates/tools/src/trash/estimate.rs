@@ -9,10 +9,12 @@ use std::fmt;
 use std::time::Duration;
 
 use model::TopicPartition;
+use net::{Clock, SystemClock};
+use record_formats::time;
 use serde_json::{Value, json};
 
 use crate::trash::survey::{ByPartition, Configs, EARLIEST, LATEST, Survey};
-use crate::{output, size, time};
+use crate::{output, size};
 use client::ClusterClient;
 
 const BROKER_KEYS: [&str; 5] = [
@@ -223,7 +225,7 @@ impl Estimate {
     async fn count(&mut self, survey: &mut Survey, affected: &ByPartition<Limits>, removal: Removal<'_>) {
         let all = |timestamp: i64| affected.keys().map(|name| (name.clone(), timestamp)).collect();
         let (earliest, latest, now): (ByPartition<_>, ByPartition<_>, _) =
-            (all(EARLIEST), all(LATEST), time::now());
+            (all(EARLIEST), all(LATEST), SystemClock::new().wall().get());
         let cutoffs =
             affected.iter().filter_map(|(name, it)| Some((name.clone(), (now - it.age_ms?).max(0))));
         let cutoffs: ByPartition<_> = cutoffs.collect();

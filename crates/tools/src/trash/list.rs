@@ -1,6 +1,7 @@
 //! `kastle trash list [TOPIC]`: shows one row per topic and cause, or each entry.
 
 use clap::Args;
+use record_formats::time;
 use record_schemas::diagnosis::{TrashEntry, TrashListing};
 use serde_json::{Value, json};
 
@@ -9,7 +10,7 @@ use crate::failure::{CommandResult, print_note};
 use crate::trash::requests;
 use crate::trash::selection::{EntryFilter, parse_name};
 use crate::trash::summary::{TrashGroup, summarize};
-use crate::{output, size, time};
+use crate::{output, size};
 
 #[derive(Args)]
 pub struct Arguments {

@@ -1,11 +1,12 @@
 //! The notes of commands that remove records: the estimate before the change, and the way to undo it afterwards.
 
+use net::{Clock, SystemClock};
+use record_formats::time;
 use record_schemas::diagnosis::TrashListing;
 use serde_json::Value;
 
 use crate::change::ChangeArguments;
 use crate::failure::print_note;
-use crate::time;
 use crate::trash::estimate::{Estimate, Removal, TrashRetention, estimate, retention};
 use client::ClusterClient;
 
@@ -40,7 +41,10 @@ pub async fn print_undo(cluster: &mut ClusterClient, command: &str, topics: &[St
     };
     match Box::pin(retention(cluster)).await {
         TrashRetention::For(duration) => {
-            let until = time::now().saturating_add(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX));
+            let until = SystemClock::new()
+                .wall()
+                .get()
+                .saturating_add(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX));
             print_note(format_args!(
                 "to undo this, run `{command} {name}` before {}",
                 time::seconds_text(until)

@@ -5,9 +5,10 @@
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use model::{TopicId, TrashCause};
+use record_formats::time;
 use record_schemas::diagnosis::TrashQuery;
 
-use crate::{time, units};
+use crate::units;
 
 #[derive(Args)]
 pub struct EntryFilter {

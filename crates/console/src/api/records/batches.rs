@@ -6,8 +6,8 @@
 use std::collections::VecDeque;
 use std::ops::{ControlFlow, Range};
 
-use records::batch::{BatchError, BatchRef, Batches, Record};
-use tools::consume::aborted::AbortedTransactions;
+use client::fetch::{FetchedBatch, batches};
+use records::batch::{BatchRef, Record};
 use wire::messages::fetch_response::PartitionData;
 
 use super::query::Direction;
@@ -77,23 +77,15 @@ pub(super) fn for_each_record(
     is_stopped: &dyn Fn() -> bool,
     visit: &mut Visitor<'_>,
 ) -> Result<Coverage, String> {
-    let mut aborted = AbortedTransactions::new(data);
     let mut coverage: Option<Coverage> = None;
-    for batch in Batches::new(data.records.as_deref().unwrap_or_default()) {
-        let batch = match batch {
+    for batch in batches(data, wanted.start) {
+        let FetchedBatch { batch, is_visible } = match batch {
             Ok(batch) => batch,
-            // Kafka cuts the last batch of a response at the size limit.
-            Err(BatchError::Partial { .. }) => break,
             Err(error) if coverage.is_none() => return Err(error.to_string()),
             Err(_) => break,
         };
         let header = &batch.header;
         let next = header.next_offset().get();
-        let is_aborted =
-            header.is_transactional() && aborted.is_aborted(header.producer_id, next, header.is_control());
-        if next <= wanted.start {
-            continue;
-        }
         if coverage.is_some() && is_stopped() {
             break;
         }
@@ -103,7 +95,7 @@ pub(super) fn for_each_record(
         // The offset of a compressed message of format 0 or 1 is that of its last record.
         if start < wanted.end || header.is_legacy_wrapper() {
             coverage.stored_bytes += header.size_bytes;
-            if !header.is_control() && !is_aborted {
+            if is_visible {
                 match visit_batch(&batch, &wanted, coverage, visit) {
                     Ok(ControlFlow::Continue(())) => {}
                     Ok(ControlFlow::Break(offset)) => {

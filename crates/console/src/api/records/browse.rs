@@ -7,13 +7,13 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::{Query, State};
 use axum::response::Response;
+use client::fetch::Bounds;
 use serde::Serialize;
 
 use super::cursor::Cursor;
 use super::limits::Work;
 use super::lines::{self, Lines};
 use super::query::{Direction, RecordQuery, Start};
-use super::reader::Bounds;
 use super::scan::{EndReason, Event, ReadError, Scan, ScanOptions, Totals};
 use super::source::Source;
 use super::view::{OpenTransaction, PREVIEW, RecordView, open_transactions};
@@ -101,7 +101,7 @@ async fn respond(console: Console, caller: Caller, query: RecordQuery) -> ApiRes
     let scan = Scan::new(options, ranges, source.reader.partition_count());
     let start_line = StartLine {
         cursor: current_cursor(&source, &scan, &mut positions),
-        opposite_cursor: has_opposite.then(|| source.reader.cursor(positions.clone())),
+        opposite_cursor: has_opposite.then(|| Cursor::text(&source.reader, positions.clone())),
         remaining_offsets: scan.remaining().into(),
         open_transactions: open_transactions(&bounds),
         notices: notices(start, &bounds).filter(|_| cursor.is_none()).into_iter().collect(),
@@ -122,7 +122,7 @@ async fn positions(
     let others: Vec<i32> =
         bounds.keys().copied().filter(|partition| !positions.contains_key(partition)).collect();
     let by_time = match start {
-        Start::Time(time) => Box::pin(source.reader.list_offsets(&others, time)).await?,
+        Start::Time(time) => source.reader.list_offsets(&others, time).await?,
         _ => BTreeMap::new(),
     };
     for partition in others {
@@ -195,5 +195,5 @@ async fn write(
 
 fn current_cursor(source: &Source, scan: &Scan, positions: &mut BTreeMap<i32, i64>) -> String {
     positions.extend(scan.partitions.iter().map(|(partition, scan)| (*partition, scan.cursor())));
-    source.reader.cursor(positions.clone())
+    Cursor::text(&source.reader, positions.clone())
 }

@@ -10,6 +10,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use client::fetch::TopicReader;
+
 /// A parsed cursor.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Cursor {
@@ -19,6 +21,11 @@ pub(super) struct Cursor {
 }
 
 impl Cursor {
+    /// Returns the text of a cursor with these offsets.
+    pub fn text(reader: &TopicReader, offsets: BTreeMap<i32, i64>) -> String {
+        Self { topic_id: reader.id.as_u128(), partition_count: reader.initial_count, offsets }.to_string()
+    }
+
     pub fn parse(text: &str) -> Option<Self> {
         let (topic_id, rest) = text.split_once('.')?;
         let (partition_count, entries) = rest.split_once('.')?;

@@ -12,15 +12,16 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderName};
 use axum::response::{IntoResponse, Response};
+use record_formats::output::RecordFormat;
 use record_formats::{ChosenFormat, Decoded, Format};
 use records::batch::{BatchRef, Record};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
-use tools::consume::format::RecordFormat;
 
 use super::decoder::{Decoder, Part};
 use super::limits::Work;
 use super::lookup::{self, RecordSink};
+use super::query::check_partition;
 use super::source::Source;
 use crate::caller::ReadOnly;
 use crate::error::{ApiError, ApiResult};
@@ -92,14 +93,12 @@ pub(super) async fn post(
     let mut source = Source::open(&console, &caller, Work::Search, &request.topic, false, formats).await?;
     let mut wanted: BTreeMap<i32, BTreeSet<i64>> = BTreeMap::new();
     for RecordPosition { partition, offset } in request.records {
-        source.reader.check_partition(partition)?;
+        check_partition(&source.reader, partition)?;
         wanted.entry(partition).or_default().insert(offset.0);
     }
     let bounds = source.authorized_bounds(&Vec::from_iter(wanted.keys().copied())).await?;
     let (writer, header, extension, content_type) = match request.format {
-        ExportFormat::Json => {
-            (RecordWriter::Json(RecordFormat::parse("json", true)?), "", "jsonl", "application/x-ndjson")
-        }
+        ExportFormat::Json => (RecordWriter::Json(RecordFormat::JSON), "", "jsonl", "application/x-ndjson"),
         ExportFormat::Csv => (
             RecordWriter::Csv(source.decoder.clone(), Handle::current()),
             CSV_HEADER,
@@ -189,7 +188,7 @@ fn write_csv_row(
         topic,
         &partition.to_string(),
         &record.offset.get().to_string(),
-        &tools::time::text(record.timestamp.get()),
+        &record_formats::time::text(record.timestamp.get()),
         key,
         value,
         &serde_json::to_string(&headers).expect("headers are text"),

@@ -13,6 +13,7 @@ use axum::response::Response;
 use serde::Serialize;
 use tokio::time::Instant;
 
+use super::cursor::Cursor;
 use super::limits::Work;
 use super::lines::{self, Lines};
 use super::query::{Direction, RecordQuery};
@@ -103,12 +104,12 @@ impl LiveView {
         while started.elapsed() < TIME_LIMIT {
             self.source.reader.failed.clear();
             if refreshed.elapsed() >= METADATA_INTERVAL {
-                Box::pin(self.source.reader.refresh()).await?;
+                self.source.reader.refresh().await?;
                 refreshed = Instant::now();
             }
             let mut status = Box::pin(self.write_new_records(&lines)).await?;
             if sent_positions.as_ref() != Some(&self.positions) {
-                status.cursor = Some(self.source.reader.cursor(self.positions.clone()));
+                status.cursor = Some(Cursor::text(&self.source.reader, self.positions.clone()));
                 sent_positions = Some(self.positions.clone());
             }
             lines.send("status", &status).await?;

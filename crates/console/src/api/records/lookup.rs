@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Query, State};
+use client::fetch::{Bounds, Fetched};
 use record_formats::ChosenFormat;
 use records::batch::{BatchRef, Record};
 use serde::Deserialize;
 
 use super::batches::{OwnedRecord, for_each_record};
 use super::limits::Work;
-use super::reader::{Bounds, Fetched};
+use super::query::check_partition;
 use super::source::Source;
 use super::view::{DETAIL, RecordView};
 use crate::caller::Caller;
@@ -46,7 +47,7 @@ pub(super) async fn get(
     let RecordAddress { topic, partition, offset: Int64(offset), key_format, value_format } = address;
     let mut source =
         Source::open(&console, &caller, Work::Browse, &topic, true, [key_format, value_format]).await?;
-    source.reader.check_partition(partition)?;
+    check_partition(&source.reader, partition)?;
     let bounds = source.authorized_bounds(&[partition]).await?.remove(&partition);
     let bounds = bounds.ok_or_else(|| unavailable(&source, partition))?;
     let mut transaction = if offset < bounds.end { "committed" } else { "open" };
@@ -97,7 +98,7 @@ pub(super) async fn read<S: RecordSink>(
         return Ok(sink);
     };
     while let Some(&next) = offsets.iter().find(|offset| (bounds.start..end).contains(offset)) {
-        let fetched = Box::pin(source.reader.fetch(&[(partition, next..end)])).await?.pop();
+        let fetched = source.reader.fetch(&[(partition, next..end)]).await?.pop();
         let data = match fetched {
             Some((_, Fetched::Batches(data))) => data,
             Some((_, Fetched::Nothing)) => break,

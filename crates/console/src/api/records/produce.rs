@@ -4,44 +4,30 @@
 //! `request_id`, so the leader also recognizes a request that the client repeats.
 
 use std::collections::VecDeque;
-use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
-use bytes::Bytes;
-use client::RETRY_BACKOFF;
+use client::Resource;
+use client::fetch::TopicReader;
+use client::produce::{WriteOutcome, init_producer, partition_for_key, write_record};
 use locks::Mutex;
-use model::{ErrorCode, LeaderEpoch, Offset};
+use model::ErrorCode;
 use net::{Clock, SystemClock};
-use records::batch::{BatchBuilder, BatchProducer, NewRecord};
+use record_formats::encoding::Encoding;
+use records::batch::{BatchProducer, NewRecord};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use tokio::time::Instant;
-use tools::failure::CommandResult;
-use tools::legacy::unexpected_response;
-use tools::produce::partitioner;
-use tools::produce::sequences::Sequences;
-use tools::record_encoding::Encoding;
-use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use wire::messages::produce_response::PartitionProduceResponse;
-use wire::messages::{ProduceRequest, ResponseKind, topic};
 
 use super::limits::lock;
-use super::reader::TopicReader;
+use super::query::check_partition;
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::int64::Int64;
 use crate::policy::Capability;
 use crate::state::Console;
 
-/// The time for which the leader may wait for replication.
-const ACKS_TIMEOUT_MS: i32 = 12_000;
-/// The time for which retriable errors are retried.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of requests whose producers are remembered.
 const REMEMBERED_MAX: usize = 1_000;
-/// The first Produce version that identifies topics by id.
-const FIRST_TOPIC_ID_VERSION: i16 = 13;
 
 #[derive(Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
@@ -98,14 +84,13 @@ pub(super) async fn post(
     let (key, value) = (decode("key", &request.key)?, decode("value", &request.value)?);
     let decode_header = |header: &InputHeader| decode(&format!("header {}", header.key), &header.value);
     let header_values = request.headers.iter().map(decode_header).collect::<ApiResult<Vec<_>>>()?;
-    let mut reader = Box::pin(TopicReader::open(caller.client(), &request.topic, false)).await?;
-    request.partition.map_or(Ok(()), |partition| reader.check_partition(partition))?;
-    let producer = Box::pin(Sequences::init(&mut caller.client())).await.map_err(|failure| {
+    let mut reader = TopicReader::open(caller.client(), &request.topic, false).await?;
+    request.partition.map_or(Ok(()), |partition| check_partition(&reader, partition))?;
+    let producer = init_producer(&mut caller.client()).await.map_err(|error| {
         // Write on any topic permits InitProducerId, so its denial means that this topic is denied too.
-        let error = ApiError::from(failure);
+        let error = ApiError::from(error);
         if error.is_denied() { rejection(&reader, ErrorCode::TopicAuthorizationFailed, None) } else { error }
     })?;
-    let producer = producer.next(0);
     let partition = request.partition.unwrap_or_else(|| choose_partition(&reader, key.as_deref(), producer));
     let mut assignment = (producer, partition);
     if request.request_id.is_some() {
@@ -119,12 +104,19 @@ pub(super) async fn post(
         .zip(&header_values)
         .map(|(it, value)| (it.key.as_bytes(), value.as_deref()))
         .collect();
-    let mut batch = BatchBuilder::new(Offset::ZERO, LeaderEpoch::new(-1)).producer(assignment.0, false);
-    let timestamp = SystemClock::new().wall();
-    batch.push(&NewRecord { timestamp, key: key.as_deref(), value: value.as_deref(), headers: &headers });
-    let mut bytes = Vec::new();
-    batch.finish(&mut bytes).expect("the batch is not compressed");
-    Box::pin(send(&mut reader, assignment.1, bytes.into())).await.map(Json)
+    let ((producer, partition), timestamp) = (assignment, SystemClock::new().wall());
+    let record = NewRecord { timestamp, key: key.as_deref(), value: value.as_deref(), headers: &headers };
+    match write_record(&mut reader, partition, producer, &record).await? {
+        WriteOutcome::Written(offset) => Ok(Json(Produced { partition, offset: offset.map(Into::into) })),
+        WriteOutcome::Failed { code, message, may_be_written } => {
+            let mut error = rejection(&reader, code, message.as_deref());
+            if may_be_written {
+                error.message += "; the record may have been written, but repeating this request does not duplicate it \
+                                  if it has a request_id";
+            }
+            Err(error)
+        }
+    }
 }
 
 fn decode(name: &str, input: &Option<Input>) -> ApiResult<Option<Vec<u8>>> {
@@ -143,7 +135,7 @@ fn decode(name: &str, input: &Option<Input>) -> ApiResult<Option<Vec<u8>>> {
 fn choose_partition(reader: &TopicReader, key: Option<&[u8]>, producer: BatchProducer) -> i32 {
     let all: Vec<i32> = (0..reader.partition_count().max(1)).collect();
     if let Some(key) = key {
-        return partitioner::partition(key, &all);
+        return partition_for_key(key, &all);
     }
     let available: Vec<i32> =
         all.into_iter().filter(|partition| reader.leader(*partition).is_some()).collect();
@@ -163,69 +155,6 @@ impl RecentRequests {
     }
 }
 
-async fn send(reader: &mut TopicReader, partition: i32, batch: Bytes) -> ApiResult<Produced> {
-    let deadline = Instant::now() + RETRY_TIMEOUT;
-    let mut may_be_written = false;
-    loop {
-        let (code, message) = match send_once(reader, partition, batch.clone()).await {
-            Ok(result) => match ErrorCode::from_code(result.error_code) {
-                ErrorCode::None | ErrorCode::DuplicateSequenceNumber => {
-                    let offset = (result.base_offset >= 0).then_some(result.base_offset.into());
-                    return Ok(Produced { partition, offset });
-                }
-                code => {
-                    let of_record =
-                        result.record_errors.iter().find_map(|it| it.batch_index_error_message.as_ref());
-                    (code, of_record.or(result.error_message.as_ref()).map(ToString::to_string))
-                }
-            },
-            Err(failure) if reader.leader(partition).is_none() => {
-                (ErrorCode::LeaderNotAvailable, Some(failure.to_string()))
-            }
-            Err(failure) => (ErrorCode::NetworkException, Some(failure.to_string())),
-        };
-        // These two are retriable, but would not change soon, and the leader returns them before it appends.
-        let is_final =
-            !code.is_retriable() || matches!(code, ErrorCode::CorruptMessage | ErrorCode::NotEnoughReplicas);
-        may_be_written |= !is_final && code != ErrorCode::LeaderNotAvailable;
-        if is_final || Instant::now() >= deadline {
-            let mut error = rejection(reader, code, message.as_deref());
-            if may_be_written {
-                error.message += "; the record may have been written, but repeating this request does not duplicate it \
-                                  if it has a request_id";
-            }
-            return Err(error);
-        }
-        tokio::time::sleep(RETRY_BACKOFF).await;
-        reader.refresh().await?;
-    }
-}
-
-async fn send_once(
-    reader: &TopicReader,
-    partition: i32,
-    batch: Bytes,
-) -> CommandResult<PartitionProduceResponse> {
-    let (mut client, to) = reader.client_for(reader.leader(partition).unwrap_or(-1))?;
-    let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
-    let data = TopicProduceData::default().with_partition_data(vec![data]);
-    let data = match client.version_for(to, &ProduceRequest::default().into()).await? {
-        FIRST_TOPIC_ID_VERSION.. => data.with_topic_id(reader.id),
-        _ => data.with_name(topic(&reader.name)),
-    };
-    let request =
-        ProduceRequest::default().with_acks(-1).with_timeout_ms(ACKS_TIMEOUT_MS).with_topic_data(vec![data]);
-    let ResponseKind::Produce(response) = client.send(to, request).await? else {
-        return Err(unexpected_response());
-    };
-    response
-        .responses
-        .into_iter()
-        .flat_map(|it| it.partition_responses)
-        .next()
-        .ok_or_else(unexpected_response)
-}
-
 fn rejection(reader: &TopicReader, code: ErrorCode, message: Option<&str>) -> ApiError {
     let cause = match code {
         ErrorCode::TopicAuthorizationFailed => Some("Write is denied"),
@@ -233,5 +162,5 @@ fn rejection(reader: &TopicReader, code: ErrorCode, message: Option<&str>) -> Ap
         ErrorCode::NotEnoughReplicas => Some("the ISR is smaller than min.insync.replicas"),
         _ => message,
     };
-    ApiError::kafka(&format!("produce to {}", reader.name), code, cause)
+    Resource::topic(&reader.name).error("produce to", code, cause).into()
 }

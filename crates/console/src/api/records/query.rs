@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use client::fetch::TopicReader;
 use record_formats::ChosenFormat;
 use serde::Deserialize;
 
 use super::cursor::Cursor;
 use super::decoder::ChosenFormats;
 use super::matcher::{Field, MatchMode, Matcher};
-use super::reader::TopicReader;
 use crate::error::{ApiError, ApiResult};
 
 const LIMIT_DEFAULT: usize = 50;
@@ -87,7 +87,7 @@ impl RecordQuery {
                 offset.map(Start::Offset).ok_or_else(|| invalid("offset; give a whole number from 0"))
             }
             StartKind::Time => {
-                let time = tools::time::timestamp(self.time.as_deref().unwrap_or_default());
+                let time = record_formats::time::timestamp(self.time.as_deref().unwrap_or_default());
                 time.map(Start::Time).map_err(|cause| invalid(&format!("time: {cause}")))
             }
         }
@@ -133,7 +133,7 @@ impl RecordQuery {
             let (first, last) = range
                 .filter(|(first, last)| first <= last)
                 .ok_or_else(|| ApiError::invalid("invalid partitions; give a list such as 0,2,5-7"))?;
-            reader.check_partition(last)?;
+            check_partition(reader, last)?;
             ranges.insert((first, last));
         }
         let mut selected: Vec<i32> = Vec::new();
@@ -157,4 +157,13 @@ impl RecordQuery {
         }
         Ok(Some(cursor))
     }
+}
+
+/// Fails unless the topic has this partition.
+pub(super) fn check_partition(reader: &TopicReader, partition: i32) -> ApiResult<()> {
+    let (name, last) = (&reader.name, reader.partition_count() - 1);
+    if (0..=last).contains(&partition) {
+        return Ok(());
+    }
+    Err(ApiError::invalid(format!("the topic {name} has no partition {partition}; its last one is {last}")))
 }

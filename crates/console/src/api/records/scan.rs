@@ -9,6 +9,7 @@ use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 use std::time::Duration;
 
+use client::fetch::{Fetched, TopicReader};
 use serde::Serialize;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout_at};
@@ -18,7 +19,6 @@ use super::batches::{Allowance, OwnedRecord, for_each_record};
 use super::matcher::Matcher;
 use super::partition_scan::PartitionScan;
 use super::query::Direction;
-use super::reader::{Fetched, TopicReader};
 use super::source::Source;
 use crate::error::ApiResult;
 
@@ -341,5 +341,5 @@ fn likely_partitions(key: &[u8], partition_count: i32) -> Vec<i32> {
     let all: Vec<i32> = (0..partition_count.max(1)).collect();
     let mut crc = flate2::Crc::new();
     crc.update(key);
-    vec![tools::produce::partitioner::partition(key, &all), all[crc.sum() as usize % all.len()]]
+    vec![client::produce::partition_for_key(key, &all), all[crc.sum() as usize % all.len()]]
 }

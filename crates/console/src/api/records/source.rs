@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
+use client::fetch::{Bounds, TopicReader};
+
 use super::decoder::{ChosenFormats, Decoder};
 use super::limits::{Limits, Slot, Work};
-use super::reader::{Bounds, TopicReader};
 use crate::caller::Caller;
 use crate::error::ApiResult;
 use crate::policy::Capability;
@@ -46,14 +47,14 @@ impl Source {
             || console.config().console.schema_registry.clone().map(SchemaRegistry::new).map(Arc::new);
         let registry = console.shared::<SharedRegistry>().0.get_or_init(new_registry).clone();
         let decoder = Arc::new(Decoder::new(registry, topic, formats));
-        let reader = Box::pin(TopicReader::open(caller.client(), topic, is_read_committed)).await?;
+        let reader = TopicReader::open(caller.client(), topic, is_read_committed).await?;
         Ok(Self { reader, limits, decoder, _slot: slot })
     }
 
     /// Returns the bounds of the available partitions. Fails unless the user may read them.
     pub async fn authorized_bounds(&mut self, partitions: &[i32]) -> ApiResult<BTreeMap<i32, Bounds>> {
-        let bounds = Box::pin(self.reader.bounds(partitions)).await?;
-        Box::pin(self.reader.authorize(&bounds)).await?;
+        let bounds = self.reader.bounds(partitions).await?;
+        self.reader.authorize(&bounds).await?;
         Ok(bounds)
     }
 }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use client::fetch::Bounds;
+use record_formats::encoding::Encoding;
 use record_formats::{Decoded, Format};
 use serde::Serialize;
-use tools::record_encoding::Encoding;
 
 use super::batches::OwnedRecord;
 use super::decoder::{DATA_BYTES_MAX, Decoder, Part};
-use super::reader::Bounds;
 use crate::int64::Int64;
 
 /// The number of open transactions that a response lists.

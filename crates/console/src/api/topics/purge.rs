@@ -11,6 +11,7 @@ use auth::Operation;
 use axum::Json;
 use axum::extract::Query;
 use model::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
+use net::{Clock, SystemClock};
 use serde::{Deserialize, Serialize};
 use tools::trash::Removal;
 use wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -110,7 +111,7 @@ pub(super) async fn purge(
     let topic = Topic::find(&caller, &name).await?;
     topic.check_id(&action, Some(&request.id))?;
     let requests = requests(&topic, &request.before_offsets, &action)?;
-    let (mut start_offsets, mut first_error, time) = (Offsets::new(), None, tools::time::now());
+    let (mut start_offsets, mut first_error, time) = (Offsets::new(), None, SystemClock::new().wall().get());
     for (_, response) in send_each(&caller, requests).await {
         let results = match response {
             Ok(ResponseKind::DeleteRecords(response)) => response.topics,

@@ -1,35 +1,27 @@
-//! Fetches from the leaders of a set of partitions, with one request in flight per leader, and iterates over the
-//! fetched records.
+//! Fetches from the leaders of a set of partitions, with one request in flight per leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use model::ErrorCode;
-use records::batch::{BatchError, Batches, Record};
+use records::batch::Record;
 use tokio::time::Instant;
-use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::fetch_response::PartitionData;
-use wire::messages::{BrokerId, FetchRequest, ResponseKind, WireUuid, topic};
+use wire::messages::{FetchRequest, ResponseKind, WireUuid};
 
-use crate::consume::aborted::AbortedTransactions;
-use crate::failure::{CommandResult, Failure, FailureKind};
-use crate::groups::offsets::{PartitionRoute, partitions_of};
-use crate::groups::selection::NamedPartition;
-use crate::legacy::{expect_response, response_error};
-use client::{ClusterClient, PipelinedConnections, RETRY_BACKOFF, RETRY_TIMEOUT};
+use super::batches::{CorruptBatch, for_each_record};
+use super::request::{self, PartitionRequest};
+use crate::error::{Error, Resource, Result};
+use crate::offsets::{self, NamedPartition, Offsets, PartitionRoute, partitions_of};
+use crate::{ClusterClient, PipelinedConnections, RETRY_BACKOFF, RETRY_TIMEOUT};
 
-/// The size limits of a Fetch response and of one partition in it.
-const FETCH_BYTES: i32 = 8 << 20;
+/// The size limit of one partition in a response.
 const PARTITION_BYTES: i32 = 1 << 20;
 /// The time for which a leader may wait for new records, and for which a poll waits for a response.
 const FETCH_WAIT: Duration = Duration::from_millis(250);
-/// The largest batch that is decompressed.
-const RECORDS_BYTES_MAX: usize = 1 << 30;
-/// The first Fetch version that identifies topics by id.
-const FIRST_TOPIC_ID_VERSION: i16 = 13;
 
 /// The positions of a consumer, and its requests in flight.
 #[derive(Default)]
@@ -37,7 +29,7 @@ pub struct Fetcher {
     is_read_committed: bool,
     partitions: BTreeMap<NamedPartition, PartitionState>,
     connections: PipelinedConnections,
-    in_flight: FuturesUnordered<LocalBoxFuture<'static, Exchange>>,
+    in_flight: FuturesUnordered<BoxFuture<'static, Exchange>>,
     busy_leaders: BTreeSet<i32>,
     /// The last partition with records in each leader's response. The next request starts after it, so that a
     /// full response does not starve the later partitions.
@@ -57,7 +49,7 @@ struct Exchange {
     leader: i32,
     requested: Vec<(NamedPartition, WireUuid, i64)>,
     latency: Duration,
-    response: CommandResult<ResponseKind>,
+    response: Result<ResponseKind>,
 }
 
 /// The result of one request.
@@ -75,13 +67,30 @@ impl Fetcher {
         Self { is_read_committed, ..Self::default() }
     }
 
+    /// Assigns all partitions of a topic at their offsets for [`offsets::EARLIEST`] or [`offsets::LATEST`]. The isolation
+    /// level is `read_uncommitted`.
+    pub async fn for_topic(cluster: &mut ClusterClient, topic: &str, start: i64) -> Result<Self> {
+        let routes = partitions_of(cluster, &BTreeSet::from([topic.to_owned()])).await?;
+        let mut fetcher = Self::new(false);
+        for (partition_id, position) in offsets::list(cluster, routes.keys().cloned(), start, false).await? {
+            fetcher.assign(partition_id.clone(), routes[&partition_id], position);
+        }
+        Ok(fetcher)
+    }
+
     pub fn assign(&mut self, partition_id: NamedPartition, route: PartitionRoute, position: i64) {
         self.partitions.insert(partition_id, PartitionState { route, position, failing_since: None });
     }
 
-    /// Keeps the partitions for which `keep` accepts the position.
-    pub fn retain(&mut self, mut keep: impl FnMut(&NamedPartition, i64) -> bool) {
-        self.partitions.retain(|partition_id, state| keep(partition_id, state.position));
+    /// Keeps the partitions that `keep` accepts.
+    pub fn retain(&mut self, mut keep: impl FnMut(&NamedPartition) -> bool) {
+        self.partitions.retain(|partition_id, _| keep(partition_id));
+    }
+
+    /// Keeps the partitions that have not reached their offset in `ends`. Returns the number of offsets up to there.
+    pub fn retain_before(&mut self, ends: &Offsets) -> u64 {
+        self.partitions.retain(|id, state| ends.get(id).is_some_and(|end| state.position < *end));
+        self.positions().map(|(id, position)| ends[id].abs_diff(position)).sum()
     }
 
     pub fn seek(&mut self, partition_id: &NamedPartition, position: i64) {
@@ -104,9 +113,9 @@ impl Fetcher {
 
     /// Sends requests to the idle leaders, and waits briefly for a response. Fails on an error that is not
     /// retriable, or that lasts for the retry timeout.
-    pub async fn poll(&mut self, cluster: &mut ClusterClient) -> CommandResult<FetchResult> {
+    pub async fn poll(&mut self, cluster: &mut ClusterClient) -> Result<FetchResult> {
         if std::mem::take(&mut self.has_stale_routes) {
-            Box::pin(self.refresh_routes(cluster)).await;
+            self.refresh_routes(cluster).await;
         }
         let leaders: BTreeSet<i32> = self.partitions.values().map(|state| state.route.leader).collect();
         for leader in &leaders - &self.busy_leaders {
@@ -118,6 +127,23 @@ impl Fetcher {
             Err(_) => {}
         }
         Ok(FetchResult::default())
+    }
+
+    /// Passes the records of a poll to `accept`, and moves the positions past them. A partition stops at its offset in
+    /// `ends`, if it has one, or at a record for which `accept` returns `false`.
+    pub fn advance(
+        &mut self,
+        fetched: &FetchResult,
+        ends: &Offsets,
+        mut accept: impl FnMut(&Record<'_>) -> bool,
+    ) -> Result<(), CorruptBatch> {
+        for (id, data) in &fetched.partitions {
+            let end = ends.get(id).copied().unwrap_or(i64::MAX);
+            let next =
+                for_each_record(id, data, self.position(id), |it| it.offset.get() < end && accept(it))?;
+            self.seek(id, next);
+        }
+        Ok(())
     }
 
     /// Keeps the known leaders if the metadata is unavailable, so that the next request reports the error.
@@ -134,7 +160,7 @@ impl Fetcher {
         }
     }
 
-    async fn send(&mut self, cluster: &mut ClusterClient, leader: i32) -> CommandResult {
+    async fn send(&mut self, cluster: &mut ClusterClient, leader: i32) -> Result {
         let led = self.partitions.iter().filter(|(_, state)| state.route.leader == leader);
         let mut requested: Vec<_> =
             led.map(|(id, state)| (id.clone(), state.route.topic, state.position)).collect();
@@ -143,63 +169,37 @@ impl Fetcher {
         requested.rotate_left(served);
         let sending = match self.connections.get(cluster, leader).await {
             Ok(connection) => {
-                let uses_ids = connection.version(FetchRequest::default())? >= FIRST_TOPIC_ID_VERSION;
-                Ok((connection, self.request(&requested, uses_ids)))
+                let version = connection.version(FetchRequest::default())?;
+                let partitions = requested.iter().map(|(id, topic_id, offset)| PartitionRequest {
+                    topic: (&id.topic, *topic_id),
+                    partition: id.partition,
+                    offset: *offset,
+                    max_bytes: PARTITION_BYTES,
+                });
+                let partitions: Vec<_> = partitions.collect();
+                Ok((connection, request::build(version, &partitions, FETCH_WAIT, self.is_read_committed)))
             }
-            Err(failure) => Err(failure),
+            Err(error) => Err(error),
         };
         self.busy_leaders.insert(leader);
         let exchange = async move {
             let start = Instant::now();
             let response = match sending {
                 Ok((connection, request)) => connection.send(request.into()).await,
-                Err(failure) => Err(failure),
+                Err(error) => Err(error),
             };
-            Exchange {
-                leader,
-                requested,
-                latency: start.elapsed(),
-                response: response.map_err(Failure::from),
-            }
+            Exchange { leader, requested, latency: start.elapsed(), response }
         };
-        self.in_flight.push(exchange.boxed_local());
+        self.in_flight.push(exchange.boxed());
         Ok(())
     }
 
-    fn request(&self, requested: &[(NamedPartition, WireUuid, i64)], uses_ids: bool) -> FetchRequest {
-        let topics = requested.chunk_by(|one, next| one.0.topic == next.0.topic).map(|chunk| {
-            let partitions = chunk.iter().map(|(partition_id, _, position)| {
-                FetchPartition::default()
-                    .with_partition(partition_id.partition)
-                    .with_current_leader_epoch(-1)
-                    .with_fetch_offset(*position)
-                    .with_partition_max_bytes(PARTITION_BYTES)
-            });
-            let fetch_topic = FetchTopic::default().with_partitions(partitions.collect());
-            let (partition_id, topic_id, _) = &chunk[0];
-            if uses_ids {
-                fetch_topic.with_topic_id(*topic_id)
-            } else {
-                fetch_topic.with_topic(topic(&partition_id.topic))
-            }
-        });
-        FetchRequest::default()
-            .with_replica_id(BrokerId(-1))
-            .with_max_wait_ms(FETCH_WAIT.as_millis() as i32)
-            .with_min_bytes(1)
-            .with_max_bytes(FETCH_BYTES)
-            .with_isolation_level(i8::from(self.is_read_committed))
-            .with_session_epoch(-1)
-            .with_topics(topics.collect())
-    }
-
-    fn receive(&mut self, exchange: Exchange) -> CommandResult<FetchResult> {
+    fn receive(&mut self, exchange: Exchange) -> Result<FetchResult> {
         let Exchange { leader, requested, latency, response } = exchange;
         self.busy_leaders.remove(&leader);
         let (mut responses, mut request_error) = (BTreeMap::new(), (ErrorCode::None, None));
         match response {
-            Ok(response) => {
-                let response = expect_response!(Fetch, response);
+            Ok(ResponseKind::Fetch(response)) => {
                 request_error.0 = ErrorCode::from_code(response.error_code);
                 for it in response.responses {
                     let key = |index| (it.topic_id, it.topic.to_string(), index);
@@ -207,11 +207,12 @@ impl Fetcher {
                         .extend(it.partitions.iter().map(|data| (key(data.partition_index), data.clone())));
                 }
             }
+            Ok(_) => return Err(Error::unexpected_response()),
             Err(_) if leader < 0 => request_error.0 = ErrorCode::LeaderNotAvailable,
-            Err(failure) if failure.kind == FailureKind::Unreachable => {
-                request_error = (ErrorCode::NetworkException, Some(failure.to_string()));
+            Err(error) if error.is_unreachable() => {
+                request_error = (ErrorCode::NetworkException, Some(error.to_string()));
             }
-            Err(failure) => return Err(failure),
+            Err(error) => return Err(error),
         }
         let mut result = FetchResult { latency, ..FetchResult::default() };
         for (partition_id, topic_id, position) in requested {
@@ -235,57 +236,11 @@ impl Fetcher {
                     (state.failing_since, self.has_stale_routes) = (Some(failing_since), true);
                 }
                 code => {
-                    return Err(response_error(
-                        &format!("read {partition_id}"),
-                        code,
-                        request_error.1.as_deref(),
-                    ));
+                    let partition = Resource::Partition(partition_id.topic, partition_id.partition);
+                    return Err(partition.error("read", code, request_error.1.as_deref()));
                 }
             }
         }
         Ok(result)
     }
-}
-
-/// Passes the records from offset `from` on to `take`, except for markers and aborted ones, until it returns `false`.
-/// Returns the offset of the record that was not taken, or else the offset after the last batch.
-pub fn for_each_record(
-    partition_id: &NamedPartition,
-    data: &PartitionData,
-    from: i64,
-    take: &mut dyn FnMut(&Record<'_>) -> bool,
-) -> CommandResult<i64> {
-    let corrupt = |cause: String| {
-        Failure::rejected(format!(
-            "cannot read {partition_id}: {cause}; inspect the segment with `kastle log dump`"
-        ))
-    };
-    let mut aborted = AbortedTransactions::new(data);
-    let mut next = from;
-    for batch in Batches::new(data.records.as_deref().unwrap_or_default()) {
-        let batch = match batch {
-            Ok(batch) => batch,
-            // A response may end with a partial batch. The next fetch returns all of it.
-            Err(BatchError::Partial { .. }) => break,
-            Err(error) => return Err(corrupt(error.to_string())),
-        };
-        let (header, end) = (&batch.header, batch.header.next_offset().get());
-        let is_aborted =
-            header.is_transactional() && aborted.is_aborted(header.producer_id, end, header.is_control());
-        if end <= from {
-            continue;
-        }
-        batch.check_crc().map_err(|error| corrupt(error.to_string()))?;
-        if !header.is_control() && !is_aborted {
-            let records = batch.records(RECORDS_BYTES_MAX).map_err(|error| corrupt(error.to_string()))?;
-            for record in records.iter() {
-                let record = record.map_err(|error| corrupt(error.to_string()))?;
-                if record.offset.get() >= from && !take(&record) {
-                    return Ok(record.offset.get());
-                }
-            }
-        }
-        next = end;
-    }
-    Ok(next)
 }

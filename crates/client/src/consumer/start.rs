@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::failure::{CommandResult, Failure, print_note};
-use crate::groups::offsets::{self, EARLIEST, LATEST, Offsets};
-use crate::groups::selection::NamedPartition;
-use client::ClusterClient;
+use model::ErrorCode;
+
+use super::coordinator::Notify;
+use crate::ClusterClient;
+use crate::error::{Resource, Result};
+use crate::offsets::{self, EARLIEST, LATEST, NamedPartition, Offsets};
 
 /// The number of partitions that get a note of their own.
 const NOTES_MAX: usize = 5;
@@ -31,33 +33,23 @@ pub struct StartRequest<'a> {
     pub needs_valid_offset: bool,
 }
 
-impl Start {
-    /// Parses the value of `--offset`.
-    pub fn parse_offset(text: &str) -> Result<Self, String> {
-        match (text.parse::<i64>(), text) {
-            (Ok(offset @ 0..), _) => Ok(Self::Offset(offset)),
-            (Ok(offset), _) => Ok(Self::BeforeEnd(offset.unsigned_abs())),
-            (_, "earliest" | "beginning") => Ok(Self::Beginning),
-            (_, "latest" | "end") => Ok(Self::End),
-            _ => Err("expected a number, earliest or latest".to_owned()),
-        }
-    }
-}
-
 /// Returns the start offsets. Partitions that no longer exist are omitted.
 pub async fn positions(
     cluster: &mut ClusterClient,
     partition_ids: BTreeSet<NamedPartition>,
     request: StartRequest<'_>,
-) -> CommandResult<Offsets> {
+    notify: Notify,
+) -> Result<Offsets> {
     let StartRequest { start, committed, is_read_committed, needs_valid_offset } = request;
-    let mut list = async |timestamp, committed_only| {
-        Box::pin(offsets::list(cluster, partition_ids.clone(), timestamp, committed_only)).await
+    let ids = || partition_ids.clone();
+    let firsts = offsets::list(cluster, ids(), EARLIEST, false).await?;
+    let ends = offsets::list(cluster, ids(), LATEST, false).await?;
+    let visible_ends =
+        if is_read_committed { offsets::list(cluster, ids(), LATEST, true).await? } else { ends.clone() };
+    let by_time = match start {
+        Start::Time(time) => offsets::list(cluster, ids(), time, is_read_committed).await?,
+        _ => Offsets::new(),
     };
-    let (firsts, ends) = (list(EARLIEST, false).await?, list(LATEST, false).await?);
-    let visible_ends = if is_read_committed { list(LATEST, true).await? } else { ends.clone() };
-    let by_time =
-        if let Start::Time(time) = start { list(time, is_read_committed).await? } else { Offsets::new() };
     let (mut positions, mut notes, mut past_end) = (Offsets::new(), Vec::new(), 0);
     for (id, end) in ends {
         let (Some(&first), Some(&visible_end)) = (firsts.get(&id), visible_ends.get(&id)) else { continue };
@@ -75,27 +67,25 @@ pub async fn positions(
         if wanted > end {
             past_end += usize::from(!committed.contains_key(&id));
             notes.push((
-                format!("{id}: {name} {wanted} is past the end of the log, which is at {end}"),
+                id.clone(),
+                format!("{name} {wanted} is past the end of the log, which is at {end}"),
                 position,
             ));
         } else if wanted < first {
-            notes.push((format!("{id}: {name} {wanted} is before the start of the log"), position));
+            notes.push((id.clone(), format!("{name} {wanted} is before the start of the log"), position));
         }
         positions.insert(id, position);
     }
-    if let Some((cause, _)) = notes.first().filter(|_| needs_valid_offset && past_end == positions.len()) {
-        return Err(Failure::rejected(format!(
-            "cannot read {cause} (OFFSET_OUT_OF_RANGE); see `kastle topics offsets`"
-        )));
+    if let Some((id, cause, _)) = notes.first().filter(|_| needs_valid_offset && past_end == positions.len())
+    {
+        let partition = Resource::Partition(id.topic.clone(), id.partition);
+        return Err(partition.error("read", ErrorCode::OffsetOutOfRange, Some(cause)));
     }
-    for (cause, position) in notes.iter().take(NOTES_MAX) {
-        print_note(format_args!("{cause}; starting at {position}"));
+    for (id, cause, position) in notes.iter().take(NOTES_MAX) {
+        notify(format!("{id}: {cause}; starting at {position}"));
     }
     if notes.len() > NOTES_MAX {
-        print_note(format_args!(
-            "the offsets of {} more partitions are outside the log",
-            notes.len() - NOTES_MAX
-        ));
+        notify(format!("the offsets of {} more partitions are outside the log", notes.len() - NOTES_MAX));
     }
     Ok(positions)
 }

@@ -17,14 +17,11 @@ use wire::messages::{
     SyncGroupRequest, text, topic,
 };
 
-use crate::consume::assignor::{self, MemberSubscription};
-use crate::consume::coordinator::GroupCoordinator;
-use crate::failure::{CommandResult, Failure};
-use crate::groups::description;
-use crate::groups::offsets::{Offsets, partitions_of};
-use crate::groups::selection::NamedPartition;
-use crate::legacy::{expect_response, response_error};
-use client::{ClusterClient, RETRY_BACKOFF};
+use super::assignor::{self, MemberSubscription};
+use super::coordinator::{GroupCoordinator, Notify};
+use crate::error::{Error, Result};
+use crate::offsets::{NamedPartition, Offsets, partitions_of};
+use crate::{ClusterClient, RETRY_BACKOFF, groups};
 
 const PROTOCOL_TYPE: &str = "consumer";
 /// The time after which the group continues without a member that was killed, or whose output is blocked during a
@@ -45,9 +42,9 @@ pub struct GroupMember {
 }
 
 impl GroupMember {
-    pub fn new(group: &str) -> Self {
+    pub fn new(group: &str, notify: Notify) -> Self {
         Self {
-            coordinator: GroupCoordinator::new(group),
+            coordinator: GroupCoordinator::new(group, notify),
             id: StrBytes::default(),
             generation: -1,
             next_heartbeat: Instant::now(),
@@ -61,7 +58,7 @@ impl GroupMember {
         &mut self,
         cluster: &mut ClusterClient,
         topics: &[String],
-    ) -> CommandResult<BTreeSet<NamedPartition>> {
+    ) -> Result<BTreeSet<NamedPartition>> {
         let metadata = assignor::encode_subscription(topics);
         let protocol =
             |name| JoinGroupRequestProtocol::default().with_name(text(name)).with_metadata(metadata.clone());
@@ -73,14 +70,13 @@ impl GroupMember {
             .with_protocols(assignor::NAMES.map(protocol).into());
         loop {
             let request = join.clone().with_member_id(self.id.clone());
-            let (code, response) = self.coordinator.send(cluster, "join", request.into()).await?;
-            let joined = expect_response!(JoinGroup, response);
+            let (code, joined) = self.coordinator.send(cluster, "join", request).await?;
             if matches!(code, ErrorCode::None | ErrorCode::MemberIdRequired) {
                 self.id = joined.member_id.clone();
             }
             if code != ErrorCode::MemberIdRequired
                 && self.check("join", code)?
-                && let Some(assigned) = Box::pin(self.sync(cluster, joined)).await?
+                && let Some(assigned) = self.sync(cluster, joined).await?
             {
                 (self.must_rejoin, self.next_heartbeat) = (false, Instant::now() + HEARTBEAT_INTERVAL);
                 return Ok(assigned);
@@ -92,7 +88,7 @@ impl GroupMember {
     }
 
     /// Sends a heartbeat if one is due. Its response may set [`Self::must_rejoin`].
-    pub async fn heartbeat(&mut self, cluster: &mut ClusterClient) -> CommandResult {
+    pub async fn heartbeat(&mut self, cluster: &mut ClusterClient) -> Result {
         if self.must_rejoin || Instant::now() < self.next_heartbeat {
             return Ok(());
         }
@@ -100,7 +96,7 @@ impl GroupMember {
             .with_group_id(self.coordinator.group_id())
             .with_generation_id(self.generation)
             .with_member_id(self.id.clone());
-        let (code, _) = self.coordinator.send(cluster, "stay in", request.into()).await?;
+        let (code, _) = self.coordinator.send(cluster, "stay in", request).await?;
         self.next_heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
         self.check("stay in", code).map(drop)
     }
@@ -114,7 +110,7 @@ impl GroupMember {
     }
 
     /// Commits offsets. Returns `false` if the member has lost its partitions.
-    pub async fn commit(&mut self, cluster: &mut ClusterClient, offsets: &Offsets) -> CommandResult<bool> {
+    pub async fn commit(&mut self, cluster: &mut ClusterClient, offsets: &Offsets) -> Result<bool> {
         let offsets: Vec<_> = offsets.iter().collect();
         let topics = offsets.chunk_by(|one, next| one.0.topic == next.0.topic).map(|chunk| {
             let partitions = chunk.iter().map(|(partition_id, offset)| {
@@ -131,12 +127,12 @@ impl GroupMember {
             .with_generation_id_or_member_epoch(self.generation)
             .with_member_id(self.id.clone())
             .with_topics(topics.collect());
-        let (code, _) = self.coordinator.send(cluster, "commit the offsets of", request.into()).await?;
+        let (code, _) = self.coordinator.send(cluster, "commit the offsets of", request).await?;
         self.check("commit the offsets of", code)
     }
 
     /// Leaves the group, so that the other members need not wait for the session to expire.
-    pub async fn leave(&mut self, cluster: &mut ClusterClient) -> CommandResult {
+    pub async fn leave(&mut self, cluster: &mut ClusterClient) -> Result {
         if self.id.is_empty() {
             return Ok(());
         }
@@ -144,7 +140,7 @@ impl GroupMember {
         let request = LeaveGroupRequest::default()
             .with_group_id(self.coordinator.group_id())
             .with_members(vec![member]);
-        self.coordinator.send(cluster, "leave", request.into()).await.map(drop)
+        self.coordinator.send(cluster, "leave", request).await.map(drop)
     }
 
     /// Returns the assigned partitions, or `None` if another rebalance has begun.
@@ -152,7 +148,7 @@ impl GroupMember {
         &mut self,
         cluster: &mut ClusterClient,
         joined: JoinGroupResponse,
-    ) -> CommandResult<Option<BTreeSet<NamedPartition>>> {
+    ) -> Result<Option<BTreeSet<NamedPartition>>> {
         (self.generation, self.assigned_topics) = (joined.generation_id, None);
         let assignments =
             if joined.leader == self.id { self.assign(cluster, &joined).await? } else { Vec::new() };
@@ -163,11 +159,11 @@ impl GroupMember {
             .with_protocol_type(Some(text(PROTOCOL_TYPE)))
             .with_protocol_name(joined.protocol_name)
             .with_assignments(assignments);
-        let (code, response) = self.coordinator.send(cluster, "join", request.into()).await?;
+        let (code, response) = self.coordinator.send(cluster, "join", request).await?;
         if !self.check("join", code)? {
             return Ok(None);
         }
-        let assigned = description::assignment(&expect_response!(SyncGroup, response).assignment);
+        let assigned = groups::assignment(&response.assignment);
         let assigned = assigned.map_err(|error| self.malformed("the assignment", &error))?;
         let partitions = assigned
             .iter()
@@ -179,7 +175,7 @@ impl GroupMember {
         &mut self,
         cluster: &mut ClusterClient,
         joined: &JoinGroupResponse,
-    ) -> CommandResult<Vec<SyncGroupRequestAssignment>> {
+    ) -> Result<Vec<SyncGroupRequestAssignment>> {
         // Static members keep their place in this order when they restart.
         let mut members: Vec<_> = joined.members.iter().collect();
         members.sort_by_key(|it| (it.group_instance_id.is_none(), &it.group_instance_id, &it.member_id));
@@ -200,37 +196,34 @@ impl GroupMember {
     }
 
     /// Returns whether a request succeeded. If not, the member must rejoin.
-    fn check(&mut self, verb: &str, code: ErrorCode) -> CommandResult<bool> {
-        let action = format!("{verb} {}", self.coordinator.group);
+    fn check(&mut self, verb: &str, code: ErrorCode) -> Result<bool> {
         match code {
             ErrorCode::None => return Ok(true),
             ErrorCode::UnknownMemberId => self.id = StrBytes::default(),
             ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration => {}
             ErrorCode::InconsistentGroupProtocol => {
-                return Err(Failure::rejected(format!(
-                    "cannot {action}: its members are not consumers, or use none of the assignors {} ({}); use --dry-run \
-                     to read from its offsets without joining",
-                    assignor::NAMES.join(", "),
-                    code.name()
-                )));
+                let assignors = assignor::NAMES.join(", ");
+                let cause =
+                    format!("its members are not consumers, or use none of the assignors {assignors}");
+                return Err(self.coordinator.error(verb, code, Some(&cause)));
             }
-            code => return Err(response_error(&action, code, None)),
+            code => return Err(self.coordinator.error(verb, code, None)),
         }
         self.must_rejoin = true;
         Ok(false)
     }
 
-    fn malformed(&self, part: &str, error: &record_schemas::DecodeError) -> Failure {
-        Failure::rejected(format!("cannot join {}: {part} is malformed: {error}", self.coordinator.group))
+    fn malformed(&self, part: &str, error: &record_schemas::DecodeError) -> Error {
+        Error::Rejected(format!("cannot join {}: {part} is malformed: {error}", self.coordinator.group))
     }
 }
 
 async fn partition_counts(
     cluster: &mut ClusterClient,
     topics: &BTreeSet<String>,
-) -> CommandResult<BTreeMap<String, i32>> {
+) -> Result<BTreeMap<String, i32>> {
     let mut counts = BTreeMap::new();
-    for partition_id in Box::pin(partitions_of(cluster, topics)).await?.into_keys() {
+    for partition_id in partitions_of(cluster, topics).await?.into_keys() {
         *counts.entry(partition_id.topic).or_default() += 1;
     }
     Ok(counts)

@@ -1,4 +1,4 @@
-//! Prints consumed records, by a pattern or as one JSON object per line.
+//! Formats consumed records, by a pattern or as one JSON object per line.
 //!
 //! Record data is written unchanged to files and pipes. On a terminal, its control characters are escaped. A JSON
 //! string cannot hold data that is not UTF-8, so such data also gets a field in base64, such as `valueBase64`.
@@ -9,8 +9,7 @@ use std::io::{self, Write};
 use model::escape_controls_in_lines;
 use records::batch::Record;
 
-use crate::failure::{CommandResult, Failure};
-use crate::record_encoding::Encoding;
+use crate::encoding::Encoding;
 
 /// The output format of records: a parsed pattern, or JSON.
 #[derive(Debug, PartialEq, Eq)]
@@ -34,9 +33,23 @@ enum FormatPart {
     Topic,
 }
 
+/// The reason why a text is neither the name of a format nor a pattern.
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidFormat {
+    #[error("unknown format name; use text, json, hex, base64, or a pattern such as '%k %v\\n'")]
+    Name,
+    #[error(
+        "unknown sequence '{0}'; use %k %v %h %o %p %T %t %% \\n \\t \\0 \\\\, and {{hex}} or {{base64}} after %k, %v or %h"
+    )]
+    Sequence(String),
+}
+
 impl RecordFormat {
+    /// One JSON object per line.
+    pub const JSON: Self = Self { parts: None, json_encoding: None, is_for_terminal: false };
+
     /// Parses the name of a format, or a pattern such as `%k=%v\n`.
-    pub fn parse(format: &str, mut json: bool) -> CommandResult<Self> {
+    pub fn parse(format: &str, mut json: bool) -> Result<Self, InvalidFormat> {
         let encoding = Encoding::from_name(format);
         let is_name = !format.contains(['%', '\\']) && format.contains(char::is_alphabetic);
         let parts = match format.to_ascii_lowercase().as_str() {
@@ -49,12 +62,7 @@ impl RecordFormat {
             name if encoding.is_some() || name == "text" || name == "raw" => {
                 vec![FormatPart::Value(encoding), FormatPart::Text(b"\n".into())]
             }
-            _ => {
-                return Err(Failure::usage(format!(
-                    "invalid --format {format}: unknown format name; use text, json, hex, base64, or a pattern such \
-                     as '%k %v\\n'"
-                )));
-            }
+            _ => return Err(InvalidFormat::Name),
         };
         Ok(Self { parts: (!json).then_some(parts), json_encoding: encoding, is_for_terminal: false })
     }
@@ -64,7 +72,7 @@ impl RecordFormat {
         Self { is_for_terminal, ..self }
     }
 
-    /// Prints one record.
+    /// Appends one record to `out`.
     pub fn write(
         &self,
         topic: &str,
@@ -178,7 +186,7 @@ fn write_json_field(
     }
 }
 
-fn parse_pattern(pattern: &str) -> CommandResult<Vec<FormatPart>> {
+fn parse_pattern(pattern: &str) -> Result<Vec<FormatPart>, InvalidFormat> {
     let mut parts = Vec::new();
     let mut characters = pattern.chars();
     while let Some(character) = characters.next() {
@@ -192,9 +200,7 @@ fn parse_pattern(pattern: &str) -> CommandResult<Vec<FormatPart>> {
             let is_name = |name: &str| !name.is_empty() && name.chars().all(|it| it.is_ascii_alphanumeric());
             let Some((name, rest)) = braces.filter(|(name, _)| is_name(name)) else { return Ok(None) };
             characters = rest.chars();
-            Encoding::from_name(name)
-                .map(Some)
-                .ok_or_else(|| invalid_pattern(pattern, &format!("{{{name}}}")))
+            Encoding::from_name(name).map(Some).ok_or_else(|| InvalidFormat::Sequence(format!("{{{name}}}")))
         };
         parts.push(match (character, letter) {
             ('%', Some('k')) => FormatPart::Key(encoding()?),
@@ -209,22 +215,10 @@ fn parse_pattern(pattern: &str) -> CommandResult<Vec<FormatPart>> {
             ('\\', Some('t')) => FormatPart::Text(b"\t".into()),
             ('\\', Some('0')) => FormatPart::Text(b"\0".into()),
             ('\\', Some('\\')) => FormatPart::Text(b"\\".into()),
-            _ => {
-                return Err(invalid_pattern(
-                    pattern,
-                    &[character].into_iter().chain(letter).collect::<String>(),
-                ));
-            }
+            _ => return Err(InvalidFormat::Sequence([character].into_iter().chain(letter).collect())),
         });
     }
     Ok(parts)
-}
-
-fn invalid_pattern(pattern: &str, part: &str) -> Failure {
-    Failure::usage(format!(
-        "invalid --format {pattern}: unknown sequence '{part}'; use %k %v %h %o %p %T %t %% \\n \\t \\0 \\\\, and \
-         {{hex}} or {{base64}} after %k, %v or %h"
-    ))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The classic consumer protocol's subscriptions and assignments, and the assignors that a group's leader runs.
 //!
-//! The tool offers the assignors of all common clients, because a group needs one that every member supports.
+//! The client offers the assignors of all common clients, because a group needs one that every member supports.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use bytes::{BufMut, Bytes};
 use record_schemas::DecodeError;
 use record_schemas::codec::Reader;
 
-use crate::groups::description::PartitionsByTopic;
+use crate::groups::PartitionsByTopic;
 
 /// The assignors, in order of preference. The last one is the round-robin assignor of KafkaJS.
 pub const NAMES: [&str; 5] = [RANGE, "roundrobin", COOPERATIVE_STICKY, "sticky", "RoundRobinAssigner"];
@@ -55,7 +55,7 @@ impl MemberSubscription {
 /// a librdkafka leader of a cooperative group.
 pub fn encode_subscription(topics: &[String]) -> Bytes {
     let mut out = encode(3, topics.iter().map(|topic| (topic, None)).collect());
-    // No owned partitions, because the tool gives up all before it rejoins, no generation and no rack.
+    // No owned partitions, because the member gives up all before it rejoins, no generation and no rack.
     out.put_i32(0);
     out.put_i32(-1);
     out.put_i16(-1);

@@ -1,4 +1,4 @@
-//! The text encodings of binary record data, shared by `consume`, which writes them, and `produce`.
+//! The text encodings of binary record data: hex and base64.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

@@ -5,69 +5,39 @@
 //! idempotence, a partition therefore gets each batch once and in order.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use clap::{Args, ValueEnum};
-use futures_util::future::{LocalBoxFuture, join_all};
+use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt, StreamExt};
 use model::{ErrorCode, LeaderEpoch, Offset};
 use records::batch::{BatchBuilder, BatchRef, DECOMPRESSED_BYTES_MAX, NewRecord};
 use records::codec::Codec;
 use tokio::time::Instant;
-use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use wire::messages::{MetadataRequest, ProduceRequest, ResponseKind, topic};
+use wire::messages::{MetadataRequest, ProduceRequest, ResponseKind};
 
-use crate::failure::{CommandResult, Failure, FailureKind};
-use crate::groups::offsets::partitions_of;
-use crate::legacy::response_error;
-use crate::produce::sequences::{self, Sequences};
-use client::{
+use super::request::{self, Acks, BatchError, network_error};
+use super::sequences::{self, Sequences, init_producer};
+use crate::error::{Error, Resource, Result};
+use crate::offsets::partitions_of;
+use crate::{
     ClusterClient, PipelinedConnection, PipelinedConnections, RETRY_BACKOFF, RETRY_TIMEOUT, TopicLeaders,
 };
 
 /// The time for which the leader may wait for replication.
 const ACKS_TIMEOUT_MS: i32 = 25_000;
-/// The first Produce version that identifies topics by id.
-const FIRST_TOPIC_ID_VERSION: i16 = 13;
 /// The number of batches per partition whose duplicates a leader recognizes.
 const ROUNDS_IN_FLIGHT_MAX: usize = 5;
 
-/// The producer settings of `produce` and `perf`.
-#[derive(Args, Clone, Copy)]
-pub struct SenderArguments {
-    /// Acknowledgements to wait for. With 0, lost records go unnoticed.
-    #[arg(long, value_enum, default_value = "all", allow_hyphen_values = true)]
+/// The settings of a [`Sender`].
+#[derive(Clone, Copy)]
+pub struct SenderOptions {
     pub acks: Acks,
-    /// Disable idempotence, so that a retry may duplicate a batch. Implied by --acks 0 and --acks 1.
-    #[arg(long)]
-    no_idempotence: bool,
-    /// Compression codec.
-    #[arg(long, short = 'z', alias = "compression-codec", value_enum, default_value = "none")]
-    compression: Compression,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum Acks {
-    /// Do not wait.
-    #[value(name = "0")]
-    None = 0,
-    /// Wait for the leader.
-    #[value(name = "1")]
-    Leader = 1,
-    /// Wait for all in-sync replicas.
-    #[value(name = "all", alias = "-1")]
-    All = -1,
-}
-
-#[derive(Clone, Copy, ValueEnum)]
-enum Compression {
-    None,
-    Gzip,
-    Snappy,
-    Lz4,
-    Zstd,
+    /// Whether a leader recognizes a retry. Has no effect without [`Acks::All`].
+    pub is_idempotent: bool,
+    pub codec: Codec,
 }
 
 /// Records for one partition.
@@ -90,11 +60,11 @@ pub struct Sender {
     cluster: ClusterClient,
     topic: String,
     topic_leaders: TopicLeaders,
-    arguments: SenderArguments,
+    options: SenderOptions,
     /// The producer id and sequence numbers, if idempotence is enabled.
     sequences: Option<Sequences>,
     connections: PipelinedConnections,
-    in_flight: FuturesOrdered<LocalBoxFuture<'static, Vec<Attempt>>>,
+    in_flight: FuturesOrdered<BoxFuture<'static, Vec<Attempt>>>,
     /// The partitions that have acknowledged a batch. Until then, a leader accepts any sequence number, so that a
     /// second batch could overtake a failed first one.
     confirmed: BTreeSet<i32>,
@@ -111,7 +81,6 @@ struct SealedBatch {
 
 /// A batch with the time of its acknowledgement, or its error.
 type Attempt = (SealedBatch, Result<Instant, BatchError>);
-type BatchError = (ErrorCode, Option<String>);
 
 impl Batch {
     pub fn new(partition: i32, created: Instant) -> Self {
@@ -120,20 +89,23 @@ impl Batch {
 }
 
 impl Sender {
+    /// Creates a producer, and obtains its id if it is idempotent.
     pub async fn start(
         mut cluster: ClusterClient,
         topic: &str,
         topic_leaders: TopicLeaders,
-        arguments: SenderArguments,
-    ) -> CommandResult<Self> {
-        let is_idempotent = arguments.acks == Acks::All && !arguments.no_idempotence;
-        let sequences =
-            if is_idempotent { Some(Box::pin(Sequences::init(&mut cluster)).await?) } else { None };
+        options: SenderOptions,
+    ) -> Result<Self> {
+        let mut sequences = None;
+        if options.is_idempotent && options.acks == Acks::All {
+            let producer = init_producer(&mut cluster).await?;
+            sequences = Some(Sequences::new(producer.id, producer.epoch));
+        }
         Ok(Self {
             cluster,
             topic: topic.to_owned(),
             topic_leaders,
-            arguments,
+            options,
             sequences,
             connections: PipelinedConnections::default(),
             in_flight: FuturesOrdered::new(),
@@ -150,7 +122,7 @@ impl Sender {
     }
 
     /// Sends batches of different partitions. Returns once there is room for another round.
-    pub async fn send(&mut self, batches: Vec<Batch>) -> CommandResult {
+    pub async fn send(&mut self, batches: Vec<Batch>) -> Result {
         let may_overtake = self.sequences.is_some()
             && batches.iter().any(|batch| !self.confirmed.contains(&batch.partition));
         let mut sealed = Vec::new();
@@ -172,7 +144,8 @@ impl Sender {
     }
 
     /// Processes responses until `event` completes.
-    pub async fn run_until(&mut self, mut event: LocalBoxFuture<'_, ()>) -> CommandResult {
+    pub async fn run_until(&mut self, event: impl Future<Output = ()>) -> Result {
+        let mut event = pin!(event);
         loop {
             let attempts = tokio::select! {
                 Some(attempts) = self.in_flight.next() => attempts,
@@ -183,19 +156,18 @@ impl Sender {
     }
 
     /// Waits until all batches are acknowledged.
-    pub async fn flush(&mut self) -> CommandResult {
+    pub async fn flush(&mut self) -> Result {
         self.wait_for_rounds(0).await
     }
 
     /// Flushes and, with `acks=0`, waits until the leaders have read all requests. A leader rejects such a request by
-    /// closing the connection.
-    pub async fn finish(&mut self) -> CommandResult {
+    /// closing the connection, which is the only cause of an [`Error::Unavailable`].
+    pub async fn finish(&mut self) -> Result {
         self.flush().await?;
-        for connection in self.connections.all().filter(|_| self.arguments.acks == Acks::None) {
+        for connection in self.connections.all().filter(|_| self.options.acks == Acks::None) {
             let request = MetadataRequest::default().with_topics(Some(Vec::new()));
-            connection.send(request.into()).await.map_err(|failure| {
-                let advice = "records may be lost; use --acks all to see the cause";
-                Failure::unreachable(format!("cannot write to {}: {failure}; {advice}", self.topic))
+            connection.send(request.into()).await.map_err(|error| {
+                Error::Unavailable(format!("cannot write to {}: {error}; records may be lost", self.topic))
             })?;
         }
         Ok(())
@@ -206,26 +178,16 @@ impl Sender {
         std::mem::take(&mut self.acknowledged)
     }
 
-    fn seal(&self, batch: Batch) -> CommandResult<SealedBatch> {
-        let codec = match self.arguments.compression {
-            Compression::None => Codec::None,
-            Compression::Gzip => Codec::Gzip,
-            Compression::Snappy => Codec::Snappy,
-            Compression::Lz4 => Codec::Lz4,
-            Compression::Zstd => Codec::Zstd,
-        };
+    fn seal(&self, batch: Batch) -> Result<SealedBatch> {
         let Batch { partition, records, created } = batch;
         let (count, mut bytes) = (records.count(), Vec::with_capacity(records.size_bytes()));
-        records.codec(codec, None).finish(&mut bytes).map_err(|error| {
-            Failure::rejected(format!("cannot compress a batch: {error}; try another codec"))
+        records.codec(self.options.codec, None).finish(&mut bytes).map_err(|error| {
+            Error::Rejected(format!("cannot compress a batch: {error}; try another codec"))
         })?;
         Ok(SealedBatch { partition, count, bytes: bytes.into(), created })
     }
 
-    async fn start_round(
-        &mut self,
-        batches: Vec<SealedBatch>,
-    ) -> CommandResult<LocalBoxFuture<'static, Vec<Attempt>>> {
+    async fn start_round(&mut self, batches: Vec<SealedBatch>) -> Result<BoxFuture<'static, Vec<Attempt>>> {
         let mut by_leader: BTreeMap<i32, Vec<SealedBatch>> = BTreeMap::new();
         for batch in batches {
             let leader = self.topic_leaders.leaders.get(&batch.partition).copied().unwrap_or(-1);
@@ -233,39 +195,31 @@ impl Sender {
         }
         let mut requests = Vec::new();
         for (leader, batches) in by_leader {
-            let prepared = match self.connections.get(&mut self.cluster, leader).await.map_err(Failure::from)
-            {
+            let prepared = match self.connections.get(&mut self.cluster, leader).await {
                 Ok(connection) => Ok((self.request(&connection, &batches)?, connection)),
                 Err(_) if leader < 0 => Err((ErrorCode::LeaderNotAvailable, None)),
                 // The leader may have failed. Retry with the next one.
-                Err(failure) if failure.kind == FailureKind::Unreachable => Err(network_error(&failure)),
-                Err(failure) => return Err(failure),
+                Err(error) if error.is_unreachable() => Err(network_error(error)),
+                Err(error) => return Err(error),
             };
             requests.push(exchange(prepared, batches));
         }
-        Ok(join_all(requests).map(|results| results.into_iter().flatten().collect()).boxed_local())
+        Ok(join_all(requests).map(|results| results.into_iter().flatten().collect()).boxed())
     }
 
-    fn request(
-        &self,
-        connection: &PipelinedConnection,
-        batches: &[SealedBatch],
-    ) -> CommandResult<ProduceRequest> {
-        let data = batches.iter().map(|batch| {
-            PartitionProduceData::default()
-                .with_index(batch.partition)
-                .with_records(Some(batch.bytes.clone()))
-        });
-        let data = TopicProduceData::default().with_partition_data(data.collect());
-        let data = match connection.version(ProduceRequest::default())? >= FIRST_TOPIC_ID_VERSION {
-            true => data.with_topic_id(self.topic_leaders.id),
-            false => data.with_name(topic(&self.topic)),
-        };
-        let request = ProduceRequest::default().with_acks(self.arguments.acks as i16);
-        Ok(request.with_timeout_ms(ACKS_TIMEOUT_MS).with_topic_data(vec![data]))
+    fn request(&self, connection: &PipelinedConnection, batches: &[SealedBatch]) -> Result<ProduceRequest> {
+        let version = connection.version(ProduceRequest::default())?;
+        let batches = batches.iter().map(|batch| (batch.partition, batch.bytes.clone()));
+        Ok(request::build(
+            version,
+            (&self.topic, self.topic_leaders.id),
+            batches,
+            self.options.acks,
+            ACKS_TIMEOUT_MS,
+        ))
     }
 
-    async fn wait_for_rounds(&mut self, left: usize) -> CommandResult {
+    async fn wait_for_rounds(&mut self, left: usize) -> Result {
         while self.in_flight.len() > left {
             let attempts = self.in_flight.next().await.expect("a round is in flight");
             self.settle(attempts).await?;
@@ -274,7 +228,7 @@ impl Sender {
     }
 
     /// Records the results of the oldest round, and retries what has failed.
-    async fn settle(&mut self, attempts: Vec<Attempt>) -> CommandResult {
+    async fn settle(&mut self, attempts: Vec<Attempt>) -> Result {
         let mut failed = self.record(attempts);
         if failed.is_empty() {
             return Ok(());
@@ -286,7 +240,7 @@ impl Sender {
         for (batch, error) in failed {
             // Only the first error of a partition has a cause of its own.
             let error = partitions.insert(batch.partition).then_some(error);
-            Box::pin(self.retry(batch, error)).await?;
+            self.retry(batch, error).await?;
         }
         Ok(())
     }
@@ -308,7 +262,7 @@ impl Sender {
     }
 
     /// Sends one batch until it is acknowledged. `error` is the result of the previous attempt.
-    async fn retry(&mut self, batch: SealedBatch, error: Option<BatchError>) -> CommandResult {
+    async fn retry(&mut self, batch: SealedBatch, error: Option<BatchError>) -> Result {
         let mut deadline = Instant::now() + RETRY_TIMEOUT;
         // The first retry is immediate, because the leaders may have been refreshed for another batch.
         let mut stack = vec![(batch, error.filter(|(code, _)| !code.is_retriable()))];
@@ -326,8 +280,8 @@ impl Sender {
                     self.refresh_leaders().await;
                 }
                 Some((code, message)) => {
-                    let action = format!("write to {}-{}", self.topic, batch.partition);
-                    return Err(response_error(&action, code, message.as_deref()));
+                    let partition = Resource::Partition(self.topic.clone(), batch.partition);
+                    return Err(partition.error("write to", code, message.as_deref()));
                 }
             }
             let attempts = self.start_round(vec![batch]).await?.await;
@@ -352,46 +306,29 @@ async fn exchange(
     batches: Vec<SealedBatch>,
 ) -> Vec<Attempt> {
     let response = match prepared {
-        Ok((request, connection)) if request.acks == Acks::None as i16 => connection
-            .send_one_way(request.into())
-            .await
-            .map_err(Failure::from)
-            .map(|()| None)
-            .map_err(|it| network_error(&it)),
-        Ok((request, connection)) => connection
-            .send(request.into())
-            .await
-            .map_err(Failure::from)
-            .map(Some)
-            .map_err(|it| network_error(&it)),
+        Ok((request, connection)) if request.acks == Acks::None as i16 => {
+            connection.send_one_way(request.into()).await.map(|()| None).map_err(network_error)
+        }
+        Ok((request, connection)) => connection.send(request.into()).await.map(Some).map_err(network_error),
         Err(error) => Err(error),
     };
     let now = Instant::now();
-    let mut results = BTreeMap::new();
-    if let Ok(Some(ResponseKind::Produce(response))) = &response {
-        results.extend(
-            response.responses.iter().flat_map(|it| &it.partition_responses).map(|it| (it.index, it)),
-        );
-    }
-    let result = |partition| match (&response, results.get(&partition)) {
-        (Err(error), _) => Err(error.clone()),
-        (Ok(None), _) => Ok(now),
-        (Ok(Some(_)), None) => Err((ErrorCode::UnknownServerError, Some("the response omits it".to_owned()))),
-        (Ok(Some(_)), Some(result)) => match ErrorCode::from_code(result.error_code) {
-            // A duplicate means that an earlier attempt succeeded and its response was lost.
-            ErrorCode::None | ErrorCode::DuplicateSequenceNumber => Ok(now),
-            code => Err((code, result.error_message.as_ref().map(ToString::to_string))),
-        },
+    let mut results = match &response {
+        Ok(Some(ResponseKind::Produce(response))) => request::results(response),
+        _ => BTreeMap::new(),
     };
-    batches
-        .into_iter()
-        .map(|batch| (result(batch.partition), batch))
-        .map(|(result, batch)| (batch, result))
-        .collect()
-}
-
-fn network_error(failure: &Failure) -> BatchError {
-    (ErrorCode::NetworkException, Some(failure.to_string()))
+    let attempt = |batch: SealedBatch| {
+        let result = match (&response, results.remove(&batch.partition)) {
+            (Err(error), _) => Err(error.clone()),
+            (Ok(None), _) => Ok(now),
+            (Ok(Some(_)), None) => {
+                Err((ErrorCode::UnknownServerError, Some("the response omits it".to_owned())))
+            }
+            (Ok(Some(_)), Some(result)) => result.map(|_| now),
+        };
+        (batch, result)
+    };
+    batches.into_iter().map(attempt).collect()
 }
 
 /// Divides a batch that exceeds `max.message.bytes`. The records keep their sequence numbers.

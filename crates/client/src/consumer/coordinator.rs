@@ -2,59 +2,70 @@
 
 use model::ErrorCode;
 use tokio::time::Instant;
-use wire::messages::{GroupId, RequestKind, ResponseKind, text};
+use wire::messages::{ApiRequest, GroupId, RequestKind, ResponseKind, text};
 
-use crate::failure::{CommandResult, FailureKind, print_note};
-use crate::legacy::response_error;
-use client::coordinator::{CoordinatorKeyType, find};
-use client::{ClusterClient, Destination, REQUEST_TIMEOUT, RETRY_BACKOFF, RETRY_TIMEOUT};
+use crate::coordinator::{CoordinatorKeyType, find};
+use crate::error::{Error, Resource, Result};
+use crate::{ClusterClient, Destination, REQUEST_TIMEOUT, RETRY_BACKOFF, RETRY_TIMEOUT};
+
+/// Receives the description of an event that a user should know of, and after which the consumer continues.
+pub type Notify = fn(String);
 
 /// The coordinator of one group.
 pub struct GroupCoordinator {
     pub group: String,
     node: Option<i32>,
+    pub notify: Notify,
 }
 
 impl GroupCoordinator {
-    pub fn new(group: &str) -> Self {
-        Self { group: group.to_owned(), node: None }
+    pub fn new(group: &str, notify: Notify) -> Self {
+        Self { group: group.to_owned(), node: None, notify }
     }
 
     pub fn group_id(&self) -> GroupId {
         GroupId(text(&self.group))
     }
 
-    /// Returns the response and its error code, which is not retriable. `verb` and the group's id complete
-    /// "cannot ...".
-    pub async fn send(
+    /// Returns an error of the group. `verb` and the group's id complete "cannot ...".
+    pub fn error(&self, verb: &str, code: ErrorCode, message: Option<&str>) -> Error {
+        Resource::group(&self.group).error(verb, code, message)
+    }
+
+    /// Returns the response and its error code, which is not retriable.
+    pub async fn send<R: ApiRequest>(
         &mut self,
         cluster: &mut ClusterClient,
         verb: &str,
-        request: RequestKind,
-    ) -> CommandResult<(ErrorCode, ResponseKind)> {
+        request: R,
+    ) -> Result<(ErrorCode, R::Response)> {
+        let request: RequestKind = request.into();
         let mut deadline = Instant::now() + RETRY_TIMEOUT;
         loop {
             let start = Instant::now();
-            let (code, message) = match Box::pin(self.send_once(cluster, request.clone())).await {
+            let (code, message) = match self.send_once(cluster, request.clone()).await {
                 Ok(Ok(response)) if !error_code(&response).is_retriable() => {
-                    return Ok((error_code(&response), response));
+                    return Ok((
+                        error_code(&response),
+                        R::response(response).ok_or_else(Error::unexpected_response)?,
+                    ));
                 }
                 Ok(Ok(response)) => (error_code(&response), None),
                 Ok(Err(code)) => (code, None),
-                Err(failure) if failure.kind == FailureKind::Unreachable => {
-                    (ErrorCode::NetworkException, Some(failure.to_string()))
+                Err(error) if error.is_unreachable() => {
+                    (ErrorCode::NetworkException, Some(error.to_string()))
                 }
-                Err(failure) => return Err(failure),
+                Err(error) => return Err(error),
             };
             // The response to JoinGroup waits for the other members, which may take minutes.
             let is_join = matches!(request, RequestKind::JoinGroup(_));
             if self.node.take().is_some() && is_join && start.elapsed() >= REQUEST_TIMEOUT {
-                print_note(format_args!("waiting for the other members of {} to rejoin", self.group));
+                (self.notify)(format!("waiting for the other members of {} to rejoin", self.group));
                 deadline = Instant::now() + RETRY_TIMEOUT;
             }
             // The time spent in a request that timed out does not count, so that another coordinator is tried.
             if !code.is_retriable() || Instant::now() >= deadline + REQUEST_TIMEOUT.min(start.elapsed()) {
-                return Err(response_error(&format!("{verb} {}", self.group), code, message.as_deref()));
+                return Err(self.error(verb, code, message.as_deref()));
             }
             tokio::time::sleep(RETRY_BACKOFF).await;
         }
@@ -64,7 +75,7 @@ impl GroupCoordinator {
         &mut self,
         cluster: &mut ClusterClient,
         request: RequestKind,
-    ) -> CommandResult<Result<ResponseKind, ErrorCode>> {
+    ) -> Result<Result<ResponseKind, ErrorCode>> {
         let node = match self.node {
             Some(node) => node,
             None => match find(cluster, CoordinatorKeyType::Group, &self.group).await? {
@@ -72,7 +83,7 @@ impl GroupCoordinator {
                 Err(code) => return Ok(Err(code)),
             },
         };
-        cluster.send(Destination::Node(node), request).await.map_err(crate::failure::Failure::from).map(Ok)
+        cluster.send(Destination::Node(node), request).await.map(Ok)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Sends ListOffsets and Fetch to the leaders of one topic, as the user and without a consumer group.
+//! Sends ListOffsets and Fetch to the leaders of one topic, for a user who waits for a page.
 //!
 //! A partition that stays unavailable is marked as failed and left out of later requests, so that the others can be
 //! shown. Only a denial, or the deletion of the topic, fails a whole call.
@@ -7,42 +7,36 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use client::{ClusterClient, Destination, RETRY_BACKOFF};
 use futures_util::future::join_all;
 use model::ErrorCode;
 use records::batch::{BatchError, Batches};
 use tokio::time::Instant;
-use tools::failure::CommandResult;
-use tools::legacy::unexpected_response;
-use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::fetch_response::PartitionData;
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use wire::messages::{
-    BrokerId, FetchRequest, ListOffsetsRequest, RequestKind, ResponseKind, WireUuid, topic,
+    BrokerId, FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, WireUuid, topic,
 };
 
-use super::cursor::Cursor;
-use crate::error::{ApiError, ApiResult};
+use super::request::{self, PartitionRequest, RESPONSE_BYTES};
+use crate::error::{Error, Resource, Result};
+use crate::offsets::{EARLIEST, LATEST};
+use crate::{ClusterClient, Destination, RETRY_BACKOFF};
 
-/// The timestamps of ListOffsets that select a bound of the log.
-pub(super) const LATEST: i64 = -1;
-pub(super) const EARLIEST: i64 = -2;
+/// The timestamp of ListOffsets that selects the local log start offset.
 const EARLIEST_LOCAL: i64 = -4;
 /// The size of the responses of one round, apart from a first batch that exceeds it.
-const ROUND_BYTES: i32 = 8 << 20;
+const ROUND_BYTES: i32 = RESPONSE_BYTES;
 /// The size limit of a partition starts low if there are many, and grows with each fetch.
 const PARTITION_BYTES: Range<i32> = 8 << 10..1 << 20;
 /// The time for which a leader may wait for remote storage.
-const FETCH_WAIT_MS: i32 = 200;
+const FETCH_WAIT: Duration = Duration::from_millis(200);
 /// The time for which errors are retried. It is short because the user waits for the other partitions.
 const RETRY_TIMEOUT: Duration = Duration::from_millis(700);
 /// The time for which a leader may return no records, as it does while it downloads them.
 const STALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// The first Fetch version that identifies topics by id.
-const FIRST_TOPIC_ID_VERSION: i16 = 13;
 
 /// The leaders of a topic, and the state of the requests to them.
-pub(super) struct TopicReader {
+pub struct TopicReader {
     client: ClusterClient,
     pub name: String,
     pub id: WireUuid,
@@ -66,7 +60,7 @@ struct PartitionState {
 
 /// The offsets that bound a partition.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Bounds {
+pub struct Bounds {
     pub start: i64,
     /// The last stable offset with `read_committed`, and else the high watermark.
     pub end: i64,
@@ -74,15 +68,30 @@ pub(super) struct Bounds {
 }
 
 /// The result of a fetch for one partition.
-pub(super) enum Fetched {
+pub enum Fetched {
     Batches(Box<PartitionData>),
     /// Compaction has removed all batches of the requested offsets.
     Nothing,
     OutOfRange,
 }
 
+/// An error that applies to the whole topic.
+#[derive(Debug, thiserror::Error)]
+pub enum TopicError {
+    #[error("the topic {0} does not exist")]
+    Unknown(String),
+    /// The topic was deleted, and possibly recreated, after the reader was opened.
+    #[error("the topic {0} was deleted")]
+    Deleted(String),
+    #[error(transparent)]
+    Other(#[from] Error),
+}
+
+type TopicResult<T> = Result<T, TopicError>;
+
 impl TopicReader {
-    pub async fn open(client: ClusterClient, name: &str, is_read_committed: bool) -> ApiResult<Self> {
+    /// Loads the topic's id and leaders.
+    pub async fn open(client: ClusterClient, name: &str, is_read_committed: bool) -> TopicResult<Self> {
         let mut reader = Self {
             client,
             name: name.to_owned(),
@@ -102,44 +111,25 @@ impl TopicReader {
         self.partitions.len() as i32
     }
 
-    pub fn check_partition(&self, partition: i32) -> ApiResult<()> {
-        if self.partitions.contains_key(&partition) {
-            return Ok(());
-        }
-        let (name, last) = (&self.name, self.partition_count() - 1);
-        Err(ApiError::invalid(format!(
-            "the topic {name} has no partition {partition}; its last one is {last}"
-        )))
-    }
-
-    /// Returns the text of a cursor with these offsets.
-    pub fn cursor(&self, offsets: BTreeMap<i32, i64>) -> String {
-        Cursor { topic_id: self.id.as_u128(), partition_count: self.initial_count, offsets }.to_string()
-    }
-
     pub fn leader(&self, partition: i32) -> Option<i32> {
         self.partitions.get(&partition).map(|state| state.leader).filter(|leader| *leader >= 0)
     }
 
     /// Reloads the leaders. Keeps the known ones if no broker responds.
-    pub async fn refresh(&mut self) -> ApiResult<()> {
+    pub async fn refresh(&mut self) -> TopicResult<()> {
         self.has_stale_leaders = false;
         self.load_metadata().await.unwrap_or(Ok(()))
     }
 
-    async fn load_metadata(&mut self) -> CommandResult<ApiResult<()>> {
+    async fn load_metadata(&mut self) -> Result<TopicResult<()>> {
         let response = self.client.metadata(Some(std::slice::from_ref(&self.name)), false).await?;
-        let found = response.topics.into_iter().next().ok_or_else(unexpected_response)?;
+        let found = response.topics.into_iter().next().ok_or_else(Error::unexpected_response)?;
         let code = ErrorCode::from_code(found.error_code);
         if code == ErrorCode::UnknownTopicOrPartition
             || !self.id.is_nil() && !code.is_error() && self.id != found.topic_id
         {
-            let cause = if self.partitions.is_empty() { "does not exist" } else { "was deleted" };
-            let message = format!("the topic {} {cause}", self.name);
-            return Ok(Err(ApiError {
-                code: ErrorCode::UnknownTopicOrPartition.name(),
-                ..ApiError::not_found(message)
-            }));
+            let error = if self.partitions.is_empty() { TopicError::Unknown } else { TopicError::Deleted };
+            return Ok(Err(error(self.name.clone())));
         }
         if code.is_error() {
             return Ok(Err(self.error(code, "Describe")));
@@ -159,17 +149,17 @@ impl TopicReader {
     }
 
     /// Returns the error of the whole topic. `operation` is the ACL operation that the request needs.
-    fn error(&self, code: ErrorCode, operation: &str) -> ApiError {
+    fn error(&self, code: ErrorCode, operation: &str) -> TopicError {
         let message = match code {
             ErrorCode::TopicAuthorizationFailed => Some(format!("{operation} is denied")),
             ErrorCode::InvalidTopicException => Some("the name is invalid".to_owned()),
             _ => None,
         };
-        ApiError::kafka(&format!("access the topic {}", self.name), code, message.as_deref())
+        Resource::topic(&self.name).error("access the topic", code, message.as_deref()).into()
     }
 
     /// Returns the bounds of the available partitions.
-    pub async fn bounds(&mut self, partitions: &[i32]) -> ApiResult<BTreeMap<i32, Bounds>> {
+    pub async fn bounds(&mut self, partitions: &[i32]) -> TopicResult<BTreeMap<i32, Bounds>> {
         let starts = self.list_offsets(partitions, EARLIEST).await?;
         let mut bounds = self.ends(partitions).await?;
         for (partition, bounds) in &mut bounds {
@@ -179,7 +169,7 @@ impl TopicReader {
     }
 
     /// Like [`Self::bounds`], but with 0 as the start.
-    pub async fn ends(&mut self, partitions: &[i32]) -> ApiResult<BTreeMap<i32, Bounds>> {
+    pub async fn ends(&mut self, partitions: &[i32]) -> TopicResult<BTreeMap<i32, Bounds>> {
         // In this order, the last stable offset is the lower one only if a transaction is open.
         let high_watermarks = self.list_offsets_as(partitions, LATEST, false).await?;
         let ends = match self.is_read_committed {
@@ -200,7 +190,7 @@ impl TopicReader {
         &mut self,
         partitions: &[i32],
         timestamp: i64,
-    ) -> ApiResult<BTreeMap<i32, i64>> {
+    ) -> TopicResult<BTreeMap<i32, i64>> {
         self.list_offsets_as(partitions, timestamp, self.is_read_committed).await
     }
 
@@ -209,7 +199,7 @@ impl TopicReader {
         partitions: &[i32],
         timestamp: i64,
         is_read_committed: bool,
-    ) -> ApiResult<BTreeMap<i32, i64>> {
+    ) -> TopicResult<BTreeMap<i32, i64>> {
         let mut found = BTreeMap::new();
         loop {
             let is_pending = |it: &i32| !found.contains_key(it) && !self.failed.contains_key(it);
@@ -225,14 +215,14 @@ impl TopicReader {
             let responses = join_all(requests).await;
             for (led, response) in groups.values().zip(responses) {
                 let (mut results, cause) = match response {
-                    Ok(ResponseKind::ListOffsets(response)) => {
+                    Ok(response) => {
                         let results = response.topics.into_iter().flat_map(|topic| topic.partitions);
                         (
                             results.map(|it| (it.partition_index, it)).collect(),
                             "the response omits it".to_owned(),
                         )
                     }
-                    other => (BTreeMap::new(), other.err().unwrap_or_else(unexpected_response).to_string()),
+                    Err(error) => (BTreeMap::new(), error.to_string()),
                 };
                 for &partition in led {
                     match results
@@ -256,7 +246,7 @@ impl TopicReader {
         partitions: &[i32],
         timestamp: i64,
         is_read_committed: bool,
-    ) -> RequestKind {
+    ) -> ListOffsetsRequest {
         let one = |index: &i32| {
             ListOffsetsPartition::default().with_partition_index(*index).with_timestamp(timestamp)
         };
@@ -266,16 +256,14 @@ impl TopicReader {
             .with_isolation_level(i8::from(is_read_committed))
             .with_timeout_ms(STALL_TIMEOUT.as_millis() as i32)
             .with_topics(vec![listed.with_partitions(partitions.iter().map(one).collect())])
-            .into()
     }
 
-    /// Fails unless the user may read the topic. Without this, a scan of an empty topic would send no Fetch, and the
-    /// denial of any other scan would come after the status of the HTTP response.
-    pub async fn authorize(&mut self, bounds: &BTreeMap<i32, Bounds>) -> ApiResult<()> {
+    /// Fails unless the user may read the topic. ListOffsets needs only Describe, so a denial would otherwise show
+    /// at the first fetch, and never for an empty topic.
+    pub async fn authorize(&mut self, bounds: &BTreeMap<i32, Bounds>) -> TopicResult<()> {
         let Some((&partition, bounds)) = bounds.first_key_value() else { return Ok(()) };
         let leader = self.state(partition).leader;
-        let Ok(ResponseKind::Fetch(response)) =
-            self.send_fetch(leader, &[(partition, bounds.end, 1)], 0).await
+        let Ok(response) = self.send_fetch(leader, &[(partition, bounds.end, 1)], Duration::ZERO).await
         else {
             return Ok(());
         };
@@ -290,7 +278,7 @@ impl TopicReader {
 
     /// Fetches from the start of each range, for as many of the first partitions as fit one round. A partition without
     /// a result either has failed or must be fetched again.
-    pub async fn fetch(&mut self, wanted: &[(i32, Range<i64>)]) -> ApiResult<Vec<(i32, Fetched)>> {
+    pub async fn fetch(&mut self, wanted: &[(i32, Range<i64>)]) -> TopicResult<Vec<(i32, Fetched)>> {
         self.refresh_if_stale().await?;
         let mut budget = ROUND_BYTES;
         let fitting = wanted.iter().take_while(|(partition, _)| {
@@ -307,8 +295,7 @@ impl TopicReader {
         let requested: Vec<(i32, Vec<_>)> =
             groups.iter().map(|(leader, led)| (*leader, led.iter().map(one).collect())).collect();
         let responses =
-            join_all(requested.iter().map(|(leader, led)| self.send_fetch(*leader, led, FETCH_WAIT_MS)))
-                .await;
+            join_all(requested.iter().map(|(leader, led)| self.send_fetch(*leader, led, FETCH_WAIT))).await;
         let mut fetched = Vec::new();
         for (led, response) in groups.values().zip(responses) {
             let empty = self.receive(led, response, started, &mut fetched).await?;
@@ -322,14 +309,14 @@ impl TopicReader {
     async fn receive(
         &mut self,
         led: &[i32],
-        response: CommandResult<ResponseKind>,
+        response: Result<FetchResponse>,
         started: Instant,
         fetched: &mut Vec<(i32, Fetched)>,
-    ) -> ApiResult<Vec<(i32, i64)>> {
+    ) -> TopicResult<Vec<(i32, i64)>> {
         let response = match response {
-            Ok(ResponseKind::Fetch(response)) => response,
-            other => {
-                let cause = other.err().unwrap_or_else(unexpected_response).to_string();
+            Ok(response) => response,
+            Err(error) => {
+                let cause = error.to_string();
                 led.iter()
                     .for_each(|partition| self.note_failure(*partition, &cause, started, RETRY_TIMEOUT));
                 return Ok(Vec::new());
@@ -381,7 +368,7 @@ impl TopicReader {
         let Some(leader) = partitions.first().map(|first| self.partitions[first].leader) else { return };
         let mut local_starts = BTreeMap::new();
         let request = self.list_offsets_request(&partitions, EARLIEST_LOCAL, false);
-        if let Ok(ResponseKind::ListOffsets(response)) = self.send(leader, request).await {
+        if let Ok(response) = self.send(leader, request).await {
             // A broker that does not know this timestamp has no tiered storage.
             let known = [ErrorCode::None.code(), ErrorCode::UnsupportedVersion.code()];
             let results = response.topics.into_iter().flat_map(|topic| topic.partitions);
@@ -407,46 +394,30 @@ impl TopicReader {
         &self,
         leader: i32,
         partitions: &[(i32, i64, i32)],
-        wait_ms: i32,
-    ) -> CommandResult<ResponseKind> {
+        wait: Duration,
+    ) -> Result<FetchResponse> {
         let (mut client, to) = self.client_for(leader)?;
-        let partitions = partitions.iter().map(|&(partition, offset, bytes)| {
-            FetchPartition::default()
-                .with_partition(partition)
-                .with_current_leader_epoch(-1)
-                .with_fetch_offset(offset)
-                .with_partition_max_bytes(bytes)
-        });
-        let fetched = FetchTopic::default().with_partitions(partitions.collect());
-        let fetched = match client.version_for(to, &FetchRequest::default().into()).await? {
-            FIRST_TOPIC_ID_VERSION.. => fetched.with_topic_id(self.id),
-            _ => fetched.with_topic(topic(&self.name)),
-        };
-        let request = FetchRequest::default()
-            .with_replica_id(BrokerId(-1))
-            .with_max_wait_ms(wait_ms)
-            .with_min_bytes(1)
-            .with_max_bytes(ROUND_BYTES)
-            .with_isolation_level(i8::from(self.is_read_committed))
-            .with_session_epoch(-1)
-            .with_topics(vec![fetched]);
-        client.send(to, request).await.map_err(Into::into)
+        let version = client.version_for(to, &FetchRequest::default().into()).await?;
+        let topic = (self.name.as_str(), self.id);
+        let one = |&(partition, offset, max_bytes)| PartitionRequest { topic, partition, offset, max_bytes };
+        let partitions: Vec<_> = partitions.iter().map(one).collect();
+        client.call(to, request::build(version, &partitions, wait, self.is_read_committed)).await
     }
 
-    async fn send(&self, leader: i32, request: RequestKind) -> CommandResult<ResponseKind> {
+    async fn send(&self, leader: i32, request: ListOffsetsRequest) -> Result<ListOffsetsResponse> {
         let (mut client, to) = self.client_for(leader)?;
-        client.send(to, request).await.map_err(Into::into)
+        client.call(to, request).await
     }
 
     /// Returns a client of its own for a request to a leader, so that requests can run concurrently.
-    pub fn client_for(&self, leader: i32) -> CommandResult<(ClusterClient, Destination)> {
+    pub(crate) fn client_for(&self, leader: i32) -> Result<(ClusterClient, Destination)> {
         if leader < 0 {
-            return Err(tools::failure::Failure::unreachable("there is no leader; check the brokers"));
+            return Err(Error::Unavailable("there is no leader; check the brokers".to_owned()));
         }
         Ok((self.client.fork(), Destination::Node(leader)))
     }
 
-    async fn refresh_if_stale(&mut self) -> ApiResult<()> {
+    async fn refresh_if_stale(&mut self) -> TopicResult<()> {
         if self.has_stale_leaders {
             tokio::time::sleep(RETRY_BACKOFF).await;
             self.refresh().await?;
@@ -462,7 +433,7 @@ impl TopicReader {
         groups
     }
 
-    fn note_code(&mut self, partition: i32, code: ErrorCode, started: Instant) -> ApiResult<()> {
+    fn note_code(&mut self, partition: i32, code: ErrorCode, started: Instant) -> TopicResult<()> {
         if code == ErrorCode::TopicAuthorizationFailed {
             return Err(self.error(code, "Read"));
         }

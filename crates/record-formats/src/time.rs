@@ -4,7 +4,7 @@
 //! 1970. The default time zone is UTC. A value with two plausible meanings is rejected. Durations: `P1DT2H30M5S`.
 
 use std::ops::{Range, RangeInclusive};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use chrono::{DateTime, Datelike, FixedOffset, NaiveDate, NaiveTime, SecondsFormat};
 
@@ -22,12 +22,6 @@ const CUTOFF_MIN: i64 = 1_000_000_000_000;
 /// The years with which a number is a date, such as `20260131`.
 const COMPACT_YEARS: RangeInclusive<i32> = 1970..=2199;
 const EXPECTED: &str = "expected a time such as 2026-01-31T08:30:00Z, a date, or milliseconds since 1970";
-
-/// Returns the wall clock in milliseconds since 1970.
-pub fn now() -> i64 {
-    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX)
-}
 
 /// Formats an approximate duration: `40 s`, `3 min`, `2.5 h`.
 pub fn format_duration(duration: Duration) -> String {

@@ -1,4 +1,4 @@
-//! Kafka's default partitioner for keyed records, so that this tool and the Java client agree.
+//! Kafka's default partitioner for keyed records, so that this client and the Java client agree.
 //!
 //! The hash is MurmurHash2 with Kafka's seed.
 
@@ -6,7 +6,7 @@ const SEED: u32 = 0x9747_b28c;
 const FACTOR: u32 = 0x5bd1_e995;
 
 /// Returns the partition for `key` among `all`, which must not be empty.
-pub fn partition(key: &[u8], all: &[i32]) -> i32 {
+pub fn partition_for_key(key: &[u8], all: &[i32]) -> i32 {
     let positive = (murmur2(key) & 0x7fff_ffff) as usize;
     all[positive % all.len()]
 }
@@ -32,7 +32,7 @@ fn murmur2(bytes: &[u8]) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use super::{murmur2, partition};
+    use super::{murmur2, partition_for_key};
 
     /// The expected hashes are those of Kafka's Java client.
     #[test]
@@ -46,6 +46,6 @@ mod tests {
         ] {
             assert_eq!(murmur2(key.as_bytes()) as i32, hash, "{key}");
         }
-        assert_eq!(partition(b"21", &[7]), 7);
+        assert_eq!(partition_for_key(b"21", &[7]), 7);
     }
 }

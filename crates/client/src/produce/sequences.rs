@@ -2,7 +2,7 @@
 //!
 //! A leader accepts a batch only if its sequence follows the previous one, and acknowledges a duplicate
 //! without appending it. Sequences are never reset: an out-of-order error means that records were lost, and
-//! fails the command.
+//! fails the producer.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +11,8 @@ use records::batch::BatchProducer;
 use tokio::time::Instant;
 use wire::messages::{self, InitProducerIdRequest};
 
-use crate::failure::CommandResult;
-use crate::legacy::response_error;
-use client::{ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT};
+use crate::error::{Resource, Result};
+use crate::{ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT};
 
 /// The transaction timeout. It is unused, because this producer has no transactions.
 const NO_TIMEOUT_MS: i32 = i32::MAX;
@@ -25,30 +24,34 @@ pub struct Sequences {
     next: BTreeMap<i32, i32>,
 }
 
-impl Sequences {
-    /// Obtains a producer id, retrying on retriable errors.
-    pub async fn init(cluster: &mut ClusterClient) -> CommandResult<Self> {
-        let deadline = Instant::now() + RETRY_TIMEOUT;
-        loop {
-            let request = InitProducerIdRequest::default()
-                .with_transactional_id(None)
-                .with_transaction_timeout_ms(NO_TIMEOUT_MS)
-                .with_producer_id(messages::ProducerId(-1))
-                .with_producer_epoch(-1);
-            let response = cluster.call(Destination::Any, request).await?;
-            let code = ErrorCode::from_code(response.error_code);
-            if !code.is_error() {
-                let id = ProducerId::new(response.producer_id.0);
-                return Ok(Self::new(id, ProducerEpoch::new(response.producer_epoch)));
-            }
-            if !code.is_retriable() || Instant::now() >= deadline {
-                return Err(response_error("get a producer id", code, None));
-            }
-            tokio::time::sleep(RETRY_BACKOFF).await;
+/// Obtains a producer id, retrying on retriable errors. Returns it with the first sequence number.
+pub async fn init_producer(cluster: &mut ClusterClient) -> Result<BatchProducer> {
+    let deadline = Instant::now() + RETRY_TIMEOUT;
+    loop {
+        let request = InitProducerIdRequest::default()
+            .with_transactional_id(None)
+            .with_transaction_timeout_ms(NO_TIMEOUT_MS)
+            .with_producer_id(messages::ProducerId(-1))
+            .with_producer_epoch(-1);
+        let response = cluster.call(Destination::Any, request).await?;
+        let code = ErrorCode::from_code(response.error_code);
+        if !code.is_error() {
+            let id = ProducerId::new(response.producer_id.0);
+            return Ok(BatchProducer {
+                id,
+                epoch: ProducerEpoch::new(response.producer_epoch),
+                base_sequence: 0,
+            });
         }
+        if !code.is_retriable() || Instant::now() >= deadline {
+            return Err(Resource::Cluster.error("get a producer id", code, None));
+        }
+        tokio::time::sleep(RETRY_BACKOFF).await;
     }
+}
 
-    fn new(id: ProducerId, epoch: ProducerEpoch) -> Self {
+impl Sequences {
+    pub fn new(id: ProducerId, epoch: ProducerEpoch) -> Self {
         Self { id, epoch, next: BTreeMap::new() }
     }
 

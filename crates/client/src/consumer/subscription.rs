@@ -1,20 +1,22 @@
 //! Resolves topic names and a pattern to partitions and their leaders.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use model::{ErrorCode, is_internal_topic};
 use regex::Regex;
 
-use crate::failure::{CommandResult, Failure};
-use crate::groups::offsets::PartitionRoute;
-use crate::groups::selection::NamedPartition;
-use crate::legacy::response_error;
-use client::ClusterClient;
+use crate::ClusterClient;
+use crate::error::{Error, Resource, Result};
+use crate::offsets::{NamedPartition, PartitionRoute};
+
+/// The interval at which a consumer looks for new topics and partitions.
+pub const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Partitions with their leaders.
 pub type Routes = BTreeMap<NamedPartition, PartitionRoute>;
 
-/// The partitions that the arguments select.
+/// The partitions to consume.
 pub struct Subscription {
     pub topics: Vec<String>,
     pub pattern: Option<Regex>,
@@ -22,20 +24,9 @@ pub struct Subscription {
     pub partitions: Vec<i32>,
 }
 
-/// Parses a pattern that must match a whole topic name, as in Kafka.
-pub fn parse_pattern(text: &str) -> Result<Regex, String> {
-    let cause = |error: regex::Error| {
-        let message = error.to_string();
-        let last = message.lines().last().unwrap_or_default().trim_start_matches("error: ");
-        format!("{last}; expected a regular expression such as 'orders.*'")
-    };
-    Regex::new(text).map_err(cause)?;
-    Regex::new(&format!("^(?:{text})$")).map_err(cause)
-}
-
 impl Subscription {
     /// Returns the current partitions. Fails if a named topic or partition does not exist, and creates none.
-    pub async fn resolve(&self, cluster: &mut ClusterClient) -> CommandResult<Routes> {
+    pub async fn resolve(&self, cluster: &mut ClusterClient) -> Result<Routes> {
         let mut topics = Vec::new();
         if !self.topics.is_empty() {
             topics = cluster.metadata(Some(&self.topics), false).await?.topics;
@@ -50,13 +41,13 @@ impl Subscription {
             let name = topic.name.as_ref().map_or("", |name| name.as_str());
             let code = ErrorCode::from_code(topic.error_code);
             if code.is_error() && topic.partitions.is_empty() {
-                return Err(response_error(&format!("find the topic {name}"), code, None));
+                return Err(Resource::topic(name).error("find the topic", code, None));
             }
             let count = topic.partitions.len();
             if let Some(unknown) =
                 self.partitions.iter().find(|it| !usize::try_from(**it).is_ok_and(|it| it < count))
             {
-                return Err(Failure::rejected(format!(
+                return Err(Error::Rejected(format!(
                     "cannot read partition {unknown} of {name}: the topic has {count} partitions, numbered from 0"
                 )));
             }

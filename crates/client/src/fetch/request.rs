@@ -1,0 +1,53 @@
+//! Builds a consumer's Fetch request, without a fetch session.
+
+use std::time::Duration;
+
+use wire::messages::fetch_request::{FetchPartition, FetchTopic};
+use wire::messages::{BrokerId, FetchRequest, WireUuid, topic};
+
+/// The size limit of a response, apart from a first batch that exceeds it.
+pub const RESPONSE_BYTES: i32 = 8 << 20;
+/// The first Fetch version that identifies topics by id.
+const FIRST_TOPIC_ID_VERSION: i16 = 13;
+
+/// One partition of a request.
+pub struct PartitionRequest<'a> {
+    /// The name and the id.
+    pub topic: (&'a str, WireUuid),
+    pub partition: i32,
+    pub offset: i64,
+    pub max_bytes: i32,
+}
+
+/// Builds a request that keeps the order of `partitions`. The leader waits up to `wait` for the first record.
+pub fn build(
+    version: i16,
+    partitions: &[PartitionRequest<'_>],
+    wait: Duration,
+    is_read_committed: bool,
+) -> FetchRequest {
+    let topics = partitions.chunk_by(|one, next| one.topic.0 == next.topic.0).map(|chunk| {
+        let partitions = chunk.iter().map(|it| {
+            FetchPartition::default()
+                .with_partition(it.partition)
+                .with_current_leader_epoch(-1)
+                .with_fetch_offset(it.offset)
+                .with_partition_max_bytes(it.max_bytes)
+        });
+        let (fetched, (name, id)) =
+            (FetchTopic::default().with_partitions(partitions.collect()), chunk[0].topic);
+        if version >= FIRST_TOPIC_ID_VERSION {
+            fetched.with_topic_id(id)
+        } else {
+            fetched.with_topic(topic(name))
+        }
+    });
+    FetchRequest::default()
+        .with_replica_id(BrokerId(-1))
+        .with_max_wait_ms(wait.as_millis() as i32)
+        .with_min_bytes(1)
+        .with_max_bytes(RESPONSE_BYTES)
+        .with_isolation_level(i8::from(is_read_committed))
+        .with_session_epoch(-1)
+        .with_topics(topics.collect())
+}
