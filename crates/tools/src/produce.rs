@@ -25,11 +25,12 @@ use tokio::time::Instant;
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
+use crate::output;
 use crate::produce::input::{InputFormat, InputRecord, LineParser};
 use crate::produce::lines::{InputLine, LineReader};
 use crate::produce::options::SenderArguments;
 use crate::progress::Progress;
-use crate::{configs, output};
+use client::configs;
 use client::produce::{Acks, Batch, Sender, partition_for_key};
 use client::{ClusterClient, TopicLeaders};
 

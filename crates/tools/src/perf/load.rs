@@ -21,7 +21,7 @@ use crate::failure::{CommandResult, Failure, print_note};
 use crate::interrupt::Interrupt;
 use crate::perf::report::{LimitArguments, Measurements};
 use crate::produce::options;
-use crate::{size, units};
+use crate::size;
 use client::produce::{Batch, Sender, SenderOptions};
 use client::{ClusterClient, TopicLeaders};
 
@@ -88,7 +88,7 @@ struct Generator {
 
 /// Parses the size of a record or a batch.
 pub fn parse_size(text: &str) -> Result<usize, String> {
-    let bytes = units::parse_bytes(text)?;
+    let bytes = config::units::parse_bytes(text)?;
     if bytes > BYTES_MAX { Err("the maximum is 64MiB".to_owned()) } else { Ok(bytes as usize) }
 }
 

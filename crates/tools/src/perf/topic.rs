@@ -5,24 +5,18 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use client::topics::{self, NewTopic};
+use client::{ClusterClient, Outcomes, Resource};
 use model::ErrorCode;
 use serde_json::json;
-use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use wire::messages::delete_topics_request::DeleteTopicState;
-use wire::messages::{CreateTopicsRequest, DeleteTopicsRequest, text, topic};
 
 use crate::change::ChangeArguments;
-use crate::failure::{CommandResult, print_line, print_note};
-use crate::legacy::{check, expect_response};
+use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::output;
 use crate::storage::random_id;
-use client::ClusterClient;
 
-const TIMEOUT_MS: i32 = 25_000;
 /// The retention of a temporary topic, which frees its disk space if the command is killed.
 const TEMPORARY_RETENTION_MS: &str = "3600000";
-/// The first DeleteTopics version that lists the topics in `topics`.
-const FIRST_TOPIC_STATE_VERSION: i16 = 6;
 
 #[derive(Args)]
 pub struct TopicArguments {
@@ -73,7 +67,7 @@ impl TestTopic {
             metadata
                 .topics
                 .iter()
-                .try_for_each(|it| check(&format!("write to {name}"), it.error_code, None))?;
+                .try_for_each(|it| Resource::topic(&name).check("write to", it.error_code, None))?;
             if arguments.partitions.is_some() || arguments.replication_factor.is_some() {
                 print_note(format_args!(
                     "--partitions and --replication-factor have no effect: {name} exists"
@@ -102,10 +96,11 @@ impl TestTopic {
     /// Deletes the topic if it is temporary. Returns the outcome of the run, or else that of the deletion.
     pub async fn clean_up(&self, cluster: &mut ClusterClient, outcome: CommandResult) -> CommandResult {
         if self.is_temporary
-            && let Err(failure) = delete(cluster, &self.name).await
+            && let Err(error) =
+                topics::delete(cluster, std::slice::from_ref(&self.name)).await.and_then(Outcomes::single)
         {
             let advice = format!("delete the temporary topic with `kastle topics delete {}`", self.name);
-            return Err(outcome.err().unwrap_or(failure).with_hint(&advice));
+            return Err(outcome.err().unwrap_or(Failure::from(error)).with_hint(&advice));
         }
         outcome
     }
@@ -117,36 +112,17 @@ async fn create(
     partitions: i32,
     arguments: &TopicArguments,
 ) -> CommandResult {
-    let retention = CreatableTopicConfig::default()
-        .with_name(text("retention.ms"))
-        .with_value(Some(text(TEMPORARY_RETENTION_MS)));
-    let new = CreatableTopic::default()
-        .with_name(topic(name))
-        .with_num_partitions(partitions)
-        .with_replication_factor(arguments.replication_factor.unwrap_or(-1))
-        .with_configs(arguments.topic.is_none().then_some(retention).into_iter().collect());
-    let request = CreateTopicsRequest::default().with_topics(vec![new]).with_timeout_ms(TIMEOUT_MS);
-    let controller = cluster.controller().await?;
-    let response = cluster.send(controller, request.with_validate_only(arguments.change.dry_run)).await?;
-    for created in expect_response!(CreateTopics, response).topics {
-        check(&format!("create {name}"), created.error_code, created.error_message.as_deref())?;
-        if !arguments.change.dry_run {
-            cluster.await_created(&BTreeMap::from([(name.to_owned(), created.topic_id)])).await?;
-        }
+    let retention = ("retention.ms".to_owned(), TEMPORARY_RETENTION_MS.to_owned());
+    let new = NewTopic {
+        name: name.to_owned(),
+        partitions: Some(partitions),
+        replication_factor: arguments.replication_factor,
+        assignment: Vec::new(),
+        configs: arguments.topic.is_none().then_some(retention).into_iter().collect(),
+    };
+    let created = topics::create(cluster, &[new], arguments.change.dry_run).await?.single()?;
+    if !arguments.change.dry_run {
+        cluster.await_created(&BTreeMap::from([(name.to_owned(), created.id)])).await?;
     }
     Ok(())
-}
-
-async fn delete(cluster: &mut ClusterClient, name: &str) -> CommandResult {
-    let request = DeleteTopicsRequest::default().with_timeout_ms(TIMEOUT_MS);
-    let controller = cluster.controller().await?;
-    let request =
-        match cluster.version_for(controller, &request.clone().into()).await? >= FIRST_TOPIC_STATE_VERSION {
-            true => request.with_topics(vec![DeleteTopicState::default().with_name(Some(topic(name)))]),
-            false => request.with_topic_names(vec![topic(name)]),
-        };
-    let results = cluster.call(controller, request).await?.responses;
-    results
-        .iter()
-        .try_for_each(|it| check(&format!("delete {name}"), it.error_code, it.error_message.as_deref()))
 }
