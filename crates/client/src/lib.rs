@@ -15,13 +15,17 @@ mod connection_error;
 pub mod consumer;
 pub mod coordinator;
 mod error;
+mod fan_out;
 pub mod fetch;
+pub mod groups;
 pub mod nodes;
+pub mod offsets;
 pub mod produce;
 pub mod quotas;
 mod retry;
 pub mod tokens;
 pub mod topics;
+pub mod transactions;
 pub mod trash;
 pub mod users;
 
@@ -33,4 +37,5 @@ pub use cluster_client::{
 };
 pub use connection_error::{ConnectionError, ConnectionErrorKind, Sources};
 pub use error::{Error, Resource, ResponseError, Result};
+pub use fan_out::{FanOut, from_coordinator};
 pub use retry::{PropagationWait, RETRY_BACKOFF, RETRY_TIMEOUT, UnreachableRetry};

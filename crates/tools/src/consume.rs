@@ -13,9 +13,10 @@ use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
+use client::ClusterClient;
 use client::consumer::{Consumer, ConsumerOptions, Routes, ShareConsumer, Start, Subscription};
 use client::fetch::CorruptBatch;
-use client::{ClusterClient, groups, offsets};
+use client::groups::{committed, description};
 use model::ErrorCode;
 use record_formats::output::RecordFormat;
 use record_formats::time;
@@ -227,7 +228,7 @@ async fn consume(mut cluster: ClusterClient, arguments: &Arguments, printer: Pri
 /// Says that the group is new, checks its type, and asks before records are taken away from its members.
 async fn check_group(cluster: &mut ClusterClient, arguments: &Arguments, group: &str) -> CommandResult {
     let is_share = arguments.share_group.is_some();
-    let Some(found) = groups::find(cluster, group).await? else {
+    let Some(found) = description::find(cluster, group).await? else {
         let verb = arguments.change.verb("creating it", "it would be created");
         print_note(format_args!(
             "{}group {group} does not exist; {verb}",
@@ -257,8 +258,7 @@ async fn check_group(cluster: &mut ClusterClient, arguments: &Arguments, group: 
 async fn explain_start(cluster: &mut ClusterClient, arguments: &Arguments, routes: &Routes) -> CommandResult {
     let mut resumed = 0;
     if let Some(group) = &arguments.group {
-        resumed =
-            offsets::committed(cluster, group).await?.keys().filter(|id| routes.contains_key(id)).count();
+        resumed = committed::fetch(cluster, group).await?.keys().filter(|id| routes.contains_key(id)).count();
         if resumed > 0 && arguments.explicit_start().is_some() {
             print_note(format_args!(
                 "{resumed} of {} partitions continue at the offsets of group {group}; to start elsewhere, use `kastle \

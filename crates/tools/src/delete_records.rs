@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
+use client::offsets::{self, EARLIEST, LATEST, NamedPartition};
 use client::topics::records::{self, Deletion, Deletions};
 use client::trash::{Estimate, Removal, is_purged_routinely};
 use client::{ClusterClient, Resource, configs};
@@ -18,8 +19,6 @@ use serde_json::{Value, json};
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_note};
-use crate::groups::offsets::{self, EARLIEST, LATEST};
-use crate::groups::selection::NamedPartition;
 use crate::partition_selection::{PartitionArguments, check_existing, file, summary, topics_of};
 use crate::progress::Progress;
 use crate::reassign::layout;

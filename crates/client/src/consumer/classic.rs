@@ -15,6 +15,7 @@ use super::subscription::{REFRESH_INTERVAL, Routes, Subscription, has_same, topi
 use crate::ClusterClient;
 use crate::error::Result;
 use crate::fetch::{FetchResult, Fetcher};
+use crate::groups::committed;
 use crate::offsets::{self, EARLIEST, LATEST, NamedPartition, Offsets};
 
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
@@ -178,7 +179,7 @@ impl Consumer {
     /// Starts to read partitions, at the group's committed offsets or at the configured start.
     async fn assign(&mut self, partition_ids: BTreeSet<NamedPartition>) -> Result {
         let committed = match &self.options.group {
-            Some(group) => offsets::committed(&mut self.cluster, group).await?,
+            Some(group) => committed::fetch(&mut self.cluster, group).await?,
             None => Offsets::new(),
         };
         // A partition that the metadata still lacks is assigned again after the next refresh.

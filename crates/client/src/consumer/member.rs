@@ -20,8 +20,9 @@ use wire::messages::{
 use super::assignor::{self, MemberSubscription};
 use super::coordinator::{GroupCoordinator, Notify};
 use crate::error::{Error, Result};
+use crate::groups::description;
 use crate::offsets::{NamedPartition, Offsets, partitions_of};
-use crate::{ClusterClient, RETRY_BACKOFF, groups};
+use crate::{ClusterClient, RETRY_BACKOFF};
 
 const PROTOCOL_TYPE: &str = "consumer";
 /// The time after which the group continues without a member that was killed, or whose output is blocked during a
@@ -163,7 +164,7 @@ impl GroupMember {
         if !self.check("join", code)? {
             return Ok(None);
         }
-        let assigned = groups::assignment(&response.assignment);
+        let assigned = description::assignment(&response.assignment);
         let assigned = assigned.map_err(|error| self.malformed("the assignment", &error))?;
         let partitions = assigned
             .iter()

@@ -6,7 +6,7 @@ use model::ErrorCode;
 
 use super::coordinator::Notify;
 use crate::ClusterClient;
-use crate::error::{Resource, Result};
+use crate::error::Result;
 use crate::offsets::{self, EARLIEST, LATEST, NamedPartition, Offsets};
 
 /// The number of partitions that get a note of their own.
@@ -78,8 +78,7 @@ pub async fn positions(
     }
     if let Some((id, cause, _)) = notes.first().filter(|_| needs_valid_offset && past_end == positions.len())
     {
-        let partition = Resource::Partition(id.topic.clone(), id.partition);
-        return Err(partition.error("read", ErrorCode::OffsetOutOfRange, Some(cause)));
+        return Err(id.error("read", ErrorCode::OffsetOutOfRange, Some(cause)));
     }
     for (id, cause, position) in notes.iter().take(NOTES_MAX) {
         notify(format!("{id}: {cause}; starting at {position}"));

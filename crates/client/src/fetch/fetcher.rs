@@ -14,7 +14,7 @@ use wire::messages::{FetchRequest, ResponseKind, WireUuid};
 
 use super::batches::{CorruptBatch, for_each_record};
 use super::request::{self, PartitionRequest};
-use crate::error::{Error, Resource, Result};
+use crate::error::{Error, Result};
 use crate::offsets::{self, NamedPartition, Offsets, PartitionRoute, partitions_of};
 use crate::{ClusterClient, PipelinedConnections, RETRY_BACKOFF, RETRY_TIMEOUT};
 
@@ -236,8 +236,7 @@ impl Fetcher {
                     (state.failing_since, self.has_stale_routes) = (Some(failing_since), true);
                 }
                 code => {
-                    let partition = Resource::Partition(partition_id.topic, partition_id.partition);
-                    return Err(partition.error("read", code, request_error.1.as_deref()));
+                    return Err(partition_id.error("read", code, request_error.1.as_deref()));
                 }
             }
         }

@@ -9,6 +9,7 @@ use client::topics::{self, NewTopic};
 use client::{ClusterClient, Outcomes, Resource};
 use model::ErrorCode;
 use serde_json::json;
+use wire::messages::to_wire_uuid;
 
 use crate::change::ChangeArguments;
 use crate::failure::{CommandResult, Failure, print_line, print_note};
@@ -122,7 +123,7 @@ async fn create(
     };
     let created = topics::create(cluster, &[new], arguments.change.dry_run).await?.single()?;
     if !arguments.change.dry_run {
-        cluster.await_created(&BTreeMap::from([(name.to_owned(), created.id)])).await?;
+        cluster.await_created(&BTreeMap::from([(name.to_owned(), to_wire_uuid(created.id))])).await?;
     }
     Ok(())
 }
