@@ -194,7 +194,6 @@ fn status_of(code: ErrorCode) -> StatusCode {
 
 #[cfg(test)]
 mod tests {
-    use client::fetch::TopicError;
     use client::{Error, Resource};
     use model::ErrorCode;
 

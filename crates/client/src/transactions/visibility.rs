@@ -8,8 +8,6 @@ use crate::{ClusterClient, Destination};
 
 /// The code of DescribeAcls for the resource type of transactional ids.
 const TRANSACTIONAL_ID: i8 = 5;
-/// The code of DescribeAcls that matches any pattern type, operation or permission.
-const ANY: i8 = 1;
 
 /// Whether the principal is known to have Describe on every transactional id.
 pub async fn may_describe_all_ids(cluster: &mut ClusterClient) -> bool {
