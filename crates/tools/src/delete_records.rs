@@ -11,6 +11,8 @@ use client::topics::records::{self, Deletions, Plan};
 use client::trash::{Estimate, Removal, is_purged_routinely};
 use client::{ClusterClient, Resource, configs};
 use model::{ErrorCode, TopicPartition, is_internal_topic};
+use net::{Clock, SystemClock};
+use record_formats::time;
 use serde_json::{Value, json};
 
 use crate::change::ChangeArguments;
@@ -20,7 +22,7 @@ use crate::partition_selection::{PartitionArguments, check_existing, file, summa
 use crate::progress::Progress;
 use crate::reassign::layout;
 use crate::trash::notes;
-use crate::{output, time, units};
+use crate::{output, units};
 
 const ACTION: &str = "delete records";
 const EXAMPLE: &str = r#"{"partitions":[{"topic":"orders","partition":0,"offset":100}]}"#;
@@ -103,8 +105,9 @@ async fn delete(
             "cannot {ACTION}: {name} has no leader; see `kastle cluster check`, or select other partitions"
         )));
     }
-    let before_time =
-        arguments.before_time.or(arguments.older_than.map(|age| time::now().saturating_sub(age).max(0)));
+    let before_time = arguments
+        .before_time
+        .or(arguments.older_than.map(|age| SystemClock::new().wall().get().saturating_sub(age).max(0)));
     let note = |error: client::Error| print_note(Failure::from(error));
     let mut deletions = match records::plan(&mut cluster, &requested, before_time, note).await? {
         Plan::Ready(deletions) => deletions,
@@ -188,7 +191,7 @@ fn report(deletions: &Deletions, estimate: Option<&Estimate>, arguments: &Argume
 
 /// Rejects the future, which a mistyped year would be.
 fn parse_time(text: &str) -> Result<i64, String> {
-    let time = Some(time::cutoff(text)?).filter(|time| *time <= time::now());
+    let time = Some(time::cutoff(text)?).filter(|time| *time <= SystemClock::new().wall().get());
     time.ok_or_else(|| "the time is in the future; use --all to delete all records".to_owned())
 }
 

@@ -7,6 +7,7 @@ use clap::Args;
 use diagnosis::history::{Action, Event};
 use diagnosis::rebalances::RebalanceReason;
 use private_rpc::rebalances::Rebalance;
+use record_formats::time;
 use serde_json::{Value, json};
 
 use crate::connection::{ConnectionArguments, run_with_client};
@@ -14,7 +15,7 @@ use crate::explain::partition::{self, BOOTSTRAP_TIMEOUT, RecentChanges};
 use crate::failure::{CommandResult, print_line};
 use crate::metadata_history::format;
 use crate::metadata_history::selection::parse_time;
-use crate::{output, time};
+use crate::output;
 use client::ClusterClient;
 use client::groups::description::{self, GroupSummary};
 

@@ -9,11 +9,12 @@ use client::groups::lag::TotalLag;
 use client::groups::observe::{self, Group};
 use client::{ClusterClient, FanOut};
 use private_rpc::rebalances::Rebalance;
+use record_formats::time;
 use serde_json::{Value, json};
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line};
-use crate::{output, time};
+use crate::output;
 
 #[derive(Args)]
 pub struct Arguments {

@@ -13,6 +13,7 @@ use client::groups::description;
 use client::groups::reset::{self, PartitionOffsets, PlannedOffset, ResetStrategy};
 use client::offsets::{NamedPartition, Offsets, Topics};
 use client::{ClusterClient, FanOut};
+use record_formats::time;
 use serde_json::{Value, json};
 
 use crate::change::ChangeArguments;
@@ -20,7 +21,7 @@ use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::groups::offsets_file;
 use crate::groups::selection::TopicSelection;
-use crate::{output, time, units};
+use crate::{output, units};
 
 #[derive(Args)]
 #[command(group = ArgGroup::new("strategy").required(true))]

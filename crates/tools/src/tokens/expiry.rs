@@ -3,11 +3,11 @@
 use clap::Args;
 use client::ClusterClient;
 use client::tokens::{self, Token};
+use record_formats::time;
 
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line};
-use crate::time;
 use crate::tokens::create::parse_duration;
 
 #[derive(Args)]

@@ -4,11 +4,12 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use client::tokens::{Token, describe_all};
+use record_formats::time;
 use serde_json::json;
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::CommandResult;
-use crate::{output, time};
+use crate::output;
 
 #[derive(Args)]
 pub struct Arguments {

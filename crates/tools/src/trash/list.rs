@@ -3,13 +3,14 @@
 use clap::Args;
 use client::trash::{self, TrashGroup, summarize};
 use private_rpc::diagnosis::{TrashEntry, TrashListing};
+use record_formats::time;
 use serde_json::{Value, json};
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_note};
 use crate::trash::notes;
 use crate::trash::selection::{EntryFilter, parse_name};
-use crate::{output, size, time};
+use crate::{output, size};
 
 #[derive(Args)]
 pub struct Arguments {

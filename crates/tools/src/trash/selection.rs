@@ -6,8 +6,9 @@ use clap::Args;
 use clap::builder::PossibleValuesParser;
 use model::{TopicId, TrashCause};
 use private_rpc::diagnosis::TrashQuery;
+use record_formats::time;
 
-use crate::{time, units};
+use crate::units;
 
 #[derive(Args)]
 pub struct EntryFilter {
