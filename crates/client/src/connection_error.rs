@@ -21,6 +21,8 @@ pub struct ConnectionError {
     pub sources: Sources,
     /// Whether the peer may have accepted the connection without understanding the handshake.
     pub(crate) may_be_another_protocol: bool,
+    /// Whether the peer refused a pooled client because it runs Kafka or an earlier release.
+    pub(crate) is_other_software: bool,
 }
 
 /// The classes of [`ConnectionError`].
@@ -60,7 +62,13 @@ use ConnectionErrorKind as Kind;
 impl ConnectionErrorKind {
     pub(crate) fn error(self, cause: impl ToString) -> ConnectionError {
         let sources = Sources::default();
-        ConnectionError { kind: self, cause: cause.to_string(), sources, may_be_another_protocol: false }
+        ConnectionError {
+            kind: self,
+            cause: cause.to_string(),
+            sources,
+            may_be_another_protocol: false,
+            is_other_software: false,
+        }
     }
 }
 
@@ -110,7 +118,8 @@ impl ConnectionError {
         } else {
             Kind::Unreachable
         };
-        kind.error(failures.iter().map(|failure| failure.cause.as_str()).collect::<Vec<_>>().join("; "))
+        let cause = failures.iter().map(|failure| failure.cause.as_str()).collect::<Vec<_>>().join("; ");
+        Self { is_other_software: failures.iter().all(|it| it.is_other_software), ..kind.error(cause) }
     }
 }
 

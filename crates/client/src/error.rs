@@ -106,6 +106,11 @@ impl Error {
         }
     }
 
+    /// Whether the node cannot act for the user of a pooled client, because it runs Kafka or an earlier release.
+    pub fn is_other_software(&self) -> bool {
+        matches!(self, Self::Connection(error) if error.is_other_software)
+    }
+
     /// Marks a retriable error code for [`UnreachableRetry`](crate::UnreachableRetry).
     pub fn retriable(self) -> Self {
         match self {

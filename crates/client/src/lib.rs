@@ -11,8 +11,15 @@ mod cluster_client;
 mod connection_error;
 pub mod coordinator;
 mod error;
+pub mod health;
+pub mod history;
+pub mod logs;
 pub mod nodes;
+pub mod quorum;
+pub mod reassignments;
+pub mod registered;
 mod retry;
+pub mod statistics;
 
 pub use address::{Address, format_address, parse_addresses};
 pub use cluster_client::{

@@ -69,6 +69,7 @@ impl Connector for UserConnector {
                 match error {
                     UserConnectError::Unreachable(cause) => ConnectFailure::Unreachable(cause),
                     UserConnectError::Refused(message) => ConnectFailure::Refused(message),
+                    UserConnectError::OtherSoftware(message) => ConnectFailure::OtherSoftware(message),
                 }
             })
         })

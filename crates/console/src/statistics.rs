@@ -1,4 +1,4 @@
-//! Collects the brokers' samples of traffic and consumer lag, as the logged-in user.
+//! The charts, rates and lags of the pages, from the brokers' samples that the logged-in user may read.
 //!
 //! Each broker samples only itself, so every function queries all of them. None fails: a broker without samples
 //! becomes a notice beside the rest.
@@ -6,74 +6,21 @@
 mod merge;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use client::{Address, ClusterClient, Destination};
-use futures_util::future::join_all;
-use model::ErrorCode;
-use net::{Clock, SystemClock};
-use record_schemas::diagnosis::{
-    CommitPosition, DiagnosisRequest, DiagnosisResponse, LagEntry, Statistics, StatisticsQuery, operation,
-};
-use tools::failure::{CommandResult, Failure, FailureKind};
-use tools::legacy::unexpected_response;
-use tools::legacy::within;
+use client::ClusterClient;
+use client::registered::Registered;
+use client::statistics::{self, BrokerSamples, Samples};
+use record_schemas::diagnosis::{CommitPosition, LagEntry, StatisticsQuery, operation};
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
-use wire::messages::{DescribeClusterRequest, ResponseKind};
 
 use crate::caller::Caller;
-pub(crate) use crate::statistics::merge::{
-    BrokerSamples, GroupLag, Lag, LagHistory, NodeHistory, Rates, TrafficHistory,
-};
-
-/// The wait for one broker, after which a page is shown without it.
-pub(crate) const BROKER_TIMEOUT: Duration = Duration::from_secs(2);
-/// The difference between two clocks from which a broker's samples are shifted. Network delays are shorter.
-const CLOCK_SKEW_MIN_MS: i64 = 5_000;
-
-const UNSUPPORTED: &str = "Kafka and earlier releases of Kastle take no samples";
+pub(crate) use crate::statistics::merge::{GroupLag, Lag, LagHistory, NodeHistory, Rates, TrafficHistory};
 
 /// A value, and the reasons why it is incomplete.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sampled<T> {
     pub(crate) value: T,
     pub(crate) notices: Vec<String>,
-}
-
-/// The registered brokers, and the caller's permissions on the cluster.
-pub(crate) struct Registered {
-    pub(crate) brokers: Vec<DescribeClusterBroker>,
-    operations: i32,
-}
-
-impl Registered {
-    /// Lists the brokers, also the fenced ones unless the cluster's release cannot.
-    pub(crate) async fn fetch(client: &mut ClusterClient) -> CommandResult<Self> {
-        let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
-        let has_fenced = client.version_for(Destination::Any, &request.clone().into()).await? >= 2;
-        match client.send(Destination::Any, request.with_include_fenced_brokers(has_fenced)).await? {
-            ResponseKind::DescribeCluster(response) => {
-                Ok(Self { brokers: response.brokers, operations: response.cluster_authorized_operations })
-            }
-            _ => Err(unexpected_response()),
-        }
-    }
-
-    /// Whether the caller has a permission on the cluster. A page checks this first, because its requests would
-    /// add a denial to the audit log on every refresh.
-    pub(crate) fn allows(&self, operation: auth::Operation) -> bool {
-        self.operations & (1 << operation as i32) != 0
-    }
-}
-
-/// Returns the address of a broker.
-pub(crate) fn address_of(broker: &DescribeClusterBroker) -> Address {
-    (broker.host.to_string(), u16::try_from(broker.port).unwrap_or(0))
-}
-
-/// Whether a node responded, but cannot act for a user of the console because it is Kafka or an earlier release.
-pub(crate) fn is_other_software(failure: &Failure) -> bool {
-    failure.kind == FailureKind::Rejected && failure.to_string().contains("runs Kafka or an earlier release")
 }
 
 /// Returns the current rates of the topics that have traffic.
@@ -179,65 +126,9 @@ async fn query_brokers(
     requested: i8,
     query: StatisticsQuery,
 ) -> Sampled<Vec<BrokerSamples>> {
-    let request = &DiagnosisRequest { statistics: Some(query), ..DiagnosisRequest::new(requested) };
-    let mut queries = Vec::new();
-    for broker in brokers {
-        let (id, mut client) = (broker.broker_id.0, client.for_node(address_of(broker)));
-        queries.push(async move {
-            let reply = within(BROKER_TIMEOUT, client.diagnose(request)).await;
-            (
-                id,
-                reply
-                    .map_err(|it| failure_reason(&it))
-                    .and_then(|reply| extract(id, requested, reply.response)),
-            )
-        });
-    }
-    let (mut value, mut failed) = (Vec::new(), BTreeMap::<&str, Vec<i32>>::new());
-    for (id, outcome) in join_all(queries).await {
-        match outcome {
-            Ok(samples) => value.push(samples),
-            Err(reason) => failed.entry(reason).or_default().push(id),
-        }
-    }
+    let Samples { brokers: value, missing: failed } =
+        statistics::collect(client, brokers, requested, query).await;
     Sampled { value, notices: failed.iter().map(|(reason, ids)| missing(ids, reason)).collect() }
-}
-
-/// Returns the reason for a failure without its cause, which names addresses.
-fn failure_reason(failure: &Failure) -> &'static str {
-    match failure.kind {
-        _ if is_other_software(failure) => UNSUPPORTED,
-        FailureKind::Unreachable => "no response",
-        _ => "the console's connection was refused",
-    }
-}
-
-/// Returns the samples in a response, or the reason why it has none.
-fn extract(
-    id: i32,
-    requested: i8,
-    response: Option<DiagnosisResponse>,
-) -> Result<BrokerSamples, &'static str> {
-    let response = response.ok_or(UNSUPPORTED)?;
-    let statistics: Statistics = match ErrorCode::from_code(response.error_code) {
-        _ if response.node_id != id => return Err("the advertised address leads to another node"),
-        ErrorCode::None => response.statistics.ok_or(UNSUPPORTED)?,
-        ErrorCode::UnsupportedVersion => return Err(UNSUPPORTED),
-        ErrorCode::InvalidConfig => {
-            return Err("a broker takes samples only with http.listener and console.enable");
-        }
-        ErrorCode::UnknownTopicOrPartition => return Err("the topic is unknown there"),
-        code if code.name().ends_with("_AUTHORIZATION_FAILED") => return Err("this user lacks Describe"),
-        code => return Err(code.name()),
-    };
-    let is_sampled = match requested {
-        operation::NODE_HISTORY | operation::TOPIC_HISTORY => !statistics.samples.is_empty(),
-        operation::TOPIC_RATES => statistics.duration_ms > 0,
-        _ => statistics.lag_time > 0,
-    };
-    let skew = SystemClock::new().wall().get() - response.time;
-    let clock_shift_ms = if skew.abs() >= CLOCK_SKEW_MIN_MS { skew } else { 0 };
-    is_sampled.then_some(BrokerSamples { id, clock_shift_ms, statistics }).ok_or("just started")
 }
 
 fn missing(ids: &[i32], reason: &str) -> String {

@@ -11,19 +11,23 @@ mod partitions;
 mod records;
 mod report;
 mod resources;
+mod restart;
 mod settings;
 #[cfg(test)]
 mod tests;
 mod versions;
 
+pub use availability::{BrokerState, QuorumHealth};
 pub use clocks::ClockOffset;
 pub use observation::{
     AddressObservation, AddressOutcome, ClusterObservation, CommitBeyondEnd, LogDirObservation,
     NodeObservation, Observed, PartitionObservation, QuorumObservation, TopicObservation, TopicSettings,
     VoterState,
 };
+pub use partitions::{PartitionProblem, partition_problems};
 pub use report::{Check, HealthReport, Problem, Severity, SkippedCheck};
 pub use resources::{FreeSpace, Thresholds};
+pub use restart::{HostedPartition, Outage, PartitionRisk, majority};
 pub use settings::{BROKER_KEYS, open_console};
 
 /// Runs all checks.

@@ -9,5 +9,6 @@
 
 pub mod health;
 pub mod history;
+pub mod replay;
 pub mod statistics;
 mod text;

@@ -3,12 +3,13 @@
 //! A healthy pod restarts only while all others are ready, so a bad image or config stops at the first node.
 //! The corrected spec makes that node outdated again, and it restarts first.
 
+use diagnosis::health::Outage;
 use model::NodeId;
 
 use crate::inputs::Inputs;
 use crate::membership::{Member, MemberPhase};
 use crate::observed::{PodPhase, Workload};
-use crate::safety::{self, Outage};
+use crate::safety;
 use crate::step::{Activity, Reason, Step};
 
 /// Restarts a pod that is not ready. Returns only steps; [`rolling`] explains what blocks the others.
@@ -57,10 +58,8 @@ pub(crate) fn due(inputs: Inputs<'_>) -> Vec<NodeId> {
 
 fn restart(inputs: Inputs<'_>, node: NodeId) -> Activity {
     let pod = inputs.node(node).pod.as_ref().expect("only pods are due");
-    let purpose = match outage(inputs, node) {
-        Outage::Restart => "to apply the spec",
-        Outage::VolumeLoss => "to replace its deleted volume",
-    };
+    let is_volume_lost = outage(inputs, node) == Outage::VolumeLoss;
+    let purpose = if is_volume_lost { "to replace its deleted volume" } else { "to apply the spec" };
     let mut message = format!("restarting node {node} {purpose} ({} left)", due(inputs).len());
     let cluster = inputs.cluster().filter(|_| inputs.is_ready(node));
     if let Some(interruption) = cluster.and_then(|cluster| safety::interruption(cluster, node)) {

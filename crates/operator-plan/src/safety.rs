@@ -1,27 +1,13 @@
-//! Decides whether the quorum and the partitions can spare a node.
+//! Applies the restart rules of `diagnosis` to the pods and the metadata, and words the result.
 //!
-//! A quorum of one or two voters, and a partition with no more replicas than `min.insync.replicas`, are
-//! unavailable during any restart. Waiting would never end, so they allow a restart once all their other members
-//! are in sync.
+//! A voter or a replica counts as in sync only if its pod has settled too.
 
+use diagnosis::health::{HostedPartition, Outage, PartitionRisk};
 use model::{NodeId, TopicPartition};
 use reassignment::BrokerAvailability;
 
 use crate::inputs::Inputs;
 use crate::observed::{ClusterState, VoterProgress};
-
-/// The number of in-sync replicas that a restart leaves even if `min.insync.replicas` is lower, so that the
-/// previous node has caught up before the next one stops.
-const IN_SYNC_MIN: usize = 2;
-
-/// The consequence of stopping a pod.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outage {
-    /// The node returns with its data.
-    Restart,
-    /// The node returns with an empty volume.
-    VolumeLoss,
-}
 
 /// Returns the reason that `node` must not stop now.
 pub(crate) fn blocker(
@@ -38,7 +24,7 @@ pub(crate) fn blocker(
 /// Describes the unavoidable interruption that a restart of `node` causes.
 pub(crate) fn interruption(cluster: &ClusterState, node: NodeId) -> Option<String> {
     let voters = cluster.quorum.voters.len();
-    if cluster.quorum.voters.contains_key(&node) && voters <= 2 {
+    if cluster.quorum.voters.contains_key(&node) && !Outage::Optional.spares_voter(voters, voters - 1) {
         return Some("the quorum has fewer than three voters, so it is unavailable meanwhile".to_owned());
     }
     let mut names = cluster.partitions_on(node);
@@ -68,10 +54,6 @@ pub(crate) fn failed_voters(inputs: Inputs<'_>, cluster: &ClusterState, node: No
     others.filter(|&other| !is_voting(inputs, cluster, other)).collect()
 }
 
-pub(crate) fn majority(voters: usize) -> usize {
-    voters / 2 + 1
-}
-
 fn quorum_blocker(
     inputs: Inputs<'_>,
     cluster: &ClusterState,
@@ -83,11 +65,7 @@ fn quorum_blocker(
     }
     let voters = cluster.quorum.voters.len();
     let failed = failed_voters(inputs, cluster, node);
-    let required = match outage {
-        Outage::Restart => majority(voters).min(voters - 1),
-        Outage::VolumeLoss => majority(voters),
-    };
-    (voters - 1 - failed.len() < required).then(|| match failed.first() {
+    (!outage.spares_voter(voters, voters - 1 - failed.len())).then(|| match failed.first() {
         Some(other) => format!("the quorum would lose its majority, because voter {other} is not in sync"),
         None => "the quorum needs three voters to replace a volume; add controllers".to_owned(),
     })
@@ -104,20 +82,21 @@ fn partition_blocker(
     let in_sync =
         |other: &&NodeId| **other != node && partition.isr.contains(other) && inputs.is_settled(**other);
     let remaining = partition.replicas.iter().filter(in_sync).count();
-    if outage == Outage::VolumeLoss && (remaining == 0 || partition.leader.is_none()) {
+    // A replica that is catching up may have joined the ISR since it was observed.
+    let may_join = partition.leader.is_some() && cluster.broker(node) != BrokerAvailability::Down;
+    let risk = outage.partition_risk(HostedPartition {
+        replicas: cluster.settled_replicas(name).len(),
+        min_isr: min_isr(cluster, name),
+        has_leader: partition.leader.is_some(),
+        may_be_in_isr: partition.isr.contains(&node) || may_join,
+        others_in_sync: remaining,
+    })?;
+    let PartitionRisk::TooFewInSync { required } = risk else {
         let advice =
             if partition.replicas.len() == 1 { "; raise the topic's replication factor" } else { "" };
         return Some(format!("no other broker has all records of {name}{advice}"));
-    }
-    // A replica that is catching up may have joined the ISR since it was observed.
-    let may_join = partition.leader.is_some() && cluster.broker(node) != BrokerAvailability::Down;
-    if !partition.isr.contains(&node) && !may_join {
-        return None;
-    }
-    let others = cluster.settled_replicas(name).len().saturating_sub(1);
-    let required = min_isr(cluster, name).max(IN_SYNC_MIN).min(others);
-    let lagging = partition.replicas.iter().find(|other| **other != node && !in_sync(other));
-    let lagging = lagging.filter(|_| remaining < required)?;
+    };
+    let lagging = partition.replicas.iter().find(|other| **other != node && !in_sync(other))?;
     Some(format!(
         "{name} would have {remaining} of the {required} in-sync replicas that it needs, because its replica on \
          node {lagging} is not in sync"

@@ -3,13 +3,14 @@
 //! Voters are added before others are removed, failed voters leave before healthy ones, and the active
 //! controller leaves last. A voter whose volume was replaced is removed, and then added with its new directory.
 
+use diagnosis::health::majority;
 use model::NodeId;
 
 use crate::inputs::Inputs;
 use crate::lifecycle;
 use crate::membership::MemberPhase;
 use crate::observed::{ClusterState, VoterProgress};
-use crate::safety::{failed_voters, is_voting, majority};
+use crate::safety::{failed_voters, is_voting};
 use crate::step::{Activity, Reason, Step};
 
 /// Returns the next voter change.

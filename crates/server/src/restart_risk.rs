@@ -1,6 +1,7 @@
 //! Checks whether a node is safe to stop, for `/readyz?for=restart` and the web console.
 
 use data_plane::PartitionInspection;
+use diagnosis::health::{HostedPartition, Outage, PartitionRisk};
 use model::TopicPartition;
 
 use crate::context::NodeContext;
@@ -21,14 +22,17 @@ fn partitions_at_risk(context: &NodeContext, is_visible: impl Fn(&str) -> bool) 
     for partition in &partitions {
         let (topic, index) = partition.key;
         let Some(state) = versioned.image.partition(topic, index) else { continue };
-        if !state.isr.contains(&context.node) {
-            continue;
-        }
-        let remaining = state.isr.len() - 1;
-        if remaining == 0 {
-            leaderless.push(&partition.name);
-        } else if remaining < partition.min_isr.min(state.replicas.len()) {
-            under_min_isr.push(&partition.name);
+        let risk = Outage::Optional.partition_risk(HostedPartition {
+            replicas: state.replicas.len(),
+            min_isr: partition.min_isr,
+            has_leader: state.leader.is_some(),
+            may_be_in_isr: state.isr.contains(&context.node),
+            others_in_sync: state.isr.iter().filter(|node| **node != context.node).count(),
+        });
+        match risk {
+            Some(PartitionRisk::LastCopy) => leaderless.push(&partition.name),
+            Some(PartitionRisk::TooFewInSync { .. }) => under_min_isr.push(&partition.name),
+            None => {}
         }
     }
     let describe = |names: &[&TopicPartition], effect: &str| {

@@ -4,7 +4,6 @@ mod api_versions;
 mod check;
 mod describe;
 mod problems;
-mod tiering;
 mod unregister_controller;
 
 use clap::Subcommand;

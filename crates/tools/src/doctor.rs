@@ -1,12 +1,6 @@
 //! `kastle doctor`: checks a cluster, and prints each problem with its fix and each check that was not possible.
 //!
-//! `observe` gathers the input, and `diagnosis::health` decides what is a problem.
-
-mod groups;
-pub mod observe;
-mod relay;
-mod transactions;
-pub mod visit;
+//! `client::health` gathers the input, and `diagnosis::health` decides what is a problem.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -41,7 +35,7 @@ pub struct Arguments {
     /// Shortest acceptable remaining validity of a certificate.
     #[arg(long, value_name = "DURATION", default_value = "14d", value_parser = units::parse_millis)]
     min_certificate_validity: i64,
-    /// Leave out the problems with these comma-separated codes, or everything from these checks.
+    /// Omit the problems with these comma-separated codes, or everything from these checks.
     #[arg(long, value_name = "CODE", value_delimiter = ',')]
     ignore: Vec<String>,
     /// Exit with 1 also if a check could not be made.
@@ -57,7 +51,8 @@ pub fn run(arguments: &Arguments) -> CommandResult {
 
 async fn examine(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let progress = Progress::spinner("checking the nodes");
-    let (cluster_id, observation) = Box::pin(observe::cluster(&mut cluster, arguments.timeout)).await?;
+    let (cluster_id, observation) =
+        Box::pin(client::health::observe(&mut cluster, arguments.timeout)).await?;
     drop(progress);
     let thresholds = Thresholds {
         clock_skew_max_ms: arguments.max_clock_skew,

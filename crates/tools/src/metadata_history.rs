@@ -58,7 +58,7 @@ pub fn run(command: &Command) -> CommandResult {
             printing.now_or_never().expect("reading a directory never waits")
         }
         None => run_with_client(target, async |mut cluster| {
-            let log = Box::pin(MetadataLog::of_cluster(&mut cluster, None)).await?;
+            let log = MetadataLog::of_cluster(&mut cluster, None).await?;
             print(command, log).await
         }),
     }
@@ -156,19 +156,16 @@ impl ListPrinter {
 
     /// Completes the output even after a failure, so that JSON stays valid.
     fn finish(self, log: &MetadataLog, selection: &Selection, outcome: CommandResult) -> CommandResult {
-        let extent = log.extent();
+        let extent = &log.extent;
         if self.is_json {
             let is_complete = outcome.is_ok() && extent.is_complete() && !selection.starts_before(extent);
-            print_line(format_args!(
-                "],\"complete\":{is_complete},\"log\":{}}}",
-                format::extent_json(extent)
-            ))?;
+            print_line(format_args!("],\"complete\":{is_complete},\"log\":{}}}", format::extent_json(log)))?;
         } else if outcome.is_ok() {
             if self.is_empty {
                 print_line("no changes match")?;
             }
-            format::extent_lines(extent).iter().try_for_each(print_line)?;
+            format::extent_lines(log).iter().try_for_each(print_line)?;
         }
-        outcome.and_then(|()| extent.check_intact())
+        outcome.and_then(|()| log.check_intact())
     }
 }

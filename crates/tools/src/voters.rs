@@ -28,19 +28,21 @@ use client::{ClusterClient, Destination, RETRY_BACKOFF};
 struct QuorumState {
     partition: PartitionData,
     nodes: Vec<Node>,
+    description: quorum::QuorumDescription,
 }
 
 impl QuorumState {
     /// Fetches the state. Fails if the voters are static, which have no directory ids.
     async fn fetch(cluster: &mut ClusterClient) -> CommandResult<Self> {
-        let (partition, nodes) = quorum_describe::fetch_with_nodes(cluster).await?;
+        let client::quorum::Quorum { partition, nodes, description } =
+            quorum_describe::fetch(cluster).await?;
         if partition.current_voters.iter().any(|voter| voter.replica_directory_id.is_nil()) {
             return Err(Failure::rejected(format!(
                 "cannot change the voters: {}",
                 quorum::VoterError::Static
             )));
         }
-        Ok(Self { partition, nodes })
+        Ok(Self { partition, nodes, description })
     }
 
     /// Fetches the state, waiting until `node` appears as an observer with listeners. That takes a moment
@@ -62,7 +64,7 @@ impl QuorumState {
 
     /// Returns the health of the voter with this id.
     fn health(&self, node: i32) -> Option<VoterHealth> {
-        let quorum = quorum_describe::description(&self.partition);
+        let quorum = &self.description;
         quorum.voters.iter().find(|voter| voter.id.get() == node).map(|voter| quorum.health(voter))
     }
 
@@ -84,7 +86,7 @@ impl QuorumState {
     /// stopped, and an older release also lists their former directories.
     fn observer(&self, node: i32) -> Option<&ReplicaState> {
         let matching = self.partition.observers.iter().filter(|state| state.replica_id.0 == node);
-        let quorum = quorum_describe::description(&self.partition);
+        let quorum = &self.description;
         let latest = matching.max_by_key(|state| state.last_fetch_timestamp);
         latest.filter(|state| quorum.is_recent(Some(Timestamp::new(state.last_fetch_timestamp))))
     }
@@ -185,8 +187,11 @@ mod tests {
             vec![replica(4, 40, 8_000), replica(4, 41, 9_000), replica(5, 50, 9_000), replica(1, 11, 1_000)];
         let voters = vec![replica(1, 10, 9_000)];
         let partition = PartitionData::default().with_current_voters(voters).with_observers(observers);
-        let quorum =
-            QuorumState { partition: partition.with_leader_id(BrokerId(1)), nodes: vec![node(1), node(4)] };
+        let quorum = {
+            let client::quorum::Quorum { partition, nodes, description } =
+                client::quorum::Quorum::new(partition.with_leader_id(BrokerId(1)), vec![node(1), node(4)]);
+            QuorumState { partition, nodes, description }
+        };
         assert!(quorum.add_request(1).is_err(), "a former disk of a voter must not replace it");
         let request = quorum.add_request(4).expect("node 4 is an observer");
         assert_eq!(

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use model::ErrorCode;
 use record_schemas::diagnosis::{DiagnosisRequest, DiagnosisResponse, TAG};
 use wire::messages::{ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest, text};
 
@@ -22,6 +23,17 @@ pub struct DiagnosisReply {
     pub cluster_id: String,
     /// `None` if the node is Kafka or an earlier release.
     pub response: Option<DiagnosisResponse>,
+}
+
+impl DiagnosisReply {
+    /// Fails if the node returned an error. The response of a node that lacks the operation has no result.
+    pub(crate) fn supported(self, resource: Resource, action: &str) -> Result<DiagnosisResponse> {
+        let response = self.response.unwrap_or_default();
+        if response.error_code != ErrorCode::UnsupportedVersion.code() {
+            resource.check(action, response.error_code, Some(&response.error_message))?;
+        }
+        Ok(response)
+    }
 }
 
 impl ClusterClient {

@@ -44,6 +44,8 @@ pub enum ConnectFailure {
     Unreachable(String),
     /// The node cannot be used with this identity. The text is the complete message.
     Refused(String),
+    /// Like `Refused`, because the node runs Kafka or an earlier release.
+    OtherSoftware(String),
 }
 
 /// The idle connections of all identities. Clones share them.
@@ -121,6 +123,9 @@ impl PooledTransport {
         let connection = self.connector.connect(address).await.map_err(|failure| match failure {
             ConnectFailure::Unreachable(cause) => Kind::Unreachable.error(cause),
             ConnectFailure::Refused(message) => Kind::Refused.error(message),
+            ConnectFailure::OtherSoftware(message) => {
+                ConnectionError { is_other_software: true, ..Kind::Refused.error(message) }
+            }
         })?;
         NodeConnection::negotiate(connection, timeouts.read).await
     }

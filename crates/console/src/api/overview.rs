@@ -7,15 +7,14 @@ mod broker;
 mod health;
 mod logs;
 mod migration;
-mod survey;
 mod view;
 
 use axum::extract::{Query, State};
 use axum::routing::get;
 use axum::{Json, Router};
+use client::health::Survey;
 use serde::Deserialize;
 
-use self::survey::Survey;
 use self::view::Overview;
 use crate::caller::Caller;
 use crate::error::ApiResult;
@@ -46,13 +45,13 @@ async fn overview(
     Query(query): Query<OverviewQuery>,
 ) -> ApiResult<Json<Overview>> {
     let (mut client, has_details) = (caller.client(), caller.can(Capability::Details));
-    let mut survey = Box::pin(Survey::start(&mut client)).await?;
+    let mut survey = Survey::start(&mut client).await?;
     if query.probe == Some(false) {
         return Ok(Json(Overview::new(&survey, has_details)));
     }
-    Box::pin(survey.probe(&client)).await;
+    survey.probe(&client).await;
     let mut overview = Overview::new(&survey, has_details);
     overview.health = Some(health::of(&survey, has_details));
-    overview.migration = Box::pin(migration::of(&survey, &client, &console.shared())).await;
+    overview.migration = migration::of(&survey, &client, &console.shared()).await;
     Ok(Json(overview))
 }

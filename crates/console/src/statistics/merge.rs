@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use client::statistics::BrokerSamples;
 use metrics::HistogramSnapshot;
 use record_schemas::diagnosis::{LagEntry, LatencyBucket, Statistics, StatisticsSample};
 use serde::Serialize;
@@ -15,15 +16,6 @@ const STEPS_MAX: i64 = 1_000;
 const LATE_START_MS: i64 = 60_000;
 /// The time without a measurement of lag from which a chart has a gap, unless the measurements are rarer anyway.
 const LAG_GAP_MS: i64 = 150_000;
-
-/// The response of one broker.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct BrokerSamples {
-    pub(crate) id: i32,
-    /// Converts the broker's times to this node's clock, if the two differ by much.
-    pub(crate) clock_shift_ms: i64,
-    pub(crate) statistics: Statistics,
-}
 
 /// Traffic per second.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
@@ -90,6 +82,19 @@ pub(crate) struct LagSeries {
 }
 
 impl Rates {
+    /// Returns a broker's rates in the steps that start within `window_ms` of its last one.
+    pub(crate) fn recent(broker: &BrokerSamples, window_ms: i64) -> Self {
+        let samples = &broker.statistics.samples;
+        let since = samples.last().map_or(0, |last| last.time - window_ms);
+        let sum = |count: fn(&StatisticsSample) -> i64| {
+            samples.iter().filter(|it| it.time > since).map(count).sum()
+        };
+        let mut rates = Self::default();
+        let counts = [sum(|it| it.bytes_in), sum(|it| it.records_in), sum(|it| it.bytes_out)];
+        rates.add_counts(counts, sum(|it| it.duration_ms.into()));
+        rates
+    }
+
     /// Adds the rates of counts that cover `duration_ms`.
     fn add_counts(&mut self, [bytes_in, records_in, bytes_out]: [i64; 3], duration_ms: i64) {
         let rate = |count: i64| per_second(count, duration_ms);
@@ -112,21 +117,6 @@ impl Rates {
 impl Lag {
     pub(super) fn of(entry: &LagEntry) -> Self {
         Self { records: known(entry.records), seconds: seconds(entry.millis) }
-    }
-}
-
-impl BrokerSamples {
-    /// Returns the broker's rates in the steps that start within `window_ms` of its last one.
-    pub(crate) fn recent_rates(&self, window_ms: i64) -> Rates {
-        let samples = &self.statistics.samples;
-        let since = samples.last().map_or(0, |last| last.time - window_ms);
-        let sum = |count: fn(&StatisticsSample) -> i64| {
-            samples.iter().filter(|it| it.time > since).map(count).sum()
-        };
-        let mut rates = Rates::default();
-        let counts = [sum(|it| it.bytes_in), sum(|it| it.records_in), sum(|it| it.bytes_out)];
-        rates.add_counts(counts, sum(|it| it.duration_ms.into()));
-        rates
     }
 }
 

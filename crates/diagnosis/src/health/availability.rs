@@ -4,10 +4,59 @@ use crate::health::observation::{
     AddressOutcome, ClusterObservation, NodeObservation, QuorumObservation, VoterState,
 };
 use crate::health::report::{Check, HealthReport};
+use crate::health::restart::{Outage, majority};
 use crate::text;
 
 const MAJORITY_FIX: &str = "start the controllers that are down. If all are running, read their logs and those of the \
                             brokers. If a majority is lost for good, or was restored from a backup, see `kastle quorum recover`";
+
+/// The state of a broker, as the controller and the observer see it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BrokerState {
+    /// It is unfenced, and responds.
+    Serving,
+    /// It responds, but is fenced, so it leads no partition.
+    Fenced,
+    /// It is unfenced, but does not respond to the observer.
+    Unresponsive,
+    /// It is fenced, and does not respond.
+    Down,
+}
+
+/// The ability of a quorum with a leader to commit. A leader without a majority still describes the quorum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum QuorumHealth {
+    /// All voters are in sync, or enough to spare one.
+    Healthy,
+    /// A voter has failed, and the next failure costs the majority.
+    AtRisk,
+    /// It cannot commit.
+    NoMajority,
+}
+
+impl BrokerState {
+    /// Combines the controller's view and the observer's.
+    pub fn new(is_fenced: bool, responds: bool) -> Self {
+        match (is_fenced, responds) {
+            (false, true) => Self::Serving,
+            (true, true) => Self::Fenced,
+            (false, false) => Self::Unresponsive,
+            (true, false) => Self::Down,
+        }
+    }
+}
+
+impl QuorumHealth {
+    /// Classifies the voters. A cluster on ZooKeeper has none.
+    pub fn of(voters: &[(i32, VoterState)]) -> Self {
+        match voters_in_sync(voters) {
+            in_sync if in_sync == voters.len() => Self::Healthy,
+            in_sync if in_sync < majority(voters.len()) => Self::NoMajority,
+            in_sync if Outage::Optional.spares_voter(voters.len(), in_sync - 1) => Self::Healthy,
+            _ => Self::AtRisk,
+        }
+    }
+}
 
 pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
     cluster.nodes.iter().for_each(|node| check_node(cluster, node, report));
@@ -48,7 +97,9 @@ fn node_down_fix(cluster: &ClusterObservation, node: &NodeObservation) -> String
     const START: &str = "start it, or read its log";
     let id = node.id;
     let voters = match &cluster.quorum {
-        Ok(QuorumObservation::Voters(voters)) if has_majority(voters) => &voters[..],
+        Ok(QuorumObservation::Voters(voters)) if QuorumHealth::of(voters) != QuorumHealth::NoMajority => {
+            &voters[..]
+        }
         Ok(_) => return START.to_owned(),
         Err(_) => &[],
     };
@@ -115,10 +166,8 @@ fn check_missing_leader(cluster: &ClusterObservation, report: &mut HealthReport)
     report.error(KIND, &[leader], message, &fix);
 }
 
-/// Whether the quorum can commit. A leader without a majority still describes the quorum.
-fn has_majority(voters: &[(i32, VoterState)]) -> bool {
-    voters.is_empty()
-        || voters.iter().filter(|(_, state)| *state == VoterState::InSync).count() > voters.len() / 2
+fn voters_in_sync(voters: &[(i32, VoterState)]) -> usize {
+    voters.iter().filter(|(_, state)| *state == VoterState::InSync).count()
 }
 
 fn check_voters(cluster: &ClusterObservation, voters: &[(i32, VoterState)], report: &mut HealthReport) {
@@ -145,15 +194,15 @@ fn check_voters(cluster: &ClusterObservation, voters: &[(i32, VoterState)], repo
         };
         report.error((Check::Quorum, code), &[id], format!("controller {id} {problem}"), &fix);
     }
-    let in_sync = voters.iter().filter(|(_, state)| *state == VoterState::InSync).count();
-    if !has_majority(voters) {
+    let (in_sync, health) = (voters_in_sync(voters), QuorumHealth::of(voters));
+    if health == QuorumHealth::NoMajority {
         let message = format!(
             "the quorum has lost its majority: only {in_sync} of {} voters are in sync, so topics cannot change and \
              leaders cannot fail over",
             voters.len()
         );
         report.error((Check::Quorum, "no-active-controller"), &[], message, MAJORITY_FIX);
-    } else if in_sync < voters.len() && in_sync <= voters.len() / 2 + 1 {
+    } else if health == QuorumHealth::AtRisk {
         report.warn(
             (Check::Quorum, "quorum-at-risk"),
             &[],

@@ -222,7 +222,31 @@ impl NodeObservation {
     }
 }
 
+impl AddressObservation {
+    /// Creates the observer's own attempt, at a listener whose name is unknown.
+    pub fn direct(node: i32, (host, port): (String, u16), outcome: AddressOutcome) -> Self {
+        Self { node, listener: None, host, port, is_from_observer: true, from_broker: None, outcome }
+    }
+}
+
 impl ClusterObservation {
+    /// Creates a cluster about which nothing is known, for this reason.
+    pub fn unobserved(now: i64, reason: &str) -> Self {
+        Self {
+            now,
+            bootstrap_host: "localhost".to_owned(),
+            nodes: Vec::new(),
+            addresses: Vec::new(),
+            other_listeners: Err(reason.to_owned()),
+            metadata_version: None,
+            quorum: Err(reason.to_owned()),
+            topics: Err(reason.to_owned()),
+            all_topics: Err(reason.to_owned()),
+            hanging_transactions: Err(reason.to_owned()),
+            commits_beyond_end: Err(reason.to_owned()),
+        }
+    }
+
     /// Whether a node did not respond, and the cluster has noticed that too or has no controller to notice it.
     pub fn is_down(&self, node: &NodeObservation) -> bool {
         let has_failed =

@@ -9,24 +9,25 @@ use crate::health::report::{Check, HealthReport};
 use crate::text;
 
 /// The problems of a partition, most severe first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum PartitionProblem {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PartitionProblem {
+    /// It has no leader.
     Offline,
+    /// Its ISR is below `min.insync.replicas`.
     UnderMinIsr,
     /// Below `min.insync.replicas` only because a reassignment has raised the number of replicas.
     AwaitsReassignment,
+    /// A replica is outside the ISR.
     UnderReplicated,
+    /// It is being reassigned to a broker that is down.
     ReassignmentStalled,
 }
 
-/// Reports each partition once, under its most severe problem.
-pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
-    let Some(topics) = report.input(Check::Partitions, None, &cluster.topics) else { return };
-    report.input(Check::Partitions, None, &cluster.all_topics);
-    let down: Vec<i32> =
-        cluster.brokers().filter(|it| it.is_fenced || cluster.is_down(it)).map(|it| it.id).collect();
+/// Lists each partition once, under its most severe problem.
+pub fn partition_problems(cluster: &ClusterObservation) -> BTreeMap<PartitionProblem, Vec<(&str, i32)>> {
+    let down = unavailable_brokers(cluster);
     let mut found: BTreeMap<PartitionProblem, Vec<(&str, i32)>> = BTreeMap::new();
-    for topic in topics {
+    for topic in cluster.topics.iter().flatten() {
         let min_isr = topic.settings.as_ref().map_or(1, |settings| settings.min_isr);
         for partition in &topic.partitions {
             if let Some(problem) = classify(partition, min_isr, &down) {
@@ -34,9 +35,21 @@ pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
             }
         }
     }
-    for (problem, partitions) in found {
-        add(problem, &partitions, !down.is_empty(), report);
+    found
+}
+
+pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
+    if report.input(Check::Partitions, None, &cluster.topics).is_some() {
+        report.input(Check::Partitions, None, &cluster.all_topics);
     }
+    let is_broker_down = !unavailable_brokers(cluster).is_empty();
+    for (problem, partitions) in partition_problems(cluster) {
+        add(problem, &partitions, is_broker_down, report);
+    }
+}
+
+fn unavailable_brokers(cluster: &ClusterObservation) -> Vec<i32> {
+    cluster.brokers().filter(|it| it.is_fenced || cluster.is_down(it)).map(|it| it.id).collect()
 }
 
 fn classify(partition: &PartitionObservation, min_isr: usize, down: &[i32]) -> Option<PartitionProblem> {

@@ -28,6 +28,9 @@ pub enum UserConnectError {
     /// The node cannot act for the user.
     #[error("{0}")]
     Refused(String),
+    /// The node cannot act for any user, because it runs Kafka or an earlier release.
+    #[error("{0}")]
+    OtherSoftware(String),
 }
 
 impl UserAccess {
@@ -85,9 +88,10 @@ impl UserAccess {
             Some(_) => "its response does not match the request".to_owned(),
             None if user.is_none() && self.has_no_authorizer(&connection).await? => return Ok(connection),
             None => {
-                "it runs Kafka or an earlier release, which cannot authorize the console's users; finish the \
-                     upgrade or migration, or use the kastle commands"
-                    .to_owned()
+                return Err(UserConnectError::OtherSoftware(format!(
+                    "cannot use node {node} in the console: it runs Kafka or an earlier release, which cannot \
+                     authorize the console's users; finish the upgrade or migration, or use the kastle commands"
+                )));
             }
         };
         Err(UserConnectError::Refused(format!("cannot use node {node} in the console: {reason}")))

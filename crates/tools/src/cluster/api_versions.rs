@@ -5,7 +5,7 @@ use serde_json::json;
 use wire::messages::ApiKey;
 
 use crate::connection::{ConnectionArguments, run_with_client};
-use crate::failure::{CommandResult, print_note};
+use crate::failure::{CommandResult, record_failure};
 use crate::output;
 use client::nodes::ClusterNodes;
 
@@ -23,9 +23,9 @@ pub fn run(arguments: &Arguments) -> CommandResult {
         let nodes = ClusterNodes::fetch(&mut cluster).await?;
         let (mut apis, mut outcome) = (Vec::new(), Ok(()));
         for id in if arguments.node_id.is_empty() { nodes.running() } else { arguments.node_id.clone() } {
-            match nodes.client(&cluster, id)?.api_versions().await.map_err(crate::failure::Failure::from) {
+            match nodes.client(&cluster, id)?.api_versions().await {
                 Ok(response) => apis.extend(response.api_keys.into_iter().map(|api| (id, api))),
-                Err(failure) => std::mem::replace(&mut outcome, Err(failure)).unwrap_or_else(print_note),
+                Err(error) => record_failure(&mut outcome, error.into()),
             }
         }
         let name =

@@ -9,13 +9,13 @@ use clap::Args;
 use quorum::VoterHealth;
 use serde_json::{Value, json};
 
-use crate::cluster::problems::is_under_replicated;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line, print_note};
 use crate::features::FeatureLevels;
 use crate::{output, quorum_describe};
-use client::ClusterClient;
 use client::nodes::ClusterNodes;
+use client::registered::address_of;
+use client::{ClusterClient, format_address};
 
 /// The time after which the quorum counts as unavailable.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(15);
@@ -50,7 +50,7 @@ async fn describe(mut cluster: ClusterClient, as_json: bool) -> CommandResult {
         } else {
             "unfenced"
         };
-        let (address, rack) = (Some(address(&it.host, it.port)), it.rack.map(|rack| rack.to_string()));
+        let (address, rack) = (Some(format_address(&address_of(&it))), it.rack.map(|rack| rack.to_string()));
         (it.broker_id.0, NodeRow { address, rack, state })
     });
     let (mut brokers, mut controllers, mut counts, mut active) = (Rows::new(), Rows::new(), None, None);
@@ -60,7 +60,7 @@ async fn describe(mut cluster: ClusterClient, as_json: bool) -> CommandResult {
         brokers.extend(listed);
         let metadata = cluster.metadata(None, false).await?;
         let partitions = || metadata.topics.iter().flat_map(|topic| &topic.partitions);
-        let under_replicated = partitions().filter(|it| is_under_replicated(it)).count();
+        let under_replicated = partitions().filter(|it| it.isr_nodes.len() < it.replica_nodes.len()).count();
         let offline = partitions().filter(|it| it.leader_id.0 < 0).count();
         counts = Some([metadata.topics.len(), partitions().count(), under_replicated, offline]);
         // With a quorum, this field names any broker.
@@ -102,29 +102,23 @@ async fn describe(mut cluster: ClusterClient, as_json: bool) -> CommandResult {
 
 /// Adds the voters to the controllers, and returns their leader.
 async fn add_voters(cluster: &mut ClusterClient, controllers: &mut Rows) -> Option<i32> {
-    let fetched = tokio::time::timeout(QUORUM_TIMEOUT, quorum_describe::fetch_with_nodes(cluster)).await;
+    let fetched = tokio::time::timeout(QUORUM_TIMEOUT, quorum_describe::fetch(cluster)).await;
     let fetched = fetched.map_err(|_| {
         "cannot describe the quorum: no controller responds; see `kastle cluster check`".to_owned()
     });
-    let (quorum, nodes) =
-        fetched.and_then(|it| it.map_err(|failure| failure.to_string())).map_err(print_note).ok()?;
-    let description = quorum_describe::description(&quorum);
+    let quorum = fetched.and_then(|it| it.map_err(|failure| failure.to_string())).map_err(print_note).ok()?;
+    let description = &quorum.description;
     for voter in &description.voters {
         let id = voter.id.get();
-        let listener = nodes.iter().find(|it| it.node_id.0 == id).and_then(|it| it.listeners.first());
         let state = match description.health(voter) {
-            _ if id == quorum.leader_id.0 => "leader",
+            _ if id == description.leader.get() => "leader",
             VoterHealth::Unresponsive => "unresponsive",
             _ => "voter",
         };
-        let address = listener.map(|it| address(&it.host, i32::from(it.port)));
+        let address = quorum.address_of(id).as_ref().map(format_address);
         controllers.entry(id).or_insert(NodeRow { address, rack: None, state }).state = state;
     }
-    Some(quorum.leader_id.0).filter(|id| *id >= 0)
-}
-
-fn address(host: &str, port: i32) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    Some(description.leader.get()).filter(|id| *id >= 0)
 }
 
 fn to_json(nodes: &Rows) -> Value {

@@ -1,160 +1,92 @@
-//! Derives a cluster's problems from its nodes' responses. Each problem is one line with advice.
+//! Words the findings of `diagnosis::health` for `kastle cluster check`. Each problem is one line with advice.
 
-use std::collections::BTreeMap;
-use std::fmt;
+use client::quorum::Quorum;
+use diagnosis::health::{
+    BrokerState, ClusterObservation, NodeObservation, PartitionProblem, QuorumHealth, VoterState,
+    partition_problems,
+};
+use quorum::MAJORITY_LOST_ADVICE;
 
-use model::ErrorCode;
-use quorum::{MAJORITY_LOST_ADVICE, QuorumDescription, ReplicaState, VoterHealth};
-use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
-use wire::messages::describe_quorum_response::PartitionData;
-use wire::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-
-use crate::quorum_describe;
+use crate::quorum_describe::describe_last_fetch;
 
 /// The maximum number of partitions that one line lists.
 const MAX_LISTED_PARTITIONS: usize = 3;
 
-/// A broker.
-pub(super) struct BrokerStatus {
-    pub(super) id: i32,
-    pub(super) address: String,
-    pub(super) state: BrokerHealth,
+pub(super) fn no_controller(is_on_zookeeper: bool) -> String {
+    let advice = if is_on_zookeeper { "check ZooKeeper" } else { MAJORITY_LOST_ADVICE };
+    format!("no controller is active: topics and leaders cannot change; {advice}")
 }
 
-/// The health of a broker.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum BrokerHealth {
-    Serving,
-    /// The broker responds, but the controller has fenced it, so it leads no partition.
-    Fenced,
-    Unresponsive,
-    /// These log directories are offline.
-    OfflineDirs(Vec<String>),
-}
-
-impl BrokerHealth {
-    /// Derives the state from a DescribeLogDirs response.
-    pub(super) fn from_log_dirs(dirs: &[DescribeLogDirsResult]) -> Self {
-        let failed = dirs.iter().filter(|dir| dir.error_code == ErrorCode::KafkaStorageError.code());
-        let failed: Vec<String> = failed.map(|dir| dir.log_dir.to_string()).collect();
-        if failed.is_empty() { Self::Serving } else { Self::OfflineDirs(failed) }
+pub(super) fn of_quorum(quorum: &Quorum) -> Vec<String> {
+    let (described, states) = (&quorum.description, quorum.voter_states());
+    let mut problems = Vec::new();
+    for (voter, (id, state)) in described.voters.iter().zip(&states) {
+        let problem = match state {
+            VoterState::InSync => continue,
+            VoterState::NewDirectory => {
+                format!("has a new disk and cannot vote: run `kastle quorum replace {id}`")
+            }
+            VoterState::Unresponsive => {
+                format!(
+                    "is unresponsive ({}): check its log, or start it",
+                    describe_last_fetch(described, voter)
+                )
+            }
+            VoterState::Lagging(lag) => {
+                format!("lags {lag} records behind the metadata log: check its disk and its network")
+            }
+        };
+        problems.push(format!("controller {id} {problem}"));
     }
-}
-
-impl fmt::Display for BrokerHealth {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Serving => f.write_str("serves"),
-            Self::Fenced => f.write_str("fenced"),
-            Self::Unresponsive => f.write_str("silent"),
-            Self::OfflineDirs(dirs) => write!(f, "lost {}", dirs.join(", ")),
-        }
-    }
-}
-
-/// Returns the problems of the metadata quorum. `quorum` is `None` if DescribeQuorum failed.
-pub(super) fn quorum_problems(quorum: Option<&PartitionData>) -> Vec<String> {
-    let Some(quorum) = quorum.filter(|quorum| quorum.leader_id.0 >= 0) else {
-        return vec![format!(
-            "no controller is active: topics and leaders cannot change; {MAJORITY_LOST_ADVICE}"
-        )];
-    };
-    let quorum = quorum_describe::description(quorum);
-    let mut problems: Vec<String> =
-        quorum.voters.iter().filter_map(|voter| voter_problem(&quorum, voter)).collect();
-    let (in_sync, total) = (quorum.voters_in_sync(), quorum.voters.len());
-    let count = format!("voters in sync: {in_sync} of {total}");
-    if in_sync < quorum.majority() {
-        problems
-            .push(format!("the metadata quorum has no majority ({count}): topics and leaders cannot change; {MAJORITY_LOST_ADVICE}"));
-    } else if in_sync == quorum.majority() && in_sync < total {
-        problems.push(format!(
+    let count = format!("voters in sync: {} of {}", described.voters_in_sync(), states.len());
+    match QuorumHealth::of(&states) {
+        QuorumHealth::Healthy => {}
+        QuorumHealth::AtRisk => problems.push(format!(
             "the metadata quorum cannot lose another voter ({count}): do not stop a controller"
-        ));
+        )),
+        QuorumHealth::NoMajority => problems.push(format!(
+            "the metadata quorum has no majority ({count}): topics and leaders cannot change; {MAJORITY_LOST_ADVICE}"
+        )),
     }
     problems
 }
 
-fn voter_problem(quorum: &QuorumDescription, voter: &ReplicaState) -> Option<String> {
-    let problem = match quorum.health(voter) {
-        VoterHealth::InSync => return None,
-        VoterHealth::NewDirectory(_) => {
-            format!("has a new disk and cannot vote: run `kastle quorum replace {}`", voter.id)
+/// Returns the state of a broker, and its problem.
+pub(super) fn of_broker(node: &NodeObservation, address: &str) -> (String, Option<String>) {
+    let offline = node.log_dirs.iter().flatten().filter(|dir| dir.is_offline);
+    let offline = offline.map(|dir| dir.path.as_str()).collect::<Vec<_>>().join(", ");
+    let (state, problem) = match BrokerState::new(node.is_fenced, node.is_running) {
+        BrokerState::Serving if offline.is_empty() => return ("serves".to_owned(), None),
+        BrokerState::Serving => (
+            format!("lost {offline}"),
+            format!("has offline log directories ({offline}): replace the disk and restart the node"),
+        ),
+        BrokerState::Fenced => {
+            ("fenced".to_owned(), "is fenced: see its /readyz endpoint for the reason".to_owned())
         }
-        VoterHealth::Unresponsive => {
-            format!(
-                "is unresponsive ({}): check its log, or start it",
-                quorum_describe::describe_last_fetch(quorum, voter)
-            )
-        }
-        VoterHealth::Lagging => {
-            format!(
-                "lags {} records behind the metadata log: check its disk and its network",
-                quorum.lag(voter)
-            )
+        BrokerState::Unresponsive | BrokerState::Down => {
+            ("silent".to_owned(), format!("is unresponsive at {address}: check its log, or start it"))
         }
     };
-    Some(format!("controller {} {problem}", voter.id))
+    (state, Some(format!("node {} {problem}", node.id)))
 }
 
-pub(super) fn broker_problems(nodes: &[BrokerStatus]) -> Vec<String> {
-    let problem = |BrokerStatus { id, address, state }: &BrokerStatus| match state {
-        BrokerHealth::Serving => None,
-        BrokerHealth::Fenced => Some(format!("node {id} is fenced: see its /readyz endpoint for the reason")),
-        BrokerHealth::Unresponsive => {
-            Some(format!("node {id} is unresponsive at {address}: check its log, or start it"))
-        }
-        BrokerHealth::OfflineDirs(dirs) => Some(format!(
-            "node {id} has offline log directories ({}): replace the disk and restart the node",
-            dirs.join(", ")
-        )),
-    };
-    nodes.iter().filter_map(problem).collect()
-}
-
-/// Whether a partition is under-replicated.
-pub(super) fn is_under_replicated(partition: &MetadataResponsePartition) -> bool {
-    partition.isr_nodes.len() < partition.replica_nodes.len()
-}
-
-/// Reports each partition once, under its most severe problem. `min_isr` covers the topics with
-/// under-replicated partitions.
-pub(super) fn partition_problems(
-    topics: &[MetadataResponseTopic],
-    min_isr: &BTreeMap<String, usize>,
-) -> Vec<String> {
-    let (mut leaderless, mut under_min_isr, mut under_replicated) = (Vec::new(), Vec::new(), Vec::new());
-    for topic in topics {
-        let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
-        let min_isr = min_isr.get(&name).copied().unwrap_or(1);
-        for partition in &topic.partitions {
-            let kind = match partition {
-                it if it.leader_id.0 < 0 => &mut leaderless,
-                it if it.isr_nodes.len() < min_isr.min(it.replica_nodes.len()) => &mut under_min_isr,
-                it if is_under_replicated(it) => &mut under_replicated,
-                _ => continue,
-            };
-            kind.push(format!("{name}-{}", partition.partition_index));
-        }
-    }
-    let kinds = [
-        (leaderless, "no leader (offline): start the brokers that host the replicas"),
-        (
-            under_min_isr,
-            "an ISR below min.insync.replicas, so writes with acks=all are rejected: check for brokers \
-             that are down",
-        ),
-        (
-            under_replicated,
-            "replicas outside the ISR (under-replicated): check for brokers that are down, overloaded or \
-             out of disk space",
-        ),
-    ];
-    kinds
-        .into_iter()
-        .filter(|(names, _)| !names.is_empty())
-        .map(|(names, problem)| format_problem(names, problem))
-        .collect()
+pub(super) fn of_partitions(cluster: &ClusterObservation) -> Vec<String> {
+    let lines = partition_problems(cluster).into_iter().map(|(problem, partitions)| {
+        let problem = match problem {
+            PartitionProblem::Offline => "no leader (offline): start the brokers that host the replicas",
+            PartitionProblem::UnderMinIsr | PartitionProblem::AwaitsReassignment => {
+                "an ISR below min.insync.replicas, so writes with acks=all are rejected: check for brokers that are \
+                 down"
+            }
+            PartitionProblem::UnderReplicated | PartitionProblem::ReassignmentStalled => {
+                "replicas outside the ISR (under-replicated): check for brokers that are down, overloaded or out of \
+                 disk space"
+            }
+        };
+        format_problem(partitions.iter().map(|(topic, index)| format!("{topic}-{index}")).collect(), problem)
+    });
+    lines.collect()
 }
 
 fn format_problem(mut names: Vec<String>, problem: &str) -> String {
@@ -168,13 +100,12 @@ fn format_problem(mut names: Vec<String>, problem: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
+    use client::quorum::Quorum;
+    use diagnosis::health::{ClusterObservation, PartitionObservation, TopicObservation, TopicSettings};
     use wire::messages::describe_quorum_response::{PartitionData, ReplicaState};
-    use wire::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-    use wire::messages::{BrokerId, WireUuid, topic};
+    use wire::messages::{BrokerId, WireUuid};
 
-    use super::{partition_problems, quorum_problems};
+    use super::{of_partitions, of_quorum};
 
     /// Checks the problems of voters 1, 2, ..., each given as its log end offset and the seconds since its
     /// last fetch. `new_disk` is the id of an observer with a different directory id.
@@ -190,7 +121,7 @@ mod tests {
             .with_high_watermark(50)
             .with_current_voters(voters.collect())
             .with_observers(new_disk.iter().map(|id| replica(*id, 8, 50, 0)).collect());
-        let found = quorum_problems(Some(&quorum));
+        let found = of_quorum(&Quorum::new(quorum, Vec::new()));
         assert_eq!(found.len(), problems.len(), "{found:?}");
         for (found, part) in found.iter().zip(problems) {
             assert!(found.contains(part), "{found}");
@@ -220,19 +151,17 @@ mod tests {
 
     /// Checks a topic with `min.insync.replicas=2`. Each partition is given as its leader, replica count and
     /// ISR size.
-    fn check(partitions: &[(i32, i32, i32)], problems: &[&str]) {
-        let ids = |count: i32| (1..=count).map(BrokerId).collect::<Vec<_>>();
-        let partition = |(index, &(leader, replicas, isr)): (i32, &(i32, i32, i32))| {
-            MetadataResponsePartition::default()
-                .with_partition_index(index)
-                .with_leader_id(BrokerId(leader))
-                .with_replica_nodes(ids(replicas))
-                .with_isr_nodes(ids(isr))
-        };
-        let partitions = (0..).zip(partitions).map(partition).collect();
+    fn check(partitions: &[(i32, usize, usize)], problems: &[&str]) {
+        let partitions = (0..).zip(partitions).map(|(index, &(leader, replicas, isr))| {
+            PartitionObservation { index, has_leader: leader >= 0, replicas, isr, copying_to: Vec::new() }
+        });
+        let settings = Ok(TopicSettings { min_isr: 2, allows_unclean_election: false });
         let topic =
-            MetadataResponseTopic::default().with_name(Some(topic("orders"))).with_partitions(partitions);
-        let found = partition_problems(&[topic], &BTreeMap::from([("orders".to_owned(), 2)]));
+            TopicObservation { name: "orders".to_owned(), partitions: partitions.collect(), settings };
+        let found = of_partitions(&ClusterObservation {
+            topics: Ok(vec![topic]),
+            ..ClusterObservation::unobserved(0, "")
+        });
         assert_eq!(found.len(), problems.len(), "{found:?}");
         for (found, prefix) in found.iter().zip(problems) {
             assert!(found.starts_with(prefix), "{found}");

@@ -4,14 +4,11 @@
 use clap::Args;
 use model::ErrorCode;
 use serde_json::json;
-use wire::messages::UnregisterControllerRequest;
 
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line};
-use crate::legacy::check;
 use crate::{output, quorum_describe};
-use client::Destination;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -29,18 +26,18 @@ pub fn run(arguments: &Arguments) -> CommandResult {
     let action = format!("unregister controller {id}");
     run_with_client(&arguments.target, async |mut cluster| {
         let reject = |cause: &str| Err(Failure::rejected(format!("cannot {action}: {cause}")));
-        if quorum_describe::fetch(&mut cluster).await?.current_voters.iter().any(|it| it.replica_id.0 == id) {
+        if quorum_describe::fetch(&mut cluster).await?.description.voters.iter().any(|it| it.id.get() == id) {
             return reject("it is a voter; use `kastle quorum remove`");
         }
         change
             .confirm(&format!("Unregister controller {id}? Feature upgrades will no longer consider it."))?;
         if !change.dry_run {
-            let request = UnregisterControllerRequest::default().with_controller_id(id);
-            let response = cluster.call(Destination::Any, request).await?;
-            if ErrorCode::from_code(response.error_code) == ErrorCode::ControllerIdNotRegistered {
-                return reject("it is not registered; for a broker, use `kastle brokers remove`");
+            match client::quorum::unregister_controller(&mut cluster, id).await {
+                Err(error) if error.code() == Some(ErrorCode::ControllerIdNotRegistered) => {
+                    return reject("it is not registered; for a broker, use `kastle brokers remove`");
+                }
+                outcome => outcome?,
             }
-            check(&action, response.error_code, response.error_message.as_deref())?;
         }
         match arguments.target.json {
             true => output::json(&change.mark(json!({ "unregistered": id })))?,

@@ -59,7 +59,7 @@ async fn explain(mut cluster: ClusterClient, arguments: &Arguments) -> CommandRe
     )];
     let moves = match coordinator_changes(&mut cluster, &group.id, &is_recent).await {
         Ok(RecentChanges { log, events, .. }) => {
-            notes.extend(format::extent_lines(log.extent()));
+            notes.extend(format::extent_lines(&log));
             Vec::from(events)
         }
         Err(failure) => {

@@ -13,14 +13,13 @@ use wire::messages::metadata_response::MetadataResponsePartition;
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line};
-use crate::legacy::{response_error, unexpected_response};
 use crate::metadata_history::log::MetadataLog;
 use crate::metadata_history::selection::parse_time;
 use crate::metadata_history::{format, keep_last};
 use crate::{output, time};
-use client::ClusterClient;
+use client::{ClusterClient, Error, Resource};
 
-/// The time for which a bootstrap server may be silent.
+/// The time for which a bootstrap server may be unresponsive.
 pub(super) const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Args)]
@@ -52,7 +51,7 @@ pub(super) struct RecentChanges {
 }
 
 pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, |cluster| Box::pin(explain(cluster, arguments)))
+    run_with_client(&arguments.target, |cluster| explain(cluster, arguments))
 }
 
 async fn explain(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
@@ -68,9 +67,9 @@ async fn explain(mut cluster: ClusterClient, arguments: &Arguments) -> CommandRe
         output::json(&json!({
             "topic": topic, "partitions": partitions.iter().map(state_json).collect::<Value>(),
             "events": events.iter().map(format::event_json).collect::<Value>(), "omitted": omitted,
-            "log": format::extent_json(log.extent()),
+            "log": format::extent_json(&log),
         }))?;
-        return log.extent().check_intact();
+        return log.check_intact();
     }
     if omitted > 0 {
         print_line(format_args!("{omitted} earlier changes are not shown; raise --limit to see them"))?;
@@ -83,8 +82,8 @@ async fn explain(mut cluster: ClusterClient, arguments: &Arguments) -> CommandRe
     if events.is_empty() && omitted == 0 {
         print_line("no changes in this period")?;
     }
-    format::extent_lines(log.extent()).iter().try_for_each(print_line)?;
-    log.extent().check_intact()
+    format::extent_lines(&log).iter().try_for_each(print_line)?;
+    log.check_intact()
 }
 
 /// Returns the last `limit` changes of a topic's partitions that `is_selected` accepts.
@@ -139,10 +138,10 @@ pub(super) async fn partitions(
     index: Option<i32>,
 ) -> CommandResult<Vec<MetadataResponsePartition>> {
     let response = cluster.metadata(Some(&[topic.to_owned()]), false).await?;
-    let found = response.topics.into_iter().next().ok_or_else(unexpected_response)?;
+    let found = response.topics.into_iter().next().ok_or_else(Error::unexpected_response)?;
     let (code, mut partitions) = (ErrorCode::from_code(found.error_code), found.partitions);
     if code.is_error() && partitions.is_empty() {
-        let failure = response_error(&format!("find the topic {topic}"), code, None);
+        let failure = Failure::from(Resource::topic(topic).error("find the topic", code, None));
         return Err(match code {
             ErrorCode::UnknownTopicOrPartition => failure
                 .with_hint("if it was deleted, `kastle metadata history --topic NAME` shows its history"),

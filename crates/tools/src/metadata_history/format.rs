@@ -3,7 +3,7 @@
 use diagnosis::history::{Change, Event, FieldChange, FieldValue};
 use serde_json::{Value, json};
 
-use crate::metadata_history::log::LogExtent;
+use crate::metadata_history::log::MetadataLog;
 use crate::time;
 
 pub(crate) fn event_line(event: &Event) -> String {
@@ -44,37 +44,41 @@ fn field_json(field: &FieldChange) -> Value {
 }
 
 /// Says where the log begins, and what the history lacks.
-pub(crate) fn extent_lines(log: &LogExtent) -> Vec<String> {
-    let time = log.start_time.map(|at| format!(" ({})", time::text(at))).unwrap_or_default();
-    let earlier = if log.start_offset > 0 { "; earlier changes are no longer retained" } else { "" };
-    let mut lines =
-        vec![format!("the metadata log {} begins at offset {}{time}{earlier}", log.source, log.start_offset)];
-    if log.hidden_records > 0 {
+pub(crate) fn extent_lines(log: &MetadataLog) -> Vec<String> {
+    let extent = &log.extent;
+    let time = extent.start_time.map(|at| format!(" ({})", time::text(at))).unwrap_or_default();
+    let earlier = if extent.start_offset > 0 { "; earlier changes are no longer retained" } else { "" };
+    let mut lines = vec![format!(
+        "the metadata log {} begins at offset {}{time}{earlier}",
+        log.location(),
+        extent.start_offset
+    )];
+    if extent.hidden_records > 0 {
         lines.push(format!(
             "{} records are hidden, because the principal may not describe their resources",
-            log.hidden_records
+            extent.hidden_records
         ));
     }
-    if log.unreadable_records > 0 {
+    if extent.unreadable_records > 0 {
         lines.push(format!(
             "{} records were skipped, because this release cannot read them",
-            log.unreadable_records
+            extent.unreadable_records
         ));
     }
     lines.extend(
         log.uncommitted_from
             .map(|offset| format!("the records from offset {offset} on may not have been committed")),
     );
-    lines.extend(
-        log.torn_file.iter().map(|file| format!("{file} ends in an incomplete batch, which was skipped")),
-    );
+    lines
+        .extend(log.torn_file().map(|file| format!("{file} ends in an incomplete batch, which was skipped")));
     lines
 }
 
-pub(crate) fn extent_json(log: &LogExtent) -> Value {
+pub(crate) fn extent_json(log: &MetadataLog) -> Value {
+    let extent = &log.extent;
     json!({
-        "source": log.source, "startOffset": log.start_offset, "startTime": log.start_time, "endOffset": log.end_offset,
-        "hiddenRecords": log.hidden_records, "unreadableRecords": log.unreadable_records,
-        "uncommittedFrom": log.uncommitted_from, "damage": log.damage,
+        "source": log.location(), "startOffset": extent.start_offset, "startTime": extent.start_time, "endOffset": extent.end_offset,
+        "hiddenRecords": extent.hidden_records, "unreadableRecords": extent.unreadable_records,
+        "uncommittedFrom": log.uncommitted_from, "damage": extent.damage,
     })
 }

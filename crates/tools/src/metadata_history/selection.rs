@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use diagnosis::history::{Event, ResourceFilter, ResourceKind};
+use diagnosis::replay::LogExtent;
 
 use crate::failure::{CommandResult, Failure};
-use crate::metadata_history::log::LogExtent;
 use crate::{time, units};
 
 /// The value of `--type` for the configs of all resources.

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use client::ClusterClient;
+use client::history::search_audit_log;
+use client::registered::address_of;
+use client::{ClusterClient, within};
 use futures_util::future::join_all;
-use record_schemas::diagnosis::{AuditEntry, AuditPage, AuditQuery, DiagnosisRequest, operation};
+use record_schemas::diagnosis::{AuditEntry, AuditPage, AuditQuery};
 use serde::Serialize;
-use tools::legacy::within;
 
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult, Notice};
@@ -71,10 +72,9 @@ impl AuditLogs {
     pub(super) async fn open(caller: &Caller) -> ApiResult<Self> {
         let (mut client, mut logs) = (caller.client(), Self::default());
         for broker in client.registered_brokers().await? {
-            let address = (broker.host.to_string(), u16::try_from(broker.port).unwrap_or(0));
             match broker.is_fenced {
                 true => logs.mark_unavailable(broker.broker_id.0, "it is down or fenced"),
-                false => logs.brokers.push((broker.broker_id.0, client.for_node(address))),
+                false => logs.brokers.push((broker.broker_id.0, client.for_node(address_of(&broker)))),
             }
         }
         Ok(logs)
@@ -157,11 +157,6 @@ async fn search_broker(
 }
 
 async fn search_once(client: &mut ClusterClient, query: &AuditQuery) -> ApiResult<AuditPage> {
-    let request =
-        DiagnosisRequest { audit: Some(query.clone()), ..DiagnosisRequest::new(operation::READ_AUDIT) };
-    let response = within(SEARCH_TIMEOUT, client.diagnose(&request)).await?.response.unwrap_or_default();
-    if response.error_code != model::ErrorCode::UnsupportedVersion.code() {
-        ApiError::check("read the audit log", response.error_code, Some(&response.error_message))?;
-    }
-    response.audit.ok_or_else(|| ApiError::unavailable("it runs Kafka or an earlier release"))
+    let page = within(SEARCH_TIMEOUT, search_audit_log(client, query)).await?;
+    page.ok_or_else(|| ApiError::unavailable("it runs Kafka or an earlier release"))
 }

@@ -3,17 +3,15 @@
 //! The node filters the log by the user's ACLs. So every request is authorized again, a cache belongs to one principal
 //! and address, and it is rebuilt after any ACL change. A request may be canceled between any two pages.
 
-use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
-use client::ClusterClient;
-use diagnosis::history::{Event, History, ReadPlan, ResourceFilter, ResourceKind};
+use client::history::NodeLog;
+use diagnosis::history::{Event, ResourceFilter, ResourceKind};
+use diagnosis::replay::Replay;
 use locks::Mutex;
 use model::ErrorCode;
-use record_schemas::diagnosis::{
-    DiagnosisRequest, DiagnosisResponse, MetadataFile, MetadataListing, MetadataPage, operation,
-};
 
 use super::events::EventStore;
 use crate::caller::{CacheKey, Caller};
@@ -26,7 +24,7 @@ const IDLE_MAX: Duration = Duration::from_secs(900);
 const ACTION: &str = "read the metadata log";
 
 /// The lock makes concurrent requests of a user wait for one read, instead of each repeating it.
-type SharedReplay = Arc<tokio::sync::Mutex<Option<Replay>>>;
+type SharedReplay = Arc<tokio::sync::Mutex<Option<UserReplay>>>;
 
 /// The replays of the most recent users, oldest first.
 #[derive(Default)]
@@ -47,48 +45,44 @@ pub(super) struct LogView {
     pub(super) notices: Vec<Notice>,
 }
 
-struct Replay {
+struct UserReplay {
     node_id: i32,
-    plan: ReadPlan,
-    history: History,
+    replay: Replay,
     store: EventStore,
-    /// The base offset of the segment, and the position in it, at which reading continues.
-    segment: i64,
-    position: i64,
-    end_offset: i64,
     /// The end of the log when the replay began. An ACL change after it makes the replay stale.
     authorized_at: i64,
     is_stale: bool,
-    start_time: Option<i64>,
     unnamed_until: i64,
-    has_hidden_records: bool,
-    damage: BTreeSet<String>,
 }
 
 impl LogCache {
     /// Returns the caller's events up to the end of the log.
     pub(super) async fn read(&self, caller: &Caller) -> ApiResult<LogView> {
-        let mut client = caller.client();
-        let response = match diagnose(&mut client, DiagnosisRequest::new(operation::LIST_LOG)).await {
+        let unsupported = ErrorCode::UnsupportedVersion;
+        let opened = NodeLog::open(caller.client(), None).await.map_err(ApiError::from).and_then(|log| {
+            log.ok_or_else(|| ApiError::kafka(ACTION, unsupported, Some("the node does not serve it")))
+        });
+        let mut log = match opened {
             // The metadata is in ZooKeeper, or the node is of an earlier release. The audit logs remain.
-            Err(error) if error.code == ErrorCode::UnsupportedVersion.name() => {
+            Err(error) if error.code == unsupported.name() => {
                 return Ok(LogView { notices: vec![error.into()], ..LogView::default() });
             }
-            response => response?,
+            log => log?,
         };
-        let (node_id, listing) = (response.node_id, response.listing.unwrap_or_default());
         let shared = self.replay_of(caller.cache_key());
         let mut cached = shared.lock().await;
-        if let Some(replay) = cached.as_mut().filter(|it| it.can_continue(node_id, &listing)) {
-            replay.advance(&mut client, &listing).await?;
-            if !replay.is_stale {
-                return Ok(replay.view());
+        // Positions differ between nodes.
+        if let Some(user) = cached.as_mut().filter(|it| !it.is_stale && it.node_id == log.node_id)
+            && user.replay.resume(&log.listing)
+        {
+            user.advance(&mut log).await?;
+            if !user.is_stale {
+                return Ok(user.view());
             }
         }
-        *cached = None;
-        let replay = cached.insert(Replay::start(&mut client, node_id, &listing).await?);
-        replay.advance(&mut client, &listing).await?;
-        Ok(replay.view())
+        let user = cached.insert(UserReplay::new(&log));
+        user.advance(&mut log).await?;
+        Ok(user.view())
     }
 
     fn replay_of(&self, key: CacheKey) -> SharedReplay {
@@ -104,115 +98,59 @@ impl LogCache {
     }
 }
 
-impl Replay {
-    async fn start(client: &mut ClusterClient, node_id: i32, listing: &MetadataListing) -> ApiResult<Self> {
-        let (mut plan, mut damage) = (ReadPlan::new(listing), BTreeSet::new());
-        let mut history = History::new(ResourceFilter::default(), &plan);
-        let mut position = 0;
-        while let Some(snapshot) = &plan.snapshot {
-            let page = read_page(client, node_id, snapshot, position).await?;
-            page.batches.iter().for_each(|batch| history.load_snapshot(batch));
-            position = page.next_position;
-            if !page.corruption.is_empty() {
-                damage.insert(format!("{} is corrupt: {}", snapshot.name(), page.corruption));
-                plan.snapshot = None;
-                history = History::new(ResourceFilter::default(), &plan);
-            } else if page.is_last {
-                break;
-            }
-        }
-        Ok(Self {
-            node_id,
-            history,
+impl UserReplay {
+    fn new(log: &NodeLog) -> Self {
+        Self {
+            node_id: log.node_id,
+            replay: Replay::new(ResourceFilter::default(), &log.listing, false),
             store: EventStore::default(),
-            segment: plan.start_offset,
-            position: 0,
-            end_offset: plan.start_offset,
-            authorized_at: listing.end_offset,
+            authorized_at: log.listing.end_offset,
             is_stale: false,
-            start_time: None,
             unnamed_until: 0,
-            has_hidden_records: false,
-            damage,
-            plan,
-        })
-    }
-
-    /// Whether the log still has the place at which reading stopped. Positions differ between nodes.
-    fn can_continue(&self, node_id: i32, listing: &MetadataListing) -> bool {
-        !self.is_stale
-            && self.node_id == node_id
-            && listing.segments.iter().any(|file| file.offset == self.segment)
-    }
-
-    async fn advance(&mut self, client: &mut ClusterClient, listing: &MetadataListing) -> ApiResult<()> {
-        for file in &listing.segments {
-            while file.offset >= self.segment && self.end_offset < listing.end_offset {
-                if file.offset > self.segment {
-                    (self.segment, self.position) = (file.offset, 0);
-                }
-                let page = read_page(client, self.node_id, file, self.position).await?;
-                self.apply(file, &page);
-                if page.is_last {
-                    break;
-                }
-            }
         }
-        Ok(())
     }
 
-    fn apply(&mut self, file: &MetadataFile, page: &MetadataPage) {
-        if page.first_offset >= 0 {
-            if page.first_offset != self.end_offset {
-                self.damage
-                    .insert(format!("offsets {} up to {} are missing", self.end_offset, page.first_offset));
-                self.history.skip_to(page.first_offset);
-            }
-            self.end_offset = page.next_offset;
-        }
-        let named_from = self.plan.snapshot.as_ref().map_or(i64::MAX, |snapshot| snapshot.offset);
-        let mut events = Vec::new();
-        for batch in &page.batches {
-            self.start_time = self.start_time.or(Some(batch.timestamp).filter(|time| *time > 0));
-            self.history.replay(batch, &mut events);
-            for event in events.drain(..) {
+    async fn advance(&mut self, log: &mut NodeLog) -> ApiResult<()> {
+        while self.replay.extent().end_offset < log.listing.end_offset
+            && let Some((file, position)) = self.replay.next_page(&log.listing)
+        {
+            let page = log.read(&file, position).await?.ok_or_else(|| {
+                ApiError::unavailable(format!(
+                    "cannot {ACTION}: node {} became unavailable; retry",
+                    self.node_id
+                ))
+            })?;
+            let named_from = self.replay.snapshot().map_or(i64::MAX, |snapshot| snapshot.offset);
+            let _ = self.replay.apply(&file, &page, |event| {
                 self.is_stale |=
                     event.change.resource.kind == ResourceKind::Acl && event.offset >= self.authorized_at;
                 if event.offset < named_from {
                     self.unnamed_until = self.unnamed_until.max(event.time);
                 }
                 self.store.add(event);
-            }
+                ControlFlow::<()>::Continue(())
+            });
         }
-        self.has_hidden_records |= page.hidden_records > 0;
-        self.position = page.next_position;
-        if !page.corruption.is_empty() {
-            self.damage.insert(format!(
-                "{} is corrupt at byte {}: {}",
-                file.name(),
-                self.position,
-                page.corruption
-            ));
-        }
+        Ok(())
     }
 
     fn view(&self) -> LogView {
         let (changes_dropped, partitions_dropped) = self.store.dropped_until();
-        let mut notices = Vec::new();
-        for damage in &self.damage {
+        let (extent, mut notices) = (self.replay.extent(), Vec::new());
+        for damage in &extent.damage {
             let message = format!(
                 "The metadata log of node {} is incomplete: {damage}. Open another node's console.",
                 self.node_id
             );
             notices.push(Notice::new("LOG_DAMAGED", message));
         }
-        if self.has_hidden_records {
+        if extent.hidden_records > 0 {
             notices.push(Notice::new(
                 "RECORDS_HIDDEN",
                 "Changes of resources that you may not describe are hidden.",
             ));
         }
-        if self.history.unreadable_records() > 0 {
+        if extent.unreadable_records > 0 {
             notices.push(Notice::new(
                 "RECORDS_UNREADABLE",
                 "Some changes are of a later release, and are not shown.",
@@ -220,40 +158,11 @@ impl Replay {
         }
         LogView {
             events: self.store.to_vec(),
-            start_time: changes_dropped.map(|time| time + 1).or(self.start_time),
-            is_from_beginning: self.plan.start_offset == 0 && changes_dropped.is_none(),
+            start_time: changes_dropped.map(|time| time + 1).or(extent.start_time),
+            is_from_beginning: extent.start_offset == 0 && changes_dropped.is_none(),
             partitions_start_time: partitions_dropped.map(|time| time + 1),
             unnamed_until: self.unnamed_until,
             notices,
         }
     }
-}
-
-async fn read_page(
-    client: &mut ClusterClient,
-    node_id: i32,
-    file: &MetadataFile,
-    position: i64,
-) -> ApiResult<MetadataPage> {
-    let request =
-        DiagnosisRequest { file: file.clone(), position, ..DiagnosisRequest::new(operation::READ_LOG) };
-    let response = diagnose(client, request).await?;
-    let page = response
-        .page
-        .filter(|page| response.node_id == node_id && (page.is_last || page.next_position > position));
-    page.ok_or_else(|| {
-        ApiError::unavailable(format!("cannot {ACTION}: node {node_id} became unavailable; retry"))
-    })
-}
-
-async fn diagnose(client: &mut ClusterClient, request: DiagnosisRequest) -> ApiResult<DiagnosisResponse> {
-    let Some(response) = client.diagnose(&request).await?.response else {
-        return Err(ApiError::kafka(
-            ACTION,
-            ErrorCode::UnsupportedVersion,
-            Some("the node does not serve it"),
-        ));
-    };
-    ApiError::check(ACTION, response.error_code, Some(&response.error_message))?;
-    Ok(response)
 }

@@ -5,13 +5,14 @@ use std::cmp::Reverse;
 use auth::Operation;
 use axum::Json;
 use axum::extract::Query;
+use client::registered::Registered;
 use diagnosis::statistics::{HISTORY_MS, STEP_MS};
 use model::ErrorCode;
 use serde::{Deserialize, Serialize};
 
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult, Notice};
-use crate::statistics::{self, Lag, NodeHistory, Rates, Registered};
+use crate::statistics::{self, Lag, NodeHistory, Rates};
 
 /// The most steps of a chart: about one for every two pixels.
 const STEPS_MAX: i64 = 240;
@@ -89,7 +90,7 @@ pub(super) async fn traffic(caller: Caller, Query(query): Query<TrafficQuery>) -
     let sampled =
         statistics::node_samples(&client, &registered.brokers, window_ms as i32, step_ms as i32).await;
     let brokers =
-        sampled.value.iter().map(|it| BrokerRates { id: it.id, rates: it.recent_rates(RATE_WINDOW_MS) });
+        sampled.value.iter().map(|it| BrokerRates { id: it.id, rates: Rates::recent(it, RATE_WINDOW_MS) });
     Ok(Json(Traffic {
         step_ms,
         history: NodeHistory::merge(&sampled.value, step_ms),
@@ -99,8 +100,7 @@ pub(super) async fn traffic(caller: Caller, Query(query): Query<TrafficQuery>) -
 }
 
 pub(super) async fn activity(caller: Caller) -> ApiResult<Json<Activity>> {
-    let (rates, lags) =
-        tokio::join!(Box::pin(statistics::topic_rates(&caller)), Box::pin(statistics::group_lags(&caller)));
+    let (rates, lags) = tokio::join!(statistics::topic_rates(&caller), statistics::group_lags(&caller));
     let total = rates.value.values().copied().reduce(Rates::plus);
     let mut topics: Vec<_> =
         rates.value.into_iter().map(|(name, rates)| TopicRates { name, rates }).collect();

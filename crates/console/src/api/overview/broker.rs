@@ -7,23 +7,19 @@ use std::time::Duration;
 use auth::Operation;
 use axum::Json;
 use axum::extract::Query;
-use client::{ClusterClient, Destination, format_address};
-use model::ErrorCode;
-use record_schemas::diagnosis::{DiagnosisRequest, NodeFacts, operation};
+use client::registered::{Registered, address_of};
+use client::{ClusterClient, Destination, Error, format_address, health, within};
+use record_schemas::diagnosis::NodeFacts;
 use serde::{Deserialize, Serialize};
-use tools::doctor::visit;
-use tools::legacy::unexpected_response;
-use tools::legacy::within;
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
 use wire::messages::describe_configs_request::DescribeConfigsResource;
 use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
-use wire::messages::{DescribeConfigsRequest, DescribeLogDirsRequest, ResponseKind, text};
+use wire::messages::{DescribeConfigsRequest, text};
 
 use super::view::Disk;
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult, Notice};
 use crate::policy::Capability;
-use crate::statistics::{Registered, address_of};
 
 /// The wait for a node that may have to query other nodes first.
 pub(super) const NODE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -110,10 +106,9 @@ pub(super) async fn describe(
         if !has_details || !registered.allows(Operation::DescribeConfigs) {
             return Ok(None);
         }
-        let reply = broker.fork().diagnose(&DiagnosisRequest::new(operation::FACTS)).await?;
-        ApiResult::Ok(reply.response.and_then(|response| response.facts))
+        ApiResult::Ok(health::node_facts(&mut broker.fork()).await?)
     };
-    let (log_dirs, facts) = tokio::join!(Box::pin(log_dirs(broker.fork(), query.id)), Box::pin(facts));
+    let (log_dirs, facts) = tokio::join!(log_dirs(broker.fork(), query.id), facts);
     let notices = match log_dirs.as_ref().err().or(facts.as_ref().err()) {
         None => Vec::new(),
         Some(error) if error.is_denied() => return Err(error.clone()),
@@ -126,13 +121,8 @@ pub(super) async fn describe(
 }
 
 async fn log_dirs(mut broker: ClusterClient, id: i32) -> ApiResult<Vec<LogDir>> {
-    let request = DescribeLogDirsRequest::default().with_topics(None);
-    let ResponseKind::DescribeLogDirs(response) = broker.send(Destination::Any, request).await? else {
-        return Err(unexpected_response().into());
-    };
-    ApiError::check(&format!("describe the log directories of broker {id}"), response.error_code, None)?;
-    let observed = visit::log_dirs(&response).map_err(ApiError::forbidden)?;
-    Ok(observed.iter().zip(&response.results).map(|(it, dir)| log_dir(Disk::new(it), dir)).collect())
+    let dirs = health::log_dirs_with_replicas(&mut broker, id).await?.map_err(ApiError::forbidden)?;
+    Ok(dirs.iter().map(|(it, dir)| log_dir(Disk::new(it), dir)).collect())
 }
 
 fn log_dir(disk: Disk, dir: &DescribeLogDirsResult) -> LogDir {
@@ -181,10 +171,8 @@ pub(super) async fn configs(
         .with_resource_name(text(&query.id.to_string()))
         .with_configuration_keys(None);
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let ResponseKind::DescribeConfigs(response) = broker.send(Destination::Any, request).await? else {
-        return Err(unexpected_response().into());
-    };
-    let result = response.results.into_iter().next().ok_or_else(unexpected_response)?;
+    let response = broker.call(Destination::Any, request).await?;
+    let result = response.results.into_iter().next().ok_or_else(Error::unexpected_response)?;
     let action = format!("describe the configs of broker {}", query.id);
     ApiError::check(&action, result.error_code, result.error_message.as_deref())?;
     let configs = result.configs.iter().map(|it| BrokerConfig {
@@ -212,18 +200,14 @@ pub(super) async fn restart(
     let mut client = caller.client();
     let registered = Registered::fetch(&mut client).await?;
     let mut broker = client.for_node(address_of(find(&registered, query.id)?));
-    let action = format!("check a restart of broker {}", query.id);
-    let failed = |cause: &str| ApiError::unavailable(format!("cannot {action}: {cause}"));
-    let response =
-        match within(NODE_TIMEOUT, broker.diagnose(&DiagnosisRequest::new(operation::CHECK_RESTART))).await {
-            Ok(reply) => reply.response.unwrap_or_default(),
-            Err(failure) if caller.can(Capability::Details) => return Err(failure.into()),
-            // The cause names the broker's address.
-            Err(_) => return Err(failed("it did not respond")),
-        };
-    if response.error_code != ErrorCode::UnsupportedVersion.code() {
-        ApiError::check(&action, response.error_code, Some(&response.error_message))?;
-    }
-    let risk = response.restart.ok_or_else(|| failed("it runs Kafka or an earlier release"))?.risk;
+    let failed = |cause: &str| {
+        ApiError::unavailable(format!("cannot check a restart of broker {}: {cause}", query.id))
+    };
+    let risk = match within(NODE_TIMEOUT, health::check_restart(&mut broker, query.id)).await {
+        Ok(checked) => checked.ok_or_else(|| failed("it runs Kafka or an earlier release"))?.risk,
+        Err(error) if error.code().is_some() || caller.can(Capability::Details) => return Err(error.into()),
+        // The cause names the broker's address.
+        Err(_) => return Err(failed("it did not respond")),
+    };
     Ok(Json(RestartSafety { is_safe: risk.is_empty(), reason: Some(risk).filter(|it| !it.is_empty()) }))
 }

@@ -2,10 +2,9 @@
 
 use axum::Json;
 use axum::extract::{Query, State};
+use client::{logs, within};
 use serde::Deserialize;
-use serde_json::Value;
-use tools::legacy::within;
-use tools::logs;
+use serde_json::{Value, json};
 
 use super::broker::NODE_TIMEOUT;
 use crate::caller::Caller;
@@ -32,7 +31,12 @@ pub(super) async fn get(
         return Err(ApiError::invalid("cannot read the log: a node ID is not negative"));
     }
     let filter = logs::query(query.level.as_deref(), query.search.as_deref(), query.limit)?;
-    let (_, page) =
-        within(NODE_TIMEOUT, Box::pin(logs::read(&mut caller.client(), Some(node), filter))).await?;
-    Ok(Json(logs::to_json(node, &page)))
+    let (_, page) = within(NODE_TIMEOUT, logs::read(&mut caller.client(), Some(node), filter)).await?;
+    let lines = page.lines.iter().map(|it| {
+        json!({ "time_ms": it.time, "level": logs::level_name(it), "message": it.message, "count": it.count })
+    });
+    Ok(Json(json!({
+        "node_id": node, "lines": lines.collect::<Value>(), "total": page.total,
+        "start_time_ms": Some(page.start_time).filter(|time| *time >= 0),
+    })))
 }

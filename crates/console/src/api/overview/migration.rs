@@ -6,14 +6,10 @@ use std::sync::PoisonError;
 use std::time::Duration;
 
 use client::ClusterClient;
+use client::health::{self, Software, Survey};
 use locks::Mutex;
 use serde::Serialize;
 use tokio::time::Instant;
-use tools::legacy::within;
-use wire::messages::ApiKey;
-
-use super::survey::Survey;
-use crate::statistics::{BROKER_TIMEOUT, is_other_software};
 
 /// The time after which an active controller that could not be identified is tried again.
 const RETRY_AFTER: Duration = Duration::from_secs(300);
@@ -40,14 +36,6 @@ struct Identified {
     at: Instant,
 }
 
-#[derive(Clone, Copy)]
-enum Software {
-    Kastle,
-    Kafka,
-    /// Neither accepts the connection of a logged-in user, so the two look alike.
-    KafkaOrEarlierRelease,
-}
-
 pub(super) async fn of(
     survey: &Survey,
     client: &ClusterClient,
@@ -65,7 +53,7 @@ pub(super) async fn of(
     let (mut kastle_brokers, mut kafka_brokers) = (Vec::new(), Vec::new());
     for broker in summary.brokers.iter().filter(|it| !it.is_fenced || it.replicas > 0) {
         let is_kastle =
-            broker.is_kastle || survey.probe_of(broker.node_id).is_some_and(|it| !it.lacks_diagnostics);
+            broker.is_kastle || survey.probe_of(broker.node_id).is_some_and(|it| !it.node.lacks_diagnostics);
         if is_kastle { &mut kastle_brokers } else { &mut kafka_brokers }.push(broker.node_id);
     }
     Some(Migration {
@@ -81,24 +69,17 @@ async fn identify_controller(
     client: &ClusterClient,
     known: &ControllerSoftware,
 ) -> Option<Software> {
-    let (quorum, nodes) = survey.quorum.as_ref().ok()?.as_ref()?;
-    let (epoch, lock) = (quorum.leader_epoch, || known.0.lock().unwrap_or_else(PoisonError::into_inner));
+    let quorum = survey.quorum.as_ref().ok()?.as_ref()?;
+    let (epoch, lock) =
+        (quorum.description.epoch.get(), || known.0.lock().unwrap_or_else(PoisonError::into_inner));
     let last = *lock();
     if let Some(last) =
         last.filter(|it| it.epoch == epoch && (it.software.is_some() || it.at.elapsed() < RETRY_AFTER))
     {
         return last.software;
     }
-    let listener = nodes.iter().find(|it| it.node_id == quorum.leader_id)?.listeners.first()?;
-    let mut controller = client.for_node((listener.host.to_string(), listener.port));
-    let software = match within(BROKER_TIMEOUT, controller.api_versions()).await {
-        // Kastle's voters have their own requests instead of Kafka's.
-        Ok(versions) if versions.api_keys.iter().any(|api| api.api_key == ApiKey::Vote as i16) => {
-            Some(Software::Kafka)
-        }
-        Ok(_) => Some(Software::Kastle),
-        Err(failure) => is_other_software(&failure).then_some(Software::KafkaOrEarlierRelease),
-    };
+    let mut controller = client.for_node(quorum.address_of(quorum.description.leader.get())?);
+    let software = health::identify_controller(&mut controller).await;
     *lock() = Some(Identified { epoch, software, at: Instant::now() });
     software
 }

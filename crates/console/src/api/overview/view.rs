@@ -2,18 +2,15 @@
 
 use auth::Operation;
 use client::format_address;
-use diagnosis::health::{LogDirObservation, VoterState};
+use client::health::{NO_SUMMARY, Survey};
+use client::registered::address_of;
+use diagnosis::health::{BrokerState, LogDirObservation, VoterState};
 use record_schemas::diagnosis::{ClusterSummary, RunningReassignment};
 use serde::Serialize;
-use tools::doctor::observe;
-use tools::quorum_describe;
-use wire::messages::describe_quorum_response::PartitionData;
 
 use super::health::Health;
 use super::migration::Migration;
-use super::survey::{NO_SUMMARY, Survey};
 use crate::error::Notice;
-use crate::statistics::address_of;
 
 #[derive(Serialize)]
 pub(super) struct Overview {
@@ -91,7 +88,7 @@ impl Overview {
     pub(super) fn new(survey: &Survey, has_details: bool) -> Self {
         let summary = survey.summary.as_ref();
         let controller_id = match &survey.quorum {
-            Ok(described) => described.as_ref().map(|it| it.0.leader_id.0),
+            Ok(described) => described.as_ref().map(|it| it.description.leader.get()),
             Err(_) => summary.map(|it| it.controller_id).filter(|id| *id >= 0),
         };
         let brokers =
@@ -106,7 +103,7 @@ impl Overview {
             counts: summary.map(counts),
             brokers: brokers.collect(),
             controller_id,
-            quorum: survey.quorum.iter().flatten().next().map(|it| quorum(&it.0)),
+            quorum: survey.quorum.iter().flatten().next().map(quorum),
             reassignment_count: summary.map_or(0, |it| it.reassignment_count),
             reassignments: reassignments.collect(),
             migration: None,
@@ -129,13 +126,13 @@ fn counts(summary: &ClusterSummary) -> Counts {
 fn broker(survey: &Survey, id: i32, is_fenced: bool, has_details: bool) -> Broker {
     let registered = survey.registered.brokers.iter().find(|it| it.broker_id.0 == id).filter(|_| has_details);
     let counted = survey.summary.iter().flat_map(|it| &it.brokers).find(|it| it.node_id == id);
-    let probe = survey.probe_of(id);
-    let state = match (is_fenced, probe.is_none() && !survey.probes.is_empty()) {
-        (true, true) => "down",
-        (true, false) => "fenced",
-        (false, true) => "unresponsive",
-        (false, false) if counted.is_some_and(|it| it.is_shutting_down) => "stopping",
-        (false, false) => "serving",
+    let probe = survey.probe_of(id).map(|it| &it.node);
+    let state = match BrokerState::new(is_fenced, probe.is_some() || survey.probes.is_empty()) {
+        BrokerState::Down => "down",
+        BrokerState::Fenced => "fenced",
+        BrokerState::Unresponsive => "unresponsive",
+        BrokerState::Serving if counted.is_some_and(|it| it.is_shutting_down) => "stopping",
+        BrokerState::Serving => "serving",
     };
     Broker {
         id,
@@ -160,22 +157,21 @@ impl Disk {
     }
 }
 
-fn quorum(data: &PartitionData) -> Quorum {
-    let described = quorum_describe::description(data);
-    let voters =
-        described.voters.iter().zip(observe::voter_states(&described)).map(|(voter, (id, state))| Voter {
-            id,
-            state: match state {
-                _ if id == data.leader_id.0 => "leader",
-                VoterState::InSync => "in_sync",
-                VoterState::Unresponsive => "unresponsive",
-                VoterState::Lagging(_) => "lagging",
-                VoterState::NewDirectory => "disk_replaced",
-            },
-            lag: described.lag(voter),
-            last_fetch_ms_ago: voter.last_fetch.map(|at| described.millis_since(at)),
-        });
-    Quorum { leader_id: data.leader_id.0, epoch: data.leader_epoch, voters: voters.collect() }
+fn quorum(active: &client::quorum::Quorum) -> Quorum {
+    let described = &active.description;
+    let voters = described.voters.iter().zip(active.voter_states()).map(|(voter, (id, state))| Voter {
+        id,
+        state: match state {
+            _ if id == described.leader.get() => "leader",
+            VoterState::InSync => "in_sync",
+            VoterState::Unresponsive => "unresponsive",
+            VoterState::Lagging(_) => "lagging",
+            VoterState::NewDirectory => "disk_replaced",
+        },
+        lag: described.lag(voter),
+        last_fetch_ms_ago: voter.last_fetch.map(|at| described.millis_since(at)),
+    });
+    Quorum { leader_id: described.leader.get(), epoch: described.epoch.get(), voters: voters.collect() }
 }
 
 fn reassignment(survey: &Survey, running: &RunningReassignment) -> Reassignment {

@@ -220,7 +220,7 @@ impl ClusterObserver {
             let (host, port) = self.voters.get(&leader)?;
             let security: &ClientSecurity = &self.config.security.to_controllers;
             let mut client = ClusterClient::new(&format!("{host}:{port}"), security).ok()?;
-            let quorum = quorum_describe::description(&quorum_describe::fetch(&mut client).await.ok()?);
+            let quorum = quorum_describe::fetch(&mut client).await.ok()?.description;
             let lagging = quorum.voters.iter().filter(|voter| quorum.health(voter) != VoterHealth::InSync);
             Some(lagging.map(|voter| voter.id).collect())
         };
@@ -259,7 +259,7 @@ fn voters_from_broker(
     };
     let found = &mut voters;
     let described = run_with_client(&target, |mut client| async move {
-        for node in quorum_describe::fetch_with_nodes(&mut client).await?.1 {
+        for node in quorum_describe::fetch(&mut client).await?.nodes {
             let endpoint = node.listeners.iter().find(|it| it.name.as_str() == listener);
             found.extend(endpoint.map(|it| (NodeId::new(node.node_id.0), (it.host.to_string(), it.port))));
         }

@@ -6,45 +6,38 @@
 //! ```
 //!
 //! The requests of a step run concurrently on their own connections, so a frozen node costs one timeout per step.
-//! Only a failure of the first step ends the command.
+//! Only a failure of the first step is an error.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use diagnosis::health::{
-    AddressObservation, AddressOutcome, ClusterObservation, NodeObservation, Observed, PartitionObservation,
-    QuorumObservation, TopicObservation, TopicSettings, VoterState,
+    AddressObservation, AddressOutcome, ClusterObservation, NodeObservation, Observed, QuorumObservation,
+    VoterState,
 };
 use futures_util::{FutureExt, StreamExt, stream};
 use net::{Clock, SystemClock};
-use quorum::{QuorumDescription, VoterHealth};
-use reassignment::PartitionMove;
 use record_schemas::diagnosis::{AdvertisedEndpoint, NodeFacts};
 use record_schemas::metadata::MetadataVersion;
 use wire::messages::{ApiKey, ApiVersionsResponse, MetadataResponse};
 
-use crate::doctor::relay::{Probe, Probed};
-use crate::doctor::transactions;
-use crate::doctor::visit::{self, Visit};
-use crate::failure::{CommandResult, FailureKind};
-use crate::legacy::within;
-use crate::quorum_describe;
-use crate::reassign::ongoing;
-use client::{Address, ClusterClient};
+use super::relay::{Probe, Probed};
+use super::visit::{self, Visit};
+use super::{groups, topics, transactions};
+use crate::address::Address;
+use crate::cluster_client::{ClusterClient, within};
+use crate::error::Result;
+use crate::registered::address_of;
+use crate::{quorum, reassignments};
 
 /// The number of nodes that are queried at a time, well below the usual limit on open files.
 const CONCURRENT_MAX: usize = 128;
-/// The number of topics per DescribeConfigs request.
-const TOPICS_PER_REQUEST: usize = 500;
-const TOPIC_RESOURCE: i8 = 2;
-const MIN_ISR: &str = "min.insync.replicas";
-const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 const NO_RESPONSE: &str = "the node did not respond";
 const NOT_DIRECTLY: &str = "this machine cannot reach the broker";
 const NO_RELAY: &str = "no broker could query this controller";
 
 /// The observations so far.
-struct Survey {
+struct Observations {
     cluster_id: String,
     /// The name of the bootstrap listener, or empty if it is unknown.
     listener: String,
@@ -55,30 +48,27 @@ struct Survey {
 }
 
 /// Returns the cluster id and the observations.
-pub async fn cluster(
-    cluster: &mut ClusterClient,
-    timeout: Duration,
-) -> CommandResult<(String, ClusterObservation)> {
+pub async fn observe(cluster: &mut ClusterClient, timeout: Duration) -> Result<(String, ClusterObservation)> {
     let bootstrap = cluster.find_responsive(timeout).await?;
     let connect = || cluster.for_node(bootstrap.clone());
     let mut client = connect();
     let versions = within(timeout, client.api_versions()).await?;
     let metadata = within(timeout.saturating_mul(3), client.metadata(None, false)).await?;
-    let mut survey = Survey::new(&metadata);
+    let mut survey = Observations::new(&metadata);
     let brokers = survey.list_brokers(&mut client, &versions, &metadata, timeout).await?;
     let visit = |(id, address): (i32, Address)| {
         visit::broker(cluster.for_node(address.clone()), Some(id), timeout)
             .map(move |visit| (id, address, visit))
     };
-    let mut lister = connect();
-    let (visits, first, quorum, mut topics, moves) = tokio::join!(
+    let (mut lister, mut describer) = (connect(), connect());
+    let (visits, first, quorum, (mut topics, _), moves) = tokio::join!(
         stream::iter(brokers).map(visit).buffered(CONCURRENT_MAX).collect::<Vec<_>>(),
         visit::broker(connect(), None, timeout),
         observe_quorum(connect(), &versions, &metadata, timeout),
-        observe_topics(connect(), &metadata, timeout),
-        within(timeout, ongoing::list(&mut lister)),
+        topics::observe(&mut describer, &metadata, |_| true, timeout),
+        within(timeout, reassignments::list(&mut lister)),
     );
-    add_reassignments(&mut topics, &metadata, &moves.unwrap_or_default());
+    topics::add_reassignments(&mut topics, &metadata, &moves.unwrap_or_default());
     survey.add_visits(first.ok().map(|visit| (bootstrap.clone(), visit)), visits);
     survey.add_voters(&quorum);
     let endpoints = survey.facts().map(|facts| facts.endpoints.clone());
@@ -100,7 +90,7 @@ pub async fn cluster(
         survey.nodes.values().all(|node| !node.is_broker || node.is_running && !node.is_fenced)
             && topics.iter().flat_map(|topic| &topic.partitions).all(|partition| partition.has_leader);
     let commits_beyond_end = match is_available {
-        true => Box::pin(super::groups::commits_beyond_end(connect(), timeout)).await,
+        true => Box::pin(groups::commits_beyond_end(connect(), timeout)).await,
         false => Ok(Vec::new()),
     };
     let finalized =
@@ -123,7 +113,7 @@ pub async fn cluster(
     Ok((survey.cluster_id, observation))
 }
 
-impl Survey {
+impl Observations {
     fn new(metadata: &MetadataResponse) -> Self {
         Self {
             cluster_id: metadata.cluster_id.as_deref().unwrap_or_default().to_owned(),
@@ -145,43 +135,27 @@ impl Survey {
         versions: &ApiVersionsResponse,
         metadata: &MetadataResponse,
         timeout: Duration,
-    ) -> CommandResult<Vec<(i32, Address)>> {
-        let lists_fenced = versions
-            .api_keys
-            .iter()
-            .any(|it| it.api_key == ApiKey::DescribeCluster as i16 && it.max_version >= 2);
-        let brokers: Vec<_> = if lists_fenced && !is_on_zookeeper(versions) {
-            let registered = within(timeout, client.registered_brokers()).await?.into_iter();
-            registered.map(|it| (it.broker_id.0, it.host, it.port, it.rack, it.is_fenced)).collect()
-        } else {
+    ) -> Result<Vec<(i32, Address)>> {
+        if !visit::lists_fenced(versions) {
             // A broker that is down appears only as a replica.
             let partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
             for replica in partitions.flat_map(|partition| &partition.replica_nodes) {
                 let node = self.node(replica.0, NO_RESPONSE);
                 (node.is_broker, node.is_fenced) = (true, true);
             }
-            metadata
-                .brokers
-                .iter()
-                .map(|it| (it.node_id.0, it.host.clone(), it.port, it.rack.clone(), false))
-                .collect()
-        };
+        }
         let mut addresses = Vec::new();
-        for (id, host, port, rack, is_fenced) in brokers {
-            let node = self.node(id, NO_RESPONSE);
-            (node.is_broker, node.is_fenced, node.rack) =
-                (true, is_fenced, rack.map(|rack| rack.to_string()));
-            addresses.push((id, (host.to_string(), u16::try_from(port).unwrap_or(0))));
+        for broker in within(timeout, visit::list_brokers(client, versions, metadata)).await? {
+            let node = self.node(broker.broker_id.0, NO_RESPONSE);
+            (node.is_broker, node.is_fenced) = (true, broker.is_fenced);
+            node.rack = broker.rack.as_ref().map(ToString::to_string);
+            addresses.push((node.id, address_of(&broker)));
         }
         Ok(addresses)
     }
 
     /// Adds the visits to the bootstrap address, which may differ from any advertised one, and to each broker.
-    fn add_visits(
-        &mut self,
-        first: Option<(Address, Visit)>,
-        visits: Vec<(i32, Address, CommandResult<Visit>)>,
-    ) {
+    fn add_visits(&mut self, first: Option<(Address, Visit)>, visits: Vec<(i32, Address, Result<Visit>)>) {
         if let Some((address, Visit { reply, node, .. })) = first
             && let Some(response) = reply.response
         {
@@ -190,7 +164,7 @@ impl Survey {
         }
         for (id, address, visit) in visits {
             let outcome = match &visit {
-                Err(failure) => AddressOutcome::Failed(visit::cause(failure)),
+                Err(error) => AddressOutcome::Failed(error.to_string()),
                 Ok(visit) => match visit::identify(&visit.reply, &self.cluster_id, id, &self.listener) {
                     AddressOutcome::Reached if visit.has_other_id => {
                         AddressOutcome::Other("another node".to_owned())
@@ -202,17 +176,8 @@ impl Survey {
                 self.add_broker(address.clone(), visit.node);
             }
             let listener = Some(self.listener.clone()).filter(|name| !name.is_empty());
-            let (host, port) = address;
-            let observed = AddressObservation {
-                node: id,
-                listener,
-                host,
-                port,
-                is_from_observer: true,
-                from_broker: None,
-                outcome,
-            };
-            self.addresses.push(observed);
+            self.addresses
+                .push(AddressObservation { listener, ..AddressObservation::direct(id, address, outcome) });
         }
     }
 
@@ -311,11 +276,6 @@ impl Survey {
     }
 }
 
-/// Whether the cluster's metadata is in ZooKeeper: only then do brokers accept LeaderAndIsr.
-fn is_on_zookeeper(versions: &ApiVersionsResponse) -> bool {
-    versions.api_keys.iter().any(|api| api.api_key == ApiKey::LeaderAndIsr as i16)
-}
-
 /// Returns the state of the quorum, and the ids of its voters and observers.
 async fn observe_quorum(
     mut client: ClusterClient,
@@ -323,112 +283,23 @@ async fn observe_quorum(
     metadata: &MetadataResponse,
     timeout: Duration,
 ) -> Observed<(QuorumObservation, BTreeSet<i32>)> {
-    let no_leader = Ok((QuorumObservation::NoLeader, BTreeSet::new()));
-    if is_on_zookeeper(versions) {
-        return if metadata.controller_id.0 < 0 {
-            no_leader
-        } else {
-            Err("the metadata is in ZooKeeper".to_owned())
-        };
-    }
-    if !versions.api_keys.iter().any(|api| api.api_key == ApiKey::DescribeQuorum as i16) {
+    let active = if visit::is_on_zookeeper(versions) {
+        if metadata.controller_id.0 >= 0 {
+            return Err("the metadata is in ZooKeeper".to_owned());
+        }
+        None
+    } else if visit::supports(versions, ApiKey::DescribeQuorum) {
+        quorum::describe_active(&mut client, timeout).await.map_err(|error| match error.is_unreachable() {
+            true => error.to_string(),
+            false => "the principal lacks Describe on the cluster".to_owned(),
+        })?
+    } else {
         return Err("the cluster does not support DescribeQuorum".to_owned());
-    }
-    // A broker holds the request while it knows no active controller.
-    let described = match tokio::time::timeout(timeout, quorum_describe::fetch(&mut client)).await {
-        Ok(Ok(quorum)) if quorum.leader_id.0 >= 0 => quorum_describe::description(&quorum),
-        Ok(Err(failure)) if failure.kind == FailureKind::Unreachable => return Err(visit::cause(&failure)),
-        Ok(Err(failure)) if failure.is_security_related() => {
-            return Err("the principal lacks Describe on the cluster".to_owned());
-        }
-        _ => return no_leader,
     };
-    let observers = described.observers.iter().filter(|observer| described.is_recent(observer.last_fetch));
-    let replicas = described.voters.iter().chain(observers).map(|replica| replica.id.get());
-    Ok((QuorumObservation::Voters(voter_states(&described)), replicas.collect()))
-}
-
-/// Returns the id and the state of each voter.
-pub fn voter_states(quorum: &QuorumDescription) -> Vec<(i32, VoterState)> {
-    let voters = quorum.voters.iter().map(|voter| {
-        let state = match quorum.health(voter) {
-            VoterHealth::InSync => VoterState::InSync,
-            VoterHealth::NewDirectory(_) => VoterState::NewDirectory,
-            VoterHealth::Unresponsive => VoterState::Unresponsive,
-            VoterHealth::Lagging => VoterState::Lagging(quorum.lag(voter)),
-        };
-        (voter.id.get(), state)
+    let replicas = active.iter().map(|it| &it.description).flat_map(|described| {
+        let observers =
+            described.observers.iter().filter(|observer| described.is_recent(observer.last_fetch));
+        described.voters.iter().chain(observers).map(|replica| replica.id.get())
     });
-    voters.collect()
-}
-
-async fn observe_topics(
-    mut client: ClusterClient,
-    metadata: &MetadataResponse,
-    timeout: Duration,
-) -> Vec<TopicObservation> {
-    let named = metadata.topics.iter().filter_map(|topic| Some((topic.name.as_ref()?.to_string(), topic)));
-    let named: BTreeMap<String, _> = named.collect();
-    let names: Vec<String> = named.keys().cloned().collect();
-    let (mut settings, mut missing) =
-        (BTreeMap::new(), "the broker did not describe the configs of some topics".to_owned());
-    for names in names.chunks(TOPICS_PER_REQUEST) {
-        match within(
-            timeout,
-            visit::describe_configs(&mut client, TOPIC_RESOURCE, names, &[MIN_ISR, UNCLEAN_ELECTION]),
-        )
-        .await
-        {
-            Ok(results) => settings.extend(results.iter().map(|result| {
-                let values = visit::config_values(result, "DescribeConfigs on some topics");
-                let parsed = values.map(|values| TopicSettings {
-                    min_isr: values.get(MIN_ISR).and_then(|value| value.parse().ok()).unwrap_or(1),
-                    allows_unclean_election: values
-                        .get(UNCLEAN_ELECTION)
-                        .is_some_and(|it| it.eq_ignore_ascii_case("true")),
-                });
-                (result.resource_name.to_string(), parsed)
-            })),
-            Err(failure) => {
-                missing = format!("{missing}: {}", visit::cause(&failure));
-                break;
-            }
-        }
-    }
-    let topics = named.into_iter().map(|(name, topic)| {
-        let partitions = topic.partitions.iter().map(|it| PartitionObservation {
-            index: it.partition_index,
-            has_leader: it.leader_id.0 >= 0,
-            replicas: it.replica_nodes.len(),
-            isr: it.isr_nodes.len(),
-            copying_to: Vec::new(),
-        });
-        let mut partitions: Vec<_> = partitions.collect();
-        partitions.sort_by_key(|partition| partition.index);
-        let settings = settings.remove(&name).unwrap_or_else(|| Err(missing.clone()));
-        TopicObservation { name, partitions, settings }
-    });
-    topics.collect()
-}
-
-/// Marks the replicas that a reassignment adds and that are not in the ISR yet.
-fn add_reassignments(topics: &mut [TopicObservation], metadata: &MetadataResponse, moves: &[PartitionMove]) {
-    let moves: BTreeMap<_, _> =
-        moves.iter().map(|it| ((it.partition.topic.as_str(), it.partition.partition.get()), it)).collect();
-    for topic in &metadata.topics {
-        let name = topic.name.as_ref().map_or("", |name| name.as_str());
-        let Ok(at) = topics.binary_search_by(|it| it.name.as_str().cmp(name)) else { continue };
-        for listed in &topic.partitions {
-            let Some(running) = moves.get(&(name, listed.partition_index)) else { continue };
-            let is_copying = |id: &i32| {
-                listed.replica_nodes.iter().any(|it| it.0 == *id)
-                    && listed.isr_nodes.iter().all(|it| it.0 != *id)
-            };
-            if let Some(partition) =
-                topics[at].partitions.iter_mut().find(|it| it.index == listed.partition_index)
-            {
-                partition.copying_to = running.adding().map(|id| id.get()).filter(is_copying).collect();
-            }
-        }
-    }
+    Ok((quorum::observation(active.as_ref()), replicas.collect()))
 }

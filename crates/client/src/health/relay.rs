@@ -9,9 +9,9 @@ use model::ErrorCode;
 use net::{Network, TcpNetwork};
 use record_schemas::diagnosis::{AdvertisedEndpoint, DiagnosisRequest, DiagnosisResponse, operation};
 
-use crate::doctor::visit::{self, CLOCK_SAMPLES_MAX, CLOCK_WIDTH_GOAL_MS, ClockTimer};
-use crate::legacy::within;
-use client::{ClusterClient, DiagnosisReply, format_address};
+use super::visit::{self, CLOCK_SAMPLES_MAX, CLOCK_WIDTH_GOAL_MS, ClockTimer, within};
+use crate::address::format_address;
+use crate::cluster_client::{ClusterClient, DiagnosisReply};
 
 /// The longest time for which a broker tries an address.
 const PROBE_TIMEOUT_MAX: Duration = Duration::from_secs(25);
@@ -82,8 +82,8 @@ impl Probe {
             )
         };
         // The connection is opened first, so that its handshake does not widen the measurement of the clock.
-        if let Err(failure) = within(timeout, client.api_versions()).await {
-            return untested(visit::cause(&failure));
+        if let Err(error) = within(timeout, client.api_versions()).await {
+            return untested(error.to_string());
         }
         let request = DiagnosisRequest {
             node_id: self.endpoint.node_id,
@@ -94,7 +94,7 @@ impl Probe {
         let timer = ClockTimer::start();
         let response = match within(timeout.saturating_mul(2), client.diagnose(&request)).await {
             Ok(reply) => reply.response.unwrap_or_default(),
-            Err(failure) => return untested(visit::cause(&failure)),
+            Err(error) => return untested(error.to_string()),
         };
         let Some(result) = response.probe else {
             return untested(ErrorCode::from_code(response.error_code).name().to_owned());

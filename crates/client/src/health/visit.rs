@@ -8,26 +8,42 @@ use diagnosis::health::{
 };
 use model::ErrorCode;
 use net::{Clock, SystemClock};
-use record_schemas::diagnosis::{DiagnosisRequest, DiagnosisResponse, NodeFacts, operation};
+use record_schemas::diagnosis::{DiagnosisRequest, DiagnosisResponse, NodeFacts, RestartCheck, operation};
 use record_schemas::metadata::MetadataVersion;
 use tokio::time::Instant;
+use wire::messages::describe_cluster_response::DescribeClusterBroker;
 use wire::messages::describe_configs_request::DescribeConfigsResource;
 use wire::messages::describe_configs_response::DescribeConfigsResult;
-use wire::messages::{ApiKey, DescribeConfigsRequest, DescribeLogDirsRequest, DescribeLogDirsResponse, text};
+use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
+use wire::messages::{
+    ApiKey, ApiVersionsResponse, DescribeConfigsRequest, DescribeLogDirsRequest, DescribeLogDirsResponse,
+    MetadataResponse, text,
+};
 use wire::upload_stalls;
 
-use crate::failure::{CommandResult, Failure};
-use crate::legacy::within;
-use client::{ClusterClient, Destination, DiagnosisReply};
+use crate::cluster_client::{ClusterClient, Destination, DiagnosisReply};
+use crate::error::{Error, Resource, Result};
+use crate::statistics::BROKER_TIMEOUT;
 
+/// The reason for an input that was not requested.
+pub const OMITTED: &str = "omitted";
 /// The reason for the missing facts of a node that ignores diagnostic requests.
-pub const NO_DIAGNOSTICS: &str = "Kafka and earlier releases of Kastle do not report this";
+pub(super) const NO_DIAGNOSTICS: &str = "Kafka and earlier releases of Kastle do not report this";
 /// The uncertainty of a clock, in milliseconds, above which it is measured again.
 pub(super) const CLOCK_WIDTH_GOAL_MS: i64 = 100;
 /// The most measurements of one clock.
 pub(super) const CLOCK_SAMPLES_MAX: usize = 4;
 
 const BROKER_RESOURCE: i8 = 4;
+
+/// The program of a node.
+#[derive(Clone, Copy)]
+pub enum Software {
+    Kastle,
+    Kafka,
+    /// Neither accepts the connection of a logged-in user, so the two look alike.
+    KafkaOrEarlierRelease,
+}
 
 /// The responses from one address.
 pub(super) struct Visit {
@@ -44,14 +60,12 @@ pub(super) async fn broker(
     mut client: ClusterClient,
     expected: Option<i32>,
     timeout: Duration,
-) -> CommandResult<Visit> {
+) -> Result<Visit> {
     let versions = within(timeout, client.api_versions()).await?;
     let identify = DiagnosisRequest::new(operation::IDENTIFY);
     let (mut reply, mut clock) =
         (DiagnosisReply { cluster_id: String::new(), response: None }, None::<ClockOffset>);
-    let has_describe_cluster =
-        versions.api_keys.iter().any(|api| api.api_key == ApiKey::DescribeCluster as i16);
-    for _ in 0..if has_describe_cluster { CLOCK_SAMPLES_MAX } else { 0 } {
+    for _ in 0..if supports(&versions, ApiKey::DescribeCluster) { CLOCK_SAMPLES_MAX } else { 0 } {
         let timer = ClockTimer::start();
         reply = within(timeout, client.diagnose(&identify)).await?;
         clock = clock
@@ -73,7 +87,7 @@ pub(super) async fn broker(
             within(timeout, describe_configs(&mut client, BROKER_RESOURCE, &[id.to_string()], &BROKER_KEYS))
                 .await;
         let result = described
-            .map_err(|failure| cause(&failure))
+            .map_err(|error| error.to_string())
             .map(|results| results.into_iter().next().unwrap_or_default());
         has_other_id = result.as_ref().is_ok_and(|it| it.error_code == ErrorCode::InvalidRequest.code());
         node.configs = result.and_then(|result| config_values(&result, "DescribeConfigs on the cluster"));
@@ -89,13 +103,10 @@ pub(super) async fn broker(
     let deadline = Instant::now() + timeout;
     if let Some(clock) = clock {
         node.clock = Ok(clock);
-        let reply = within(timeout, client.diagnose(&DiagnosisRequest::new(operation::FACTS))).await;
-        node.facts = reply.map_err(|failure| cause(&failure)).and_then(|reply| facts(reply.response));
+        node.facts = observe_facts(&mut client, timeout).await;
     }
     let left = deadline.saturating_duration_since(Instant::now()).max(timeout / 2);
-    let dirs = within(left, describe_log_dirs(&mut client)).await;
-    node.stalled_uploads = dirs.as_ref().map(upload_stalls::of).unwrap_or_default();
-    node.log_dirs = dirs.map_err(|failure| cause(&failure)).and_then(|response| log_dirs(&response));
+    let _ = observe_log_dirs(&mut client, &mut node, left).await;
     Ok(Visit { reply, has_other_id, node })
 }
 
@@ -138,17 +149,74 @@ pub(super) fn identify(
 }
 
 /// Extracts the facts from a response, or the reason why it has none.
-pub fn facts(response: Option<DiagnosisResponse>) -> Observed<NodeFacts> {
+pub(super) fn facts(response: Option<DiagnosisResponse>) -> Observed<NodeFacts> {
     let response = response.ok_or(NO_DIAGNOSTICS)?;
     check(response.error_code, "Describe and DescribeConfigs on the cluster")?;
     response.facts.ok_or_else(|| NO_DIAGNOSTICS.to_owned())
 }
 
-/// Returns the cause of a failure, without the advice that is meant for a bootstrap address.
-pub fn cause(failure: &Failure) -> String {
-    let message = failure.to_string();
-    let cause = message.strip_prefix("cannot reach the cluster: ").and_then(|rest| rest.rsplit_once("; "));
-    cause.map_or(message.as_str(), |(cause, _)| cause).to_owned()
+pub(super) async fn observe_facts(client: &mut ClusterClient, timeout: Duration) -> Observed<NodeFacts> {
+    let reply = within(timeout, client.diagnose(&DiagnosisRequest::new(operation::FACTS))).await;
+    facts(reply.map_err(|error| error.to_string())?.response)
+}
+
+/// Returns the facts of the node that `client` reaches, if it reports them to this principal.
+pub async fn node_facts(client: &mut ClusterClient) -> Result<Option<NodeFacts>> {
+    Ok(facts(client.diagnose(&DiagnosisRequest::new(operation::FACTS)).await?.response).ok())
+}
+
+/// Requests the risk of stopping the broker `id`, which `client` must reach. Returns `None` if it runs Kafka or an
+/// earlier release.
+pub async fn check_restart(client: &mut ClusterClient, id: i32) -> Result<Option<RestartCheck>> {
+    let reply = client.diagnose(&DiagnosisRequest::new(operation::CHECK_RESTART)).await?;
+    Ok(reply.supported(Resource::Node(id), "check a restart of broker")?.restart)
+}
+
+/// Identifies the program of the controller that `client` reaches. Returns `None` if it does not respond.
+pub async fn identify_controller(client: &mut ClusterClient) -> Option<Software> {
+    match within(BROKER_TIMEOUT, client.api_versions()).await {
+        // Kastle's voters have their own requests instead of Kafka's.
+        Ok(versions) if supports(&versions, ApiKey::Vote) => Some(Software::Kafka),
+        Ok(_) => Some(Software::Kastle),
+        Err(error) => error.is_other_software().then_some(Software::KafkaOrEarlierRelease),
+    }
+}
+
+pub(super) fn supports(versions: &ApiVersionsResponse, api: ApiKey) -> bool {
+    versions.api_keys.iter().any(|it| it.api_key == api as i16)
+}
+
+/// Whether the cluster's metadata is in ZooKeeper: only then do brokers accept LeaderAndIsr.
+pub(super) fn is_on_zookeeper(versions: &ApiVersionsResponse) -> bool {
+    supports(versions, ApiKey::LeaderAndIsr)
+}
+
+/// Lists the brokers, also the fenced ones unless the cluster cannot.
+pub(super) async fn list_brokers(
+    client: &mut ClusterClient,
+    versions: &ApiVersionsResponse,
+    metadata: &MetadataResponse,
+) -> Result<Vec<DescribeClusterBroker>> {
+    if lists_fenced(versions) {
+        return client.registered_brokers().await;
+    }
+    let brokers = metadata.brokers.iter().cloned().map(|it| {
+        let broker = DescribeClusterBroker::default().with_broker_id(it.node_id).with_rack(it.rack);
+        broker.with_host(it.host).with_port(it.port)
+    });
+    Ok(brokers.collect())
+}
+
+pub(super) fn lists_fenced(versions: &ApiVersionsResponse) -> bool {
+    let mut apis = versions.api_keys.iter();
+    apis.any(|it| it.api_key == ApiKey::DescribeCluster as i16 && it.max_version >= 2)
+        && !is_on_zookeeper(versions)
+}
+
+/// Limits the time of a request whose failure becomes the cause in a report, and so needs no explanation.
+pub(super) async fn within<T>(timeout: Duration, request: impl Future<Output = Result<T>>) -> Result<T> {
+    let timed_out = |_| Err(Error::Unavailable(format!("no response within {} ms", timeout.as_millis())));
+    tokio::time::timeout(timeout, request).await.unwrap_or_else(timed_out)
 }
 
 pub(super) async fn describe_configs(
@@ -156,7 +224,7 @@ pub(super) async fn describe_configs(
     resource_type: i8,
     names: &[String],
     keys: &[&str],
-) -> CommandResult<Vec<DescribeConfigsResult>> {
+) -> Result<Vec<DescribeConfigsResult>> {
     let resource = |name: &String| {
         DescribeConfigsResource::default()
             .with_resource_type(resource_type)
@@ -178,14 +246,31 @@ pub(super) fn config_values(
     Ok(values.collect())
 }
 
-/// Describes the log directories without their partitions, and the stalled uploads.
-pub async fn describe_log_dirs(client: &mut ClusterClient) -> CommandResult<DescribeLogDirsResponse> {
+/// Adds the log directories and the stalled uploads to `node`. Fails if the broker does not respond.
+pub(super) async fn observe_log_dirs(
+    client: &mut ClusterClient,
+    node: &mut NodeObservation,
+    timeout: Duration,
+) -> Result {
     let request = upload_stalls::request(DescribeLogDirsRequest::default().with_topics(Some(Vec::new())));
-    Ok(client.call(Destination::Any, request).await?)
+    let response = within(timeout, client.call(Destination::Any, request)).await;
+    node.stalled_uploads = response.as_ref().map(upload_stalls::of).unwrap_or_default();
+    node.log_dirs = response.as_ref().map_err(Error::to_string).and_then(log_dirs);
+    response.map(drop)
+}
+
+/// Returns the log directories of the broker `id`, which `client` must reach, each with all its replicas.
+pub async fn log_dirs_with_replicas(
+    client: &mut ClusterClient,
+    id: i32,
+) -> Result<Observed<Vec<(LogDirObservation, DescribeLogDirsResult)>>> {
+    let response = client.call(Destination::Any, DescribeLogDirsRequest::default().with_topics(None)).await?;
+    Resource::Node(id).check("describe the log directories of broker", response.error_code, None)?;
+    Ok(log_dirs(&response).map(|dirs| dirs.into_iter().zip(response.results).collect()))
 }
 
 /// Extracts the log directories from a response, or the reason why it has none.
-pub fn log_dirs(response: &DescribeLogDirsResponse) -> Observed<Vec<LogDirObservation>> {
+fn log_dirs(response: &DescribeLogDirsResponse) -> Observed<Vec<LogDirObservation>> {
     // Before version 3, an empty list is the only sign of a denial.
     let denied = ErrorCode::ClusterAuthorizationFailed.code();
     let code =
