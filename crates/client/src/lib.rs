@@ -20,6 +20,10 @@ pub mod reassignments;
 pub mod registered;
 mod retry;
 pub mod statistics;
+mod fan_out;
+pub mod groups;
+pub mod offsets;
+pub mod transactions;
 
 pub use address::{Address, format_address, parse_addresses};
 pub use cluster_client::{
@@ -28,4 +32,5 @@ pub use cluster_client::{
 };
 pub use connection_error::{ConnectionError, ConnectionErrorKind, Sources};
 pub use error::{Error, Resource, ResponseError, Result};
+pub use fan_out::{FanOut, from_coordinator};
 pub use retry::{PropagationWait, RETRY_BACKOFF, RETRY_TIMEOUT, UnreachableRetry};
