@@ -10,7 +10,7 @@
 
 pub mod health;
 pub mod history;
-pub mod replay;
 pub mod rebalances;
+pub mod replay;
 pub mod statistics;
 mod text;

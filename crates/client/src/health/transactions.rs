@@ -6,13 +6,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use client::offsets::NamedPartition;
-use client::transactions::hanging::{CoordinatorView, Verdict};
-use client::{Address, ClusterClient, Error, FanOut, Result, within};
 use diagnosis::health::{NodeObservation, Observed};
 use record_schemas::diagnosis::{DiagnosisRequest, NodeFacts, OpenTransaction, operation};
 
-use crate::doctor::visit;
+use super::visit::{self, within};
+use crate::address::Address;
+use crate::cluster_client::ClusterClient;
+use crate::error::{Error, Result};
+use crate::fan_out::FanOut;
+use crate::offsets::NamedPartition;
+use crate::transactions::hanging::{CoordinatorView, Verdict};
 
 /// Returns the hanging transactions in the partitions that `brokers` lead.
 pub(super) async fn hanging(
@@ -27,7 +30,7 @@ pub(super) async fn hanging(
         reported.flat_map(|(address, facts)| open_in(facts).map(move |it| (address.clone(), it.clone())));
     let open: Vec<_> = open.collect();
     let found = within(timeout, confirm(FanOut::sequential(client), open)).await;
-    found.map_err(|error| format!("open transactions may hang: {}", visit::cause(&error.into())))
+    found.map_err(|error| format!("open transactions may hang: {error}"))
 }
 
 async fn confirm(

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use client::groups::description;
-use client::groups::observe::{self, Group};
-use client::{ClusterClient, FanOut, Result, within};
 use diagnosis::health::{CommitBeyondEnd, Observed};
 
-use crate::doctor::visit;
+use super::visit::within;
+use crate::cluster_client::ClusterClient;
+use crate::error::Result;
+use crate::fan_out::FanOut;
+use crate::groups::description;
+use crate::groups::observe::{self, Group};
 
 /// Returns such offsets of the groups and topics that the user may describe.
 pub(super) async fn commits_beyond_end(
@@ -15,7 +17,7 @@ pub(super) async fn commits_beyond_end(
     timeout: Duration,
 ) -> Observed<Vec<CommitBeyondEnd>> {
     let found = within(timeout, find(FanOut::sequential(client))).await;
-    found.map_err(|error| format!("the committed offsets are unknown: {}", visit::cause(&error.into())))
+    found.map_err(|error| format!("the committed offsets are unknown: {error}"))
 }
 
 async fn find(mut brokers: FanOut) -> Result<Vec<CommitBeyondEnd>> {
