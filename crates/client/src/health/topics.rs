@@ -10,11 +10,11 @@ use wire::messages::metadata_response::MetadataResponseTopic;
 
 use super::visit::{self, within};
 use crate::cluster_client::ClusterClient;
+use crate::configs;
 use crate::error::Result;
 
 /// The number of topics per DescribeConfigs request.
 const TOPICS_PER_REQUEST: usize = 500;
-const TOPIC_RESOURCE: i8 = 2;
 const MIN_ISR: &str = "min.insync.replicas";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 
@@ -32,13 +32,8 @@ pub(super) async fn observe(
     let (mut settings, mut missing) =
         (BTreeMap::new(), "the broker did not describe the configs of some topics".to_owned());
     for names in names.chunks(TOPICS_PER_REQUEST) {
-        match within(
-            timeout,
-            visit::describe_configs(client, TOPIC_RESOURCE, names, &[MIN_ISR, UNCLEAN_ELECTION]),
-        )
-        .await
-        {
-            Ok(results) => settings.extend(results.iter().map(|result| {
+        match within(timeout, configs::describe_topics(client, names, &[MIN_ISR, UNCLEAN_ELECTION])).await {
+            Ok(results) => settings.extend(results.into_iter().map(|(name, result)| {
                 let values = visit::config_values(result, "DescribeConfigs on some topics");
                 let parsed = values.map(|values| TopicSettings {
                     min_isr: values.get(MIN_ISR).and_then(|value| value.parse().ok()).unwrap_or(1),
@@ -46,7 +41,7 @@ pub(super) async fn observe(
                         .get(UNCLEAN_ELECTION)
                         .is_some_and(|it| it.eq_ignore_ascii_case("true")),
                 });
-                (result.resource_name.to_string(), parsed)
+                (name, parsed)
             })),
             Err(error) => {
                 missing = format!("{missing}: {error}");

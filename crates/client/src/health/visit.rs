@@ -12,16 +12,14 @@ use record_schemas::diagnosis::{DiagnosisRequest, DiagnosisResponse, NodeFacts, 
 use record_schemas::metadata::MetadataVersion;
 use tokio::time::Instant;
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
-use wire::messages::describe_configs_request::DescribeConfigsResource;
-use wire::messages::describe_configs_response::DescribeConfigsResult;
 use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use wire::messages::{
-    ApiKey, ApiVersionsResponse, DescribeConfigsRequest, DescribeLogDirsRequest, DescribeLogDirsResponse,
-    MetadataResponse, text,
+    ApiKey, ApiVersionsResponse, DescribeLogDirsRequest, DescribeLogDirsResponse, MetadataResponse,
 };
 use wire::upload_stalls;
 
 use crate::cluster_client::{ClusterClient, Destination, DiagnosisReply};
+use crate::configs::{self, Configs, DescribeOptions, EntityType};
 use crate::error::{Error, Resource, Result};
 use crate::statistics::BROKER_TIMEOUT;
 
@@ -33,8 +31,6 @@ pub(super) const NO_DIAGNOSTICS: &str = "Kafka and earlier releases of Kastle do
 pub(super) const CLOCK_WIDTH_GOAL_MS: i64 = 100;
 /// The most measurements of one clock.
 pub(super) const CLOCK_SAMPLES_MAX: usize = 4;
-
-const BROKER_RESOURCE: i8 = 4;
 
 /// The program of a node.
 #[derive(Clone, Copy)]
@@ -83,14 +79,13 @@ pub(super) async fn broker(
     node.metadata_version_max = feature.map(|it| it.max_version);
     let mut has_other_id = false;
     if let Some(id) = id {
+        let (name, options) =
+            (id.to_string(), DescribeOptions { keys: &BROKER_KEYS, ..DescribeOptions::default() });
         let described =
-            within(timeout, describe_configs(&mut client, BROKER_RESOURCE, &[id.to_string()], &BROKER_KEYS))
-                .await;
-        let result = described
-            .map_err(|error| error.to_string())
-            .map(|results| results.into_iter().next().unwrap_or_default());
-        has_other_id = result.as_ref().is_ok_and(|it| it.error_code == ErrorCode::InvalidRequest.code());
-        node.configs = result.and_then(|result| config_values(&result, "DescribeConfigs on the cluster"));
+            configs::describe(&mut client, Destination::Any, (EntityType::Broker, &name), options);
+        let described = within(timeout, described).await;
+        has_other_id = described.as_ref().is_err_and(|it| it.code() == Some(ErrorCode::InvalidRequest));
+        node.configs = config_values(described, "DescribeConfigs on the cluster");
     }
     // The facts have the result. An earlier release rejects the request, and its facts have none.
     if clock.is_some() && expected.is_some() {
@@ -219,31 +214,14 @@ pub(super) async fn within<T>(timeout: Duration, request: impl Future<Output = R
     tokio::time::timeout(timeout, request).await.unwrap_or_else(timed_out)
 }
 
-pub(super) async fn describe_configs(
-    client: &mut ClusterClient,
-    resource_type: i8,
-    names: &[String],
-    keys: &[&str],
-) -> Result<Vec<DescribeConfigsResult>> {
-    let resource = |name: &String| {
-        DescribeConfigsResource::default()
-            .with_resource_type(resource_type)
-            .with_resource_name(text(name))
-            .with_configuration_keys(Some(keys.iter().map(|key| text(key)).collect()))
-    };
-    let request = DescribeConfigsRequest::default().with_resources(names.iter().map(resource).collect());
-    Ok(client.call(Destination::Any, request).await?.results)
-}
-
 /// Returns the configs that have a value. `permission` is the one that the request needs.
 pub(super) fn config_values(
-    result: &DescribeConfigsResult,
+    configs: Result<Configs>,
     permission: &str,
 ) -> Observed<BTreeMap<String, String>> {
-    check(result.error_code, permission)?;
-    let values =
-        result.configs.iter().filter_map(|it| Some((it.name.to_string(), it.value.as_ref()?.to_string())));
-    Ok(values.collect())
+    let configs = configs
+        .map_err(|error| error.code().map_or_else(|| error.to_string(), |it| reason(it, permission)))?;
+    Ok(configs.iter().filter_map(|it| Some((it.name.to_string(), it.value.as_ref()?.to_string()))).collect())
 }
 
 /// Adds the log directories and the stalled uploads to `node`. Fails if the broker does not respond.
@@ -286,11 +264,15 @@ fn log_dirs(response: &DescribeLogDirsResponse) -> Observed<Vec<LogDirObservatio
 }
 
 fn check(code: i16, permission: &str) -> Observed<()> {
-    match ErrorCode::from_code(code) {
-        ErrorCode::None => Ok(()),
+    let code = ErrorCode::from_code(code);
+    if code.is_error() { Err(reason(code, permission)) } else { Ok(()) }
+}
+
+fn reason(code: ErrorCode, permission: &str) -> String {
+    match code {
         ErrorCode::ClusterAuthorizationFailed | ErrorCode::TopicAuthorizationFailed => {
-            Err(format!("the principal lacks {permission}"))
+            format!("the principal lacks {permission}")
         }
-        code => Err(format!("the node returned {}", code.name())),
+        code => format!("the node returned {}", code.name()),
     }
 }

@@ -7,14 +7,13 @@ use std::time::Duration;
 use auth::Operation;
 use axum::Json;
 use axum::extract::Query;
+use client::configs::{DescribeOptions, EntityType};
 use client::registered::{Registered, address_of};
-use client::{ClusterClient, Destination, Error, format_address, health, within};
+use client::{ClusterClient, Destination, format_address, health, within};
 use record_schemas::diagnosis::NodeFacts;
 use serde::{Deserialize, Serialize};
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
-use wire::messages::describe_configs_request::DescribeConfigsResource;
 use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
-use wire::messages::{DescribeConfigsRequest, text};
 
 use super::view::Disk;
 use crate::caller::Caller;
@@ -25,7 +24,6 @@ use crate::policy::Capability;
 pub(super) const NODE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of partitions that a log directory lists.
 const LARGEST_MAX: usize = 10;
-const BROKER_RESOURCE: i8 = 4;
 /// The security protocols, by Kafka's ids.
 const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
@@ -166,16 +164,11 @@ pub(super) async fn configs(
     let mut client = caller.client();
     let registered = Registered::fetch(&mut client).await?;
     let mut broker = client.for_node(address_of(find(&registered, query.id)?));
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(BROKER_RESOURCE)
-        .with_resource_name(text(&query.id.to_string()))
-        .with_configuration_keys(None);
-    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let response = broker.call(Destination::Any, request).await?;
-    let result = response.results.into_iter().next().ok_or_else(Error::unexpected_response)?;
-    let action = format!("describe the configs of broker {}", query.id);
-    ApiError::check(&action, result.error_code, result.error_message.as_deref())?;
-    let configs = result.configs.iter().map(|it| BrokerConfig {
+    let (name, options) = (query.id.to_string(), DescribeOptions::default());
+    let configs =
+        client::configs::describe(&mut broker, Destination::Any, (EntityType::Broker, &name), options)
+            .await?;
+    let configs = configs.iter().map(|it| BrokerConfig {
         name: it.name.to_string(),
         value: it.value.as_ref().map(ToString::to_string),
         source: match it.config_source {
