@@ -72,12 +72,6 @@ impl ApiError {
         Resource::Cluster.error(action, code, message).into()
     }
 
-    /// Fails if the error code of a response is not `NONE`.
-    pub(crate) fn check(action: &str, code: i16, message: Option<&str>) -> ApiResult<()> {
-        let code = ErrorCode::from_code(code);
-        if code.is_error() { Err(Self::kafka(action, code, message)) } else { Ok(()) }
-    }
-
     /// Whether an ACL or a config key denied the request.
     pub(crate) fn is_denied(&self) -> bool {
         self.status == StatusCode::FORBIDDEN
