@@ -11,5 +11,6 @@
 pub mod health;
 pub mod history;
 pub mod rebalances;
+pub mod replay;
 pub mod statistics;
 mod text;

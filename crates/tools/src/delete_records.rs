@@ -23,6 +23,7 @@ use crate::progress::Progress;
 use crate::reassign::layout;
 use crate::trash::notes;
 use crate::{output, units};
+use client::offsets::{self, EARLIEST, LATEST, NamedPartition};
 
 const ACTION: &str = "delete records";
 const EXAMPLE: &str = r#"{"partitions":[{"topic":"orders","partition":0,"offset":100}]}"#;
