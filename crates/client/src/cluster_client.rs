@@ -7,6 +7,7 @@ mod pipelined;
 mod pool;
 mod probe;
 mod route;
+mod sticky;
 mod timeouts;
 
 use std::collections::BTreeMap;
@@ -131,6 +132,11 @@ impl ClusterClient {
         self.timeouts.retry
     }
 
+    /// Returns the `timeout_ms` for a request to the controller.
+    pub fn operation_timeout_ms(&self) -> i32 {
+        self.timeouts.operation_ms
+    }
+
     /// Returns a client for a single node, with the same security settings.
     pub fn for_node(&self, node: Address) -> Self {
         let (nodes, links) = (BTreeMap::new(), BTreeMap::new());
@@ -170,6 +176,9 @@ impl ClusterClient {
         request: RequestKind,
     ) -> BoxFuture<'_, Result<ResponseKind>> {
         Box::pin(async move {
+            if self.route.is_sticky && to == Destination::Any {
+                return self.send_sticky(&request).await.map_err(|error| self.failure(error));
+            }
             self.await_startup().await?;
             self.send_to_first(self.candidates(to), &request).await
         })
@@ -207,6 +216,9 @@ impl ClusterClient {
 
     /// Connects to the first candidate that is reachable, and returns its address.
     async fn connect_to_first(&mut self, to: Destination) -> Result<Address, ConnectionError> {
+        if self.route.is_sticky && to == Destination::Any {
+            return Box::pin(self.connect_staggered()).await;
+        }
         let mut failures = Vec::new();
         for address in self.candidates(to) {
             match self.connection(&address).await {
@@ -237,9 +249,9 @@ impl ClusterClient {
     }
 
     /// Returns the destination for topic changes. With ZooKeeper only the controller accepts them; other
-    /// clusters name a broker that forwards them.
+    /// clusters name a broker that forwards them. A sticky client stays with its node.
     pub async fn controller(&mut self) -> Result<Destination> {
-        if self.route.uses_controllers {
+        if self.route.uses_controllers || self.route.is_sticky {
             return Ok(Destination::Any);
         }
         let id = self.metadata(Some(&[]), false).await?.controller_id.0;
@@ -352,13 +364,7 @@ impl ClusterClient {
     async fn connection(&mut self, address: &Address) -> Result<&NodeConnection, ConnectionError> {
         let is_open = self.connections.get(address).is_some_and(NodeConnection::is_usable);
         if !is_open {
-            let opened = match &self.transport {
-                Transport::Direct { network, .. } => {
-                    Box::pin(NodeConnection::open(network.as_ref(), address, self.timeouts)).await
-                }
-                Transport::Pooled(pool) => pool.borrow(address, self.timeouts).await,
-            };
-            let link = match opened {
+            let link = match self.open(address).await {
                 Ok(link) => link,
                 Err(error) => return Err(Box::pin(self.explain(address, error)).await),
             };
@@ -366,6 +372,15 @@ impl ClusterClient {
             self.connections.insert(address.clone(), link);
         }
         Ok(&self.connections[address])
+    }
+
+    async fn open(&self, address: &Address) -> Result<NodeConnection, ConnectionError> {
+        match &self.transport {
+            Transport::Direct { network, .. } => {
+                Box::pin(NodeConnection::open(network.as_ref(), address, self.timeouts)).await
+            }
+            Transport::Pooled(pool) => pool.borrow(address, self.timeouts).await,
+        }
     }
 }
 

@@ -106,6 +106,11 @@ impl Error {
         }
     }
 
+    /// Treats the error `code` as success, for a change that has already been made.
+    pub fn ignore(self, code: ErrorCode) -> Result {
+        if self.code() == Some(code) { Ok(()) } else { Err(self) }
+    }
+
     /// Marks a retriable error code for [`UnreachableRetry`](crate::UnreachableRetry).
     pub fn retriable(self) -> Self {
         match self {

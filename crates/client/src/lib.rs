@@ -10,9 +10,19 @@ mod address;
 mod cluster_client;
 mod connection_error;
 pub mod coordinator;
+pub mod cordons;
+pub mod dir_moves;
 mod error;
+pub mod features;
+pub mod layout;
+pub mod leaders;
+pub mod log_dirs;
 pub mod nodes;
+pub mod partitions;
+pub mod reassignments;
 mod retry;
+pub mod throttles;
+pub mod voters;
 
 pub use address::{Address, format_address, parse_addresses};
 pub use cluster_client::{

@@ -1,12 +1,15 @@
-//! Finds the nodes behind the bootstrap address, for requests that one particular node must handle.
+//! Finds the nodes behind the bootstrap address, for requests that one particular node must handle, and unregisters
+//! nodes.
 //!
 //! A broker listener reveals the brokers, and a controller listener the controllers (KIP-919).
 
+use model::NodeId;
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
-use wire::messages::{ApiKey, DescribeClusterRequest};
+use wire::messages::{ApiKey, BrokerId, DescribeClusterRequest, UnregisterBrokerRequest, UnregisterControllerRequest};
 
 use crate::cluster_client::{ClusterClient, Destination};
 use crate::error::{Error, Resource, Result};
+use crate::retry::PropagationWait;
 
 const BROKER_ENDPOINTS: i8 = 1;
 const CONTROLLER_ENDPOINTS: i8 = 2;
@@ -71,4 +74,27 @@ impl ClusterNodes {
         let role = if self.are_controllers { "controller" } else { "broker" };
         Error::Rejected(format!("cannot find {role} {id}: the {role}s are {ids}"))
     }
+}
+
+/// Removes a broker's registration, which would block feature upgrades.
+pub async fn unregister_broker(cluster: &mut ClusterClient, node: NodeId) -> Result {
+    let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(node.get()));
+    let response = cluster.call(Destination::Any, request).await?;
+    Resource::Node(node.get()).check("remove broker", response.error_code, response.error_message.as_deref())
+}
+
+/// Waits briefly until the metadata no longer lists an unregistered broker.
+pub async fn await_unregistered(cluster: &mut ClusterClient, node: NodeId) -> Result {
+    let propagation = PropagationWait::start();
+    while cluster.registered_brokers().await?.iter().any(|it| it.broker_id.0 == node.get())
+        && propagation.next_poll().await
+    {}
+    Ok(())
+}
+
+/// Removes a controller's registration, which would block feature upgrades.
+pub async fn unregister_controller(cluster: &mut ClusterClient, node: NodeId) -> Result {
+    let request = UnregisterControllerRequest::default().with_controller_id(node.get());
+    let response = cluster.call(Destination::Any, request).await?;
+    Resource::Node(node.get()).check("unregister controller", response.error_code, response.error_message.as_deref())
 }

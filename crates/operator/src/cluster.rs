@@ -41,7 +41,7 @@ use self::memory::Memory;
 use self::state::Accepted;
 use crate::ca::{Authority, Purpose};
 use crate::error::Error;
-use crate::kafka::Credentials;
+use crate::connector::Credentials;
 use crate::objects::{
     CLAIM, CONFIG_MAP, KASTLE, Kind, Objects, POD, SECRET, SERVICE, STATEFUL_SET, label, name_of, typed,
 };

@@ -1,7 +1,5 @@
 //! The errors of the operator. Their text appears in conditions and events.
 
-use crate::kafka::KafkaError;
-
 /// The reason that a part of a reconciliation failed. It is retried later.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -15,7 +13,7 @@ pub enum Error {
     },
     /// A request to the cluster failed.
     #[error(transparent)]
-    Kafka(#[from] KafkaError),
+    Kafka(#[from] client::Error),
     /// A certificate cannot be created.
     #[error("cannot issue a certificate: {0}")]
     Certificate(#[from] rcgen::Error),

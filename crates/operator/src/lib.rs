@@ -5,10 +5,10 @@
 
 pub mod ca;
 pub mod cluster;
+mod connector;
 mod entities;
 mod error;
 pub mod health;
-pub mod kafka;
 pub mod lease;
 mod objects;
 

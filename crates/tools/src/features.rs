@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_note};
-pub(crate) use crate::features::levels::FeatureLevels;
-use crate::features::levels::{level_name, parse_release, release_levels};
+use crate::features::levels::{parse_release, release_levels};
 use crate::features::update::Direction;
 use crate::output;
+use client::features::{FeatureLevels, level_name};
 use client::nodes::ClusterNodes;
 
 #[derive(Subcommand)]

@@ -90,20 +90,6 @@ pub fn check_existing<'a, V>(
     Err(Failure::rejected(format!("cannot {action}: {cause}")))
 }
 
-/// Returns the distinct topics of the partitions.
-pub fn topics_of<'a>(names: impl IntoIterator<Item = &'a TopicPartition>) -> Vec<String> {
-    by_topic(names).into_keys().map(str::to_owned).collect()
-}
-
-/// Groups partition indexes by topic, as requests require.
-pub fn by_topic<'a>(names: impl IntoIterator<Item = &'a TopicPartition>) -> BTreeMap<&'a str, Vec<i32>> {
-    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    for name in names {
-        topics.entry(name.topic.as_str()).or_default().push(name.partition.get());
-    }
-    topics
-}
-
 /// Names the first few partitions for a message: `a-0,a-1,a-2 and 5 more`.
 pub fn summary<'a>(names: impl IntoIterator<Item = &'a TopicPartition>) -> String {
     let mut names = names.into_iter();

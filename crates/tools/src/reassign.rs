@@ -6,13 +6,9 @@
 //! and running the command again plans the rest.
 
 pub mod command;
-pub(crate) mod cordon;
-pub(crate) mod dir_moves;
+pub(crate) mod dirs;
 mod execute;
-pub(crate) mod layout;
-pub(crate) mod ongoing;
 pub(crate) mod print;
-mod progress;
 pub(crate) mod throttles;
 
 use std::num::NonZeroUsize;
@@ -23,10 +19,8 @@ use reassignment::{BrokerAvailability, ClusterLayout, PlanError, ReassignmentGoa
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_note};
-use client::ClusterClient;
-
-/// The maximum number of partitions that a message lists.
-const MAX_LISTED_PARTITIONS: usize = 3;
+use crate::partition_selection::summary;
+use client::{ClusterClient, cordons, layout, reassignments};
 
 /// The options of a command that reassigns partitions.
 #[derive(Args)]
@@ -65,19 +59,19 @@ pub fn run(goal: &ReassignmentGoal, action: &str, options: &ReassignOptions) -> 
         if let ReassignmentGoal::Drain(nodes) = goal {
             for &node in nodes.iter().filter(|node| layout.brokers[node].state == BrokerAvailability::Active)
             {
-                cordon::cordon(&mut cluster, node).await?;
+                cordons::set_and_wait(&mut cluster, node, true).await?;
             }
         }
         execute::run(&mut cluster, moves, options.at_once).await?;
-        check_goal_met(goal, action, &layout::layout(&mut cluster).await?)
+        check_goal_met(goal, action, &layout::read(&mut cluster).await?)
     })
 }
 
 /// Returns the layout, or fails if a reassignment is in progress. Such a partition lists both its old and its
 /// new replicas, which would distort the plan.
 async fn stable_layout(cluster: &mut ClusterClient, action: &str) -> CommandResult<ClusterLayout> {
-    match ongoing::list(cluster).await?.first() {
-        None => layout::layout(cluster).await,
+    match reassignments::list(cluster).await?.first() {
+        None => Ok(layout::read(cluster).await?),
         Some(first) => Err(Failure::rejected(format!(
             "cannot {action}: {} is being reassigned; wait until `kastle brokers moves` lists nothing, or \
              run `kastle brokers moves --cancel`",
@@ -106,17 +100,11 @@ fn check_goal_met(goal: &ReassignmentGoal, action: &str, layout: &ClusterLayout)
     if unmet.is_empty() {
         return Ok(());
     }
-    let listed = crate::output::list(unmet.iter().take(MAX_LISTED_PARTITIONS));
-    let more = if unmet.len() > MAX_LISTED_PARTITIONS {
-        format!(" and {} more", unmet.len() - MAX_LISTED_PARTITIONS)
-    } else {
-        String::new()
-    };
     let reason = match unmet.iter().all(|name| layout.partitions[*name].leader.is_none()) {
         true => {
             "cannot be reassigned without a leader; start a broker that has a replica, or delete the topic"
         }
         false => "changed during the reassignment; run the command again",
     };
-    Err(Failure::rejected(format!("cannot {action} completely: {listed}{more} {reason}")))
+    Err(Failure::rejected(format!("cannot {action} completely: {} {reason}", summary(unmet))))
 }

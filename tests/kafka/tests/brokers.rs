@@ -24,7 +24,7 @@ fn unbalanced_cluster() -> Result<DocShell> {
     shell.run_command("kastle topics create t --partitions 2")?;
     shell.run_command("seq -f '%01000g:' 6000 | kastle produce t --key-separator :")?;
     shell.format(2, "")?;
-    await_output(&mut shell, "kastle brokers list | grep -c serves", "2")?;
+    await_output(&mut shell, "kastle brokers list | grep -c active", "2")?;
     Ok(shell)
 }
 

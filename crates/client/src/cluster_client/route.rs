@@ -29,6 +29,8 @@ pub(super) struct Route {
     sources: Sources,
     /// Whether requests go to the active controller instead of a broker.
     pub(super) uses_controllers: bool,
+    /// Whether requests stay with one bootstrap server. See [`ClusterClient::sticky`].
+    pub(super) is_sticky: bool,
     /// The longest wait for the cluster. Only a command's client has one, until its first request.
     startup_timeout: Option<Duration>,
     unreachable: UnreachableAddresses,
@@ -46,7 +48,7 @@ impl Route {
 
     /// Returns the route of a client for a single node.
     pub(super) fn for_node(&self) -> Self {
-        Self::new(self.sources.security.as_deref())
+        Self { is_sticky: self.is_sticky, ..Self::new(self.sources.security.as_deref()) }
     }
 }
 

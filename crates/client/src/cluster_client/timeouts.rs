@@ -1,4 +1,4 @@
-//! The timeouts of a client: long ones for a command, and short ones for a user who waits for a page.
+//! The timeouts of a client: long ones for a command, and short ones for a web page or a reconciler.
 
 use std::time::Duration;
 
@@ -15,6 +15,8 @@ pub(super) struct Timeouts {
     pub(super) read: Duration,
     /// For any other request, which may wait for the controller or for replicas.
     pub(super) change: Duration,
+    /// The time for which the controller may work on a request. It is shorter than `change`, so that its error arrives.
+    pub(super) operation_ms: i32,
     /// The time after which a failed request is no longer sent to another node.
     pub(super) failover: Duration,
     /// The time for which retriable errors are retried.
@@ -26,6 +28,7 @@ impl Timeouts {
         connect: Duration::from_secs(5),
         read: REQUEST_TIMEOUT,
         change: REQUEST_TIMEOUT,
+        operation_ms: 25_000,
         failover: Duration::MAX,
         retry: RETRY_TIMEOUT,
     };
@@ -35,8 +38,17 @@ impl Timeouts {
         connect: Duration::from_secs(3),
         read: Duration::from_secs(3),
         change: Duration::from_secs(15),
+        operation_ms: 12_000,
         failover: Duration::from_secs(5),
         retry: Duration::from_secs(3),
+    };
+
+    /// A reconciler retries by itself, from a new observation.
+    pub(super) const RECONCILER: Self = Self {
+        connect: Duration::from_secs(5),
+        read: Duration::from_secs(15),
+        retry: Duration::ZERO,
+        ..Self::INTERACTIVE
     };
 
     /// Returns the timeout of `request`.

@@ -16,7 +16,7 @@ use super::apply::Applier;
 use super::status;
 use crate::ca::{self, Authority, BUNDLE, CERTIFICATE, KEY, Purpose};
 use crate::error::Error;
-use crate::kafka::Credentials;
+use crate::connector::Credentials;
 use crate::objects::{Objects, SECRET, annotation, typed, untyped};
 
 /// The annotations of a cluster that request a renewal with each new value. A Secret has the value that it satisfies.

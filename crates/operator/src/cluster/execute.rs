@@ -2,6 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use client::features::{self, UpdateType};
+use client::leaders::{self, ElectionType};
+use client::voters::{self, Voters};
+use client::{ClusterClient, cordons, reassignments};
 use model::{ErrorCode, NodeId};
 use operator_plan::{Membership, PodState, Step};
 use operator_resources::{names, render};
@@ -13,7 +17,6 @@ use super::inventory;
 use super::nodes::{self, claim_name};
 use super::state::State;
 use crate::error::Error;
-use crate::kafka::{Admin, KafkaError};
 use crate::objects::{CLAIM, CONFIG_MAP, POD, STATEFUL_SET, name_of, untyped};
 
 /// The result of a step that did not fail.
@@ -31,7 +34,7 @@ pub(super) struct Executor<'a, 'b> {
     pub(super) cluster: &'a render::Cluster<'a>,
     pub(super) nodes: &'a [render::Node<'a>],
     /// The client, if the cluster responded.
-    pub(super) admin: Option<&'a Admin>,
+    pub(super) admin: Option<&'a mut ClusterClient>,
 }
 
 impl<'a> Executor<'a, '_> {
@@ -57,23 +60,23 @@ impl<'a> Executor<'a, '_> {
             Step::Start(nodes) => self.scale(nodes, true).await?,
             Step::Stop(nodes) => self.scale(nodes, false).await?,
             Step::Restart(node, uid) => return self.restart(*node, uid).await,
-            Step::AddVoter(node) => self.admin().add_voter(*node).await?,
-            Step::RemoveVoter(node, directory) => self.admin().remove_voter(*node, *directory).await?,
-            Step::Cordon(node) => self.admin().set_cordoned(*node, true).await?,
+            Step::AddVoter(node) => add_voter(self.admin(), *node).await?,
+            Step::RemoveVoter(node, directory) => voters::remove(self.admin(), *node, *directory).await?,
+            Step::Cordon(node) => set_cordoned(self.admin(), *node, true).await?,
             Step::Uncordon(node, membership) => {
-                self.admin().set_cordoned(*node, false).await?;
+                set_cordoned(self.admin(), *node, false).await?;
                 self.save(membership).await?;
             }
-            Step::Reassign(moves) => self.admin().reassign(moves).await?,
+            Step::Reassign(moves) => reassignments::start_with_same_factor(self.admin(), moves).await?,
             Step::Replicate(moves, min_isr) => {
                 if let Some(min_isr) = *min_isr {
                     self.admin().set_min_isr(&moves[0].partition.topic, min_isr).await?;
                 }
-                self.admin().change_replication_factor(moves).await?;
+                reassignments::start(self.admin(), moves).await?;
             }
-            Step::CancelReassignments(moves) => self.admin().cancel_reassignments(moves).await?,
+            Step::CancelReassignments(moves) => drop(reassignments::cancel(self.admin(), moves).await?),
             Step::ElectLeaders(membership) => {
-                self.admin().elect_preferred_leaders().await?;
+                leaders::request(self.admin(), ElectionType::Preferred, None).await?;
                 self.save(membership).await?;
             }
             Step::Unregister(node, membership) => {
@@ -88,7 +91,7 @@ impl<'a> Executor<'a, '_> {
                 self.save(membership).await?;
             }
             Step::UpgradeMetadata(level) => {
-                self.admin().upgrade_features(&[(MetadataVersion::FEATURE, *level)]).await?
+                features::update(self.admin(), UpdateType::Upgrade, &[(MetadataVersion::FEATURE, *level)], false).await?
             }
         }
         Ok(Outcome::Done)
@@ -160,27 +163,44 @@ impl<'a> Executor<'a, '_> {
         objects.delete(POD, pod).await.map(|()| Outcome::Done)
     }
 
-    async fn unregister(&self, node: NodeId) -> Result<(), KafkaError> {
-        let (admin, pool) = (self.admin(), self.node(node).pool);
+    async fn unregister(&mut self, node: NodeId) -> client::Result {
+        let (pool, admin) = (self.node(node).pool, self.admin());
         if pool.is_broker() {
-            admin.set_cordoned(node, false).await?;
-            admin.unregister_broker(node).await?;
+            set_cordoned(admin, node, false).await?;
+            let outcome = client::nodes::unregister_broker(admin, node).await;
+            outcome.or_else(|error| error.ignore(ErrorCode::BrokerIdNotRegistered))?;
         }
-        match pool.is_controller() {
+        if pool.is_controller() {
+            let outcome = client::nodes::unregister_controller(admin, node).await;
+            let outcome = outcome.or_else(|error| error.ignore(ErrorCode::ControllerIdNotRegistered));
             // An older `metadata.version` cannot remove the registration.
-            true => admin.unregister_controller(node).await.or_else(|error| match error.code() {
-                Some(ErrorCode::UnsupportedVersion) => Ok(()),
-                _ => Err(error),
-            }),
-            false => Ok(()),
+            outcome.or_else(|error| error.ignore(ErrorCode::UnsupportedVersion))?;
         }
+        Ok(())
     }
 
     fn node(&self, id: NodeId) -> &'a render::Node<'a> {
         self.nodes.iter().find(|node| node.id == id).expect("the step is for a current node")
     }
 
-    fn admin(&self) -> &'a Admin {
-        self.admin.expect("the step was planned from the cluster's metadata")
+    fn admin(&mut self) -> &mut ClusterClient {
+        self.admin.as_deref_mut().expect("the step was planned from the cluster's metadata")
     }
+}
+
+/// Makes a running observer a voter. Succeeds if the node is already a voter with its current directory.
+async fn add_voter(admin: &mut ClusterClient, node: NodeId) -> client::Result {
+    let quorum = Voters::fetch(admin).await?;
+    if quorum.directory(node).is_some_and(|voter| quorum.observer(node).is_none_or(|it| it.directory == voter)) {
+        return Ok(());
+    }
+    let candidate = quorum.candidate(node).map_err(|_| {
+        client::Error::Unavailable(format!("cannot add controller {node}: it has not contacted the leader yet"))
+    })?;
+    voters::add(admin, candidate).await
+}
+
+/// A broker that has never registered gets no replicas anyway.
+async fn set_cordoned(admin: &mut ClusterClient, node: NodeId, is_cordoned: bool) -> client::Result {
+    cordons::set(admin, node, is_cordoned).await.or_else(|error| error.ignore(ErrorCode::BrokerIdNotRegistered))
 }

@@ -7,19 +7,19 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use client::features::FeatureLevels;
+use client::{ClusterClient, Error, layout, reassignments};
 use futures_util::future::join_all;
-use model::{NodeId, Offset, TopicName, TopicPartition};
+use model::{NodeId, Offset};
 use operator_plan::{ClusterState, Membership, PodPhase, PodState, QuorumState, VoterProgress, VoterState};
 use operator_resources::{Kastle, names};
 use quorum::{QuorumDescription, VoterHealth};
-use reassignment::{BrokerAvailability, BrokerLayout, ClusterLayout};
 use record_schemas::metadata::MetadataVersion;
 use tokio::time::timeout;
 
 use super::inventory::Inventory;
 use super::memory::Memory;
 use super::nodes::{SETTLE_SECONDS, readiness_changed};
-use crate::kafka::{Admin, Features, KafkaError};
 use crate::objects::name_of;
 
 /// Longer than an election.
@@ -29,19 +29,19 @@ const REPLAY_POLL: Duration = Duration::from_millis(50);
 /// The metadata of a cluster, with the client for the broker that provided it.
 pub(super) struct ClusterMetadata {
     pub(super) state: ClusterState,
-    pub(super) admin: Admin,
+    pub(super) admin: ClusterClient,
 }
 
 /// The response of one node.
 enum Probe {
     Quorum(QuorumDescription),
     Leaderless,
-    Unreachable(KafkaError),
+    Unreachable(Error),
 }
 
 /// Finds a responsive broker and reads the metadata. Corrects the health of pods that are ready but do not work.
 pub(super) async fn read(
-    admin: &Admin,
+    admin: &ClusterClient,
     (kastle, membership, inventory): (&Kastle, &Membership, &Inventory),
     pods: &mut BTreeMap<NodeId, PodState>,
     memory: &mut Memory,
@@ -58,16 +58,16 @@ pub(super) async fn read(
     brokers.sort_by_key(|(node, _)| {
         (pods[node].phase != PodPhase::Ready, Reverse(readiness_changed(&inventory.pods[node])))
     });
-    let at = |node, port| (node, admin.at(&names::host(name, namespace, node), port));
+    let at = |node, port| (node, admin.for_node((names::host(name, namespace, node), port)));
     let mut clients: Vec<_> = brokers.iter().map(|(node, _)| at(*node, names::REPLICATION_PORT)).collect();
     clients.extend(controllers.iter().map(|(node, _)| at(*node, names::CONTROLLER_PORT)));
 
     let mut probes =
-        join_all(clients.iter().take(brokers.len().min(1)).map(|(_, it)| probe(it)).collect::<Vec<_>>())
+        join_all(clients.iter_mut().take(brokers.len().min(1)).map(|(_, it)| probe(it)).collect::<Vec<_>>())
             .await;
     if !matches!(probes.first(), Some(Probe::Quorum(_))) {
         probes.extend(
-            join_all(clients[probes.len()..].iter().map(|(_, it)| probe(it)).collect::<Vec<_>>()).await,
+            join_all(clients[probes.len()..].iter_mut().map(|(_, it)| probe(it)).collect::<Vec<_>>()).await,
         );
     }
     let has_leader = probes.iter().any(|probe| matches!(probe, Probe::Quorum(_)));
@@ -104,10 +104,11 @@ pub(super) async fn read(
     describe(admin, &quorum, membership.is_scaling()).await.map_err(|error| error.to_string())
 }
 
-async fn probe(admin: &Admin) -> Probe {
+async fn probe(admin: &mut ClusterClient) -> Probe {
     match timeout(QUORUM_TIMEOUT, admin.quorum()).await {
         Ok(Ok(quorum)) => Probe::Quorum(quorum),
-        _ => match admin.reconnected().features().await {
+        // A timeout has closed the connection, so this request does not queue behind the first.
+        _ => match admin.api_versions().await {
             Ok(_) => Probe::Leaderless,
             Err(error) => Probe::Unreachable(error),
         },
@@ -115,22 +116,22 @@ async fn probe(admin: &Admin) -> Probe {
 }
 
 async fn describe(
-    admin: Admin,
+    mut admin: ClusterClient,
     quorum: &QuorumDescription,
     with_sizes: bool,
-) -> Result<ClusterMetadata, KafkaError> {
-    let features = wait_for_replay(&admin, quorum.high_watermark).await?;
+) -> Result<ClusterMetadata, Error> {
+    let features = wait_for_replay(&mut admin, quorum.high_watermark).await?;
     // Read first, so that a reassignment that finishes meanwhile is in at least one of the two responses.
     let reassignments =
-        admin.reassignments().await?.into_iter().map(|it| (it.partition.clone(), it)).collect();
-    let layout = if with_sizes { admin.layout().await? } else { layout(&admin).await? };
+        reassignments::list(&mut admin).await?.into_iter().map(|it| (it.partition.clone(), it)).collect();
+    let layout = if with_sizes { layout::read_available(&mut admin).await?.0 } else { layout::read_metadata(&mut admin).await? };
     let mut topics: Vec<TopicName> = layout.partitions.keys().map(|name| name.topic.clone()).collect();
     topics.dedup();
     let min_isr = admin.min_isr(&topics).await?;
     let configs = admin.broker_configs(None).await?;
 
     // Before a broker knows the finalized level, it seems to need no upgrade.
-    let supported = features.supported.get(MetadataVersion::FEATURE).map_or(0, |levels| *levels.end());
+    let supported = features.supported.get(MetadataVersion::FEATURE).map_or(0, |&(_, max)| max);
     let state = ClusterState {
         quorum: quorum_state(quorum),
         layout,
@@ -143,32 +144,18 @@ async fn describe(
     Ok(ClusterMetadata { state, admin })
 }
 
-async fn wait_for_replay(admin: &Admin, high_watermark: Offset) -> Result<Features, KafkaError> {
+async fn wait_for_replay(admin: &mut ClusterClient, high_watermark: Offset) -> Result<FeatureLevels, Error> {
     let deadline = Instant::now() + QUORUM_TIMEOUT;
     loop {
-        let features = admin.features().await?;
-        if features.metadata_end >= high_watermark {
+        let features = FeatureLevels::fetch(admin).await?;
+        if Offset::new(features.epoch + 1) >= high_watermark {
             return Ok(features);
         }
         if Instant::now() > deadline {
-            return Err(KafkaError::Unreachable("the broker lags behind the metadata log".to_owned()));
+            return Err(Error::Unavailable("the broker lags behind the metadata log".to_owned()));
         }
         tokio::time::sleep(REPLAY_POLL).await;
     }
-}
-
-/// Reads the layout without sizes and cordons, which would take requests to every broker.
-async fn layout(admin: &Admin) -> Result<ClusterLayout, KafkaError> {
-    let mut layout = ClusterLayout::default();
-    for (topic, found) in admin.topics().await? {
-        let name = |partition| TopicPartition { topic: topic.clone(), partition };
-        layout.partitions.extend(found.partitions.into_iter().map(|(index, state)| (name(index), state)));
-    }
-    for (node, broker) in admin.brokers().await?.brokers {
-        let state = if broker.is_fenced { BrokerAvailability::Down } else { BrokerAvailability::Active };
-        layout.brokers.insert(node, BrokerLayout { rack: broker.rack, state, free_bytes: None });
-    }
-    Ok(layout)
 }
 
 fn quorum_state(quorum: &QuorumDescription) -> QuorumState {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use client::ClusterClient;
 use kube::core::DynamicObject;
 use model::NodeId;
 use operator_plan::{
@@ -23,7 +24,6 @@ use super::status::{self, PROGRESSING, READY, Report, WARNING};
 use super::{certificates, dry_run, nodes};
 use crate::ca::{Authority, Purpose};
 use crate::error::Error;
-use crate::kafka::Admin;
 use crate::objects::{KASTLE, Objects, name_of, typed};
 
 /// The delay after a step, in which the brokers replay its result.
@@ -150,14 +150,17 @@ async fn advance(
         applier.failure = applier.workloads(&cluster, &nodes).await.err();
     }
     mark_outdated(&mut pods, (&cluster, &nodes), &inventory, metadata.as_ref().ok());
-    let admin = metadata.as_ref().ok().map(|metadata| metadata.admin.clone());
+    let mut admin = None;
     let mut states = nodes::states(&inventory, &kastle.spec, pods);
     explain_missing_pods(objects, (&cluster, &nodes), &mut states).await;
     let observed = Observed {
         nodes: states,
         is_outage_lasting: applier.memory.outage(metadata.is_ok()).as_secs().cast_signed()
             >= nodes::SETTLE_SECONDS,
-        cluster: metadata.map(|metadata| metadata.state),
+        cluster: metadata.map(|metadata| {
+ admin = Some(metadata.admin);
+ metadata.state
+}),
         failures: applier.memory.failures(),
     };
     report.describe(state, (&cluster, &nodes), &observed);
@@ -183,7 +186,7 @@ async fn advance(
     }
     report.publish(objects).await?;
     let executor =
-        Executor { applier: &mut applier, state, cluster: &cluster, nodes: &nodes, admin: admin.as_ref() };
+        Executor { applier: &mut applier, state, cluster: &cluster, nodes: &nodes, admin: admin.as_mut() };
     take_step(executor, activity, step).await?;
     Ok(Some(AFTER_STEP))
 }
@@ -297,13 +300,13 @@ fn updated(stored: Option<State>, accepted: Accepted, default_image: &str) -> St
     state
 }
 
-fn admin(kastle: &Kastle, inventory: &Inventory) -> Result<Admin, String> {
+fn admin(kastle: &Kastle, inventory: &Inventory) -> Result<ClusterClient, String> {
     let secret = inventory.secret(&Purpose::Cluster.secret_name(name_of(&kastle.metadata)));
     let authority =
         Authority::from_secret(secret.ok_or("the cluster has no CA yet")?, &kastle.spec.certificates);
     let credentials =
         authority.and_then(|it| certificates::credentials(&it)).map_err(|error| error.to_string())?;
-    Admin::new(Vec::new(), Some(&credentials)).map_err(|error| error.to_string())
+    credentials.client(Vec::new()).map_err(|error| error.to_string())
 }
 
 /// Returns an object that must disappear before a new resource can tell whether it has volumes to adopt.

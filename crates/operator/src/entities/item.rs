@@ -6,8 +6,6 @@ use kube::ResourceExt;
 use model::ErrorCode;
 use operator_resources::entity::{Entity, EntityStatus, FINALIZER, Problem};
 
-use crate::kafka::KafkaError;
-
 pub(super) struct Item<E: Entity> {
     pub entity: Arc<E>,
     /// The new status, except for its condition.
@@ -43,7 +41,7 @@ impl<E: Entity> Item<E> {
     /// Records the outcome of this resource's part of a batch, if it had one. Returns whether it succeeded.
     pub fn record<T>(
         &mut self,
-        outcome: Option<&Result<T, KafkaError>>,
+        outcome: Option<&client::Result<T>>,
         change: impl FnOnce() -> String,
     ) -> bool {
         match outcome {
@@ -55,11 +53,11 @@ impl<E: Entity> Item<E> {
     }
 }
 
-pub(super) fn kafka_problem(error: &KafkaError) -> Problem {
+pub(super) fn kafka_problem(error: &client::Error) -> Problem {
     match error.code() {
         // The broker's metadata was older than the controller's.
         Some(ErrorCode::TopicAlreadyExists) => Problem::transient("Pending", error.to_string()),
-        Some(_) if !error.is_retriable() => Problem::error("ClusterRejected", error.to_string()),
+        Some(code) if !code.is_retriable() => Problem::error("ClusterRejected", error.to_string()),
         _ => Problem::transient("ClusterUnavailable", format!("{error}; retrying")),
     }
 }

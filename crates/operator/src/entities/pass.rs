@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use client::{ClusterClient, Error};
 use futures_util::FutureExt;
 use kube::core::DynamicObject;
 use operator_resources::Kastle;
@@ -16,7 +17,6 @@ use super::context::{Context, concurrently};
 use super::item::{Item, kafka_problem};
 use super::publish::{publish, set_finalizer};
 use super::store::{Key, Stored, is_available};
-use crate::kafka::{Admin, KafkaError};
 use crate::objects::{KASTLE, NAMESPACE, Objects};
 
 /// The number of resources whose changes are made before their statuses are written.
@@ -29,28 +29,28 @@ pub(super) trait Reconciled: Entity + Stored<Entry = Self> {
     /// The state of the cluster that all batches of a pass share.
     type Observed: Send + Sync;
 
-    fn observe(target: &Target<'_>) -> impl Future<Output = Result<Self::Observed, KafkaError>> + Send;
+    fn observe(target: &mut Target<'_>) -> impl Future<Output = Result<Self::Observed, Error>> + Send;
 
     /// Makes the cluster match a batch of resources. An error applies to the whole batch.
     fn apply(
-        target: &Target<'_>,
+        target: &mut Target<'_>,
         observed: &mut Self::Observed,
         batch: &mut [(Item<Self>, Self::Desired)],
-    ) -> impl Future<Output = Result<(), KafkaError>> + Send;
+    ) -> impl Future<Output = Result<(), Error>> + Send;
 
     /// Removes a batch of deleted resources from the cluster.
     fn clean_up(
-        target: &Target<'_>,
+        target: &mut Target<'_>,
         observed: &Self::Observed,
         batch: &mut [Item<Self>],
-    ) -> impl Future<Output = Result<(), KafkaError>> + Send;
+    ) -> impl Future<Output = Result<(), Error>> + Send;
 }
 
 /// The cluster of a pass.
 pub(super) struct Target<'a> {
     pub context: &'a Context,
     pub cluster: &'a Kastle,
-    pub admin: Admin,
+    pub admin: &'a mut ClusterClient,
 }
 
 /// The result of a pass, which decides when the next one runs.
@@ -65,7 +65,7 @@ pub(super) enum Progress {
 }
 
 /// A worker's admin client, with the time of its creation.
-pub(super) type CachedAdmin = Option<(Admin, Instant)>;
+pub(super) type CachedAdmin = Option<(ClusterClient, Instant)>;
 
 /// The resources of a pass, by what happens to them.
 struct Work<E: Entity> {
@@ -101,7 +101,7 @@ pub(super) async fn run<E: Reconciled>(
     }
     let mut session = open::<E>(context, &cluster, admin).await;
     for batch in work.to_clean_up.chunks_mut(BATCH) {
-        if let Ok((target, observed)) = &session
+        if let Ok((target, observed)) = &mut session
             && let Err(error) = E::clean_up(target, observed, batch).await
         {
             session = Err(kafka_problem(&error));
@@ -212,7 +212,7 @@ fn sort<E: Entity>(cluster: &Kastle, items: Vec<Item<E>>) -> Work<E> {
 async fn open<'a, E: Reconciled>(
     context: &'a Context,
     cluster: &'a Kastle,
-    cached: &mut CachedAdmin,
+    cached: &'a mut CachedAdmin,
 ) -> Result<(Target<'a>, E::Observed), Problem> {
     let unavailable = |message: String| Problem::transient("ClusterUnavailable", message);
     if !is_available(cluster) {
@@ -220,8 +220,8 @@ async fn open<'a, E: Reconciled>(
             if cluster.spec.stopped { "is stopped; start it" } else { "is not available; see its status" };
         return Err(unavailable(format!("the Kastle {state}")));
     }
-    let admin = match cached.as_ref().filter(|(_, created)| created.elapsed() < ADMIN_LIFETIME) {
-        Some((admin, _)) => admin.clone(),
+    let current = match cached.take().filter(|(_, created)| created.elapsed() < ADMIN_LIFETIME) {
+        Some(current) => current,
         None => {
             let access = tokio::time::timeout(
                 ADMIN_LIFETIME,
@@ -233,12 +233,12 @@ async fn open<'a, E: Reconciled>(
             // Another broker each time, so that one with stale metadata cannot stall the worker.
             let first = crate::now().unsigned_abs() as usize % brokers.len().max(1);
             brokers.rotate_left(first);
-            let admin = Admin::new(brokers, Some(&credentials)).map_err(|error| kafka_problem(&error))?;
-            cached.insert((admin, Instant::now())).0.clone()
+            let admin = credentials.client(brokers).map_err(|error| kafka_problem(&error))?;
+            (admin, Instant::now())
         }
     };
-    let target = Target { context, cluster, admin };
-    let observed = E::observe(&target).await.map_err(|error| kafka_problem(&error))?;
+    let mut target = Target { context, cluster, admin: &mut cached.insert(current).0 };
+    let observed = E::observe(&mut target).await.map_err(|error| kafka_problem(&error))?;
     Ok((target, observed))
 }
 

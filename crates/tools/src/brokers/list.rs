@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::CommandResult;
-use crate::reassign::layout;
 use crate::{output, size};
+use client::layout;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -20,7 +20,7 @@ type BrokerRow<'a> = ((NodeId, BrokerLoad), &'a BrokerLayout);
 
 pub fn run(arguments: &Arguments) -> CommandResult {
     run_with_client(&arguments.target, async |mut cluster| {
-        let layout = layout::layout(&mut cluster).await?;
+        let layout = layout::read(&mut cluster).await?;
         let listed = layout.loads().into_iter().zip(layout.brokers.values());
         if arguments.target.json {
             return output::json(&listed.map(to_json).collect());
@@ -45,15 +45,17 @@ fn row(((node, load), broker): BrokerRow<'_>) -> Vec<String> {
 }
 
 fn to_json(((node, load), broker): BrokerRow<'_>) -> Value {
+    // Scripts rely on the released value.
+    let state = if broker.state == BrokerAvailability::Active { "serves" } else { state_name(broker.state) };
     json!({
-        "node": node.get(), "rack": broker.rack, "state": state_name(broker.state), "replicas": load.replicas,
+        "node": node.get(), "rack": broker.rack, "state": state, "replicas": load.replicas,
         "leaders": load.leaders, "bytes": load.bytes, "freeBytes": broker.free_bytes,
     })
 }
 
 fn state_name(state: BrokerAvailability) -> &'static str {
     match state {
-        BrokerAvailability::Active => "serves",
+        BrokerAvailability::Active => "active",
         BrokerAvailability::Cordoned => "cordoned",
         BrokerAvailability::Down => "down",
     }

@@ -9,8 +9,8 @@ use crate::change::{ChangeArguments, describe_names};
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line};
 use crate::output;
-use crate::reassign::{ongoing, print};
-use client::ClusterClient;
+use crate::reassign::print;
+use client::{ClusterClient, reassignments};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -25,7 +25,7 @@ pub struct Arguments {
 
 pub fn run(arguments: &Arguments) -> CommandResult {
     let as_json = arguments.target.json;
-    run_with_client(&arguments.target, async |mut cluster| match ongoing::list(&mut cluster).await? {
+    run_with_client(&arguments.target, async |mut cluster| match reassignments::list(&mut cluster).await? {
         moves if moves.is_empty() && !as_json => print_line("no reassignments in progress"),
         moves if arguments.cancel => cancel(&mut cluster, &moves, arguments).await,
         moves => print::ongoing(&mut cluster, moves, as_json).await,
@@ -44,7 +44,7 @@ async fn cancel(
         change.confirm(&format!("Cancel the reassignment of {partitions}, and discard the copied data?"))?;
     }
     if !change.dry_run {
-        canceled = ongoing::cancel(cluster, moves).await?.iter().map(ToString::to_string).collect();
+        canceled = reassignments::cancel(cluster, moves).await?.iter().map(ToString::to_string).collect();
     }
     if arguments.target.json {
         output::json(&change.mark(json!({ "cancelled": canceled })))?;

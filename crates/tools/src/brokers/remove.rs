@@ -4,14 +4,11 @@ use clap::Args;
 use model::NodeId;
 use reassignment::{BrokerAvailability, ClusterLayout};
 use serde_json::json;
-use wire::messages::{BrokerId, UnregisterBrokerRequest};
 
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_note};
-use crate::legacy::check;
-use crate::reassign::{cordon, layout};
-use client::{ClusterClient, Destination, PropagationWait};
+use client::{cordons, layout, nodes};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -25,35 +22,23 @@ pub struct Arguments {
 
 pub fn run(arguments: &Arguments) -> CommandResult {
     let (node, change) = (NodeId::new(arguments.node), arguments.change);
-    let action = format!("remove broker {node}");
     run_with_client(&arguments.target, async |mut cluster| {
-        if let Some(reason) = removal_blocker(&layout::layout(&mut cluster).await?, node) {
-            return Err(Failure::rejected(format!("cannot {action}: {reason}")));
+        if let Some(reason) = removal_blocker(&layout::read(&mut cluster).await?, node) {
+            return Err(Failure::rejected(format!("cannot remove broker {node}: {reason}")));
         }
         change.confirm(&format!("Unregister broker {node}?"))?;
         if !change.dry_run {
-            unregister(&mut cluster, node, &action).await?;
+            // A future broker with this id must not inherit the cordon.
+            if let Err(error) = cordons::set(&mut cluster, node, false).await {
+                print_note(Failure::from(error));
+                print_note("a future broker with this id may need `kastle brokers uncordon`");
+            }
+            nodes::unregister_broker(&mut cluster, node).await?;
+            nodes::await_unregistered(&mut cluster, node).await?;
         }
         let json = arguments.target.json.then(|| json!({ "removed": node.get() }));
         change.print_result(&format!("{} broker {node}", change.verb("removed", "would remove")), json)
     })
-}
-
-async fn unregister(cluster: &mut ClusterClient, node: NodeId, action: &str) -> CommandResult {
-    // An Apache Kafka broker does not forward a change to another broker's configs.
-    if let Err(failure) = cordon::clear(cluster, node).await {
-        print_note(failure);
-        print_note("a future broker with this id may need `kastle brokers uncordon`");
-    }
-    let id = BrokerId(node.get());
-    let request = UnregisterBrokerRequest::default().with_broker_id(id);
-    let response = cluster.call(Destination::Any, request).await?;
-    check(action, response.error_code, response.error_message.as_deref())?;
-    let propagation = PropagationWait::start();
-    while cluster.registered_brokers().await?.iter().any(|it| it.broker_id == id)
-        && propagation.next_poll().await
-    {}
-    Ok(())
 }
 
 fn removal_blocker(layout: &ClusterLayout, node: NodeId) -> Option<String> {

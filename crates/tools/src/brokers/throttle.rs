@@ -5,17 +5,13 @@
 //! it is left in place it only slows later reassignments.
 
 use clap::Args;
-use model::NodeId;
 use serde_json::json;
 
 use crate::change::ChangeArguments;
-use crate::configs::{self, BROKER};
 use crate::connection::{ConnectionArguments, run_with_client};
-use crate::failure::{CommandResult, Failure};
+use crate::failure::CommandResult;
 use crate::{output, size};
-use client::{ClusterClient, Destination, PropagationWait};
-
-const KEY: &str = "replica.move.max.bytes.per.second";
+use client::throttles;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -37,10 +33,10 @@ pub fn run(arguments: &Arguments) -> CommandResult {
     run_with_client(&arguments.target, async |mut cluster| {
         let planned = arguments.rate.filter(|_| arguments.change.dry_run);
         if let Some(rate) = arguments.rate.filter(|_| planned.is_none()) {
-            set(&mut cluster, rate).await?;
+            throttles::set_move_rate(&mut cluster, rate.0).await?;
         }
         let rates =
-            rates(&mut cluster).await?.into_iter().map(|(node, rate)| (node, planned.unwrap_or(rate)));
+            throttles::move_rates(&mut cluster).await?.into_iter().map(|(node, rate)| (node, planned.unwrap_or(Rate(rate))));
         arguments.change.note_dry_run();
         if arguments.target.json {
             return output::json(
@@ -53,32 +49,6 @@ pub fn run(arguments: &Arguments) -> CommandResult {
             rates.map(|(node, rate)| vec![node.to_string(), text(rate)]).collect(),
         )
     })
-}
-
-async fn set(cluster: &mut ClusterClient, rate: Rate) -> CommandResult {
-    // Fail before the change if the brokers cannot be listed.
-    cluster.unfenced_brokers().await?;
-    let change = configs::change(KEY, rate.0.map(|bytes| bytes.to_string()).as_deref());
-    configs::alter(cluster, Destination::Any, (BROKER, ""), vec![change], "set the throttle").await?;
-    let propagation = PropagationWait::start();
-    while let Some((node, _)) = rates(cluster).await?.into_iter().find(|(_, actual)| *actual != rate) {
-        if !propagation.next_poll().await {
-            return Err(Failure::rejected(format!(
-                "cannot set the throttle on all brokers: broker {node} did not apply it; it has its own \
-                 {KEY}, or runs Kafka or an older Kastle"
-            )));
-        }
-    }
-    Ok(())
-}
-
-async fn rates(cluster: &mut ClusterClient) -> CommandResult<Vec<(NodeId, Rate)>> {
-    let mut rates = Vec::new();
-    for node in cluster.unfenced_brokers().await? {
-        let bytes = configs::broker_value(cluster, node, KEY).await?.parse().ok();
-        rates.push((node, Rate(bytes.filter(|&bytes| bytes < i64::MAX.unsigned_abs()))));
-    }
-    Ok(rates)
 }
 
 fn parse_rate(text: &str) -> Result<Rate, &'static str> {

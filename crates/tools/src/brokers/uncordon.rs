@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure};
-use crate::reassign::cordon;
+use client::cordons;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -31,7 +31,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
         if change.dry_run {
             return change.print_result(&format!("would uncordon broker {node}"), json);
         }
-        cordon::uncordon(&mut cluster, NodeId::new(node)).await?;
+        cordons::set_and_wait(&mut cluster, NodeId::new(node), false).await?;
         let line = format!("uncordoned broker {node}; run `kastle brokers balance` to assign replicas to it");
         change.print_result(&line, json)
     })

@@ -9,20 +9,15 @@ use clap::{ArgGroup, Args};
 use model::ErrorCode;
 use record_schemas::metadata::MetadataVersion;
 use serde_json::{Value, json};
-use wire::messages::update_features_request::FeatureUpdateKey;
-use wire::messages::{UpdateFeaturesRequest, text};
 
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
-use crate::features::levels::{FeatureLevels, level_name, parse_feature, parse_release, release_levels};
-use crate::legacy::check;
+use crate::features::levels::{parse_feature, parse_release, release_levels};
 use crate::output;
 use crate::storage::features::KRAFT_VERSION;
-use client::{ClusterClient, Destination, PropagationWait};
-
-/// The timeout in the request, which is below the client's.
-const TIMEOUT_MS: i32 = 25_000;
+use client::Error;
+use client::features::{self, FeatureLevels, UpdateType, level_name};
 
 #[derive(Args)]
 #[command(group = ArgGroup::new("levels").required(true).multiple(true))]
@@ -69,7 +64,7 @@ pub enum Direction {
 
 /// The requested levels.
 enum Goal {
-    /// Features that are already beyond the release's level stay as they are.
+    /// Features that are already past the release's level stay as they are.
     Release(MetadataVersion),
     Features(BTreeMap<String, i16>),
 }
@@ -104,7 +99,13 @@ fn update(direction: Direction, goal: &Goal, options: &UpdateOptions) -> Command
     run_with_client(&options.target, async |mut cluster| {
         let steps = plan(direction, goal, &FeatureLevels::fetch(&mut cluster).await?)?;
         if !steps.is_empty() {
-            send(&mut cluster, direction, &steps, options, true).await?;
+            let kind = match direction {
+                Direction::Upgrade => UpdateType::Upgrade,
+                Direction::Downgrade if options.is_unsafe => UpdateType::UnsafeDowngrade,
+                Direction::Downgrade => UpdateType::SafeDowngrade,
+            };
+            let levels: Vec<_> = steps.iter().map(|it| (it.feature.as_str(), it.to)).collect();
+            features::update(&mut cluster, kind, &levels, true).await.map_err(update_failure)?;
             let warnings: Vec<String> = steps.iter().filter_map(Step::warning).collect();
             warnings.iter().for_each(print_note);
             if direction == Direction::Downgrade || !warnings.is_empty() {
@@ -112,8 +113,12 @@ fn update(direction: Direction, goal: &Goal, options: &UpdateOptions) -> Command
                 options.change.confirm(&format!("Really {} {features}?", direction.verb()))?;
             }
             if !options.change.dry_run {
-                send(&mut cluster, direction, &steps, options, false).await?;
-                await_finalized(&mut cluster, &steps).await;
+                features::update(&mut cluster, kind, &levels, false).await.map_err(update_failure)?;
+                if let Some(feature) = features::await_finalized(&mut cluster, &levels).await {
+                    print_note(format_args!(
+                        "warning: the change of {feature} was accepted, but is not visible yet; check `kastle features describe`"
+                    ));
+                }
             }
         }
         report(direction, &steps, options)?;
@@ -150,57 +155,14 @@ fn plan(direction: Direction, goal: &Goal, current: &FeatureLevels) -> CommandRe
     Ok(steps)
 }
 
-async fn send(
-    cluster: &mut ClusterClient,
-    direction: Direction,
-    steps: &[Step],
-    options: &UpdateOptions,
-    validate_only: bool,
-) -> CommandResult {
-    let upgrade_type = match direction {
-        Direction::Upgrade => 1,
-        Direction::Downgrade if !options.is_unsafe => 2,
-        Direction::Downgrade => 3,
-    };
-    let key = |step: &Step| {
-        FeatureUpdateKey::default()
-            .with_feature(text(&step.feature))
-            .with_max_version_level(step.to)
-            .with_upgrade_type(upgrade_type)
-    };
-    let request = UpdateFeaturesRequest::default()
-        .with_timeout_ms(TIMEOUT_MS)
-        .with_feature_updates(steps.iter().map(key).collect())
-        .with_validate_only(validate_only);
-    let response = cluster.call(Destination::Any, request).await?;
-    let action = format!("{} features", direction.verb());
-    let results = response.results.iter().map(|it| (it.error_code, it.error_message.as_deref()));
-    for (code, message) in
-        [(response.error_code, response.error_message.as_deref())].into_iter().chain(results)
-    {
-        if ErrorCode::from_code(code) == ErrorCode::InvalidUpdateVersion {
-            let cause = message.unwrap_or("the level is invalid").trim_end_matches('.');
-            return Err(Failure::rejected(format!(
-                "cannot {action}: {cause}; see `kastle features describe --node-id NODE` for a node's levels"
-            )));
-        }
-        check(&action, code, message)?;
-    }
-    Ok(())
-}
-
-/// Waits briefly until the node shows the new levels, so that the next command sees them.
-async fn await_finalized(cluster: &mut ClusterClient, steps: &[Step]) {
-    let propagation = PropagationWait::start();
-    while let Ok(levels) = FeatureLevels::fetch(cluster).await {
-        let Some(step) = steps.iter().find(|it| levels.finalized(&it.feature) != it.to) else { return };
-        if !propagation.next_poll().await {
-            // Kafka 3.9 accepts an upgrade of kraft.version, and ignores it.
-            return print_note(format_args!(
-                "warning: the change of {} was accepted, but is not visible yet; check `kastle features describe`",
-                step.feature
-            ));
-        }
+fn update_failure(error: Error) -> Failure {
+    match error.response().filter(|it| it.code == ErrorCode::InvalidUpdateVersion) {
+        Some(it) => Failure::rejected(format!(
+            "cannot {}: {}; see `kastle features describe --node-id NODE` for a node's levels",
+            it.action,
+            it.message.as_deref().unwrap_or("the level is invalid")
+        )),
+        None => error.into(),
     }
 }
 

@@ -8,10 +8,12 @@ use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::partition_selection::{PartitionArguments, summary};
-use crate::reassign::dir_moves::{self, BrokerDirs, DirMove};
-use crate::reassign::{layout, throttles};
+use crate::reassign::dirs::{await_dir_moves, check_dirs, find_dir};
+use crate::reassign::throttles;
 use crate::{output, size};
-use client::ClusterClient;
+use client::dir_moves::{self, DirMove};
+use client::log_dirs::BrokerDirs;
+use client::{ClusterClient, partitions};
 
 #[derive(Args)]
 #[command(group = ArgGroup::new("selection").required(true).multiple(true).args(["topics", "from", "cancel"]))]
@@ -51,14 +53,14 @@ pub fn run(arguments: &Arguments) -> CommandResult {
             )));
         }
         let dirs = BrokerDirs::read(&mut cluster, node).await?;
-        let to = arguments.to.as_deref().map(|path| dirs.find(path)).transpose()?;
+        let to = arguments.to.as_deref().map(|path| find_dir(&dirs, path)).transpose()?;
         let mut moves = Vec::new();
         for name in select(&mut cluster, &dirs, arguments).await? {
             let current = dirs.replicas[&name].current.as_ref().map(|(dir, _)| dir);
             moves.extend(to.as_ref().or(current).map(|to| DirMove { node, partition: name, to: to.clone() }));
         }
-        moves.retain(|it| !dirs.is_done(it));
-        dirs.check_targets(&mut cluster, &moves).await?;
+        moves.retain(|it| !it.is_done(&dirs));
+        check_dirs(&mut cluster, &dirs, &moves).await?;
         print_moves(&moves, &dirs, arguments)?;
         if arguments.change.dry_run {
             arguments.change.note_dry_run();
@@ -75,7 +77,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
             print_note(format_args!("started; see `kastle log-dirs describe` for the progress{throttle}"));
             return Ok(());
         }
-        dir_moves::wait(&mut cluster, &moves).await?;
+        await_dir_moves(&mut cluster, &moves).await?;
         if arguments.throttle.is_some() || (arguments.cancel && !moves.is_empty()) {
             dir_moves::clear_throttle(&mut cluster, [node].into()).await?;
         }
@@ -89,11 +91,11 @@ async fn select(
     dirs: &BrokerDirs,
     arguments: &Arguments,
 ) -> CommandResult<Vec<TopicPartition>> {
-    let from = arguments.from.as_deref().map(|path| dirs.find(path)).transpose()?;
+    let from = arguments.from.as_deref().map(|path| find_dir(dirs, path)).transpose()?;
     let mut names: Vec<TopicPartition> = dirs.replicas.keys().cloned().collect();
     if !arguments.partitions.is_empty() {
         let action = format!("move replicas on broker {}", arguments.broker);
-        let existing = layout::partitions(cluster, Some(&arguments.partitions.topic_names())).await?;
+        let existing = partitions::describe(cluster, Some(&arguments.partitions.topic_names())).await?;
         let selected = arguments.partitions.resolve(&existing, &action)?;
         names.retain(|name| selected.contains(name));
         let absent = summary(selected.iter().filter(|name| !dirs.replicas.contains_key(name)));

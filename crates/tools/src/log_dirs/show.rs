@@ -5,19 +5,16 @@
 use std::cmp::Reverse;
 
 use clap::{Args, ValueEnum};
-use model::ErrorCode;
+use model::{ErrorCode, NodeId};
 use serde_json::{Value, json};
-use wire::messages::DescribeLogDirsRequest;
 use wire::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult};
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_note};
-use crate::legacy::{check, expect_response};
 use crate::partition_selection::PartitionArguments;
-use crate::reassign::layout;
 use crate::{output, size};
 use client::nodes::ClusterNodes;
-use client::{ClusterClient, Destination};
+use client::{ClusterClient, Destination, log_dirs, partitions};
 
 #[derive(Args)]
 pub struct ListArguments {
@@ -99,12 +96,12 @@ pub fn describe(arguments: &DescribeArguments) -> CommandResult {
         let (mut brokers, outcome) = fetch(&mut cluster, &arguments.brokers.broker).await?;
         let partitions = arguments.partitions.with_topics(&arguments.topic_list);
         if !partitions.is_empty() {
-            let existing = layout::partitions(&mut cluster, Some(&partitions.topic_names())).await?;
+            let existing = partitions::describe(&mut cluster, Some(&partitions.topic_names())).await?;
             let selected = partitions.resolve(&existing, "describe the log directories")?;
             for topic in brokers.iter_mut().flat_map(|(_, dirs)| dirs).flat_map(|dir| &mut dir.topics) {
                 let name = &topic.name;
                 topic.partitions.retain(|log| {
-                    layout::name(name, log.partition_index).is_ok_and(|it| selected.contains(&it))
+                    partitions::name(name, log.partition_index).is_ok_and(|it| selected.contains(&it))
                 });
             }
         }
@@ -143,12 +140,9 @@ async fn fetch_one(
     cluster: &ClusterClient,
     id: i32,
 ) -> CommandResult<Vec<DescribeLogDirsResult>> {
-    let request = DescribeLogDirsRequest::default().with_topics(None);
-    let response = nodes.client(cluster, id)?.send(Destination::Any, request).await?;
-    let mut response = expect_response!(DescribeLogDirs, response);
-    check(&format!("describe the log directories of broker {id}"), response.error_code, None)?;
-    response.results.sort_by(|one, other| one.log_dir.cmp(&other.log_dir));
-    Ok(response.results)
+    let mut dirs = log_dirs::describe(&mut nodes.client(cluster, id)?, Destination::Any, NodeId::new(id)).await?;
+    dirs.sort_by(|one, other| one.log_dir.cmp(&other.log_dir));
+    Ok(dirs)
 }
 
 /// Returns each replica in a directory with its topic, in order.

@@ -11,7 +11,8 @@ use clap::{Args, Subcommand};
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::CommandResult;
-use crate::reassign::{ongoing, print};
+use crate::reassign::print;
+use client::reassignments;
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -41,7 +42,7 @@ pub fn run(command: Command) -> CommandResult {
         Command::Execute(arguments) => start::run(&arguments),
         Command::Verify(arguments) => verify::run(&arguments),
         Command::List(arguments) => run_with_client(&arguments.target, async |mut cluster| {
-            let moves = ongoing::list(&mut cluster).await?;
+            let moves = reassignments::list(&mut cluster).await?;
             print::ongoing(&mut cluster, moves, arguments.target.json).await
         }),
         Command::Cancel(arguments) => cancel::run(&arguments),

@@ -6,9 +6,8 @@ use serde_json::{Value, json};
 
 use crate::failure::{CommandResult, print_line};
 use crate::output::{self, list};
-use crate::reassign::{layout, ongoing};
 use crate::size;
-use client::ClusterClient;
+use client::{ClusterClient, layout, reassignments};
 
 /// Prints the effect of `moves` on `layout`.
 pub fn plan(layout: &ClusterLayout, moves: &[PartitionMove], as_json: bool) -> CommandResult {
@@ -67,11 +66,11 @@ pub async fn ongoing(
     if moves.is_empty() {
         return print_line(if as_json { "[]" } else { "no reassignments in progress" });
     }
-    let layout = layout::layout(cluster).await?;
+    let layout = layout::read(cluster).await?;
     for it in &mut moves {
         it.bytes = layout.partitions.get(&it.partition).map_or(0, |partition| partition.bytes);
     }
-    let described = moves.iter().zip(ongoing::copied_bytes_per_move(cluster, &moves).await?);
+    let described = moves.iter().zip(reassignments::copied_bytes_per_move(cluster, &moves).await?);
     if as_json {
         let objects = described.map(|(it, copied)| {
             let mut object = to_json(it);

@@ -1,12 +1,15 @@
 //! `kastle quorum add`: makes an observing controller a voter.
 
 use clap::Args;
+use client::voters::{self, Voters};
+use model::NodeId;
 use quorum::VoterHealth;
 
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure};
-use crate::voters::{QuorumState, add, print_result};
+use crate::quorum_describe::quorum_failure;
+use crate::voters::{candidate, print_result};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -19,9 +22,9 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments) -> CommandResult {
-    let (node, as_json, change) = (arguments.node, arguments.target.json, arguments.change);
+    let (node, as_json, change) = (NodeId::new(arguments.node), arguments.target.json, arguments.change);
     run_with_client(&arguments.target, |mut cluster| async move {
-        let quorum = QuorumState::fetch_with_observer(&mut cluster, node).await?;
+        let quorum = Voters::fetch_with_candidate(&mut cluster, node).await.map_err(quorum_failure)?;
         if let Some(health) = quorum.health(node) {
             let advice = match health {
                 VoterHealth::NewDirectory(_) => {
@@ -36,21 +39,12 @@ pub fn run(arguments: &Arguments) -> CommandResult {
                 "cannot add controller {node}: it is already a voter; {advice}"
             )));
         }
-        let request = quorum.add_request(node)?;
-        let directory = request.voter_directory_id;
+        let candidate = candidate(&quorum, node)?;
+        let directory = candidate.directory;
         if !change.dry_run {
-            add(&mut cluster, request).await?;
+            voters::add(&mut cluster, candidate).await?;
         }
-        let mut voters: Vec<i32> = quorum.partition.current_voters.iter().map(|it| it.replica_id.0).collect();
-        voters.push(node);
-        voters.sort_unstable();
-        print_result(
-            &format!("{} controller {node}", change.verb("added", "would add")),
-            node,
-            directory,
-            &voters,
-            as_json,
-            change,
-        )
+        let voters = quorum.ids().chain([node]);
+        print_result(change.verb("added", "would add"), (node, directory), voters, as_json, change)
     })
 }

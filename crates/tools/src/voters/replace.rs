@@ -1,12 +1,15 @@
 //! `kastle quorum replace`: replaces a voter's directory id after its disk was replaced.
 
 use clap::Args;
+use client::voters::{self, Voters};
+use model::NodeId;
 use quorum::VoterHealth;
 
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure};
-use crate::voters::{QuorumState, add, print_result, remove};
+use crate::quorum_describe::quorum_failure;
+use crate::voters::{candidate, print_result};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -20,9 +23,9 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments) -> CommandResult {
-    let (node, as_json, change) = (arguments.node, arguments.target.json, arguments.change);
+    let (node, as_json, change) = (NodeId::new(arguments.node), arguments.target.json, arguments.change);
     run_with_client(&arguments.target, |mut cluster| async move {
-        let quorum = QuorumState::fetch_with_observer(&mut cluster, node).await?;
+        let quorum = Voters::fetch_with_candidate(&mut cluster, node).await.map_err(quorum_failure)?;
         if matches!(quorum.health(node), Some(VoterHealth::InSync | VoterHealth::Lagging)) {
             return Err(Failure::rejected(format!(
                 "cannot replace controller {node}: it is already a voter with its current directory; there \
@@ -30,32 +33,22 @@ pub fn run(arguments: &Arguments) -> CommandResult {
             )));
         }
         // Validate the addition before removing the old voter.
-        let request = quorum.add_request(node)?;
-        let directory = request.voter_directory_id;
+        let candidate = candidate(&quorum, node)?;
+        let directory = candidate.directory;
         change.confirm(&format!(
             "Remove the old directory of controller {node} from the voters, and add its new one?"
         ))?;
         // If there is no such voter, an earlier run of this command removed it.
-        let old = quorum.voter(node);
+        let old = quorum.directory(node);
         if change.dry_run {
             old.map(|_| quorum.check_removal(node)).transpose()?;
         } else {
-            if let Some(voter) = old {
-                remove(&mut cluster, node, voter.replica_directory_id).await?;
+            if let Some(old) = old {
+                voters::remove(&mut cluster, node, old).await?;
             }
-            add(&mut cluster, request).await?;
+            voters::add(&mut cluster, candidate).await?;
         }
-        let mut voters: Vec<i32> = quorum.partition.current_voters.iter().map(|it| it.replica_id.0).collect();
-        voters.push(node);
-        voters.sort_unstable();
-        voters.dedup();
-        print_result(
-            &format!("{} the directory of controller {node}", change.verb("replaced", "would replace")),
-            node,
-            directory,
-            &voters,
-            as_json,
-            change,
-        )
+        let verb = change.verb("replaced the directory of", "would replace the directory of");
+        print_result(verb, (node, directory), quorum.ids().chain([node]), as_json, change)
     })
 }

@@ -20,6 +20,6 @@ fn documented_admin_commands_print_the_documented_output() -> Result<()> {
     shell
         .run_command("kastle topics create orders -p 2 && seq 1000 | kastle produce orders --partition 0")?;
     shell.format(2, "")?;
-    eventually(|| shell.run_command("kastle brokers list | grep -c serves | grep 2"))?;
+    eventually(|| shell.run_command("kastle brokers list | grep -c active | grep 2"))?;
     shell.check(PAGE)
 }

@@ -35,7 +35,7 @@ impl AdminCluster {
             ))?;
             cluster.start_node(id)?;
         }
-        cluster.await_output("kastle brokers list | grep -c serves", &count.to_string())?;
+        cluster.await_output("kastle brokers list | grep -c active", &count.to_string())?;
         Ok(cluster)
     }
 

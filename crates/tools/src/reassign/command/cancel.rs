@@ -13,9 +13,10 @@ use crate::failure::{CommandResult, print_line};
 use crate::output;
 use crate::partition_selection::{PartitionArguments, summary};
 use crate::reassign::command::targets::{self, Targets};
-use crate::reassign::dir_moves::{self, DirMove};
-use crate::reassign::{layout, ongoing, throttles};
-use client::ClusterClient;
+use crate::reassign::dirs::await_dir_moves;
+use crate::reassign::throttles;
+use client::dir_moves::{self, DirMove};
+use client::{ClusterClient, partitions, reassignments};
 
 #[derive(Args)]
 #[command(group = ArgGroup::new("selection").required(true).args(["topics", "plan", "all"]))]
@@ -50,14 +51,14 @@ async fn cancel(
     let selected: BTreeSet<TopicPartition> = match &targets {
         Some(targets) => targets.keys().cloned().collect(),
         // A running plan has also throttled the partitions that it has not started yet.
-        None if arguments.all => layout::partitions(&mut cluster, None).await?.into_keys().collect(),
+        None if arguments.all => partitions::describe(&mut cluster, None).await?.into_keys().collect(),
         None => {
             let existing =
-                layout::partitions(&mut cluster, Some(&arguments.partitions.topic_names())).await?;
+                partitions::describe(&mut cluster, Some(&arguments.partitions.topic_names())).await?;
             arguments.partitions.resolve(&existing, "cancel reassignments")?
         }
     };
-    let mut moves = ongoing::list(&mut cluster).await?;
+    let mut moves = reassignments::list(&mut cluster).await?;
     moves.retain(|it| arguments.all || selected.contains(&it.partition));
     let (named, reverting) = dir_moves_of(&mut cluster, targets.unwrap_or_default()).await?;
     let mut canceled: BTreeSet<TopicPartition> = reverting.iter().map(|it| it.partition.clone()).collect();
@@ -71,10 +72,8 @@ async fn cancel(
         canceled.extend(moves.into_iter().map(|it| it.partition));
     } else {
         dir_moves::start(&mut cluster, &reverting).await?;
-        dir_moves::wait(&mut cluster, &reverting).await?;
-        if !moves.is_empty() {
-            canceled.extend(ongoing::cancel(&mut cluster, &moves).await?);
-        }
+        await_dir_moves(&mut cluster, &reverting).await?;
+        canceled.extend(reassignments::cancel(&mut cluster, &moves).await?);
     }
     let names: Vec<String> = canceled.iter().map(ToString::to_string).collect();
     if arguments.target.json {

@@ -8,7 +8,8 @@ use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_note};
 use crate::reassign::command::placement::PlacementArguments;
 use crate::reassign::command::targets;
-use crate::reassign::{layout, ongoing, print};
+use crate::reassign::print;
+use client::{layout, reassignments};
 
 #[derive(Args)]
 #[command(group = ArgGroup::new("placement").required(true))]
@@ -25,8 +26,8 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments) -> CommandResult {
     arguments.placement.check()?;
     run_with_client(&arguments.target, async |mut cluster| {
-        let ongoing = ongoing::list(&mut cluster).await?;
-        let layout = layout::layout(&mut cluster).await?;
+        let ongoing = reassignments::list(&mut cluster).await?;
+        let layout = layout::read(&mut cluster).await?;
         let moves = targets::moves(&arguments.placement.targets(&layout, &ongoing)?, &layout, &ongoing)?;
         if let Some(path) = &arguments.save {
             std::fs::write(path, print::plan_file(&moves)).map_err(|error| {

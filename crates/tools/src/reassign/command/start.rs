@@ -15,16 +15,15 @@ use serde_json::{Value, json};
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
-use crate::partition_selection::{summary, topics_of};
+use crate::partition_selection::summary;
 use crate::reassign::command::placement::PlacementArguments;
 use crate::reassign::command::targets::{self, ACTION, Targets};
-use crate::reassign::dir_moves::{self, DirMove};
-use crate::reassign::{execute, layout, ongoing, print, throttles};
+use crate::reassign::dirs::{await_dir_moves, check_dirs};
+use crate::reassign::{execute, print, throttles};
 use crate::{configs, output};
-use client::ClusterClient;
-
-/// The number of reassignments that one request starts. Kafka's controller rejects more than 10,000.
-const MOVES_PER_REQUEST: usize = 5_000;
+use client::dir_moves::{self, DirMove};
+use client::partitions::topics_of;
+use client::{ClusterClient, layout, reassignments};
 
 #[derive(Args)]
 #[command(group = ArgGroup::new("placement").required(true))]
@@ -102,8 +101,8 @@ async fn validate(
     saved: Option<Targets>,
     arguments: &Arguments,
 ) -> CommandResult<Plan> {
-    let ongoing = ongoing::list(cluster).await?;
-    let layout = layout::layout(cluster).await?;
+    let ongoing = reassignments::list(cluster).await?;
+    let layout = layout::read(cluster).await?;
     let targets = saved.map_or_else(|| arguments.placement.targets(&layout, &ongoing), Ok)?;
     let moves = targets::moves(&targets, &layout, &ongoing)?;
     let conflicting =
@@ -127,8 +126,8 @@ async fn validate(
     note_changes_since_planning(&targets, &moves, &layout);
     let mut dir_moves = Vec::new();
     for (dirs, mut moves) in targets::dir_moves(cluster, &targets).await? {
-        moves.retain(|it| !dirs.is_done(it));
-        dirs.check_targets(cluster, &moves).await?;
+        moves.retain(|it| !it.is_done(&dirs));
+        check_dirs(cluster, &dirs, &moves).await?;
         dir_moves.extend(moves);
     }
     let replacing = moves.iter().filter(|it| conflicting.contains(&it.partition)).cloned().collect();
@@ -201,7 +200,7 @@ fn save_rollback(path: &Path, moves: &[PartitionMove], dry_run: bool) -> Command
 async fn apply(cluster: &mut ClusterClient, plan: Plan, arguments: &Arguments) -> CommandResult {
     let Plan { targets, moves, replacing, dir_moves } = plan;
     if let Some(rate) = arguments.throttle {
-        throttles::set(cluster, &moves, rate).await?;
+        client::throttles::set(cluster, &moves, rate).await?;
     }
     if let Some(rate) = arguments.log_dirs_throttle {
         dir_moves::set_throttle(cluster, &dir_moves, rate).await?;
@@ -216,9 +215,7 @@ async fn apply(cluster: &mut ClusterClient, plan: Plan, arguments: &Arguments) -
             (false, _) => "the throttle is removed at the end; if this command is interrupted, run it again",
         });
     }
-    for moves in (if arguments.no_wait { &moves } else { &replacing }).chunks(MOVES_PER_REQUEST) {
-        ongoing::start(cluster, moves).await?;
-    }
+    reassignments::start(cluster, if arguments.no_wait { &moves } else { &replacing }).await?;
     if arguments.no_wait && has_work {
         dir_moves::start(cluster, &dir_moves).await?;
         print_note("started; see `kastle reassign list` for the progress");
@@ -227,7 +224,7 @@ async fn apply(cluster: &mut ClusterClient, plan: Plan, arguments: &Arguments) -
     execute::run(cluster, moves, arguments.at_once).await?;
     if !dir_moves.is_empty() {
         dir_moves::start(cluster, &dir_moves).await?;
-        dir_moves::wait(cluster, &dir_moves).await?;
+        await_dir_moves(cluster, &dir_moves).await?;
     }
     if arguments.log_dirs_throttle.is_some() {
         let nodes = targets.values().flat_map(|it| &it.log_dirs).map(|(node, _)| *node);

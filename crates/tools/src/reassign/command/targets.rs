@@ -10,9 +10,11 @@ use reassignment::{BrokerAvailability, ClusterLayout, PartitionMove};
 use crate::failure::{CommandResult, Failure};
 use crate::partition_selection::check_existing;
 use crate::partition_selection::file::{self, FileEntry};
-use crate::reassign::dir_moves::{BrokerDirs, DirMove};
+use crate::reassign::dirs::find_dir;
 use crate::size;
 use client::ClusterClient;
+use client::dir_moves::DirMove;
+use client::log_dirs::BrokerDirs;
 
 pub const ACTION: &str = "reassign partitions";
 const EXAMPLE: &str = r#"{"partitions":[{"topic":"orders","partition":0,"replicas":[1,2]}]}"#;
@@ -153,7 +155,7 @@ pub async fn dir_moves(
         }
         let (dirs, mut moves) = (BrokerDirs::read(cluster, node).await?, Vec::new());
         for (name, dir) in wanted {
-            moves.push(DirMove { node, partition: name.clone(), to: dirs.find(dir)? });
+            moves.push(DirMove { node, partition: name.clone(), to: find_dir(&dirs, dir)? });
         }
         all.push((dirs, moves));
     }

@@ -12,10 +12,11 @@ use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, list};
-use crate::partition_selection::{summary, topics_of};
+use crate::partition_selection::summary;
 use crate::reassign::command::targets::{self, Targets};
-use crate::reassign::{dir_moves, layout, ongoing, throttles};
-use client::ClusterClient;
+use crate::reassign::throttles;
+use client::partitions::{self, topics_of};
+use client::{ClusterClient, dir_moves, reassignments};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -49,7 +50,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
         let mut states = replica_states(&mut cluster, &targets).await?;
         let mut all_dir_moves = Vec::new();
         for (dirs, moves) in targets::dir_moves(&mut cluster, &targets).await? {
-            for it in moves.iter().filter(|it| !dirs.is_done(it)) {
+            for it in moves.iter().filter(|it| !it.is_done(&dirs)) {
                 let is_moving = dirs.replicas.get(&it.partition).is_some_and(|at| at.future.is_some());
                 let (state, _) = states.get_mut(&it.partition).expect("a move belongs to a target");
                 *state = (*state).max(if is_moving { PlanState::InProgress } else { PlanState::Differs });
@@ -75,8 +76,8 @@ pub fn run(arguments: &Arguments) -> CommandResult {
 }
 
 async fn replica_states<'a>(cluster: &mut ClusterClient, targets: &'a Targets) -> CommandResult<States<'a>> {
-    let ongoing: BTreeSet<_> = ongoing::list(cluster).await?.into_iter().map(|it| it.partition).collect();
-    let mut partitions = layout::partitions(cluster, Some(&topics_of(targets.keys()))).await?;
+    let ongoing: BTreeSet<_> = reassignments::list(cluster).await?.into_iter().map(|it| it.partition).collect();
+    let mut partitions = partitions::describe(cluster, Some(&topics_of(targets.keys()))).await?;
     let states = targets.iter().map(|(name, target)| {
         let replicas = partitions.remove(name).map(|it| it.replicas);
         let state = match &replicas {
