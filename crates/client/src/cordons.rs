@@ -5,7 +5,7 @@ use std::path::Path;
 use model::NodeId;
 
 use crate::cluster_client::{ClusterClient, Destination};
-use crate::configs::{self, BROKER};
+use crate::configs::{self, EntityType};
 use crate::error::{Error, Result};
 use crate::retry::PropagationWait;
 
@@ -30,8 +30,9 @@ pub async fn set(cluster: &mut ClusterClient, node: NodeId, is_cordoned: bool) -
     // A running broker validates its own change. Kastle forwards one for another broker, and Kafka does not.
     let is_running = cluster.unfenced_brokers().await?.contains(&node);
     let to = if is_running { Destination::Node(node.get()) } else { Destination::Any };
-    let changes = vec![configs::change(KEY, is_cordoned.then_some(ALL))];
-    configs::alter(cluster, to, (BROKER, &node.to_string()), changes, &action(node, is_cordoned)).await
+    let edits = [configs::change(KEY, is_cordoned.then_some(ALL))];
+    configs::alter(cluster, to, (EntityType::Broker, &node.to_string()), &edits, false, action(is_cordoned))
+        .await
 }
 
 /// Cordons or uncordons a running broker, and waits until it has applied the change.
@@ -41,16 +42,16 @@ pub async fn set_and_wait(cluster: &mut ClusterClient, node: NodeId, is_cordoned
     while (read(cluster, node).await?.0 == ALL) != is_cordoned {
         if !propagation.next_poll().await {
             return Err(Error::Rejected(format!(
-                "cannot {}: the broker did not apply the change; check its log, and {KEY} in its server.properties",
-                action(node, is_cordoned)
+                "cannot {} {node}: the broker did not apply the change; check its log, and {KEY} in its server.properties",
+                action(is_cordoned)
             )));
         }
     }
     Ok(())
 }
 
-fn action(node: NodeId, is_cordoned: bool) -> String {
-    format!("{} broker {node}", if is_cordoned { "cordon" } else { "uncordon" })
+fn action(is_cordoned: bool) -> &'static str {
+    if is_cordoned { "cordon broker" } else { "uncordon broker" }
 }
 
 #[cfg(test)]
@@ -60,6 +61,9 @@ mod tests {
     #[test]
     fn a_directory_is_cordoned_by_a_wildcard_or_by_any_spelling_of_its_path() {
         let lists = ["*", "/b, *", "/b, /a/", "", "/a/b,/ab"];
-        assert_eq!(lists.map(|list| CordonedDirs(list.to_owned()).contains("/a")), [true, true, true, false, false]);
+        assert_eq!(
+            lists.map(|list| CordonedDirs(list.to_owned()).contains("/a")),
+            [true, true, true, false, false]
+        );
     }
 }

@@ -62,7 +62,8 @@ pub async fn find_unusable<'a>(
         let incoming = moves.iter().filter(|it| it.node == dirs.node && it.to == name);
         let incoming = incoming.map(|it| dirs.replicas.get(&it.partition));
         let sizes = incoming.filter(|at| at.is_none_or(|at| !at.is_in(name)));
-        let needed_bytes = sizes.map(|at| at.map_or(0, |at| at.bytes() - at.copied(name))).reduce(u64::saturating_add)?;
+        let needed_bytes =
+            sizes.map(|at| at.map_or(0, |at| at.bytes() - at.copied(name))).reduce(u64::saturating_add)?;
         if cordoned.contains(name) {
             return Some((name, UnusableDir::Cordoned));
         }
@@ -77,11 +78,7 @@ pub fn nodes(moves: &[DirMove]) -> BTreeSet<NodeId> {
 }
 
 /// Sets the throttle on the brokers of the `moves`.
-pub async fn set_throttle(
-    cluster: &mut ClusterClient,
-    moves: &[DirMove],
-    bytes_per_second: u64,
-) -> Result {
+pub async fn set_throttle(cluster: &mut ClusterClient, moves: &[DirMove], bytes_per_second: u64) -> Result {
     throttles::set_rates(cluster, &nodes(moves), &[RATE], Some(bytes_per_second)).await
 }
 
@@ -130,14 +127,18 @@ pub async fn start(cluster: &mut ClusterClient, moves: &[DirMove]) -> Result {
 }
 
 /// Waits until the moves have completed. Fails if the brokers have stopped working on them.
-pub async fn wait(cluster: &mut ClusterClient, moves: &[DirMove], mut report: impl FnMut(DirProgress)) -> Result {
-    let (mut retry, mut active_at, mut interval) = (UnreachableRetry::default(), Instant::now(), Duration::ZERO);
+pub async fn wait(
+    cluster: &mut ClusterClient,
+    moves: &[DirMove],
+    mut report: impl FnMut(DirProgress),
+) -> Result {
+    let (mut retry, mut active_at, mut interval) =
+        (UnreachableRetry::default(), Instant::now(), Duration::ZERO);
     let mut last_remaining = usize::MAX;
     loop {
         tokio::time::sleep(interval).await;
         interval = (interval + RETRY_BACKOFF).min(MAX_POLL_INTERVAL);
-        let Some(brokers) = retry.check(read_all(cluster, moves).await).await?
-        else {
+        let Some(brokers) = retry.check(read_all(cluster, moves).await).await? else {
             continue;
         };
         let (mut total, mut copied, mut remaining, mut is_active) = (0, 0, Vec::new(), false);
@@ -158,15 +159,16 @@ pub async fn wait(cluster: &mut ClusterClient, moves: &[DirMove], mut report: im
                  broker's log"
             )));
         }
-        report(DirProgress { completed: moves.len() - remaining.len(), copied_bytes: copied, total_bytes: total });
+        report(DirProgress {
+            completed: moves.len() - remaining.len(),
+            copied_bytes: copied,
+            total_bytes: total,
+        });
     }
 }
 
 /// Reads the directories of the brokers of the `moves`.
-async fn read_all(
-    cluster: &mut ClusterClient,
-    moves: &[DirMove],
-) -> Result<BTreeMap<NodeId, BrokerDirs>> {
+async fn read_all(cluster: &mut ClusterClient, moves: &[DirMove]) -> Result<BTreeMap<NodeId, BrokerDirs>> {
     let mut brokers = BTreeMap::new();
     for node in nodes(moves) {
         brokers.insert(node, BrokerDirs::read(cluster, node).await?);

@@ -60,9 +60,17 @@ pub fn level_name(feature: &str, level: i16) -> String {
 }
 
 /// Sets feature levels, or only validates them. The controller rejects a level that a registered node does not support.
-pub async fn update(cluster: &mut ClusterClient, kind: UpdateType, levels: &[(&str, i16)], validate_only: bool) -> Result {
+pub async fn update(
+    cluster: &mut ClusterClient,
+    kind: UpdateType,
+    levels: &[(&str, i16)],
+    validate_only: bool,
+) -> Result {
     let keys = levels.iter().map(|&(feature, level)| {
-        FeatureUpdateKey::default().with_feature(text(feature)).with_max_version_level(level).with_upgrade_type(kind as i8)
+        FeatureUpdateKey::default()
+            .with_feature(text(feature))
+            .with_max_version_level(level)
+            .with_upgrade_type(kind as i8)
     });
     let request = UpdateFeaturesRequest::default()
         .with_timeout_ms(cluster.operation_timeout_ms())
@@ -71,7 +79,10 @@ pub async fn update(cluster: &mut ClusterClient, kind: UpdateType, levels: &[(&s
     let response = cluster.call(Destination::Any, request).await?;
     let action = if kind == UpdateType::Upgrade { "upgrade features" } else { "downgrade features" };
     Resource::Cluster.check(action, response.error_code, response.error_message.as_deref())?;
-    response.results.iter().try_for_each(|it| Resource::Cluster.check(action, it.error_code, it.error_message.as_deref()))
+    response
+        .results
+        .iter()
+        .try_for_each(|it| Resource::Cluster.check(action, it.error_code, it.error_message.as_deref()))
 }
 
 /// Waits briefly until the node shows the new levels. Returns a feature that it does not show: Kafka 3.9 accepts an

@@ -33,7 +33,7 @@ pub async fn read_available(cluster: &mut ClusterClient) -> Result<(ClusterLayou
     let mut layout = read_metadata(cluster).await?;
     let mut reads = Vec::new();
     for (&node, broker) in layout.brokers.iter_mut().filter(|(_, it)| it.state != BrokerAvailability::Down) {
-        reads.push(read_broker(cluster.fork(), node, broker));
+        reads.push(read_broker(cluster.sibling(), node, broker));
     }
     let (mut unlisted, mut first_error) = (BTreeSet::new(), None);
     for dirs in join_all(reads).await {
@@ -66,7 +66,11 @@ pub async fn read_metadata(cluster: &mut ClusterClient) -> Result<ClusterLayout>
 }
 
 /// Sets the state and the free space of a broker, and returns its directories.
-async fn read_broker(mut cluster: ClusterClient, node: NodeId, broker: &mut BrokerLayout) -> Result<BrokerDirs> {
+async fn read_broker(
+    mut cluster: ClusterClient,
+    node: NodeId,
+    broker: &mut BrokerLayout,
+) -> Result<BrokerDirs> {
     broker.state = BrokerAvailability::Down;
     let dirs = BrokerDirs::read(&mut cluster, node).await?;
     let cordoned = cordons::read(&mut cluster, node).await?;

@@ -67,7 +67,12 @@ pub fn predict(kind: ElectionType, partition: &PartitionLayout, running: &[NodeI
 
 /// Requests the elections, and replaces the expected results with the actual ones. `advance` gets the number of
 /// partitions in each completed request.
-pub async fn elect(cluster: &mut ClusterClient, kind: ElectionType, elections: &mut Elections, advance: impl Fn(u64)) -> Result {
+pub async fn elect(
+    cluster: &mut ClusterClient,
+    kind: ElectionType,
+    elections: &mut Elections,
+    advance: impl Fn(u64),
+) -> Result {
     let (names, mut elected) = (Vec::from_iter(elections.keys().cloned()), Vec::new());
     for names in names.chunks(ELECTIONS_PER_REQUEST) {
         for (name, code) in request(cluster, kind, Some(names)).await? {
@@ -116,7 +121,10 @@ pub async fn request(
     let mut codes = Vec::new();
     for topic in &response.replica_election_results {
         for result in &topic.partition_result {
-            codes.push((partitions::name(&topic.topic, result.partition_id)?, ErrorCode::from_code(result.error_code)));
+            codes.push((
+                partitions::name(&topic.topic, result.partition_id)?,
+                ErrorCode::from_code(result.error_code),
+            ));
         }
     }
     Ok(codes)

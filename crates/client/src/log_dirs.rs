@@ -32,7 +32,8 @@ impl BrokerDirs {
         let mut replicas: BTreeMap<TopicPartition, ReplicaLocation> = BTreeMap::new();
         for (dir, topic) in dirs.iter().flat_map(|dir| dir.topics.iter().map(move |topic| (dir, topic))) {
             for log in &topic.partitions {
-                let location = replicas.entry(partitions::name(&topic.name, log.partition_index)?).or_default();
+                let location =
+                    replicas.entry(partitions::name(&topic.name, log.partition_index)?).or_default();
                 let slot = if log.is_future_key { &mut location.future } else { &mut location.current };
                 *slot = Some((dir.log_dir.to_string(), u64::try_from(log.partition_size).unwrap_or(0)));
             }
@@ -74,7 +75,11 @@ impl ReplicaLocation {
 }
 
 /// Returns all log directories of the broker `node`, which `to` must lead to.
-pub async fn describe(cluster: &mut ClusterClient, to: Destination, node: NodeId) -> Result<Vec<DescribeLogDirsResult>> {
+pub async fn describe(
+    cluster: &mut ClusterClient,
+    to: Destination,
+    node: NodeId,
+) -> Result<Vec<DescribeLogDirsResult>> {
     let response = cluster.call(to, DescribeLogDirsRequest::default().with_topics(None)).await?;
     Resource::Node(node.get()).check("describe the log directories of broker", response.error_code, None)?;
     Ok(response.results)

@@ -1,11 +1,11 @@
 //! Finds the nodes behind the bootstrap address, for requests that one particular node must handle, and unregisters
-//! nodes.
+//! brokers.
 //!
 //! A broker listener reveals the brokers, and a controller listener the controllers (KIP-919).
 
 use model::NodeId;
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
-use wire::messages::{ApiKey, BrokerId, DescribeClusterRequest, UnregisterBrokerRequest, UnregisterControllerRequest};
+use wire::messages::{ApiKey, BrokerId, DescribeClusterRequest, UnregisterBrokerRequest};
 
 use crate::cluster_client::{ClusterClient, Destination};
 use crate::error::{Error, Resource, Result};
@@ -90,11 +90,4 @@ pub async fn await_unregistered(cluster: &mut ClusterClient, node: NodeId) -> Re
         && propagation.next_poll().await
     {}
     Ok(())
-}
-
-/// Removes a controller's registration, which would block feature upgrades.
-pub async fn unregister_controller(cluster: &mut ClusterClient, node: NodeId) -> Result {
-    let request = UnregisterControllerRequest::default().with_controller_id(node.get());
-    let response = cluster.call(Destination::Any, request).await?;
-    Resource::Node(node.get()).check("unregister controller", response.error_code, response.error_message.as_deref())
 }

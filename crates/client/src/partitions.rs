@@ -13,10 +13,7 @@ use crate::error::{Error, Resource, Result};
 pub type Partitions = BTreeMap<TopicPartition, PartitionLayout>;
 
 /// Returns the partitions of these topics, or of all topics, without their sizes. Unknown topics are omitted.
-pub async fn describe(
-    cluster: &mut ClusterClient,
-    topics: Option<&[String]>,
-) -> Result<Partitions> {
+pub async fn describe(cluster: &mut ClusterClient, topics: Option<&[String]>) -> Result<Partitions> {
     let mut partitions = BTreeMap::new();
     for topic in cluster.metadata(topics, false).await?.topics {
         let topic_name = topic.name.ok_or_else(Error::unexpected_response)?;
@@ -61,4 +58,3 @@ pub fn by_topic<'a>(names: impl IntoIterator<Item = &'a TopicPartition>) -> BTre
     }
     topics
 }
-

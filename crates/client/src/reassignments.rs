@@ -66,14 +66,15 @@ pub async fn start_with_same_factor(cluster: &mut ClusterClient, moves: &[Partit
 
 /// Cancels the reassignments. Returns the partitions that were reverted, which excludes those that completed
 /// in the meantime.
-pub async fn cancel(
-    cluster: &mut ClusterClient,
-    moves: &[PartitionMove],
-) -> Result<Vec<TopicPartition>> {
+pub async fn cancel(cluster: &mut ClusterClient, moves: &[PartitionMove]) -> Result<Vec<TopicPartition>> {
     alter(cluster, moves, Alteration::Cancel).await
 }
 
-async fn alter(cluster: &mut ClusterClient, moves: &[PartitionMove], alteration: Alteration) -> Result<Vec<TopicPartition>> {
+async fn alter(
+    cluster: &mut ClusterClient,
+    moves: &[PartitionMove],
+    alteration: Alteration,
+) -> Result<Vec<TopicPartition>> {
     let verb = if alteration == Alteration::Cancel { "cancel the reassignment of" } else { "move" };
     let mut altered = Vec::new();
     for moves in moves.chunks(MOVES_PER_REQUEST) {
@@ -84,8 +85,10 @@ async fn alter(cluster: &mut ClusterClient, moves: &[PartitionMove], alteration:
             .check(&format!("{verb} partitions"), response.error_code, response.error_message.as_deref())
             .map_err(Error::retriable)?;
         for topic in &response.responses {
-            for entry in
-                topic.partitions.iter().filter(|it| it.error_code != ErrorCode::NoReassignmentInProgress.code())
+            for entry in topic
+                .partitions
+                .iter()
+                .filter(|it| it.error_code != ErrorCode::NoReassignmentInProgress.code())
             {
                 Resource::Partition(topic.name.to_string(), entry.partition_index)
                     .check(verb, entry.error_code, entry.error_message.as_deref())
@@ -100,7 +103,8 @@ async fn alter(cluster: &mut ClusterClient, moves: &[PartitionMove], alteration:
 fn request(moves: &[PartitionMove], alteration: Alteration) -> AlterPartitionReassignmentsRequest {
     let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
     for it in moves {
-        let replicas = (alteration != Alteration::Cancel).then(|| it.to.iter().map(|node| BrokerId(node.get())).collect());
+        let replicas = (alteration != Alteration::Cancel)
+            .then(|| it.to.iter().map(|node| BrokerId(node.get())).collect());
         let partition = ReassignablePartition::default().with_partition_index(it.partition.partition.get());
         topics.entry(it.partition.topic.as_str()).or_default().push(partition.with_replicas(replicas));
     }
@@ -114,10 +118,7 @@ fn request(moves: &[PartitionMove], alteration: Alteration) -> AlterPartitionRea
 
 /// Returns the bytes that the adding replicas of each move have copied. A replica on a fenced broker counts
 /// as 0.
-pub async fn copied_bytes_per_move(
-    cluster: &mut ClusterClient,
-    moves: &[PartitionMove],
-) -> Result<Vec<u64>> {
+pub async fn copied_bytes_per_move(cluster: &mut ClusterClient, moves: &[PartitionMove]) -> Result<Vec<u64>> {
     let mut brokers = BTreeMap::new();
     for node in cluster.unfenced_brokers().await? {
         if moves.iter().flat_map(PartitionMove::adding).any(|added| added == node) {
@@ -125,7 +126,9 @@ pub async fn copied_bytes_per_move(
         }
     }
     let copied_bytes = |it: &PartitionMove| {
-        it.adding().filter_map(|node| Some(it.bytes.min(brokers.get(&node)?.get(&it.partition)?.bytes()))).sum()
+        it.adding()
+            .filter_map(|node| Some(it.bytes.min(brokers.get(&node)?.get(&it.partition)?.bytes())))
+            .sum()
     };
     Ok(moves.iter().map(copied_bytes).collect())
 }

@@ -8,10 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::{NodeId, TopicPartition};
 use reassignment::PartitionMove;
-use wire::messages::incremental_alter_configs_request::AlterableConfig;
 
 use crate::cluster_client::{ClusterClient, Destination};
-use crate::configs::{self, BROKER};
+use crate::configs::{self, Edit, EntityType};
 use crate::error::{Error, Result};
 use crate::partitions::by_topic;
 use crate::reassignments;
@@ -34,15 +33,11 @@ pub enum Cleared {
 }
 
 /// Limits the rate at which each broker sends and fetches the new replicas of `moves`.
-pub async fn set(
-    cluster: &mut ClusterClient,
-    moves: &[PartitionMove],
-    bytes_per_second: u64,
-) -> Result {
+pub async fn set(cluster: &mut ClusterClient, moves: &[PartitionMove], bytes_per_second: u64) -> Result {
     let copies: Vec<&PartitionMove> = moves.iter().filter(|it| it.adding().next().is_some()).collect();
     let topics = by_topic(copies.iter().map(|it| &it.partition));
     let names: Vec<String> = topics.keys().map(|name| (*name).to_owned()).collect();
-    let mut changes: BTreeMap<String, Vec<AlterableConfig>> = BTreeMap::new();
+    let mut changes: BTreeMap<String, Vec<Edit>> = BTreeMap::new();
     for key in [LEADER_REPLICAS, FOLLOWER_REPLICAS] {
         let mut added: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for it in &copies {
@@ -60,7 +55,7 @@ pub async fn set(
             }
         }
     }
-    configs::alter_topics(cluster, changes, "throttle the replicas of").await?;
+    configs::alter_topics(cluster, changes, "throttle the replicas of").await?.all()?;
     let nodes = copies.iter().flat_map(|it| it.from.iter().chain(&it.to)).copied().collect();
     set_rates(cluster, &nodes, &RATES, Some(bytes_per_second)).await
 }
@@ -69,7 +64,7 @@ pub async fn set(
 pub async fn clear(cluster: &mut ClusterClient, partitions: &[&TopicPartition]) -> Result<Cleared> {
     let topics = by_topic(partitions.iter().copied());
     let names: Vec<String> = topics.keys().map(|name| (*name).to_owned()).collect();
-    let mut changes: BTreeMap<String, Vec<AlterableConfig>> = BTreeMap::new();
+    let mut changes: BTreeMap<String, Vec<Edit>> = BTreeMap::new();
     for key in [LEADER_REPLICAS, FOLLOWER_REPLICAS] {
         for (name, list) in configs::topic_values(cluster, &names, key).await? {
             // The topic may be deleted, and an unthrottled plan needs no permission for configs.
@@ -90,7 +85,7 @@ pub async fn clear(cluster: &mut ClusterClient, partitions: &[&TopicPartition]) 
         let nodes = cluster.unfenced_brokers().await?.into_iter().collect();
         set_rates(cluster, &nodes, &RATES, None).await?;
     }
-    configs::alter_topics(cluster, changes, "remove the throttle of").await?;
+    configs::alter_topics(cluster, changes, "remove the throttle of").await?.all()?;
     Ok(if keeps_rates { Cleared::Replicas } else { Cleared::ReplicasAndRates })
 }
 
@@ -102,10 +97,18 @@ pub(crate) async fn set_rates(
     bytes_per_second: Option<u64>,
 ) -> Result {
     let value = bytes_per_second.map(|rate| rate.to_string());
+    let edits: Vec<Edit> = keys.iter().map(|key| configs::change(key, value.as_deref())).collect();
     for node in cluster.unfenced_brokers().await?.into_iter().filter(|node| nodes.contains(node)) {
-        let changes = keys.iter().map(|key| configs::change(key, value.as_deref())).collect();
-        let (name, action) = (node.to_string(), format!("change the throttle of broker {node}"));
-        configs::alter(cluster, Destination::Node(node.get()), (BROKER, &name), changes, &action).await?;
+        let (to, name) = (Destination::Node(node.get()), node.to_string());
+        configs::alter(
+            cluster,
+            to,
+            (EntityType::Broker, &name),
+            &edits,
+            false,
+            "change the throttle of broker",
+        )
+        .await?;
     }
     Ok(())
 }
@@ -115,9 +118,18 @@ pub async fn set_move_rate(cluster: &mut ClusterClient, bytes_per_second: Option
     // Fail before the change if the brokers cannot be listed.
     cluster.unfenced_brokers().await?;
     let change = configs::change(MOVE_RATE, bytes_per_second.map(|bytes| bytes.to_string()).as_deref());
-    configs::alter(cluster, Destination::Any, (BROKER, ""), vec![change], "set the throttle").await?;
+    configs::alter(
+        cluster,
+        Destination::Any,
+        (EntityType::BrokerDefaults, ""),
+        &[change],
+        false,
+        "set the throttle",
+    )
+    .await?;
     let propagation = PropagationWait::start();
-    while let Some((node, _)) = move_rates(cluster).await?.into_iter().find(|(_, it)| *it != bytes_per_second) {
+    while let Some((node, _)) = move_rates(cluster).await?.into_iter().find(|(_, it)| *it != bytes_per_second)
+    {
         if !propagation.next_poll().await {
             return Err(Error::Rejected(format!(
                 "cannot set the throttle on all brokers: broker {node} did not apply it; it has its own \

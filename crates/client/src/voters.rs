@@ -14,6 +14,7 @@ use wire::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest, to_wire_uuid};
 
 use crate::cluster_client::{ClusterClient, Destination};
 use crate::error::{Error, Resource, Result};
+use crate::quorum::{Quorum, describe};
 use crate::retry::RETRY_BACKOFF;
 
 /// The time after which a started controller is listed, and a stopped one is no longer in sync.
@@ -46,7 +47,7 @@ pub enum NotCandidate {
 impl Voters {
     /// Fails if the voters are static, which have no directory IDs.
     pub async fn fetch(cluster: &mut ClusterClient) -> Result<Self> {
-        let (quorum, nodes) = FETCH;
+        let Quorum { description: quorum, nodes, .. } = describe(cluster).await?;
         if quorum.voters.iter().any(|voter| voter.directory.is_zero()) {
             return Err(Error::Rejected(format!("cannot change the voters: {}", VoterError::Static)));
         }
@@ -82,23 +83,32 @@ impl Voters {
     /// Returns the running observer with this ID. A leader lists observers for minutes after they have stopped, and an
     /// older release also lists their former directories.
     pub fn observer(&self, node: NodeId) -> Option<&ReplicaState> {
-        let running = self.quorum.observers.iter().filter(|it| it.id == node && self.quorum.is_recent(it.last_fetch));
+        let running =
+            self.quorum.observers.iter().filter(|it| it.id == node && self.quorum.is_recent(it.last_fetch));
         running.max_by_key(|it| it.last_fetch)
     }
 
     pub fn candidate(&self, node: NodeId) -> Result<Candidate, NotCandidate> {
         let directory = self.observer(node).ok_or(NotCandidate::NotObserver)?.directory;
-        let listeners = self.nodes.iter().filter(|it| it.node_id.0 == node.get()).flat_map(|it| &it.listeners);
+        let listeners =
+            self.nodes.iter().filter(|it| it.node_id.0 == node.get()).flat_map(|it| &it.listeners);
         let listeners: Vec<_> = listeners
-            .map(|it| Listener::default().with_name(it.name.clone()).with_host(it.host.clone()).with_port(it.port))
+            .map(|it| {
+                Listener::default().with_name(it.name.clone()).with_host(it.host.clone()).with_port(it.port)
+            })
             .collect();
-        if listeners.is_empty() { Err(NotCandidate::NoListeners) } else { Ok(Candidate { node, directory, listeners }) }
+        if listeners.is_empty() {
+            Err(NotCandidate::NoListeners)
+        } else {
+            Ok(Candidate { node, directory, listeners })
+        }
     }
 
     /// Fails as the leader would if the voter could not be removed.
     pub fn check_removal(&self, node: NodeId) -> Result {
         let others = || self.ids().filter(|id| *id != node);
-        let is_live = |id: &NodeId| matches!(self.health(*id), Some(VoterHealth::InSync | VoterHealth::Lagging));
+        let is_live =
+            |id: &NodeId| matches!(self.health(*id), Some(VoterHealth::InSync | VoterHealth::Lagging));
         let cause = match (others().count(), others().filter(is_live).count()) {
             (0, _) => "it is the last voter; add another one first",
             (all, live) if live <= all / 2 => {
@@ -135,7 +145,11 @@ pub async fn remove(cluster: &mut ClusterClient, node: NodeId, directory: Direct
     if response.error_code == ErrorCode::VoterNotFound.code() && !is_voter(cluster, node, directory).await? {
         return Ok(());
     }
-    Resource::Node(node.get()).check("remove controller", response.error_code, response.error_message.as_deref())
+    Resource::Node(node.get()).check(
+        "remove controller",
+        response.error_code,
+        response.error_message.as_deref(),
+    )
 }
 
 async fn is_voter(cluster: &mut ClusterClient, node: NodeId, directory: DirectoryId) -> Result<bool> {
@@ -153,7 +167,13 @@ mod tests {
 
     fn replica(id: i32, directory: u128, last_fetch: i64) -> ReplicaState {
         let (id, directory) = (NodeId::new(id), DirectoryId::from_u128(directory));
-        ReplicaState { id, directory, log_end: None, last_fetch: Some(Timestamp::new(last_fetch)), last_caught_up: None }
+        ReplicaState {
+            id,
+            directory,
+            log_end: None,
+            last_fetch: Some(Timestamp::new(last_fetch)),
+            last_caught_up: None,
+        }
     }
 
     #[test]
@@ -165,7 +185,12 @@ mod tests {
             epoch: LeaderEpoch::new(1),
             high_watermark: Offset::ZERO,
             voters: vec![replica(1, 10, 9_000)],
-            observers: vec![replica(4, 40, 8_000), replica(4, 41, 9_000), replica(5, 50, 9_000), replica(1, 11, 1_000)],
+            observers: vec![
+                replica(4, 40, 8_000),
+                replica(4, 41, 9_000),
+                replica(5, 50, 9_000),
+                replica(1, 11, 1_000),
+            ],
         };
         let voters = Voters { quorum, nodes: vec![node(1), node(4)] };
         let candidate = |id| voters.candidate(NodeId::new(id));

@@ -40,8 +40,8 @@ use tracing::Instrument;
 use self::memory::Memory;
 use self::state::Accepted;
 use crate::ca::{Authority, Purpose};
-use crate::error::Error;
 use crate::connector::Credentials;
+use crate::error::Error;
 use crate::objects::{
     CLAIM, CONFIG_MAP, KASTLE, Kind, Objects, POD, SECRET, SERVICE, STATEFUL_SET, label, name_of, typed,
 };

@@ -48,8 +48,7 @@ impl Connector for TlsConnector {
 }
 
 fn tls_network(credentials: &Credentials) -> client::Result<Arc<dyn Network>> {
-    let invalid =
-        |cause: String| Error::Invalid(format!("cannot use the operator's certificate: {cause}"));
+    let invalid = |cause: String| Error::Invalid(format!("cannot use the operator's certificate: {cause}"));
     let values = [
         ("security.protocol", "SSL"),
         ("ssl.keystore.type", "PEM"),

@@ -56,11 +56,7 @@ pub fn run(Command::Elect(arguments): Command) -> CommandResult {
     let from_file =
         arguments.from_file.as_deref().map(|path| file::read_partitions(path, EXAMPLE, |_| Ok(())));
     let from_file: Option<BTreeSet<_>> = from_file.transpose()?.map(|it| it.into_keys().collect());
-    if is_unclean
-        && !arguments.all
-        && from_file.is_none()
-        && arguments.partitions.is_empty()
-    {
+    if is_unclean && !arguments.all && from_file.is_none() && arguments.partitions.is_empty() {
         return Err(Failure::usage(format!(
             "cannot {ACTION}: an unclean election can lose records; name the partitions as TOPIC:0,2, or add --all"
         )));

@@ -43,5 +43,8 @@ fn print_result(
 ) -> CommandResult {
     let voters: BTreeSet<i32> = voters.map(NodeId::get).collect();
     let json = json!({ "node": node.get(), "directory": directory.to_string(), "voters": voters });
-    change.print_result(&format!("{verb} controller {node}; voters: {}", output::list(voters)), as_json.then_some(json))
+    change.print_result(
+        &format!("{verb} controller {node}; voters: {}", output::list(voters)),
+        as_json.then_some(json),
+    )
 }

@@ -28,14 +28,22 @@ impl ClusterClient {
         client
     }
 
-    pub(super) async fn send_sticky(&mut self, request: &RequestKind) -> Result<ResponseKind, ConnectionError> {
+    pub(super) async fn send_sticky(
+        &mut self,
+        request: &RequestKind,
+    ) -> Result<ResponseKind, ConnectionError> {
         let address = self.connect_staggered().await?;
         self.send_to(&address, request).await.inspect_err(|_| self.bootstrap.rotate_left(1))
     }
 
     /// Returns the current bootstrap server if it is connected, or else makes the first one that responds current.
     pub(super) async fn connect_staggered(&mut self) -> Result<Address, ConnectionError> {
-        if !self.bootstrap.first().and_then(|it| self.connections.get(it)).is_some_and(NodeConnection::is_usable) {
+        if !self
+            .bootstrap
+            .first()
+            .and_then(|it| self.connections.get(it))
+            .is_some_and(NodeConnection::is_usable)
+        {
             let (index, connection) = self.first_to_connect().await?;
             self.bootstrap.rotate_left(index);
             self.connections.insert(self.bootstrap[0].clone(), connection);

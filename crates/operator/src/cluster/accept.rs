@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 
+use client::{Outcomes, configs};
 use config::alter::LOCATION_ID;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use model::{NodeId, TopicName};
@@ -105,11 +106,20 @@ pub(super) async fn judge(
 /// Whether the brokers may have uploaded records, or may do so before a rolling restart has ended.
 async fn may_upload(metadata: Option<&ClusterMetadata>) -> bool {
     let Some(ClusterMetadata { state, admin }) = metadata else { return true };
-    let topics: Vec<TopicName> = state.min_isr.keys().cloned().collect();
     // The brokers set this config before their first upload.
-    state.dynamic_config.contains_key(LOCATION_ID) || admin.is_any_tiered(&topics).await.unwrap_or(true)
+    if state.dynamic_config.contains_key(LOCATION_ID) {
+        return true;
+    }
+    let names: Vec<String> = state.min_isr.keys().map(ToString::to_string).collect();
+    let topics = configs::describe_topics(&mut admin.fork(), &names, &[TIERED]).await;
+    let Ok(topics) = topics.and_then(Outcomes::existing) else { return true };
+    topics
+        .values()
+        .filter_map(|it| configs::value(it, TIERED))
+        .any(|it| it.trim().eq_ignore_ascii_case("true"))
 }
 
+const TIERED: &str = "remote.storage.enable";
 /// The reason of an objection that ends by itself.
 pub(super) const DEFERRED: &str = "ScalingDown";
 const INVALID: &str = "InvalidSpec";

@@ -15,8 +15,8 @@ use operator_resources::render::{self, TlsSource};
 use super::apply::Applier;
 use super::status;
 use crate::ca::{self, Authority, BUNDLE, CERTIFICATE, KEY, Purpose};
-use crate::error::Error;
 use crate::connector::Credentials;
+use crate::error::Error;
 use crate::objects::{Objects, SECRET, annotation, typed, untyped};
 
 /// The annotations of a cluster that request a renewal with each new value. A Secret has the value that it satisfies.

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use client::configs::{self, EntityType};
 use client::features::{self, UpdateType};
 use client::leaders::{self, ElectionType};
 use client::voters::{self, Voters};
-use client::{ClusterClient, cordons, reassignments};
+use client::{ClusterClient, Destination, cordons, reassignments};
 use model::{ErrorCode, NodeId};
 use operator_plan::{Membership, PodState, Step};
 use operator_resources::{names, render};
@@ -14,6 +15,7 @@ use serde_json::json;
 
 use super::apply::Applier;
 use super::inventory;
+use super::metadata::MIN_ISR;
 use super::nodes::{self, claim_name};
 use super::state::State;
 use crate::error::Error;
@@ -70,7 +72,17 @@ impl<'a> Executor<'a, '_> {
             Step::Reassign(moves) => reassignments::start_with_same_factor(self.admin(), moves).await?,
             Step::Replicate(moves, min_isr) => {
                 if let Some(min_isr) = *min_isr {
-                    self.admin().set_min_isr(&moves[0].partition.topic, min_isr).await?;
+                    let topic = (EntityType::Topic, moves[0].partition.topic.as_str());
+                    let edits = [configs::change(MIN_ISR, Some(&min_isr.to_string()))];
+                    configs::alter(
+                        self.admin(),
+                        Destination::Any,
+                        topic,
+                        &edits,
+                        false,
+                        "alter the configs of",
+                    )
+                    .await?;
                 }
                 reassignments::start(self.admin(), moves).await?;
             }
@@ -87,11 +99,28 @@ impl<'a> Executor<'a, '_> {
                 objects.delete(STATEFUL_SET, &inventory.stateful_sets[node].metadata).await?
             }
             Step::SetConfig(changes, membership) => {
-                self.admin().alter_broker_configs(None, changes).await?;
+                let edits: Vec<_> =
+                    changes.iter().map(|(key, value)| configs::change(key, value.as_deref())).collect();
+                let defaults = (EntityType::BrokerDefaults, "");
+                configs::alter(
+                    self.admin(),
+                    Destination::Any,
+                    defaults,
+                    &edits,
+                    false,
+                    "alter the broker configs",
+                )
+                .await?;
                 self.save(membership).await?;
             }
             Step::UpgradeMetadata(level) => {
-                features::update(self.admin(), UpdateType::Upgrade, &[(MetadataVersion::FEATURE, *level)], false).await?
+                features::update(
+                    self.admin(),
+                    UpdateType::Upgrade,
+                    &[(MetadataVersion::FEATURE, *level)],
+                    false,
+                )
+                .await?
             }
         }
         Ok(Outcome::Done)
@@ -171,7 +200,7 @@ impl<'a> Executor<'a, '_> {
             outcome.or_else(|error| error.ignore(ErrorCode::BrokerIdNotRegistered))?;
         }
         if pool.is_controller() {
-            let outcome = client::nodes::unregister_controller(admin, node).await;
+            let outcome = client::quorum::unregister_controller(admin, node.get()).await;
             let outcome = outcome.or_else(|error| error.ignore(ErrorCode::ControllerIdNotRegistered));
             // An older `metadata.version` cannot remove the registration.
             outcome.or_else(|error| error.ignore(ErrorCode::UnsupportedVersion))?;
@@ -191,16 +220,23 @@ impl<'a> Executor<'a, '_> {
 /// Makes a running observer a voter. Succeeds if the node is already a voter with its current directory.
 async fn add_voter(admin: &mut ClusterClient, node: NodeId) -> client::Result {
     let quorum = Voters::fetch(admin).await?;
-    if quorum.directory(node).is_some_and(|voter| quorum.observer(node).is_none_or(|it| it.directory == voter)) {
+    if quorum
+        .directory(node)
+        .is_some_and(|voter| quorum.observer(node).is_none_or(|it| it.directory == voter))
+    {
         return Ok(());
     }
     let candidate = quorum.candidate(node).map_err(|_| {
-        client::Error::Unavailable(format!("cannot add controller {node}: it has not contacted the leader yet"))
+        client::Error::Unavailable(format!(
+            "cannot add controller {node}: it has not contacted the leader yet"
+        ))
     })?;
     voters::add(admin, candidate).await
 }
 
 /// A broker that has never registered gets no replicas anyway.
 async fn set_cordoned(admin: &mut ClusterClient, node: NodeId, is_cordoned: bool) -> client::Result {
-    cordons::set(admin, node, is_cordoned).await.or_else(|error| error.ignore(ErrorCode::BrokerIdNotRegistered))
+    cordons::set(admin, node, is_cordoned)
+        .await
+        .or_else(|error| error.ignore(ErrorCode::BrokerIdNotRegistered))
 }

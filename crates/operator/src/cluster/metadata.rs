@@ -7,10 +7,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use client::configs::{self, DescribeOptions, EntityType};
 use client::features::FeatureLevels;
-use client::{ClusterClient, Error, layout, reassignments};
+use client::{ClusterClient, Destination, Error, layout, reassignments};
 use futures_util::future::join_all;
-use model::{NodeId, Offset};
+use model::{NodeId, Offset, TopicName};
 use operator_plan::{ClusterState, Membership, PodPhase, PodState, QuorumState, VoterProgress, VoterState};
 use operator_resources::{Kastle, names};
 use quorum::{QuorumDescription, VoterHealth};
@@ -22,6 +23,7 @@ use super::memory::Memory;
 use super::nodes::{SETTLE_SECONDS, readiness_changed};
 use crate::objects::name_of;
 
+pub(super) const MIN_ISR: &str = "min.insync.replicas";
 /// Longer than an election.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
 const REPLAY_POLL: Duration = Duration::from_millis(50);
@@ -105,8 +107,8 @@ pub(super) async fn read(
 }
 
 async fn probe(admin: &mut ClusterClient) -> Probe {
-    match timeout(QUORUM_TIMEOUT, admin.quorum()).await {
-        Ok(Ok(quorum)) => Probe::Quorum(quorum),
+    match timeout(QUORUM_TIMEOUT, client::quorum::describe(admin)).await {
+        Ok(Ok(quorum)) => Probe::Quorum(quorum.description),
         // A timeout has closed the connection, so this request does not queue behind the first.
         _ => match admin.api_versions().await {
             Ok(_) => Probe::Leaderless,
@@ -124,20 +126,33 @@ async fn describe(
     // Read first, so that a reassignment that finishes meanwhile is in at least one of the two responses.
     let reassignments =
         reassignments::list(&mut admin).await?.into_iter().map(|it| (it.partition.clone(), it)).collect();
-    let layout = if with_sizes { layout::read_available(&mut admin).await?.0 } else { layout::read_metadata(&mut admin).await? };
-    let mut topics: Vec<TopicName> = layout.partitions.keys().map(|name| name.topic.clone()).collect();
+    let layout = if with_sizes {
+        layout::read_available(&mut admin).await?.0
+    } else {
+        layout::read_metadata(&mut admin).await?
+    };
+    let mut topics: Vec<String> = layout.partitions.keys().map(|name| name.topic.to_string()).collect();
     topics.dedup();
-    let min_isr = admin.min_isr(&topics).await?;
-    let configs = admin.broker_configs(None).await?;
+    let topics = configs::describe_topics(&mut admin, &topics, &[MIN_ISR]).await?.existing()?;
+    let min_isr = topics.iter().filter_map(|(name, it)| {
+        let min_isr = configs::value(it, MIN_ISR).and_then(|value| value.trim().parse().ok());
+        Some((TopicName::new(name).ok()?, min_isr.unwrap_or(1)))
+    });
+    let defaults = (EntityType::BrokerDefaults, "");
+    let defaults =
+        configs::describe(&mut admin, Destination::Any, defaults, DescribeOptions::default()).await?;
 
     // Before a broker knows the finalized level, it seems to need no upgrade.
     let supported = features.supported.get(MetadataVersion::FEATURE).map_or(0, |&(_, max)| max);
     let state = ClusterState {
         quorum: quorum_state(quorum),
         layout,
-        min_isr,
+        min_isr: min_isr.collect(),
         reassignments,
-        dynamic_config: configs.into_iter().filter_map(|(key, it)| Some((key, it.value?))).collect(),
+        dynamic_config: defaults
+            .into_iter()
+            .filter_map(|it| Some((it.name.to_string(), it.value?.to_string())))
+            .collect(),
         metadata_version: features.finalized.get(MetadataVersion::FEATURE).copied().unwrap_or(supported),
         metadata_version_supported: supported,
     };

@@ -158,9 +158,9 @@ async fn advance(
         is_outage_lasting: applier.memory.outage(metadata.is_ok()).as_secs().cast_signed()
             >= nodes::SETTLE_SECONDS,
         cluster: metadata.map(|metadata| {
- admin = Some(metadata.admin);
- metadata.state
-}),
+            admin = Some(metadata.admin);
+            metadata.state
+        }),
         failures: applier.memory.failures(),
     };
     report.describe(state, (&cluster, &nodes), &observed);

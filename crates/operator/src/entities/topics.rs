@@ -3,57 +3,52 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 
-use model::{ErrorCode, TopicId, TopicName};
+use client::topics::{self, NewPartitions, NewTopic, Topic};
+use client::{ClusterClient, Result, configs, layout, reassignments};
+use model::{ErrorCode, PartitionIndex, TopicId, TopicName};
 use operator_resources::entity::{Entity, Problem};
 use operator_resources::topic::{DesiredTopic, KastleTopic, TopicDetails, plan_replicas};
 use reassignment::PartitionMove;
+use wire::messages::from_wire_uuid;
 
 use super::item::{Item, kafka_problem};
 use super::pass::{Reconciled, Target};
-use crate::kafka::{Admin, KafkaError, NewTopic, Topic};
 
 type Batch = [(Item<KastleTopic>, DesiredTopic)];
-type Topics = BTreeMap<TopicName, Topic>;
+type Topics = BTreeMap<String, Topic>;
 
 impl Reconciled for KastleTopic {
     /// The reassignments in progress. They are read first: a move that ends meanwhile then delays a change by one pass.
     type Observed = Vec<PartitionMove>;
 
-    async fn observe(target: &Target<'_>) -> Result<Vec<PartitionMove>, KafkaError> {
-        target.admin.reassignments().await
+    async fn observe(target: &mut Target<'_>) -> Result<Vec<PartitionMove>> {
+        reassignments::list(target.admin).await
     }
 
-    async fn apply(
-        target: &Target<'_>,
-        ongoing: &mut Vec<PartitionMove>,
-        batch: &mut Batch,
-    ) -> Result<(), KafkaError> {
-        let admin = &target.admin;
-        let names: Vec<TopicName> = batch.iter().map(|(_, desired)| desired.name.clone()).collect();
-        let topics = admin.topics_named(&names).await?;
+    async fn apply(target: &mut Target<'_>, ongoing: &mut Vec<PartitionMove>, batch: &mut Batch) -> Result {
+        let admin = &mut *target.admin;
+        let names: Vec<String> = batch.iter().map(|(_, desired)| desired.name.to_string()).collect();
+        let topics = topics::describe(admin, Some(&names), false).await?.existing()?;
         create(admin, &topics, batch).await?;
         configure(admin, &topics, batch).await?;
         grow(admin, &topics, batch).await?;
         replicate(admin, &topics, ongoing, batch).await
     }
 
-    async fn clean_up(
-        target: &Target<'_>,
-        _: &Vec<PartitionMove>,
-        batch: &mut [Item<Self>],
-    ) -> Result<(), KafkaError> {
+    async fn clean_up(target: &mut Target<'_>, _: &Vec<PartitionMove>, batch: &mut [Item<Self>]) -> Result {
         let id_of = |item: &Item<Self>| item.status.details.topic_id.as_ref()?.parse::<TopicId>().ok();
         // The ID must still have this resource's name, so that an edited status cannot delete another topic.
-        let names: Vec<TopicName> = batch.iter().filter_map(name_of).collect();
-        let topics = target.admin.topics_named(&names).await?;
-        let own_id =
-            |item: &Item<Self>| Some(topics.get(&name_of(item)?)?.id).filter(|id| Some(*id) == id_of(item));
+        let names: Vec<String> = batch.iter().filter_map(name_of).collect();
+        let topics = topics::describe(target.admin, Some(&names), false).await?.existing()?;
+        let own_id = |item: &Item<Self>| {
+            Some(from_wire_uuid(topics.get(&name_of(item)?)?.id)).filter(|id| Some(*id) == id_of(item))
+        };
         let ids: Vec<TopicId> = batch.iter().filter_map(own_id).collect();
-        let outcomes = target.admin.delete_topics(&ids).await?;
+        let outcomes = topics::delete_by_id(target.admin, &ids).await?.ignoring(ErrorCode::UnknownTopicId);
         for item in batch {
             let Some(id) = own_id(item) else { continue };
             let (name, outcome) = (item.entity.kafka_name().to_owned(), outcomes.get(&id));
-            if outcome.and_then(|it| it.as_ref().err()?.code()) == Some(ErrorCode::PolicyViolation) {
+            if outcome.is_some_and(|it| it.as_ref().is_err_and(topics::is_protected)) {
                 item.fail(Problem::error("DeletionProtected", protection_message(&name)));
             }
             item.record(outcome, || {
@@ -75,24 +70,27 @@ fn protection_message(name: &str) -> String {
     )
 }
 
-fn name_of(item: &Item<KastleTopic>) -> Option<TopicName> {
-    TopicName::new(item.entity.kafka_name()).ok()
+fn name_of(item: &Item<KastleTopic>) -> Option<String> {
+    TopicName::new(item.entity.kafka_name()).ok().map(|name| name.to_string())
 }
 
-async fn create(admin: &Admin, topics: &Topics, batch: &mut Batch) -> Result<(), KafkaError> {
-    let missing =
-        batch.iter().map(|(_, desired)| desired).filter(|desired| !topics.contains_key(&desired.name));
+async fn create(admin: &mut ClusterClient, topics: &Topics, batch: &mut Batch) -> Result {
+    let missing = batch
+        .iter()
+        .map(|(_, desired)| desired)
+        .filter(|desired| !topics.contains_key(desired.name.as_str()));
     let missing = missing.map(|it| NewTopic {
-        name: it.name.clone(),
+        name: it.name.to_string(),
         partitions: it.partitions,
-        replicas: it.replicas,
-        configs: it.config.clone(),
+        replication_factor: it.replicas,
+        assignment: Vec::new(),
+        configs: it.config.clone().into_iter().collect(),
     });
     let missing: Vec<NewTopic> = missing.collect();
-    let outcomes = admin.create_topics(&missing).await?;
+    let outcomes = BTreeMap::from_iter(topics::create(admin, &missing, false).await?);
     for (item, desired) in batch {
         let old_id = item.status.details.topic_id.clone();
-        item.record(outcomes.get(&desired.name), || match old_id {
+        item.record(outcomes.get(desired.name.as_str()), || match old_id {
             Some(id) => format!(
                 "created the topic again, because it was missing; `kastle trash list {}` shows whether the old \
                  topic, with the ID {id}, can be restored",
@@ -100,12 +98,12 @@ async fn create(admin: &Admin, topics: &Topics, batch: &mut Batch) -> Result<(),
             ),
             None => "created the topic".to_owned(),
         });
-        if let Some(Ok(created)) = outcomes.get(&desired.name) {
+        if let Some(Ok(created)) = outcomes.get(desired.name.as_str()) {
             item.status.details = TopicDetails {
                 topic_name: Some(desired.name.to_string()),
                 topic_id: Some(created.id.to_string()),
                 partitions: Some(created.partitions),
-                replicas: Some(created.replicas.into()),
+                replicas: Some(created.replication_factor.into()),
                 adopted_config: Vec::new(),
             };
         }
@@ -114,50 +112,57 @@ async fn create(admin: &Admin, topics: &Topics, batch: &mut Batch) -> Result<(),
 }
 
 /// Adopts the existing topics, and corrects their configs.
-async fn configure(admin: &Admin, topics: &Topics, batch: &mut Batch) -> Result<(), KafkaError> {
-    let configs = admin.topic_configs(&topics.keys().cloned().collect::<Vec<_>>()).await?;
-    let mut changes = Vec::new();
+async fn configure(admin: &mut ClusterClient, topics: &Topics, batch: &mut Batch) -> Result {
+    let names: Vec<String> = topics.keys().cloned().collect();
+    let described = configs::describe_topics(admin, &names, &[]).await?.existing()?;
+    let mut changes = BTreeMap::new();
     for (item, desired) in batch.iter_mut() {
-        let Some(topic) = topics.get(&desired.name) else { continue };
-        let Some(actual) = configs.get(&desired.name) else {
+        let Some(topic) = topics.get(desired.name.as_str()) else { continue };
+        let Some(actual) = described.get(desired.name.as_str()) else {
             item.fail(Problem::transient("Pending", "the topic was deleted a moment ago"));
             continue;
         };
         let details = &mut item.status.details;
-        let plan = desired.plan_config(details, topic.id, &actual.overrides);
-        if details.topic_id.replace(topic.id.to_string()) != details.topic_id {
+        let own = actual.iter().filter(|it| it.config_source == configs::TOPIC_SOURCE);
+        let overrides =
+            own.map(|it| (it.name.to_string(), it.value.as_deref().unwrap_or("").to_owned())).collect();
+        let plan = desired.plan_config(details, from_wire_uuid(topic.id), &overrides);
+        if details.topic_id.replace(topic.id_text()) != details.topic_id {
             item.changes.push("adopted the existing topic".to_owned());
         }
         (details.topic_name, details.adopted_config) = (Some(desired.name.to_string()), plan.adopted);
         if !plan.changes.is_empty() {
-            changes.push((desired.name.clone(), plan.changes));
+            let edits = plan.changes.iter().map(|(key, value)| configs::change(key, value.as_deref()));
+            changes.insert(desired.name.to_string(), edits.collect::<Vec<_>>());
         }
     }
-    let outcomes = admin.alter_topic_configs(&changes).await?;
-    let changes: BTreeMap<_, _> = changes.into_iter().collect();
+    let outcomes =
+        BTreeMap::from_iter(configs::alter_topics(admin, changes.clone(), "alter the configs of").await?);
     for (item, desired) in batch {
         let describe = || {
-            let described = changes[&desired.name].iter().map(|(key, value)| match value {
-                Some(value) => format!("set {key}={value}"),
-                None => format!("reset {key}"),
+            let described = changes[desired.name.as_str()].iter().map(|edit| match edit.operation {
+                configs::DELETE => format!("reset {}", edit.key),
+                _ => format!("set {}={}", edit.key, edit.value),
             });
             described.collect::<Vec<_>>().join("; ")
         };
-        if item.record(outcomes.get(&desired.name), describe) {
+        if item.record(outcomes.get(desired.name.as_str()), describe) {
             item.status.details.adopted_config.retain(|key| !desired.config.contains_key(key));
         }
     }
     Ok(())
 }
 
-async fn grow(admin: &Admin, topics: &Topics, batch: &mut Batch) -> Result<(), KafkaError> {
+async fn grow(admin: &mut ClusterClient, topics: &Topics, batch: &mut Batch) -> Result {
     let mut counts = Vec::new();
     for (item, desired) in batch.iter_mut() {
-        let Some(topic) = topics.get(&desired.name) else { continue };
+        let Some(topic) = topics.get(desired.name.as_str()) else { continue };
         let actual = topic.partitions.len() as i32;
         item.status.details.partitions = Some(actual);
         match desired.partitions {
-            Some(count) if count > actual => counts.push((desired.name.clone(), count)),
+            Some(count) if count > actual => {
+                counts.push(NewPartitions { topic: desired.name.to_string(), count, assignment: None })
+            }
             Some(count) if count < actual => {
                 let cause =
                     format!("the topic has {actual} partitions, and none can be removed; set it to {actual}");
@@ -166,13 +171,13 @@ async fn grow(admin: &Admin, topics: &Topics, batch: &mut Batch) -> Result<(), K
             _ => {}
         }
     }
-    let outcomes = admin.create_partitions(&counts).await?;
+    let outcomes = BTreeMap::from_iter(topics::add_partitions(admin, &counts, false).await?);
     for (item, desired) in batch {
-        let outcome = outcomes.get(&desired.name);
+        let outcome = outcomes.get(desired.name.as_str());
         let count = desired.partitions.unwrap_or_default();
-        if let Some(Err(error)) = outcome
-            .filter(|it| it.as_ref().err().and_then(KafkaError::code) == Some(ErrorCode::InvalidPartitions))
-        {
+        if let Some(Err(error)) = outcome.filter(|it| {
+            it.as_ref().err().and_then(client::Error::code) == Some(ErrorCode::InvalidPartitions)
+        }) {
             // The topic has already grown, and the broker's metadata lags.
             item.fail(Problem::transient("Pending", error.to_string()));
         } else if item.record(outcome, || format!("raised the number of partitions to {count}")) {
@@ -183,21 +188,22 @@ async fn grow(admin: &Admin, topics: &Topics, batch: &mut Batch) -> Result<(), K
 }
 
 async fn replicate(
-    admin: &Admin,
+    admin: &mut ClusterClient,
     topics: &Topics,
     ongoing: &mut Vec<PartitionMove>,
     batch: &mut Batch,
-) -> Result<(), KafkaError> {
+) -> Result {
     let mut wanted = BTreeMap::new();
     let mut remaining = BTreeMap::new();
     let moving: BTreeMap<_, _> =
         ongoing.iter().map(|it| ((&it.partition.topic, it.partition.partition), it)).collect();
     for (item, desired) in batch.iter_mut() {
-        let Some(topic) = topics.get(&desired.name) else { continue };
+        let Some(topic) = topics.get(desired.name.as_str()) else { continue };
         // A moving partition lists its old and its new replicas. It has its old number until the move completes.
-        let counts = topic.partitions.iter().map(|(index, partition)| {
-            let count = partition.replicas.len();
-            moving.get(&(&desired.name, *index)).map_or((count, count), |it| (it.from.len(), it.to.len()))
+        let counts = topic.partitions.iter().map(|partition| {
+            let (index, count) =
+                (PartitionIndex::new(partition.partition_index), partition.replica_nodes.len());
+            moving.get(&(&desired.name, index)).map_or((count, count), |it| (it.from.len(), it.to.len()))
         });
         item.status.details.replicas = counts.clone().map(|(now, _)| now as i32).min();
         let Some(factor) = desired.replicas.and_then(|it| NonZeroUsize::new(it as usize)) else { continue };
@@ -210,14 +216,12 @@ async fn replicate(
     if wanted.is_empty() {
         return Ok(());
     }
-    let layout = admin.layout().await?;
-    ongoing.extend(admin.reassignments().await?);
+    let (layout, _) = layout::read_available(admin).await?;
+    ongoing.extend(reassignments::list(admin).await?);
     ongoing.sort_by(|one, other| one.partition.cmp(&other.partition));
     ongoing.dedup_by(|one, other| one.partition == other.partition);
     let mut plan = plan_replicas(&layout, ongoing, &wanted);
-    if !plan.moves.is_empty()
-        && let Err(error) = admin.change_replication_factor(&plan.moves).await
-    {
+    if let Err(error) = reassignments::start(admin, &plan.moves).await {
         plan.problems.extend(plan.moves.drain(..).map(|it| (it.partition.topic, kafka_problem(&error))));
     }
     for (item, desired) in batch {

@@ -35,8 +35,10 @@ pub fn run(arguments: &Arguments) -> CommandResult {
         if let Some(rate) = arguments.rate.filter(|_| planned.is_none()) {
             throttles::set_move_rate(&mut cluster, rate.0).await?;
         }
-        let rates =
-            throttles::move_rates(&mut cluster).await?.into_iter().map(|(node, rate)| (node, planned.unwrap_or(Rate(rate))));
+        let rates = throttles::move_rates(&mut cluster)
+            .await?
+            .into_iter()
+            .map(|(node, rate)| (node, planned.unwrap_or(Rate(rate))));
         arguments.change.note_dry_run();
         if arguments.target.json {
             return output::json(

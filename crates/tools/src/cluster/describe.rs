@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 use crate::cluster::problems::is_under_replicated;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line, print_note};
-use client::features::FeatureLevels;
 use crate::{output, quorum_describe};
 use client::ClusterClient;
+use client::features::FeatureLevels;
 use client::nodes::ClusterNodes;
 
 /// The time after which the quorum counts as unavailable.

@@ -140,7 +140,8 @@ async fn fetch_one(
     cluster: &ClusterClient,
     id: i32,
 ) -> CommandResult<Vec<DescribeLogDirsResult>> {
-    let mut dirs = log_dirs::describe(&mut nodes.client(cluster, id)?, Destination::Any, NodeId::new(id)).await?;
+    let mut dirs =
+        log_dirs::describe(&mut nodes.client(cluster, id)?, Destination::Any, NodeId::new(id)).await?;
     dirs.sort_by(|one, other| one.log_dir.cmp(&other.log_dir));
     Ok(dirs)
 }

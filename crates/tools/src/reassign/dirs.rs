@@ -30,9 +30,15 @@ pub fn find_dir(dirs: &BrokerDirs, path: &str) -> CommandResult<String> {
 pub async fn check_dirs(cluster: &mut ClusterClient, dirs: &BrokerDirs, moves: &[DirMove]) -> CommandResult {
     let Some((name, reason)) = dir_moves::find_unusable(cluster, dirs, moves).await? else { return Ok(()) };
     let cause = match reason {
-        UnusableDir::Cordoned => "it is cordoned; remove it from cordoned.log.dirs with `kastle configs`".to_owned(),
+        UnusableDir::Cordoned => {
+            "it is cordoned; remove it from cordoned.log.dirs with `kastle configs`".to_owned()
+        }
         UnusableDir::TooSmall { needed_bytes, free_bytes } => {
-            format!("they have {}, and only {} is free; move fewer", size::text(needed_bytes), size::text(free_bytes))
+            format!(
+                "they have {}, and only {} is free; move fewer",
+                size::text(needed_bytes),
+                size::text(free_bytes)
+            )
         }
     };
     Err(Failure::rejected(format!("cannot move replicas to {name} on broker {}: {cause}", dirs.node)))
@@ -47,7 +53,11 @@ pub async fn await_dir_moves(cluster: &mut ClusterClient, moves: &[DirMove]) -> 
         if !bar.is_visible() && reported_at.elapsed() >= REPORT_INTERVAL {
             reported_at = Instant::now();
             let [copied, total] = [progress.copied_bytes, progress.total_bytes].map(size::text);
-            print_note(format_args!("{} of {} replicas, {copied} of {total}", progress.completed, moves.len()));
+            print_note(format_args!(
+                "{} of {} replicas, {copied} of {total}",
+                progress.completed,
+                moves.len()
+            ));
         }
     });
     waiting.await.map_err(|error| match error {

@@ -27,16 +27,22 @@ struct ReassignProgress {
 }
 
 /// Executes `moves`, and returns when all have completed.
-pub async fn run(cluster: &mut ClusterClient, moves: Vec<PartitionMove>, concurrency: NonZeroUsize) -> CommandResult {
+pub async fn run(
+    cluster: &mut ClusterClient,
+    moves: Vec<PartitionMove>,
+    concurrency: NonZeroUsize,
+) -> CommandResult {
     if moves.is_empty() {
         return Ok(());
     }
     let mut progress = ReassignProgress::new(moves.len(), moves.iter().map(PartitionMove::copy_bytes).sum());
-    let (bar, mut execution) = (Progress::bytes("reassigning", progress.bytes), Execution::new(moves, concurrency));
+    let (bar, mut execution) =
+        (Progress::bytes("reassigning", progress.bytes), Execution::new(moves, concurrency));
     let (started_at, mut bar_updated_at) = (Instant::now(), Instant::now());
     while !execution.is_done() {
         execution.advance(cluster).await.map_err(|error| {
-            Failure::from(error).with_hint("reassignments in progress will continue; run the command again to plan the rest")
+            Failure::from(error)
+                .with_hint("reassignments in progress will continue; run the command again to plan the rest")
         })?;
         let is_line_due = progress.is_due(started_at.elapsed());
         // A broker that is restarting only delays the report.

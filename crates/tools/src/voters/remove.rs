@@ -8,9 +8,8 @@ use quorum::VoterHealth;
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure};
-use crate::quorum_describe::quorum_failure;
+use crate::quorum_describe::with_advice;
 use crate::voters::print_result;
-use client::nodes;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -26,7 +25,7 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments) -> CommandResult {
     let (node, as_json, change) = (NodeId::new(arguments.node), arguments.target.json, arguments.change);
     run_with_client(&arguments.target, |mut cluster| async move {
-        let quorum = Voters::fetch(&mut cluster).await.map_err(quorum_failure)?;
+        let quorum = with_advice(Voters::fetch(&mut cluster)).await?;
         let Some(directory) = quorum.directory(node) else {
             return Err(Failure::rejected(format!(
                 "cannot remove controller {node}: it is not a voter; the voters are {}",
@@ -40,7 +39,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
         }
         // A stale registration would block upgrades to feature levels that it does not support.
         if !change.dry_run && quorum.health(node) == Some(VoterHealth::Unresponsive) {
-            let outcome = nodes::unregister_controller(&mut cluster, node).await;
+            let outcome = client::quorum::unregister_controller(&mut cluster, node.get()).await;
             outcome.or_else(|error| error.ignore(ErrorCode::ControllerIdNotRegistered))?;
         }
         let others = quorum.ids().filter(|id| *id != node);

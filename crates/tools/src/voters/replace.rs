@@ -8,7 +8,7 @@ use quorum::VoterHealth;
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure};
-use crate::quorum_describe::quorum_failure;
+use crate::quorum_describe::with_advice;
 use crate::voters::{candidate, print_result};
 
 #[derive(Args)]
@@ -25,7 +25,7 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments) -> CommandResult {
     let (node, as_json, change) = (NodeId::new(arguments.node), arguments.target.json, arguments.change);
     run_with_client(&arguments.target, |mut cluster| async move {
-        let quorum = Voters::fetch_with_candidate(&mut cluster, node).await.map_err(quorum_failure)?;
+        let quorum = with_advice(Voters::fetch_with_candidate(&mut cluster, node)).await?;
         if matches!(quorum.health(node), Some(VoterHealth::InSync | VoterHealth::Lagging)) {
             return Err(Failure::rejected(format!(
                 "cannot replace controller {node}: it is already a voter with its current directory; there \

@@ -38,7 +38,8 @@ impl Connector for PipeConnector {
 async fn start(bootstrap: &[&str]) -> (PipeNetwork, ClusterClient) {
     let network = PipeNetwork::new();
     for host in HOSTS {
-        let mut listener = network.host(host).bind(&format!("{host}:{PORT}")).await.expect("the port is free");
+        let mut listener =
+            network.host(host).bind(&format!("{host}:{PORT}")).await.expect("the port is free");
         net::task::spawn(async move {
             while let Ok(stream) = listener.accept().await {
                 net::task::spawn(serve(host, stream));
@@ -57,13 +58,19 @@ async fn serve(host: &'static str, stream: Box<dyn Stream>) {
     while let Ok(Some(mut frame)) = frames.next().await {
         let (key, version, id) = (frame.get_i16(), frame.get_i16(), frame.get_i32());
         let broker = |(id, host)| {
-            MetadataResponseBroker::default().with_node_id(BrokerId(id)).with_host(text(host)).with_port(PORT.into())
+            MetadataResponseBroker::default()
+                .with_node_id(BrokerId(id))
+                .with_host(text(host))
+                .with_port(PORT.into())
         };
         let (api, response) = if key == ApiKey::Metadata as i16 {
             let metadata = MetadataResponse::default().with_brokers((0..).zip(HOSTS).map(broker).collect());
             (ApiKey::Metadata, ResponseKind::Metadata(metadata.with_cluster_id(Some(text(host)))))
         } else {
-            (ApiKey::ApiVersions, ResponseKind::ApiVersions(wire::response::api_versions(ListenerKind::Broker)))
+            (
+                ApiKey::ApiVersions,
+                ResponseKind::ApiVersions(wire::response::api_versions(ListenerKind::Broker)),
+            )
         };
         let mut bytes = Vec::new();
         wire::response::encode(id, api, version, &response, &mut bytes).expect("the response is valid");

@@ -15,15 +15,15 @@ use serde_json::{Value, json};
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
+use crate::output;
 use crate::partition_selection::summary;
 use crate::reassign::command::placement::PlacementArguments;
 use crate::reassign::command::targets::{self, ACTION, Targets};
 use crate::reassign::dirs::{await_dir_moves, check_dirs};
 use crate::reassign::{execute, print, throttles};
-use crate::{configs, output};
 use client::dir_moves::{self, DirMove};
 use client::partitions::topics_of;
-use client::{ClusterClient, layout, reassignments};
+use client::{ClusterClient, configs, layout, reassignments};
 
 #[derive(Args)]
 #[command(group = ArgGroup::new("placement").required(true))]

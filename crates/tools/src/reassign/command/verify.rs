@@ -76,7 +76,8 @@ pub fn run(arguments: &Arguments) -> CommandResult {
 }
 
 async fn replica_states<'a>(cluster: &mut ClusterClient, targets: &'a Targets) -> CommandResult<States<'a>> {
-    let ongoing: BTreeSet<_> = reassignments::list(cluster).await?.into_iter().map(|it| it.partition).collect();
+    let ongoing: BTreeSet<_> =
+        reassignments::list(cluster).await?.into_iter().map(|it| it.partition).collect();
     let mut partitions = partitions::describe(cluster, Some(&topics_of(targets.keys()))).await?;
     let states = targets.iter().map(|(name, target)| {
         let replicas = partitions.remove(name).map(|it| it.replicas);
