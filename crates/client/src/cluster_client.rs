@@ -2,6 +2,7 @@
 //!
 //! Each request uses the highest version that both sides support.
 
+mod concurrent;
 mod diagnosis;
 mod pipelined;
 mod pool;
@@ -130,11 +131,6 @@ impl ClusterClient {
     /// Returns the time for which retriable errors are retried.
     pub fn retry_timeout(&self) -> Duration {
         self.timeouts.retry
-    }
-
-    /// Returns the `timeout_ms` for a request to the controller.
-    pub fn operation_timeout_ms(&self) -> i32 {
-        self.timeouts.operation_ms
     }
 
     /// Returns a client for a single node, with the same security settings.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use wire::messages::RequestKind;
 
-use super::REQUEST_TIMEOUT;
+use super::{ClusterClient, REQUEST_TIMEOUT};
 use crate::retry::RETRY_TIMEOUT;
 
 /// The timeouts of one client.
@@ -15,12 +15,21 @@ pub(super) struct Timeouts {
     pub(super) read: Duration,
     /// For any other request, which may wait for the controller or for replicas.
     pub(super) change: Duration,
-    /// The time for which the controller may work on a request. It is shorter than `change`, so that its error arrives.
-    pub(super) operation_ms: i32,
+    /// The part of `change` that is reserved for the response to arrive, after the controller has given up.
+    response_margin: Duration,
     /// The time after which a failed request is no longer sent to another node.
     pub(super) failover: Duration,
     /// The time for which retriable errors are retried.
     pub(super) retry: Duration,
+}
+
+impl ClusterClient {
+    /// Returns the time for which a broker may work on a change. It leaves time for the response to arrive.
+    pub(crate) fn operation_timeout_ms(&self) -> i32 {
+        let timeout = self.timeouts.change;
+        let shorter = timeout.saturating_sub(self.timeouts.response_margin).max(timeout / 2);
+        i32::try_from(shorter.as_millis()).unwrap_or(i32::MAX)
+    }
 }
 
 impl Timeouts {
@@ -28,7 +37,7 @@ impl Timeouts {
         connect: Duration::from_secs(5),
         read: REQUEST_TIMEOUT,
         change: REQUEST_TIMEOUT,
-        operation_ms: 25_000,
+        response_margin: Duration::from_secs(5),
         failover: Duration::MAX,
         retry: RETRY_TIMEOUT,
     };
@@ -38,7 +47,7 @@ impl Timeouts {
         connect: Duration::from_secs(3),
         read: Duration::from_secs(3),
         change: Duration::from_secs(15),
-        operation_ms: 12_000,
+        response_margin: Duration::from_secs(5),
         failover: Duration::from_secs(5),
         retry: Duration::from_secs(3),
     };
@@ -47,6 +56,7 @@ impl Timeouts {
     pub(super) const RECONCILER: Self = Self {
         connect: Duration::from_secs(5),
         read: Duration::from_secs(15),
+        response_margin: Duration::from_secs(3),
         retry: Duration::ZERO,
         ..Self::INTERACTIVE
     };

@@ -54,7 +54,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
 }
 
 fn parse_rate(text: &str) -> Result<Rate, &'static str> {
-    match size::parse(text.trim_end_matches("/s")) {
+    match config::units::size(text.trim_end_matches("/s")) {
         Some(bytes) if bytes > 0 => Ok(Rate(Some(bytes))),
         _ if text.eq_ignore_ascii_case("none") => Ok(Rate(None)),
         _ => Err("expected a positive number of bytes per second, such as 50MB or 1GiB, or `none`"),

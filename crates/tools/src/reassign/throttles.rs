@@ -8,7 +8,7 @@ use crate::failure::{CommandResult, print_note};
 
 /// Parses the argument of a throttle.
 pub fn parse_rate(text: &str) -> Result<u64, String> {
-    match crate::units::parse_bytes_per_second(text)? {
+    match config::units::parse_bytes_per_second(text)? {
         0 => Err("expected more than 0 bytes per second, such as 50MB".to_owned()),
         rate => Ok(rate),
     }

@@ -101,7 +101,7 @@ async fn a_failed_request_is_not_sent_again_and_the_next_one_goes_to_another_ser
     network.isolate("a");
     let started = Instant::now();
     assert_eq!(responder(&mut client).await, None);
-    assert_eq!(started.elapsed().as_secs(), 15);
+    assert_eq!((started.elapsed().as_secs(), client.operation_timeout_ms()), (15, 12_000));
     network.heal("a");
     assert_eq!(responder(&mut client).await.as_deref(), Some("b"));
 }
@@ -114,6 +114,7 @@ async fn a_client_for_one_node_reuses_connections_and_never_uses_another_node() 
     network.kill("a");
     assert_eq!(responder(&mut client).await, None);
     assert_eq!(responder(&mut client.fork()).await, None);
+    assert_eq!(responder(&mut client.sibling()).await, None);
 
     assert_eq!(responder(&mut root.fork()).await.as_deref(), Some("b"));
     assert_eq!(network.connections("client", "b"), 1);
