@@ -83,10 +83,12 @@ pub(crate) fn by_broker<'a, V>(
 
 #[cfg(test)]
 mod tests {
+    use model::ErrorCode;
+
     use super::{Outcomes, batches};
     use model::ErrorCode;
 
-use crate::error::Error;
+    use crate::error::{Error, Resource};
 
     #[test]
     fn a_batch_stays_within_the_limits_and_an_oversized_item_is_sent_alone() {
@@ -99,7 +101,8 @@ use crate::error::Error;
 
     #[test]
     fn only_the_expected_code_is_tolerated() {
-        let outcomes = |code| Outcomes(vec![(1, Ok(())), (2, Err(Resource::Cluster.error("read", code, None)))]);
+        let outcomes =
+            |code| Outcomes(vec![(1, Ok(())), (2, Err(Resource::Cluster.error("read", code, None)))]);
         let (missing, denied) = (ErrorCode::UnknownTopicOrPartition, ErrorCode::TopicAuthorizationFailed);
         assert_eq!(outcomes(missing).existing(), Ok([(1, ())].into()));
         assert!(outcomes(denied).existing().is_err());

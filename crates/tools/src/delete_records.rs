@@ -18,11 +18,11 @@ use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_note};
 use crate::groups::offsets::{self, EARLIEST, LATEST};
 use crate::groups::selection::NamedPartition;
-use crate::partition_selection::{PartitionArguments, check_existing, file, summary, topics_of};
+use crate::partition_selection::{PartitionArguments, check_existing, file, summary};
 use crate::progress::Progress;
-use crate::reassign::layout;
 use crate::trash::notes;
 use crate::{output, time, units};
+use client::partitions::{self, topics_of};
 
 const ACTION: &str = "delete records";
 const EXAMPLE: &str = r#"{"partitions":[{"topic":"orders","partition":0,"offset":100}]}"#;
@@ -91,7 +91,7 @@ async fn delete(
 ) -> CommandResult {
     let topics =
         from_file.as_ref().map_or_else(|| arguments.partitions.topic_names(), |it| topics_of(it.keys()));
-    let existing = layout::partitions(&mut cluster, Some(&topics)).await?;
+    let existing = partitions::describe(&mut cluster, Some(&topics)).await?;
     let requested = match from_file {
         Some(offsets) => check_existing(offsets.keys(), &existing, ACTION).map(|()| offsets)?,
         None => {

@@ -9,7 +9,7 @@ use std::num::NonZeroUsize;
 use client::{Outcomes, configs};
 use config::alter::LOCATION_ID;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use model::NodeId;
+use model::{NodeId, TopicName};
 use operator_plan::{Desired, DesiredPool, MemberPhase, Membership, NodeRoles, NodeState, Replication};
 use operator_resources::render::{self, Reference, ReferenceKind};
 use operator_resources::{

@@ -29,7 +29,7 @@ use crate::doctor::visit::{self, Visit};
 use crate::failure::{CommandResult, FailureKind};
 use crate::legacy::within;
 use crate::quorum_describe;
-use crate::reassign::ongoing;
+use client::reassignments;
 use client::{Address, ClusterClient};
 
 /// The number of nodes that are queried at a time, well below the usual limit on open files.
@@ -76,7 +76,7 @@ pub async fn cluster(
         visit::broker(connect(), None, timeout),
         observe_quorum(connect(), &versions, &metadata, timeout),
         observe_topics(connect(), &metadata, timeout),
-        within(timeout, ongoing::list(&mut lister)),
+        within(timeout, reassignments::list(&mut lister)),
     );
     add_reassignments(&mut topics, &metadata, &moves.unwrap_or_default());
     survey.add_visits(first.ok().map(|visit| (bootstrap.clone(), visit)), visits);

@@ -11,7 +11,7 @@ use wire::messages::MetadataResponse;
 use wire::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 
 use crate::failure::{CommandResult, print_note};
-use crate::reassign::ongoing;
+use client::reassignments;
 
 /// The time after which the controller counts as unavailable, and reassignments are not considered.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -140,7 +140,7 @@ async fn with_overrides(cluster: &mut ClusterClient, names: &[String]) -> Comman
 /// Returns the number of replicas that reassignments add, by topic and partition. Empty if the controller is
 /// unavailable or denies the request: then more partitions are selected, never fewer.
 async fn adding_replicas(cluster: &mut ClusterClient) -> BTreeMap<String, BTreeMap<i32, usize>> {
-    let moves = tokio::time::timeout(CONTROLLER_TIMEOUT, ongoing::list(cluster)).await;
+    let moves = tokio::time::timeout(CONTROLLER_TIMEOUT, reassignments::list(cluster)).await;
     let mut adding: BTreeMap<String, BTreeMap<i32, usize>> = BTreeMap::new();
     for it in moves.into_iter().flatten().flatten() {
         adding
