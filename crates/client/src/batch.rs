@@ -86,7 +86,6 @@ mod tests {
     use model::ErrorCode;
 
     use super::{Outcomes, batches};
-    use model::ErrorCode;
 
     use crate::error::{Error, Resource};
 
