@@ -113,6 +113,11 @@ impl Error {
         if self.code() == Some(code) { Ok(()) } else { Err(self) }
     }
 
+    /// Whether the node cannot act for the user of a pooled client, because it runs Kafka or an earlier release.
+    pub fn is_other_software(&self) -> bool {
+        matches!(self, Self::Connection(error) if error.is_other_software)
+    }
+
     /// Replaces the action of an error response, for a caller whose operation has another name.
     pub fn with_action(mut self, action: &str) -> Self {
         if let Self::Response(error) | Self::Retriable(error) = &mut self {

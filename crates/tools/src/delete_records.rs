@@ -16,12 +16,11 @@ use serde_json::{Value, json};
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_note};
-use crate::groups::offsets::{self, EARLIEST, LATEST};
-use crate::groups::selection::NamedPartition;
 use crate::partition_selection::{PartitionArguments, check_existing, file, summary};
 use crate::progress::Progress;
 use crate::trash::notes;
 use crate::{output, time, units};
+use client::offsets::{self, EARLIEST, LATEST, NamedPartition};
 use client::partitions::{self, topics_of};
 
 const ACTION: &str = "delete records";
