@@ -24,7 +24,6 @@ mod usage;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
-
 use tools::{
     acls, brokers, cluster, consume, dump, groups, produce, quorum_describe, quotas, storage, tokens, topics,
     transactions, users, voters,

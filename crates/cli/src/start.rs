@@ -8,7 +8,6 @@ use disk::RealDisk;
 use log::dirs::identity::{META_PROPERTIES, MetaProperties};
 use migrate::NodeMigrationState;
 use server::Node;
-
 use node_setup::config_file;
 use tools::failure::{CommandResult, Failure};
 

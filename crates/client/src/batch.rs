@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use model::ErrorCode;
+
 use crate::error::{Error, Result};
 
 /// The number of items in one request.
@@ -23,6 +25,22 @@ impl<K, T> Outcomes<K, T> {
     /// Returns the result of a batch with one item.
     pub fn single(self) -> Result<T> {
         self.all()?.pop().ok_or_else(Error::unexpected_response)
+    }
+}
+
+impl<K: Ord, T> Outcomes<K, T> {
+    /// Returns the values of the topics that exist, or the first other error.
+    pub fn existing(self) -> Result<BTreeMap<K, T>> {
+        let is_missing = |error: &Error| error.code() == Some(ErrorCode::UnknownTopicOrPartition);
+        let found = self.into_iter().filter(|(_, result)| !result.as_ref().is_err_and(is_missing));
+        found.map(|(key, result)| Ok((key, result?))).collect()
+    }
+}
+
+impl<K: Ord> Outcomes<K> {
+    /// Returns the result of each item, and treats `code` as success, for a change that has already been made.
+    pub fn ignoring(self, code: ErrorCode) -> BTreeMap<K, Result> {
+        self.into_iter().map(|(key, result)| (key, result.or_else(|error| error.ignore(code)))).collect()
     }
 }
 
@@ -65,8 +83,11 @@ pub(crate) fn by_broker<'a, V>(
 
 #[cfg(test)]
 mod tests {
+    use model::ErrorCode;
+
     use super::{Outcomes, batches};
-    use crate::error::Error;
+
+    use crate::error::{Error, Resource};
 
     #[test]
     fn a_batch_stays_within_the_limits_and_an_oversized_item_is_sent_alone() {
@@ -75,6 +96,17 @@ mod tests {
         assert_eq!(sizes(&[1; 2_050]), [1_000, 1_000, 50]);
         assert_eq!(sizes(&[6_000, 4_000, 1, 50_000, 1]), [2, 1, 1, 1]);
         assert!(sizes(&[]).is_empty());
+    }
+
+    #[test]
+    fn only_the_expected_code_is_tolerated() {
+        let outcomes =
+            |code| Outcomes(vec![(1, Ok(())), (2, Err(Resource::Cluster.error("read", code, None)))]);
+        let (missing, denied) = (ErrorCode::UnknownTopicOrPartition, ErrorCode::TopicAuthorizationFailed);
+        assert_eq!(outcomes(missing).existing(), Ok([(1, ())].into()));
+        assert!(outcomes(denied).existing().is_err());
+        assert!(outcomes(missing).ignoring(missing)[&2].is_ok());
+        assert!(outcomes(denied).ignoring(missing)[&2].is_err());
     }
 
     #[test]

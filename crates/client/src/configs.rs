@@ -13,3 +13,4 @@ pub use requests::{
     describe_each, describe_topics, list_names, topic_values, value,
 };
 pub use resource_change::{ResourceChange, broker_overrides, missing_groups};
+

@@ -16,3 +16,4 @@ pub use coordinator::Notify;
 pub use share::{AcknowledgeType, Delivery, Round, ShareConsumer};
 pub use start::Start;
 pub use subscription::{Routes, Subscription};
+

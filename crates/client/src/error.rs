@@ -108,6 +108,11 @@ impl Error {
         }
     }
 
+    /// Treats the error `code` as success, for a change that has already been made.
+    pub fn ignore(self, code: ErrorCode) -> Result {
+        if self.code() == Some(code) { Ok(()) } else { Err(self) }
+    }
+
     /// Whether the node cannot act for the user of a pooled client, because it runs Kafka or an earlier release.
     pub fn is_other_software(&self) -> bool {
         matches!(self, Self::Connection(error) if error.is_other_software)

@@ -13,3 +13,4 @@ mod topic_reader;
 pub use batches::{CorruptBatch, FetchedBatch, batches, for_each_record};
 pub use fetcher::{FetchResult, Fetcher};
 pub use topic_reader::{Bounds, Fetched, TopicError, TopicReader};
+

@@ -17,3 +17,4 @@ pub use availability::{Availability, availability};
 pub use observe::observe;
 pub use overview::{NO_SUMMARY, Probe, Survey};
 pub use visit::{OMITTED, Software, check_restart, identify_controller, log_dirs_with_replicas, node_facts};
+

@@ -14,3 +14,4 @@ pub use request::Acks;
 pub use sender::{Acknowledged, Batch, Sender, SenderOptions};
 pub use sequences::init_producer;
 pub use single::{WriteOutcome, write_record};
+

@@ -9,3 +9,4 @@ pub mod records;
 pub use create::{CreatedTopic, NewPartitions, NewTopic, add_partitions, create};
 pub use delete::{PROTECTION_KEY, delete, delete_by_id, is_protected, predict_deletion};
 pub use describe::{Topic, await_metadata, describe, is_healthy, leader};
+

@@ -12,3 +12,4 @@ pub use estimate::{
 pub use requests::{list, purge, restore_records, restore_topic};
 pub use restored::{await_serving, restored_start};
 pub use summary::{TrashAmount, TrashGroup, group_causes, summarize};
+

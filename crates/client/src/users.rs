@@ -30,6 +30,20 @@ pub struct ScramCredential {
     pub salted_password: Vec<u8>,
 }
 
+impl ScramCredential {
+    /// Hashes a password with a random salt, which takes milliseconds.
+    pub fn new(user: &str, password: &str, scram: Scram, iterations: i32) -> Result<Self> {
+        let mut salt = vec![0; SALT_BYTES];
+        getrandom::fill(&mut salt).map_err(|error| {
+            Error::Rejected(format!(
+                "cannot generate a salt: {error}; the system's random source is unavailable"
+            ))
+        })?;
+        let salted_password = scram.salted_password(password.as_bytes(), &salt, iterations);
+        Ok(Self { user: user.to_owned(), scram, iterations, salt, salted_password })
+    }
+}
+
 /// Returns all SCRAM users.
 pub async fn describe_all(cluster: &mut ClusterClient) -> Result<Vec<User>> {
     let request = DescribeUserScramCredentialsRequest::default().with_users(None);
@@ -58,14 +72,7 @@ pub async fn set_password(
     iterations: i32,
 ) -> Result {
     for &scram in scrams {
-        let mut salt = vec![0; SALT_BYTES];
-        getrandom::fill(&mut salt).map_err(|error| {
-            Error::Rejected(format!(
-                "cannot generate a salt: {error}; the system's random source is unavailable"
-            ))
-        })?;
-        let salted_password = scram.salted_password(password.as_bytes(), &salt, iterations);
-        let credential = ScramCredential { user: name.to_owned(), scram, iterations, salt, salted_password };
+        let credential = ScramCredential::new(name, password, scram, iterations)?;
         set_credentials(cluster, &[credential]).await?.single()?;
     }
     Ok(())

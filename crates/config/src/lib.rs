@@ -90,3 +90,4 @@ pub use share_coordinator::ShareCoordinatorConfig;
 pub use table::{find, is_secret, keys, nearest};
 pub use telemetry::{TelemetryConfig, apply_environment as settle_telemetry};
 pub use topic::{Cleanup, Compression, TimestampType, TopicConfig};
+

@@ -27,7 +27,6 @@ use crate::listener::{Listener, Listeners, Protocol};
 use crate::reader::Reader;
 use crate::roles::Roles;
 use crate::table;
-
 pub use client::client_security;
 pub use delegation::DelegationConfig;
 pub use kerberos::{KerberosConfig, KerberosKeys, KerberosLogin};

@@ -9,7 +9,6 @@ use client::fetch::TopicError;
 use client::{Error, Resource};
 use model::ErrorCode;
 use serde::Serialize;
-use tools::failure::{Failure, FailureKind};
 
 /// The result of a handler.
 pub(crate) type ApiResult<T> = Result<T, ApiError>;
@@ -118,17 +117,6 @@ impl From<Error> for ApiError {
     }
 }
 
-impl From<Failure> for ApiError {
-    fn from(failure: Failure) -> Self {
-        let message = failure.to_string();
-        Self::from(failure.source.unwrap_or(match failure.kind {
-            FailureKind::Usage => Error::Invalid(message),
-            FailureKind::Unreachable => Error::Unavailable(message),
-            FailureKind::Rejected => Error::Rejected(message),
-        }))
-    }
-}
-
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         #[derive(Serialize)]
@@ -148,12 +136,6 @@ impl Notice {
 impl From<ApiError> for Notice {
     fn from(error: ApiError) -> Self {
         Self::new(error.code, error.message)
-    }
-}
-
-impl From<Failure> for Notice {
-    fn from(failure: Failure) -> Self {
-        ApiError::from(failure).into()
     }
 }
 

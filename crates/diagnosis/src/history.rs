@@ -23,13 +23,13 @@ mod state;
 mod tests;
 mod update;
 
+use private_rpc::diagnosis::{MetadataFile, MetadataListing, PageBatch};
+
 pub use access::{LogReader, restrict_page};
 pub use diff::MetadataDiff;
 pub use event::{Action, Cause, Change, Event, FieldChange, FieldValue, Resource, ResourceKind};
 pub use filter::ResourceFilter;
-use private_rpc::diagnosis::{MetadataFile, MetadataListing, PageBatch};
 pub use secrets::is_sensitive;
-
 use crate::history::cause::BatchFacts;
 use crate::history::record::LogRecord;
 use crate::history::state::TrackedState;

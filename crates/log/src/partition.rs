@@ -34,19 +34,19 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-pub use append::{LeaderAppendRules, LogAppendInfo, ValidatedBatch};
-pub use closed::{ClosedSegment, SegmentData};
 use disk::descriptors::is_exhausted;
 use disk::{Disk, DiskFile, OpenMode, is_temporary};
 use model::{ErrorCode, LeaderEpoch, Mutant, Offset, TopicId};
+use records::batch::{BatchError, ValidationError};
+
+pub use append::{LeaderAppendRules, LogAppendInfo, ValidatedBatch};
+pub use closed::{ClosedSegment, SegmentData};
 pub use open::{RecoveryParams, RecoveryReport};
 pub use prefetch::LogPrefetcher;
 pub use read::{FileSlice, TimestampAndOffset};
-use records::batch::{BatchError, ValidationError};
 pub use retention::RetentionLimits;
 use truncate::PendingTruncation;
 pub use whole::ClosedLog;
-
 use crate::epochs::LeaderEpochCache;
 use crate::error::LogError;
 use crate::options::LogConfig;

@@ -48,6 +48,8 @@ mod unknown_keys;
 mod upgrade;
 mod verify;
 
+pub use zookeeper::{Finding, KafkaRelease, Severity};
+
 pub use behavior::check_behavior;
 pub use broker_ids::stored_id;
 pub use dead_brokers::DeadBrokers;
@@ -77,4 +79,4 @@ pub use trial::{end_trial, prepare_trial, trial_dirs};
 pub use trial_copy::changed_trial_segment;
 pub use upgrade::{SourceRelease, upgrade_changes};
 pub use verify::{VerifyReport, latest_image, verify};
-pub use zookeeper::{Finding, KafkaRelease, Severity};
+

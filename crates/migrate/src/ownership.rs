@@ -5,9 +5,9 @@ use std::os::unix::fs::{MetadataExt, chown, lchown};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use crate::{KafkaNode, OfflineMigration};
 use disk::RealDisk;
 
+use crate::{KafkaNode, OfflineMigration};
 use crate::step_error::{StepResult, migration_error};
 
 /// The depth of a log directory: partition directories, including the metadata log's, and their files.

@@ -9,7 +9,6 @@ mod ports;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::{ClusterImport, Finding, KafkaNode, LISTENER_KEYS, PropertyChange};
 use config::{DynamicConfigs, NodeConfig, Overrides, Problem, Properties, TlsConfig};
 use disk::RealDisk;
 use kerberos::KerberosError;
@@ -22,6 +21,7 @@ use observability::Exporter;
 use server::StartError;
 use tls::TlsError;
 
+use crate::{ClusterImport, Finding, KafkaNode, LISTENER_KEYS, PropertyChange};
 use self::ports::PortCheck;
 
 const JAAS_ADVICE: &str = "if Kafka gets a JAAS file from KAFKA_OPTS, set that variable for this command and for Kastle, \

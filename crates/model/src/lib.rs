@@ -38,3 +38,4 @@ pub use partitioning::{java_hash, partition_for};
 pub use time::{Millis, Timestamp};
 pub use trash::{TRASH_RETENTION_KEY, TrashCause};
 pub use uuid::{DirectoryId, IncarnationId, TopicId, Uuid, UuidError};
+

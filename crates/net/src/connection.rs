@@ -17,7 +17,6 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use locks::{Mutex, MutexGuard};
-use progress::LastReadTime;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::JoinHandle;
@@ -26,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 use wire::api::ApiKey;
 use wire::messages::{RequestKind, ResponseKind, StrBytes};
 
+use progress::LastReadTime;
 use crate::faults::caught;
 use crate::frames::{FrameError, FrameReader};
 use crate::network::{Stream, WriteHalf};

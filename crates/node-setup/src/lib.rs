@@ -8,3 +8,4 @@ pub mod features;
 pub mod format;
 
 pub use error::{Error, Result};
+

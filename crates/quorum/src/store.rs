@@ -27,18 +27,19 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-pub(crate) use batch::{BatchError, BatchStamp, check as check_batch, read as read_batch, total_length};
 use bytes::Bytes;
 use disk::{Disk, DiskFile};
+use locks::{Mutex, MutexGuard};
+use metrics::{Histogram, HistogramSnapshot};
+use model::{DirectoryId, LeaderEpoch, NodeId, Offset, Timestamp};
+use net::Clock;
+
+pub(crate) use batch::{BatchError, BatchStamp, check as check_batch, read as read_batch, total_length};
 pub(crate) use encode::{
     control_pair, decode_control, encode_control, encode_pairs, encode_records, ids_of, record_of_voters,
     voters_in, voters_of_record, voters_records,
 };
 use flush::FlushWaiter;
-use locks::{Mutex, MutexGuard};
-use metrics::{Histogram, HistogramSnapshot};
-use model::{DirectoryId, LeaderEpoch, NodeId, Offset, Timestamp};
-use net::Clock;
 pub(crate) use open::{RaftStoreError, RaftStoreOptions, SnapshotAnchor, align_with_snapshot};
 pub(crate) use quorum_state::{
     FILE as VOTE_FILE, advance_epoch, epoch_of as epoch_of_vote, has_vote, read as read_vote, voted_for,
@@ -47,7 +48,6 @@ pub(crate) use raft_storage::decode_entries;
 pub(crate) use read::LogRead;
 pub(crate) use scan::{ScanEnd, SegmentScan};
 pub(crate) use segments::{MetadataSegments, parse_name as segment_offset};
-
 use crate::inspect::{PersistedVote, RaftLogInspection};
 use crate::options::Blocking;
 use crate::raft::types::{Entry, LogId, Payload, Vote, epoch_of, log_id};

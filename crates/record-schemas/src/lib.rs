@@ -14,3 +14,4 @@ pub mod shares;
 pub mod transactions;
 
 pub use codec::{DecodeError, EncodeError, Float64, Message};
+

@@ -11,6 +11,7 @@ mod topic;
 use metadata::Image;
 use model::ErrorCode;
 use private_rpc::diagnosis::{RestoredPartition, TrashEntry};
+
 pub use records::plan_records;
 pub use topic::plan_topic;
 

@@ -14,16 +14,16 @@ use model::{ErrorCode, TopicPartition, is_internal_topic};
 use net::{Clock, SystemClock};
 use record_formats::time;
 use serde_json::{Value, json};
+use client::offsets::{self, EARLIEST, LATEST, NamedPartition};
+use client::partitions::{self, topics_of};
 
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_note};
-use crate::partition_selection::{PartitionArguments, check_existing, file, summary, topics_of};
+use crate::partition_selection::{PartitionArguments, check_existing, file, summary};
 use crate::progress::Progress;
-use crate::reassign::layout;
 use crate::trash::notes;
 use crate::{output, units};
-use client::offsets::{self, EARLIEST, LATEST, NamedPartition};
 
 const ACTION: &str = "delete records";
 const EXAMPLE: &str = r#"{"partitions":[{"topic":"orders","partition":0,"offset":100}]}"#;
@@ -92,7 +92,7 @@ async fn delete(
 ) -> CommandResult {
     let topics =
         from_file.as_ref().map_or_else(|| arguments.partitions.topic_names(), |it| topics_of(it.keys()));
-    let existing = layout::partitions(&mut cluster, Some(&topics)).await?;
+    let existing = partitions::describe(&mut cluster, Some(&topics)).await?;
     let requested = match from_file {
         Some(offsets) => check_existing(offsets.keys(), &existing, ACTION).map(|()| offsets)?,
         None => {

@@ -11,12 +11,12 @@ use diagnosis::health::{
     diagnose,
 };
 use serde_json::{Value, json};
+use client::ClusterClient;
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line};
 use crate::progress::Progress;
 use crate::{output, units};
-use client::ClusterClient;
 
 #[derive(Args)]
 pub struct Arguments {

@@ -21,7 +21,6 @@ pub mod features;
 pub mod groups;
 mod interrupt;
 pub mod leaders;
-pub mod legacy;
 pub mod log_dirs;
 pub mod log_output;
 pub mod logs;

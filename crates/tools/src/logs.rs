@@ -1,5 +1,6 @@
 //! `kastle logs`: shows the log lines that a running node has in memory.
 
+use record_formats::time;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use client::logs::{level_name, query, read};
@@ -8,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line, print_note};
-use crate::{output, time};
+use crate::output;
 
 #[derive(Args)]
 pub struct Arguments {

@@ -21,6 +21,9 @@ use record_formats::time;
 use records::batch::NewRecord;
 use serde_json::json;
 use tokio::time::Instant;
+use client::configs;
+use client::produce::{Acks, Batch, Sender, partition_for_key};
+use client::{ClusterClient, TopicLeaders};
 
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
@@ -30,9 +33,6 @@ use crate::produce::input::{InputFormat, InputRecord, LineParser};
 use crate::produce::lines::{InputLine, LineReader};
 use crate::produce::options::SenderArguments;
 use crate::progress::Progress;
-use client::configs;
-use client::produce::{Acks, Batch, Sender, partition_for_key};
-use client::{ClusterClient, TopicLeaders};
 
 /// The size at which a batch is sent. It is well below the usual limit of 1 MiB, and large enough to make the
 /// batch overhead negligible.

@@ -33,8 +33,13 @@ async fn describe(mut cluster: ClusterClient, as_json: bool) -> CommandResult {
 
 /// Describes the quorum, with advice if the failure may mean that it has no leader.
 pub async fn fetch(cluster: &mut ClusterClient) -> CommandResult<Quorum> {
+    with_advice(client::quorum::describe(cluster)).await
+}
+
+/// Awaits an operation that describes the quorum, and adds advice if its failure may mean that there is no leader.
+pub(crate) async fn with_advice<T>(describing: impl Future<Output = client::Result<T>>) -> CommandResult<T> {
     let started = tokio::time::Instant::now();
-    client::quorum::describe(cluster).await.map_err(|error| {
+    describing.await.map_err(|error| {
         let may_lack_leader = error.code().is_some() || started.elapsed() >= REQUEST_TIMEOUT;
         match may_lack_leader && !error.is_security_related() {
             true => Failure::from(error)

@@ -22,13 +22,13 @@ use quorum::migration::RemoteControllers;
 use quorum::{Endpoint, Voter, Voters};
 use quorum_recovery::{RecoveryOptions, RecoveryPlan, Survivor, export};
 use serde_json::json;
+use node_setup::config_file;
 
 use crate::change::ChangeArguments;
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::output;
 use crate::quorum_recover::report::{RecoveryReport, ReplacedLog};
 use crate::quorum_recover::sources::{Sources, restore_owner};
-use node_setup::config_file;
 
 const ACTION: &str = "recover the quorum";
 

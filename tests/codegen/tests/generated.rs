@@ -32,7 +32,7 @@ fn load(name: &str) -> schema::Schema {
 
 /// Compares a generated file of a crate with `content`. Writes the file first if `KASTLE_GENERATE` is set.
 fn check(krate: &str, file: &str, content: &str) {
-    let name = format!("crates/{krate}/src/generated/{file}");
+    let name = format!("crates/foundation/{krate}/src/generated/{file}");
     let path = root().join(&name);
     let is_current = || fs::read_to_string(&path).is_ok_and(|committed| committed == content);
     if env::var_os("KASTLE_GENERATE").is_some() && !is_current() {

@@ -72,7 +72,7 @@ pub enum Kind {
 
 /// A crate's sources and manifest.
 pub struct Crate {
-    /// The folder's name under `crates/`.
+    /// The name of its folder.
     pub name: String,
     /// `Cargo.toml` as text.
     pub manifest: String,
@@ -92,9 +92,10 @@ pub fn root() -> PathBuf {
 /// Every crate under `folder` (`crates` or `tests`), by name.
 pub fn crates(folder: &str) -> Vec<Crate> {
     let outer = folders(&root().join(folder));
-    // Large test suites have nested crates. A crate nested in a product crate replaces a third-party one, and is skipped.
-    let inner = outer.iter().filter(|_| folder == "tests").flat_map(|path| folders(path));
-    let mut found: Vec<Crate> = outer.iter().cloned().chain(inner).map(|path| load(&path)).collect();
+    // Product crates are in groups, and large test suites have nested crates. A crate nested in a product crate replaces
+    // a third-party one, and is skipped.
+    let inner = outer.iter().filter(|path| folder == "tests" || !is_crate(path)).flat_map(|path| folders(path));
+    let mut found: Vec<Crate> = outer.iter().cloned().chain(inner).filter(|path| is_crate(path)).map(|path| load(&path)).collect();
     found.sort_by(|a, b| a.name.cmp(&b.name));
     found
 }
@@ -140,7 +141,11 @@ fn load(path: &Path) -> Crate {
 
 fn folders(path: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
-    entries.filter(|entry| entry.join("Cargo.toml").is_file()).collect()
+    entries.filter(|entry| entry.is_dir()).collect()
+}
+
+fn is_crate(path: &Path) -> bool {
+    path.join("Cargo.toml").is_file()
 }
 
 fn collect(path: &Path, sources: &mut Vec<(PathBuf, String)>) {

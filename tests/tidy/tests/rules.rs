@@ -89,6 +89,28 @@ fn every_crate_is_listed_in_the_map_and_the_readme() {
 }
 
 #[test]
+fn every_path_in_the_map_exists() {
+    let map = fs::read_to_string(root().join("crates/README.md")).expect("the README exists");
+    let paths = map.split('`').skip(1).step_by(2).filter(|it| it.contains("/src") && !it.contains(' '));
+    none_found(&paths.filter(|it| !root().join("crates").join(it).exists()).map(str::to_owned).collect::<Vec<_>>());
+}
+
+#[test]
+fn only_the_binary_depends_on_the_commands() {
+    let members = ["crates", "tests", "deploy", "benches"].into_iter().flat_map(crates);
+    let users = members.filter(|member| member.name != "cli" && member.manifest.contains("\ntools."));
+    none_found(&users.map(|member| member.name).collect::<Vec<_>>());
+}
+
+#[test]
+fn the_client_has_no_presentation() {
+    let client = crates("crates").into_iter().find(|member| member.name == "client").expect("the crate is in MAP");
+    for needle in ["clap::", "serde::", "serde_json::", "println!", "eprintln!", "ExitCode", "`kastle "] {
+        none_found(&lines_with(&client, needle).collect::<Vec<_>>());
+    }
+}
+
+#[test]
 fn dependencies_point_downwards_only() {
     let level = |name: &str| MAP.iter().position(|(known, _)| *known == name);
     let mut found = Vec::new();

@@ -15,6 +15,7 @@ mod support;
 mod trash;
 
 use needs::wait::{Wait, eventually, require};
+
 use support::TestSite;
 
 /// Checks a command's exit status, and that its output contains `part`.

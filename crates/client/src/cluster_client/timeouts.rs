@@ -1,4 +1,4 @@
-//! The timeouts of a client: long ones for a command, and short ones for a user who waits for a page.
+//! The timeouts of a client: long ones for a command, and short ones for a web page or a reconciler.
 
 use std::time::Duration;
 
@@ -15,6 +15,8 @@ pub(super) struct Timeouts {
     pub(super) read: Duration,
     /// For any other request, which may wait for the controller or for replicas.
     pub(super) change: Duration,
+    /// The part of `change` that is reserved for the response to arrive, after the controller has given up.
+    response_margin: Duration,
     /// The time after which a failed request is no longer sent to another node.
     pub(super) failover: Duration,
     /// The time for which retriable errors are retried.
@@ -25,7 +27,7 @@ impl ClusterClient {
     /// Returns the time for which a broker may work on a change. It leaves time for the response to arrive.
     pub(crate) fn operation_timeout_ms(&self) -> i32 {
         let timeout = self.timeouts.change;
-        let shorter = timeout.saturating_sub(Duration::from_secs(5)).max(timeout / 2);
+        let shorter = timeout.saturating_sub(self.timeouts.response_margin).max(timeout / 2);
         i32::try_from(shorter.as_millis()).unwrap_or(i32::MAX)
     }
 }
@@ -35,6 +37,7 @@ impl Timeouts {
         connect: Duration::from_secs(5),
         read: REQUEST_TIMEOUT,
         change: REQUEST_TIMEOUT,
+        response_margin: Duration::from_secs(5),
         failover: Duration::MAX,
         retry: RETRY_TIMEOUT,
     };
@@ -44,8 +47,18 @@ impl Timeouts {
         connect: Duration::from_secs(3),
         read: Duration::from_secs(3),
         change: Duration::from_secs(15),
+        response_margin: Duration::from_secs(5),
         failover: Duration::from_secs(5),
         retry: Duration::from_secs(3),
+    };
+
+    /// A reconciler retries by itself, from a new observation.
+    pub(super) const RECONCILER: Self = Self {
+        connect: Duration::from_secs(5),
+        read: Duration::from_secs(15),
+        response_margin: Duration::from_secs(3),
+        retry: Duration::ZERO,
+        ..Self::INTERACTIVE
     };
 
     /// Returns the timeout of `request`.

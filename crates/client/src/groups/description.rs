@@ -8,7 +8,6 @@ use model::{ErrorCode, private_tags};
 use private_rpc::rebalances::{Rebalance, Rebalances};
 use record_schemas::DecodeError;
 use record_schemas::codec::Reader;
-pub use streams::MemberTasks;
 use wire::messages::consumer_group_describe_response::{
     Assignment, DescribedGroup as ConsumerGroup, Member as ConsumerMember,
 };
@@ -19,6 +18,7 @@ use wire::messages::{
     ShareGroupDescribeRequest, StrBytes, StreamsGroupDescribeRequest,
 };
 
+pub use streams::MemberTasks;
 use crate::groups::routing::{self, GroupError};
 use crate::{ClusterClient, Error, Resource, Result};
 

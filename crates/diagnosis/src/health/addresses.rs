@@ -1,7 +1,8 @@
 //! Checks that each advertised address leads to the node that advertises it.
 
-use core::net::IpAddr;
 use std::collections::BTreeSet;
+
+use core::net::IpAddr;
 
 use crate::health::observation::{AddressObservation, AddressOutcome, ClusterObservation, NodeObservation};
 use crate::health::report::{Check, HealthReport};

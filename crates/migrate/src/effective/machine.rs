@@ -5,9 +5,10 @@ use std::io::BufReader;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use model::NodeId;
+
 use crate::KafkaNode;
 use crate::effective::{KafkaConfigs, KafkaValue, read_kafka_log};
-use model::NodeId;
 
 /// Returns the `--override` options of the Kafka process that was started with the file of `node`, or that holds its
 /// directories if it `is_running`. Only they show secrets and the keys of plugins. `None` if `/proc` has no such process.

@@ -7,12 +7,12 @@ use log::partition_metadata;
 use model::{LeaderEpoch, Offset, Timestamp, TopicId, Uuid};
 use records::batch::{BatchBuilder, NewRecord};
 use zookeeper::{Severity, Znode, ZnodeTree, ZnodeWrite};
+use node_setup::format::random_id;
 
 use super::{OfflineMigration, read_nodes};
 use crate::from_zookeeper::{ZooKeeperSource, import_zookeeper, survey_zookeeper};
 use crate::inventory::segment_path;
 use crate::{topic_id_writes, verify};
-use node_setup::format::random_id;
 
 const FILES: [&str; 2] = ["/e/1.properties", "/e/2.properties"];
 const ID: TopicId = Uuid::from_u128(9_000);

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::live::zookeeper::{BROKER_KEYS, BrokerSettings};
 use client::{Address, ClusterClient, Destination, Error, Resource, Result};
 use model::{ErrorCode, NodeId};
 use net::{Network, TcpNetwork};
@@ -12,6 +11,7 @@ use wire::api::ApiKey;
 use wire::messages::describe_configs_request::DescribeConfigsResource;
 use wire::messages::{DescribeConfigsRequest, text};
 
+use crate::live::zookeeper::{BROKER_KEYS, BrokerSettings};
 use super::probe::{ListenerState, listener_state};
 use crate::step_error::StepResult;
 

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use crate::Finding;
-use crate::effective::{KafkaConfigs, KafkaValue, TopicDifferences};
 use client::{Address, ClusterClient, Destination, Error, Resource, Result};
 use config::{ClientSecurity, Layers, NodeConfig, Overrides, Source};
 use metadata::{ConfigResource, Image};
@@ -14,6 +12,8 @@ use wire::messages::describe_configs_request::DescribeConfigsResource;
 use wire::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
 use wire::messages::{DescribeConfigsRequest, text};
 
+use crate::Finding;
+use crate::effective::{KafkaConfigs, KafkaValue, TopicDifferences};
 use crate::startup::PlannedNode;
 use crate::step_error::{StepResult, migration_error};
 

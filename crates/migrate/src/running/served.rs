@@ -6,14 +6,13 @@
 
 use std::time::Duration;
 
-use crate::{Finding, VerifyReport};
 use model::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use wire::messages::{BrokerId, ListOffsetsRequest, topic};
-
 use client::{ClusterClient, Destination, Error, within};
 use node_setup::config_file;
 
+use crate::{Finding, VerifyReport};
 use super::znodes::block_on;
 use crate::step_error::StepResult;
 

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::live::zookeeper::KastleZnodes;
 use model::NodeId;
 use net::TcpNetwork;
 use zk_mode::paths::{CLUSTER_ID, KASTLE, PLAN, SWITCH};
 use zk_mode::{Plan, Switch, SwitchState};
 use zookeeper::{CreateMode, EnsembleError, MultiError, ZkClient, ZkError, ZkOp, ZnodeTree};
 
+use crate::live::zookeeper::KastleZnodes;
 use super::location::ZooKeeperLocation;
 use crate::step_error::{StepError, StepResult, migration_error};
 

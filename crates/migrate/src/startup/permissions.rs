@@ -7,11 +7,11 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use crate::{Finding, KafkaNode};
 use model::NodeId;
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 
+use crate::{Finding, KafkaNode};
 use super::refusal;
 
 /// The depth of a log directory: partition directories and their files.

@@ -2,11 +2,11 @@
 
 use std::io::ErrorKind;
 
-use crate::{Finding, KafkaNode};
 use config::NodeConfig;
 use net::{Listener, Network, TcpNetwork};
 use observability::ListenError;
 
+use crate::{Finding, KafkaNode};
 use super::{KafkaState, refusal};
 
 /// The file that Kastle keeps in the log directories that it has used.

@@ -4,11 +4,11 @@ use std::fs;
 use std::net::TcpListener;
 use std::os::unix::fs::{PermissionsExt, chown};
 
-use crate::{KafkaNode, Severity};
 use metadata::{Image, MetadataDelta};
 use model::{NodeId, Offset};
 use record_schemas::metadata::{BrokerEndpoint, ConfigRecord, RegisterBrokerRecord};
 
+use crate::{KafkaNode, Severity};
 use super::KafkaState::{self, MayRun, Stopped};
 use super::check_node;
 

@@ -8,11 +8,9 @@ mod tls;
 use std::path::PathBuf;
 
 use config::JAAS_FILE;
-
 use config::EntryLocation;
 
 use crate::error::{Error, Result};
-
 use super::setup::Setup;
 use super::storage::Bootstrap;
 use super::variables::Variable;

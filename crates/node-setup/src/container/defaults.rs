@@ -6,7 +6,6 @@ use config::NodeConfig;
 use log::dirs::identity::META_PROPERTIES;
 
 use crate::config_file;
-
 use super::listeners;
 use super::setup::Setup;
 use super::storage::Bootstrap;

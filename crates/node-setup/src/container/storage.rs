@@ -16,7 +16,6 @@ use sha2::{Digest, Sha256};
 
 use crate::error::Result;
 use crate::format::{FormatPlan, InitialVoters, format, random_id};
-
 use super::invalid;
 use super::variables::{Variable, Variables};
 

@@ -27,11 +27,11 @@ mod trash;
 use std::sync::Arc;
 
 use auth::{Operation, RequestContext, Resource};
-pub use facts::set_release;
 use model::{ErrorCode, private_tags};
 use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, RestartCheck, SenderCheck, operation};
 use wire::messages::{DescribeClusterRequest, DescribeClusterResponse, text};
 
+pub use facts::set_release;
 use crate::context::NodeContext;
 use crate::{console_peers, restart_risk};
 

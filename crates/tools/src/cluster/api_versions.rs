@@ -3,11 +3,11 @@
 use clap::Args;
 use serde_json::json;
 use wire::messages::ApiKey;
+use client::nodes::ClusterNodes;
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, record_failure};
 use crate::output;
-use client::nodes::ClusterNodes;
 
 #[derive(Args)]
 pub struct Arguments {

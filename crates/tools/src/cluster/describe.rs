@@ -8,14 +8,14 @@ use std::time::Duration;
 use clap::Args;
 use quorum::VoterHealth;
 use serde_json::{Value, json};
-
-use crate::connection::{ConnectionArguments, run_with_client};
-use crate::failure::{CommandResult, print_line, print_note};
-use crate::features::FeatureLevels;
-use crate::{output, quorum_describe};
+use client::features::FeatureLevels;
 use client::nodes::ClusterNodes;
 use client::registered::address_of;
 use client::{ClusterClient, format_address};
+
+use crate::connection::{ConnectionArguments, run_with_client};
+use crate::failure::{CommandResult, print_line, print_note};
+use crate::{output, quorum_describe};
 
 /// The time after which the quorum counts as unavailable.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(15);

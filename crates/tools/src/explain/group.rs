@@ -9,6 +9,8 @@ use diagnosis::rebalances::RebalanceReason;
 use private_rpc::rebalances::Rebalance;
 use record_formats::time;
 use serde_json::{Value, json};
+use client::ClusterClient;
+use client::groups::description::{self, GroupSummary};
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::explain::partition::{self, BOOTSTRAP_TIMEOUT, RecentChanges};
@@ -16,8 +18,6 @@ use crate::failure::{CommandResult, print_line};
 use crate::metadata_history::format;
 use crate::metadata_history::selection::parse_time;
 use crate::output;
-use client::ClusterClient;
-use client::groups::description::{self, GroupSummary};
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// The number of coordinator changes that are shown, which is that of the rebalances that a coordinator keeps.

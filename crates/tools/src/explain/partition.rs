@@ -11,6 +11,7 @@ use record_formats::time;
 use serde_json::{Value, json};
 use wire::messages::BrokerId;
 use wire::messages::metadata_response::MetadataResponsePartition;
+use client::{ClusterClient, Error, Resource};
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line};
@@ -18,7 +19,6 @@ use crate::metadata_history::log::MetadataLog;
 use crate::metadata_history::selection::parse_time;
 use crate::metadata_history::{format, keep_last};
 use crate::output;
-use client::{ClusterClient, Error, Resource};
 
 /// The time for which a bootstrap server may be unresponsive.
 pub(super) const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(15);

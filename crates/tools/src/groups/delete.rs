@@ -3,14 +3,14 @@
 use clap::Args;
 use model::ErrorCode;
 use serde_json::json;
+use client::groups::delete;
+use client::{ClusterClient, Resource};
 
 use crate::change::{ChangeArguments, describe_names};
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, record_failure};
 use crate::output;
 use crate::progress::Progress;
-use client::groups::delete;
-use client::{ClusterClient, Resource};
 
 #[derive(Args)]
 pub struct Arguments {

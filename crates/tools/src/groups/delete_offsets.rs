@@ -5,16 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::Args;
 use model::ErrorCode;
 use serde_json::json;
+use client::groups::description::{self, GroupSummary};
+use client::groups::{committed, share_offsets};
+use client::offsets::NamedPartition;
+use client::{ClusterClient, Resource};
 
 use crate::change::{ChangeArguments, describe_names};
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note, record_failure};
 use crate::groups::selection::TopicSelection;
 use crate::output;
-use client::groups::description::{self, GroupSummary};
-use client::groups::{committed, share_offsets};
-use client::offsets::NamedPartition;
-use client::{ClusterClient, Resource};
 
 #[derive(Args)]
 pub struct Arguments {

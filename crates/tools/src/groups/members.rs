@@ -2,12 +2,12 @@
 
 use clap::Args;
 use serde_json::{Value, json};
+use client::ClusterClient;
+use client::groups::description::{self, MemberSummary, MemberTasks, PartitionsByTopic};
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::CommandResult;
 use crate::output::{self, list};
-use client::ClusterClient;
-use client::groups::description::{self, MemberSummary, MemberTasks, PartitionsByTopic};
 
 #[derive(Args)]
 pub struct Arguments {

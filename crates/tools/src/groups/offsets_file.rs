@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use model::TopicName;
-
-use crate::failure::{CommandResult, Failure, print_note};
 use client::offsets::NamedPartition;
 use client::offsets::Offsets;
+
+use crate::failure::{CommandResult, Failure, print_note};
 
 /// The field separators. If several fit equally well, the last one wins: commas also appear inside numbers.
 const SEPARATORS: [u8; 4] = *b",|;\t";

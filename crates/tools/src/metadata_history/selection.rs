@@ -2,13 +2,14 @@
 
 use std::path::PathBuf;
 
-use crate::failure::{CommandResult, Failure};
-use crate::units;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use diagnosis::history::{Event, ResourceFilter, ResourceKind};
 use diagnosis::replay::LogExtent;
 use record_formats::time;
+
+use crate::failure::{CommandResult, Failure};
+use crate::units;
 
 /// The value of `--type` for the configs of all resources.
 const CONFIG: &str = "config";

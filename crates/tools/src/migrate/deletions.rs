@@ -3,18 +3,18 @@
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::change::{ChangeArguments, describe_names};
-use crate::failure::{CommandResult, Failure, print_line, print_note};
-use crate::{output, size};
 use disk::RealDisk;
 use log::deletion_hold::{DeletionHold, DeletionKind, DeletionRule};
 use metadata::Image;
 use migrate::{DeletionSurvey, DueDeletion, Finding, KafkaNode};
 use model::{NodeId, Timestamp};
 use serde_json::{Value, json};
-
-use super::NodeArguments;
 use migrate::startup::PlannedNode;
+
+use crate::change::{ChangeArguments, describe_names};
+use crate::failure::{CommandResult, Failure, print_line, print_note};
+use crate::{output, size};
+use super::NodeArguments;
 
 /// The migrated brokers among the nodes of a command.
 pub struct MigratedBrokers {

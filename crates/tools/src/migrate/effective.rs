@@ -5,7 +5,6 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::failure::{CommandResult, Failure};
 use client::Address;
 use disk::RealDisk;
 use metadata::Image;
@@ -13,11 +12,12 @@ use migrate::NodeMigrationState::{Finalized, HasRun};
 use migrate::effective::KafkaConfigs;
 use migrate::{ClusterImport, Finding, KafkaNode, PropertyChange};
 use model::NodeId;
-
-use super::{ConnectionOverrides, PreflightArguments, migration_error};
 use migrate::effective::machine;
 use migrate::running::configs::ConfigClient;
 use migrate::startup::{PlannedNode, planned};
+
+use crate::failure::{CommandResult, Failure};
+use super::{ConnectionOverrides, PreflightArguments, migration_error};
 
 const RECORD_BYTES_MAX: u64 = 16 << 20;
 const AUTHORIZER: &str = "authorizer.class.name";

@@ -6,6 +6,8 @@ use disk::RealDisk;
 use migrate::{ClusterImport, DeadBrokers, OfflineMigration, OfflineMigrationError};
 use node_setup::format::random_id;
 use serde_json::json;
+use migrate::ownership;
+use migrate::running::location::ZooKeeperLocation;
 
 use super::source::MetadataSource;
 use super::{
@@ -14,8 +16,6 @@ use super::{
 };
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::output;
-use migrate::ownership;
-use migrate::running::location::ZooKeeperLocation;
 
 /// Prepares the migration of a stopped cluster whose nodes are all on this machine.
 fn prepare(

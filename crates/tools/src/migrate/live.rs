@@ -4,12 +4,12 @@ mod kraft;
 mod status;
 mod zookeeper;
 
-use crate::failure::CommandResult;
 use disk::RealDisk;
 use migrate::live::Phase;
 use migrate::{KafkaNode, NodeMigrationState, NodeMigrationStatus};
-use status::{Observation, Observer};
 
+use crate::failure::CommandResult;
+use status::{Observation, Observer};
 pub use self::zookeeper::check_removed_dirs;
 pub use self::zookeeper::{format, voters};
 use super::deletions::MigratedBrokers;

@@ -9,12 +9,12 @@ use migrate::{
     ZooKeeperSurvey, check_behavior, running_brokers,
 };
 use model::NodeId;
-
-use super::{ClusterArguments, effective, migration_error};
-use crate::failure::CommandResult;
 use migrate::running::location::ZooKeeperLocation;
 pub use migrate::startup::planned;
 use migrate::startup::{self, KafkaState, PlannedNode};
+
+use super::{ClusterArguments, effective, migration_error};
+use crate::failure::CommandResult;
 
 /// Returns the brokers that the operator has declared dead.
 pub fn dead_brokers(cluster: &ClusterArguments) -> DeadBrokers {

@@ -10,12 +10,12 @@ use disk::RealDisk;
 use migrate::{KafkaRelease, Rollback, RollbackExport, RollbackOptions, RollbackPlan};
 use model::NodeId;
 use serde_json::json;
+use migrate::ownership;
+use migrate::running::location::{ZooKeeperLocation, block_on};
 
 use super::{NodeArguments, StepArguments, report};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::output;
-use migrate::ownership;
-use migrate::running::location::{ZooKeeperLocation, block_on};
 
 #[derive(Args)]
 pub struct RollbackArguments {

@@ -7,16 +7,16 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::failure::print_note;
 use ::zookeeper::{FenceError, check_fence};
 use disk::RealDisk;
 use log::dirs::identity::{self, IdentityError, LOCK};
 use migrate::{KafkaNode, LiveStage};
 use rustix::process::{FlockType, Pid, fcntl_getlk};
+use migrate::running::location::block_on;
 
+use crate::failure::print_note;
 use super::source::MetadataSource;
 use super::{Arguments, ClusterArguments, Step};
-use migrate::running::location::block_on;
 
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Each check opens a session of its own.

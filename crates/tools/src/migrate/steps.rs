@@ -5,12 +5,12 @@ use migrate::Finalization;
 use migrate::NodeMigrationState;
 use model::NodeId;
 use serde_json::{Value, json};
+use migrate::ownership;
 
 use super::deletions::MigratedBrokers;
 use super::{NodeArguments, StepArguments, report, verify};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::output;
-use migrate::ownership;
 
 /// Runs `kastle migrate status`.
 pub fn status(nodes: &NodeArguments) -> CommandResult {

@@ -4,13 +4,13 @@ use disk::RealDisk;
 use log::trash::MigrationFile;
 use migrate::{Severity, VerifyReport};
 use serde_json::{Value, json};
+use migrate::running::served;
 
 use super::NodeArguments;
 use super::deletions::MigratedBrokers;
 use super::report::{self, findings_json};
 use crate::failure::{CommandResult, Failure, print_note};
 use crate::output;
-use migrate::running::served;
 
 /// Runs `kastle migrate verify`. Fails if records are missing.
 pub fn run(nodes: &NodeArguments, migrated: &MigratedBrokers) -> CommandResult {

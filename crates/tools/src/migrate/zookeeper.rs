@@ -5,13 +5,13 @@ use migrate::ZooKeeperSource;
 use model::Timestamp;
 use net::{Clock, SystemClock};
 use serde_json::json;
+use migrate::running::location::{ZooKeeperLocation, block_on};
+use node_setup::config_file::host_name;
 
 use super::FenceArguments;
 use super::source::MetadataSource;
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::output;
-use migrate::running::location::{ZooKeeperLocation, block_on};
-use node_setup::config_file::host_name;
 
 /// A snapshot of the znodes, with the time and the machine on which it was read.
 pub struct ZooKeeperSnapshot<'a> {

@@ -2,14 +2,14 @@
 
 use clap::Args;
 use tokio::time::Instant;
+use client::ClusterClient;
+use client::fetch::Fetcher;
+use client::offsets::{self, EARLIEST, LATEST, Offsets};
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_note};
 use crate::interrupt::Interrupt;
 use crate::perf::report::{self, LimitArguments, LiveDisplay, Measurements};
-use client::ClusterClient;
-use client::fetch::Fetcher;
-use client::offsets::{self, EARLIEST, LATEST, Offsets};
 
 #[derive(Args)]
 #[command(after_help = "The command stops at the current end of the topic at the latest.")]

@@ -5,6 +5,10 @@
 
 use clap::Args;
 use tokio::time::Instant;
+use client::fetch::Fetcher;
+use client::offsets::{LATEST, Offsets};
+use client::{ClusterClient, RETRY_TIMEOUT};
+use node_setup::format::random_id;
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure};
@@ -13,10 +17,6 @@ use crate::perf::load::{self, Load, Marker, Producers};
 use crate::perf::report::{self, DISPLAY_INTERVAL, LimitArguments, LiveDisplay, Measurements};
 use crate::perf::topic::{TestTopic, TopicArguments};
 use crate::produce::options::SenderArguments;
-use client::fetch::Fetcher;
-use client::offsets::{LATEST, Offsets};
-use client::{ClusterClient, RETRY_TIMEOUT};
-use node_setup::format::random_id;
 
 /// The number of records without `--records` and `--duration`.
 const DEFAULT_RECORDS: u64 = 5_000;

@@ -15,6 +15,8 @@ use record_formats::time;
 use records::batch::NewRecord;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
+use client::produce::{Batch, Sender, SenderOptions};
+use client::{ClusterClient, TopicLeaders};
 
 use crate::connection::run_with_existing_client;
 use crate::failure::{CommandResult, Failure, print_note};
@@ -22,8 +24,6 @@ use crate::interrupt::Interrupt;
 use crate::perf::report::{LimitArguments, Measurements};
 use crate::produce::options;
 use crate::size;
-use client::produce::{Batch, Sender, SenderOptions};
-use client::{ClusterClient, TopicLeaders};
 
 /// The header with the run's id and the time at which the record was due.
 const MARK_HEADER: &[u8] = b"kastle-perf";

@@ -1,6 +1,7 @@
 //! `kastle perf produce [TOPIC]`: measures write throughput and acknowledgement latency.
 
 use clap::Args;
+use client::ClusterClient;
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::CommandResult;
@@ -9,7 +10,6 @@ use crate::perf::load::{self, Load, Producers};
 use crate::perf::report::{self, DISPLAY_INTERVAL, LimitArguments, LiveDisplay};
 use crate::perf::topic::{TestTopic, TopicArguments};
 use crate::produce::options::SenderArguments;
-use client::ClusterClient;
 
 /// The amount of data and the number of records that limit a run without `--records` and `--duration`.
 const DEFAULT_BYTES: u64 = 500_000_000;

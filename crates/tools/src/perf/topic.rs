@@ -10,11 +10,11 @@ use client::{ClusterClient, Outcomes, Resource};
 use model::ErrorCode;
 use serde_json::json;
 use wire::messages::to_wire_uuid;
+use node_setup::format::random_id;
 
 use crate::change::ChangeArguments;
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::output;
-use node_setup::format::random_id;
 
 /// The retention of a temporary topic, which frees its disk space if the command is killed.
 const TEMPORARY_RETENTION_MS: &str = "3600000";

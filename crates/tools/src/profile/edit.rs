@@ -5,6 +5,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use client::ClusterClient;
 
 use crate::change::ChangeArguments;
 use crate::client_config::{BOOTSTRAP_SERVERS, ClientConfig, is_connection_key, is_public};
@@ -12,7 +13,6 @@ use crate::connection::parse_addresses;
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::profile_file::{Profile, ProfileFile};
 use crate::secret_input;
-use client::ClusterClient;
 
 const PROTOCOL: &str = "security.protocol";
 const MECHANISM: &str = "sasl.mechanism";

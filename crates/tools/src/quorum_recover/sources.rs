@@ -11,11 +11,11 @@ use log::dirs::identity::{LOCK, META_PROPERTIES};
 use model::{METADATA_TOPIC, NodeId};
 use quorum::recovery::log_dir;
 use quorum_recovery::{NodeDirs, Survivor, export};
+use node_setup::config_file;
 
 use super::{ACTION, rejected, usage};
 use crate::failure::CommandResult;
 use crate::progress::Progress;
-use node_setup::config_file;
 
 /// Larger than any properties file. A segment or an archive that was passed by mistake is not parsed as one.
 const PROPERTIES_BYTES_MAX: u64 = 1 << 20;

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use disk::{Disk, RealDisk};
 use log::dirs::identity::MetaProperties;
+use node_setup::config_file;
 
 use crate::failure::{CommandResult, Failure, print_lines};
-use node_setup::config_file;
 
 #[derive(Args)]
 pub struct Arguments {

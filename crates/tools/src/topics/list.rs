@@ -3,12 +3,12 @@
 use clap::Args;
 use regex::Regex;
 use serde_json::json;
+use client::ClusterClient;
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line};
 use crate::output;
 use crate::topics::filter::{TopicFilter, parse_pattern};
-use client::ClusterClient;
 
 #[derive(Args)]
 pub struct Arguments {

@@ -3,13 +3,13 @@
 use clap::Args;
 use serde_json::{Value, json};
 use wire::messages::describe_transactions_response::TransactionState;
+use client::ClusterClient;
+use client::transactions::coordinators;
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line};
 use crate::output;
 use crate::transactions::now;
-use client::ClusterClient;
-use client::transactions::coordinators;
 
 #[derive(Args)]
 pub struct Arguments {

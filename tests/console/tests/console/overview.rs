@@ -10,7 +10,6 @@ use needs::wait::eventually;
 use private_rpc::diagnosis::{DiagnosisRequest, StatisticsQuery, operation};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
-use tools::client_config::ClientConfig;
 use wire::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use wire::messages::{AlterPartitionReassignmentsRequest, BrokerId, topic};
 
@@ -186,14 +185,15 @@ fn check_restart_safety(cluster: &TestCluster) -> Result<()> {
 
 /// Returns a Kafka client of `user`, and the runtime for its requests.
 fn kafka_client(cluster: &TestCluster, user: User) -> Result<(Runtime, ClusterClient)> {
+    let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
+    let jaas = format!("{module} required username=\"{}\" password=\"{}\";", user.name, user.password);
     let settings = [
         ("security.protocol", "SASL_PLAINTEXT"),
         ("sasl.mechanism", "SCRAM-SHA-256"),
-        ("sasl.username", user.name),
-        ("sasl.password", user.password),
+        ("sasl.jaas.config", &jaas),
     ];
     let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-    let security = ClientConfig::from_values("the test", &settings).security().map_err(failed)?;
+    let security = config::client_security(&config::Properties::from_overrides("the test", &settings)).map_err(failed)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     Ok((runtime, ClusterClient::new(&cluster.bootstrap(), &security).map_err(failed)?))
 }

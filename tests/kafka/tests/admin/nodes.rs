@@ -40,7 +40,7 @@ impl AdminShell {
         cluster.format()?;
         let mut shell = Self { kafka: kafka.map(|kafka| (kafka, BTreeMap::new())), cluster };
         (1..=count).try_for_each(|id| shell.start_node(id))?;
-        shell.await_output("kastle brokers list | grep -c serves", &count.to_string())?;
+        shell.await_output("kastle brokers list | grep -c active", &count.to_string())?;
         Ok(shell)
     }
 

@@ -15,6 +15,7 @@ use anyhow::Result;
 use cluster::{Cluster, ClusterSpec};
 use kastle_kafka_tests::{Kafka, KafkaCluster, KafkaSpec, dumped_files};
 use needs::wait::{Wait, eventually, require};
+
 use state::broker_state;
 use workload::{COMPACTED, RECORDS, Workload, log_start};
 

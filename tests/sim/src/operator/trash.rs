@@ -15,11 +15,11 @@ use std::time::Duration;
 
 use checker::coverage::Event;
 use checker::trash::Visibility;
-pub(super) use checks::LeaderLogs;
 use model::{ErrorCode, NodeId, Offset, TopicId, TrashCause};
 use private_rpc::diagnosis::{TrashQuery, operation};
 use tokio::time::{Instant, sleep};
 
+pub(super) use checks::LeaderLogs;
 use super::{Operator, OperatorAction, Step, WAIT_TIMEOUT};
 use crate::faults::FaultKind;
 use crate::workload::queue::TopicPlan;

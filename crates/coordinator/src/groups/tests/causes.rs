@@ -1,7 +1,6 @@
 //! The rebalance causes that describe responses and the log report.
 
 use model::{Bounded, private_tags};
-
 use private_rpc::rebalances::Rebalances;
 use wire::messages::*;
 

@@ -7,13 +7,13 @@ use log::deletion_hold::DeletionHold;
 use log::dirs::identity::META_PROPERTIES;
 use model::{ClusterId, NodeId};
 use zookeeper::{Finding, summarize};
+use node_setup::format::random_id;
 
 use super::cluster::ZooKeeperCluster;
 use crate::broker_ids::stored_identity;
 use crate::lost_journal::zookeeper_identity;
 use crate::migration::{OfflineMigrationError, io};
 use crate::node::KafkaNode;
-use node_setup::format::random_id;
 
 /// The directories of one broker that have no `meta.properties`.
 pub struct NewDirectories {

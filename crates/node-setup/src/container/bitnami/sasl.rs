@@ -11,7 +11,6 @@
 use model::Mechanism;
 
 use crate::error::Result;
-
 use crate::container::listeners::Listener;
 use crate::container::setup::Setup;
 use crate::container::storage::{Bootstrap, User};

@@ -5,16 +5,17 @@ mod leave;
 
 use std::path::PathBuf;
 
-use crate::failure::{CommandResult, Failure, print_line, print_note};
-use crate::output;
-pub use cluster::ClusterObserver;
 use disk::RealDisk;
-pub use leave::{leave, roll_back};
 use migrate::live::{self, KraftCluster, NodeRole, Phase, Software};
 use migrate::{Finding, KafkaNode, LiveStage, NodeMigrationState, OfflineMigration, OfflineMigrationError};
 use model::NodeId;
 use serde_json::json;
+use migrate::ownership;
 
+use crate::failure::{CommandResult, Failure, print_line, print_note};
+use crate::output;
+pub use cluster::ClusterObserver;
+pub use leave::{leave, roll_back};
 use super::status::Observation;
 use crate::migrate::ConnectionOverrides;
 use crate::migrate::report::{self, MigrationReport};
@@ -22,7 +23,6 @@ use crate::migrate::{
     FinalizeArguments, JoinArguments, LiveStepArguments, NodeArguments, PreflightArguments, StepArguments,
     effective, migration_error, review, steps,
 };
-use migrate::ownership;
 
 pub fn preflight(arguments: &PreflightArguments) -> CommandResult {
     let nodes = processes(&arguments.cluster.nodes)?;

@@ -2,13 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use crate::failure::{CommandResult, Failure, FailureKind, print_line, print_note};
-use crate::output;
 use disk::RealDisk;
 use migrate::NodeMigrationStatus;
 use migrate::live::{ClusterNode, ClusterStatus, Software};
 use serde_json::{Value, json};
 
+use crate::failure::{CommandResult, Failure, FailureKind, print_line, print_note};
+use crate::output;
 use crate::migrate::deletions::MigratedBrokers;
 use crate::migrate::{NodeArguments, StatusArguments, migration_error, steps};
 

@@ -15,3 +15,4 @@ pub use machine::image_before_switch;
 pub use status::status;
 pub use switch::switch;
 pub use voters::voters;
+

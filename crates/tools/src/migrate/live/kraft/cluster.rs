@@ -7,9 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::connection::{ConnectionArguments, run_with_client};
-use crate::failure::{CommandResult, Failure};
-use crate::quorum_describe;
 use client::{Address, ClusterClient};
 use config::{ClientSecurity, NodeConfig, Properties};
 use disk::RealDisk;
@@ -24,9 +21,12 @@ use quorum::migration::{ControllerProbe, RemoteControllers, RemoteLog, RemotePro
 use quorum::{VoterHealth, Voters};
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
-
-use crate::migrate::{ConnectionOverrides, migration_error};
 use migrate::running::probe::{ListenerState, listener_state};
+
+use crate::connection::{ConnectionArguments, run_with_client};
+use crate::failure::{CommandResult, Failure};
+use crate::quorum_describe;
+use crate::migrate::{ConnectionOverrides, migration_error};
 
 const ACTION: &str = "reach the cluster";
 /// The time without a successful fetch after which no controller counts as active. An election takes less.

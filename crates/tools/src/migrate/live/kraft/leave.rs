@@ -2,19 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use crate::failure::{CommandResult, Failure, print_line, print_note};
-use crate::output;
 use disk::RealDisk;
 use migrate::live::{self, KraftCluster, Software};
 use migrate::{KafkaNode, KafkaRelease, LiveStage, ReturningNode};
 use model::NodeId;
 use serde_json::json;
+use migrate::ownership;
 
+use crate::failure::{CommandResult, Failure, print_line, print_note};
+use crate::output;
 use super::cluster::ClusterObserver;
 use super::{files, is_split, live_stage, print_distinct, processes, step_error};
 use crate::migrate::rollback::RollbackArguments;
 use crate::migrate::{ConnectionOverrides, LeaveArguments, NodeArguments, StepArguments};
-use migrate::ownership;
 
 const ACTION: &str = "return the node to Kafka";
 

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use crate::failure::{CommandResult, Failure, print_line, print_note};
-use crate::output;
 use ::zookeeper::ZkClient;
 use disk::RealDisk;
 use migrate::live::Software;
@@ -12,14 +10,16 @@ use migrate::{Finding, KafkaRelease, MigrationStage, ReturningNode};
 use model::NodeId;
 use serde_json::json;
 use zk_mode::SwitchState;
+use migrate::ownership;
+use migrate::running::location::ZooKeeperLocation;
+use migrate::running::{brokers, znodes};
 
+use crate::failure::{CommandResult, Failure, print_line, print_note};
+use crate::output;
 use super::machine::Machine;
 use super::status;
 use crate::migrate::rollback::{self, RollbackArguments};
 use crate::migrate::{FinalizeArguments, LeaveArguments, report, steps};
-use migrate::ownership;
-use migrate::running::location::ZooKeeperLocation;
-use migrate::running::{brokers, znodes};
 
 pub fn leave(LeaveArguments { step: arguments, kafka_version }: &LeaveArguments) -> CommandResult {
     const SWITCHED: &str = "the cluster has been switched; stop all nodes and run `kastle migrate rollback`";

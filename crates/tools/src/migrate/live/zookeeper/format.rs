@@ -2,16 +2,16 @@
 
 use std::path::Path;
 
-use crate::failure::{CommandResult, Failure, print_line};
-use crate::output;
 use config::NodeConfig;
 use disk::RealDisk;
 use migrate::live::zookeeper::{NewDirectories, check_losses};
 use serde_json::json;
+use migrate::ownership;
 
+use crate::failure::{CommandResult, Failure, print_line};
+use crate::output;
 use super::machine::{Machine, check_writable};
 use crate::migrate::{FormatArguments, NodeArguments, StepArguments, migration_error, report};
-use migrate::ownership;
 
 pub fn format(arguments: &FormatArguments) -> CommandResult {
     let StepArguments { dry_run, nodes } = &arguments.step;

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::failure::{CommandResult, Failure, print_line, print_note};
-use crate::output;
 use ::zookeeper::ClientOptions;
 use client::Address;
 use disk::RealDisk;
@@ -13,18 +11,20 @@ use migrate::{Finding, Severity, SourceRelease, check_behavior};
 use model::NodeId;
 use node_setup::config_file;
 use node_setup::format::random_id;
+use migrate::ownership;
+use migrate::running::brokers;
+use migrate::running::location::ZooKeeperLocation;
+use migrate::running::znodes::{self, block_on};
+use migrate::startup::{self, KafkaState};
 
+use crate::failure::{CommandResult, Failure, print_line, print_note};
+use crate::output;
 use super::machine::Machine;
 use crate::migrate::report::{self, MigrationReport};
 use crate::migrate::{
     ConnectionOverrides, JoinArguments, PreflightArguments, VoterArguments, deletions, effective,
     migration_error, review,
 };
-use migrate::ownership;
-use migrate::running::brokers;
-use migrate::running::location::ZooKeeperLocation;
-use migrate::running::znodes::{self, block_on};
-use migrate::startup::{self, KafkaState};
 
 pub fn preflight(arguments: &PreflightArguments) -> CommandResult {
     let machine = Machine::read(&arguments.cluster.nodes)?;

@@ -2,15 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::failure::{CommandResult, Failure};
 use disk::RealDisk;
 use migrate::live::zookeeper::{ZooKeeperCluster, has_switched, unformatted_dirs};
 use migrate::{KafkaNode, MigrationJournal, SourceMode};
 use rustix::fs::{Access, access};
-
-use crate::migrate::{NodeArguments, migration_error};
 use migrate::running::location::ZooKeeperLocation;
 use migrate::running::znodes;
+
+use crate::failure::{CommandResult, Failure};
+use crate::migrate::{NodeArguments, migration_error};
 
 pub struct Machine {
     /// Each broker's file under Kafka, also if its file under Kastle was given.

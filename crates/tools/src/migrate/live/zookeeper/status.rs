@@ -1,16 +1,16 @@
 //! The state of the cluster: from ZooKeeper until the switch, and from the brokers afterward.
 
-use crate::failure::{CommandResult, Failure};
 use client::{Address, ClusterClient};
 use migrate::live::ClusterStatus;
 use migrate::live::zookeeper::{ZooKeeperCluster, switched_status};
 use node_setup::config_file;
+use migrate::running::brokers;
+use migrate::running::znodes::block_on;
 
+use crate::failure::{CommandResult, Failure};
 use super::machine::Machine;
 use crate::migrate::live::kraft::ClusterObserver;
 use crate::migrate::{ConnectionOverrides, NodeArguments};
-use migrate::running::brokers;
-use migrate::running::znodes::block_on;
 
 pub fn status(nodes: &NodeArguments, overrides: &ConnectionOverrides) -> CommandResult<ClusterStatus> {
     let machine = Machine::read(nodes)?;

@@ -5,8 +5,6 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use crate::failure::{CommandResult, Failure, FailureKind, print_line, print_note};
-use crate::output;
 use ::zookeeper::{ZkClient, ZkError, ZkOp};
 use migrate::Finding;
 use migrate::live::zookeeper::ZooKeeperCluster;
@@ -15,12 +13,14 @@ use serde_json::json;
 use zk_mode::paths::{self, SWITCH};
 use zk_mode::switch::attempt_timeout;
 use zk_mode::{Report, Switch, SwitchState};
+use migrate::running::location::ZooKeeperLocation;
+use migrate::running::znodes;
 
+use crate::failure::{CommandResult, Failure, FailureKind, print_line, print_note};
+use crate::output;
 use super::machine::Machine;
 use super::status;
 use crate::migrate::{ConnectionOverrides, LiveStepArguments, report};
-use migrate::running::location::ZooKeeperLocation;
-use migrate::running::znodes;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);

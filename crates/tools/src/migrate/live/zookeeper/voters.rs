@@ -6,17 +6,17 @@
 use std::collections::BTreeSet;
 use std::net::TcpListener;
 
-use crate::failure::{CommandResult, Failure, print_line};
-use crate::output;
 use disk::RealDisk;
 use migrate::Finding;
 use migrate::live::zookeeper::{VoterUpdate, voters_text};
 use serde_json::json;
-
-use super::machine::Machine;
-use crate::migrate::{StepArguments, VotersArguments, migration_error, report};
 use migrate::ownership;
 use migrate::running::znodes;
+
+use crate::failure::{CommandResult, Failure, print_line};
+use crate::output;
+use super::machine::Machine;
+use crate::migrate::{StepArguments, VotersArguments, migration_error, report};
 
 pub fn voters(arguments: &VotersArguments) -> CommandResult {
     let refusal = |cause: &str| Failure::rejected(format!("cannot change the voters: {cause}"));
