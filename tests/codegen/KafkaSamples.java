@@ -1,4 +1,4 @@
-// Writes the golden samples in crates/wire/tests/golden with Apache Kafka's own message classes.
+// Writes the golden samples in crates/foundation/wire/tests/golden with Apache Kafka's own message classes.
 //
 // Usage: java -cp 'KAFKA_LIBS/*' tests/codegen/KafkaSamples.java API...
 //

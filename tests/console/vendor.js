@@ -1,4 +1,4 @@
-// Generates `crates/console/assets/vendor` from the packages that `package.json` pins.
+// Generates `crates/admin/console/assets/vendor` from the packages that `package.json` pins.
 //
 // The result is committed, so building Kastle needs no Node.js. With `--check`, fails if it is out of date.
 
@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
 const here = fileURLToPath(new URL(".", import.meta.url));
-const target = join(here, "../../crates/console/assets/vendor");
+const target = join(here, "../../crates/admin/console/assets/vendor");
 const read = (/** @type {string} */ path) => readFileSync(join(here, path), "utf8");
 
 const MODULES = {

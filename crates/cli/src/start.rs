@@ -7,8 +7,8 @@ use config::NodeConfig;
 use disk::RealDisk;
 use log::dirs::identity::{META_PROPERTIES, MetaProperties};
 use migrate::NodeMigrationState;
-use server::Node;
 use node_setup::config_file;
+use server::Node;
 use tools::failure::{CommandResult, Failure};
 
 use crate::{live_start, run};

@@ -14,7 +14,7 @@ use crate::arch::Arch;
 const DEPTH_MAX: usize = 4;
 const NAMES: [&str; 5] = ["LICENSE", "LICENCE", "COPYING", "COPYRIGHT", "NOTICE"];
 /// The licenses of the libraries in the web console, each after a line `==== NAME VERSION (LICENSE)`.
-const CONSOLE_LICENSES: &str = "crates/console/assets/vendor/licenses.txt";
+const CONSOLE_LICENSES: &str = "crates/admin/console/assets/vendor/licenses.txt";
 
 /// Lists each crate in a binary with its version and license, then each distinct text with the crates that use it.
 pub fn collect(root: &Path, binary: &str, arch: Arch) -> Result<Vec<u8>> {

@@ -1,4 +1,4 @@
-//! Generates the files in `crates/wire/src/generated` from the API schemas.
+//! Generates the files in `crates/foundation/wire/src/generated` from the API schemas.
 //!
 //! Every API gets its key, its decoding bounds, its error response and accessors for its error codes and throttle
 //! time. Only the APIs that kafka-protocol does not cover get message types.

@@ -2,7 +2,7 @@
 
 import { assert, eventually, HOSTILE, shown, test } from "./harness.js";
 
-/** @typedef {typeof import("../../../crates/console/assets/ui.js")} Ui */
+/** @typedef {typeof import("../../../crates/admin/console/assets/ui.js")} Ui */
 
 /** Runs in the browser. @param {string[]} names */
 async function renderFixture(names) {

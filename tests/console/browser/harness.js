@@ -294,7 +294,7 @@ export class Tester {
   }
 
   async #serveSources() {
-    const assets = fileURLToPath(new URL("../../../crates/console/assets", import.meta.url));
+    const assets = fileURLToPath(new URL("../../../crates/admin/console/assets", import.meta.url));
     const headers = { "content-security-policy": (await this.page.request.get(`${this.url}api/v1/session`)).headers()["content-security-policy"] };
     await this.page.context().route(/^http:\/\/[^/]+\/(?!api\/)/, (route) => {
       const path = join(assets, new URL(route.request().url()).pathname.replace(/^\/$/, "index.html"));

@@ -94,8 +94,10 @@ pub fn crates(folder: &str) -> Vec<Crate> {
     let outer = folders(&root().join(folder));
     // Product crates are in groups, and large test suites have nested crates. A crate nested in a product crate replaces
     // a third-party one, and is skipped.
-    let inner = outer.iter().filter(|path| folder == "tests" || !is_crate(path)).flat_map(|path| folders(path));
-    let mut found: Vec<Crate> = outer.iter().cloned().chain(inner).filter(|path| is_crate(path)).map(|path| load(&path)).collect();
+    let inner =
+        outer.iter().filter(|path| folder == "tests" || !is_crate(path)).flat_map(|path| folders(path));
+    let mut found: Vec<Crate> =
+        outer.iter().cloned().chain(inner).filter(|path| is_crate(path)).map(|path| load(&path)).collect();
     found.sort_by(|a, b| a.name.cmp(&b.name));
     found
 }

@@ -92,7 +92,9 @@ fn every_crate_is_listed_in_the_map_and_the_readme() {
 fn every_path_in_the_map_exists() {
     let map = fs::read_to_string(root().join("crates/README.md")).expect("the README exists");
     let paths = map.split('`').skip(1).step_by(2).filter(|it| it.contains("/src") && !it.contains(' '));
-    none_found(&paths.filter(|it| !root().join("crates").join(it).exists()).map(str::to_owned).collect::<Vec<_>>());
+    none_found(
+        &paths.filter(|it| !root().join("crates").join(it).exists()).map(str::to_owned).collect::<Vec<_>>(),
+    );
 }
 
 #[test]
@@ -104,7 +106,8 @@ fn only_the_binary_depends_on_the_commands() {
 
 #[test]
 fn the_client_has_no_presentation() {
-    let client = crates("crates").into_iter().find(|member| member.name == "client").expect("the crate is in MAP");
+    let client =
+        crates("crates").into_iter().find(|member| member.name == "client").expect("the crate is in MAP");
     for needle in ["clap::", "serde::", "serde_json::", "println!", "eprintln!", "ExitCode", "`kastle "] {
         none_found(&lines_with(&client, needle).collect::<Vec<_>>());
     }

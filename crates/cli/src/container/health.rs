@@ -2,8 +2,8 @@
 //!
 //! The check connects to the node's own port, so it does not verify the host name in the certificate.
 
-use config::{ClientSecurity, Listener, NodeConfig, TlsConfig};
 use client::{ClusterClient, Destination};
+use config::{ClientSecurity, Listener, NodeConfig, TlsConfig};
 use tools::connection::run_with_existing_client;
 use tools::failure::{CommandResult, Failure, print_line};
 

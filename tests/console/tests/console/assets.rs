@@ -21,7 +21,7 @@ fn files(dir: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>> {
 }
 
 fn assets() -> Result<Vec<(PathBuf, Vec<u8>)>> {
-    files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/console/assets"))
+    files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/admin/console/assets"))
 }
 
 #[test]

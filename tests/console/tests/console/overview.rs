@@ -193,7 +193,8 @@ fn kafka_client(cluster: &TestCluster, user: User) -> Result<(Runtime, ClusterCl
         ("sasl.jaas.config", &jaas),
     ];
     let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-    let security = config::client_security(&config::Properties::from_overrides("the test", &settings)).map_err(failed)?;
+    let security = config::client_security(&config::Properties::from_overrides("the test", &settings))
+        .map_err(failed)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     Ok((runtime, ClusterClient::new(&cluster.bootstrap(), &security).map_err(failed)?))
 }

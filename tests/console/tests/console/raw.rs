@@ -77,7 +77,7 @@ pub fn repository() -> PathBuf {
 /// Returns every route as `METHOD PATH`. A router cannot list its routes, so the paths come from the source, and
 /// their methods from a node.
 pub fn routes() -> Result<BTreeSet<String>> {
-    let (mut routes, mut pending) = (BTreeSet::new(), vec![repository().join("crates/console/src")]);
+    let (mut routes, mut pending) = (BTreeSet::new(), vec![repository().join("crates/admin/console/src")]);
     while let Some(path) = pending.pop() {
         if path.is_dir() {
             pending.extend(fs::read_dir(&path)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?);

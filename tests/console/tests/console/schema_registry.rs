@@ -10,7 +10,7 @@ use kastle_console_tests::{Api, Mode, TIMEOUT, TestCluster};
 use needs::wait::eventually;
 use serde_json::{Value, json};
 
-const SAMPLES: &str = include_str!("../../../../crates/record-formats/src/tests/samples.json");
+const SAMPLES: &str = include_str!("../../../../crates/admin/record-formats/src/tests/samples.json");
 /// Basic authentication for `reader:a:b`.
 const AUTHORIZATION: &str = "authorization: Basic cmVhZGVyOmE6Yg==";
 

@@ -19,11 +19,11 @@ use model::{ErrorCode, NodeId, Offset, TopicId, TrashCause};
 use private_rpc::diagnosis::{TrashQuery, operation};
 use tokio::time::{Instant, sleep};
 
-pub(super) use checks::LeaderLogs;
 use super::{Operator, OperatorAction, Step, WAIT_TIMEOUT};
 use crate::faults::FaultKind;
 use crate::workload::queue::TopicPlan;
 use crate::workload::restored::RestoredApplication;
+pub(super) use checks::LeaderLogs;
 
 /// Time after which a request without a response can no longer take effect.
 const LATE_REQUEST_TIMEOUT: Duration = Duration::from_secs(35);

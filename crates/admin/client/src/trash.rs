@@ -1,0 +1,14 @@
+//! Lists, restores and purges the trash, and estimates the records that a change removes.
+
+mod estimate;
+mod requests;
+mod restored;
+mod summary;
+mod survey;
+
+pub use estimate::{
+    ConfigTarget, Estimate, Removal, TrashRetention, estimate, is_estimated, is_purged_routinely, retention,
+};
+pub use requests::{list, purge, restore_records, restore_topic};
+pub use restored::{await_serving, restored_start};
+pub use summary::{TrashAmount, TrashGroup, group_causes, summarize};

@@ -1,0 +1,92 @@
+//! Config keys with their types, defaults, bounds and descriptions, and the parsing of `server.properties`.
+//!
+//! [`Properties`] parses a file, [`resolve`] applies its config providers and loads its JAAS file, and [`NodeConfig`]
+//! validates it and reports every problem at once. [`TopicConfig`] applies a topic's overrides to the broker's values,
+//! [`describe`] lists a resource's configs with their sources, and [`alter`] validates a change as Kafka does.
+//!
+//! `keys.txt` is the only list of keys. This crate reads no file, environment variable or clock itself.
+
+pub mod alter;
+mod bounds;
+mod cleaner;
+mod client_metrics;
+mod connections;
+mod console;
+pub mod describe;
+mod directories;
+mod dynamic;
+mod encoding;
+mod external;
+mod groups;
+mod host;
+mod jaas;
+mod java_regex;
+mod key;
+mod layers;
+pub mod legacy;
+mod listener;
+mod mistakes;
+mod monitoring;
+mod node;
+mod problem;
+mod properties;
+mod providers;
+mod quorum;
+mod quota;
+mod reader;
+mod redact;
+mod relations;
+mod remote;
+mod roles;
+mod security;
+mod selector;
+mod share_coordinator;
+mod table;
+mod telemetry;
+mod topic;
+pub mod units;
+mod unsupported;
+mod warnings;
+
+pub use cleaner::CleanerConfig;
+pub use client_metrics::{ClientAttribute, ClientMetricsConfig};
+pub use connections::ConnectionLimits;
+pub use console::{ConsoleConfig, SchemaRegistryConfig};
+pub use directories::resolve_directories as settle_directories;
+pub use dynamic::DynamicConfigs;
+pub use encoding::without_byte_order_mark;
+pub use external::resolve;
+pub use groups::{
+    ConsumerGroupsConfig, GroupsConfig, InternalTopicConfig, OffsetsCodec, ShareGroupsConfig,
+    StreamsGroupsConfig, TransactionLogConfig, TransactionsConfig,
+};
+pub use host::{Host, SystemProperties};
+pub use jaas::{JAAS_FILE, JaasFile, LoginModule};
+pub use java_regex::{JavaRegex, JavaRegexError};
+pub use key::{Default, Importance, InvalidValue, Key, Kind, Scope, Update, Valid, Value};
+pub use layers::{Layers, Overrides, Source};
+pub use listener::{Listener, Protocol};
+pub use monitoring::HttpListener;
+pub use node::{
+    LIVE_MIGRATION, LogConfig, NetworkConfig, NodeConfig, ReplicationConfig, SessionConfig, TopicDefaults,
+};
+pub use problem::{ConfigErrors, Problem};
+pub use properties::{Entry, EntryLocation, Properties, SyntaxError, escape_value};
+pub use providers::has_builtin_providers;
+pub use quorum::{QuorumConfig, QuorumVoter};
+pub use quota::QuotaConfig;
+pub use remote::{
+    AzureConfig, BucketConfig, BucketService, RemoteConfig, RemoteTopicConfig, S3Config, StoreLocation,
+    apply_environment as settle_remote,
+};
+pub use roles::Roles;
+pub use security::{
+    AuthorizerConfig, ClientAuth, ClientSecurity, KerberosConfig, KerberosKeys, KerberosLogin,
+    ListenerSecurity, SaslConfig, SaslLogin, Secret, SecurityConfig, StoreConfig, TlsConfig, TokenConfig,
+    TokenLocation, TokenSource, client_security,
+};
+pub use selector::ReplicaSelector;
+pub use share_coordinator::ShareCoordinatorConfig;
+pub use table::{find, is_secret, keys, nearest};
+pub use telemetry::{TelemetryConfig, apply_environment as settle_telemetry};
+pub use topic::{Cleanup, Compression, TimestampType, TopicConfig};
