@@ -33,7 +33,7 @@ pub async fn read_available(cluster: &mut ClusterClient) -> Result<(ClusterLayou
     let mut layout = read_metadata(cluster).await?;
     let mut reads = Vec::new();
     for (&node, broker) in layout.brokers.iter_mut().filter(|(_, it)| it.state != BrokerAvailability::Down) {
-        reads.push(read_broker(cluster.sibling(), node, broker));
+        reads.push(read_broker(cluster.fork(), node, broker));
     }
     let (mut unlisted, mut first_error) = (BTreeSet::new(), None);
     for dirs in join_all(reads).await {

@@ -18,6 +18,7 @@ use client::consumer::{Consumer, ConsumerOptions, Routes, ShareConsumer, Start, 
 use client::fetch::CorruptBatch;
 use client::groups::{committed, description};
 use model::ErrorCode;
+use node_setup::format::random_id;
 use record_formats::output::RecordFormat;
 use record_formats::time;
 use regex::Regex;
@@ -26,7 +27,6 @@ use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::consume::printer::Printer;
 use crate::failure::{CommandResult, Failure, print_note};
-use crate::storage::random_id;
 use crate::units;
 
 /// The numbers that are more likely an age or an offset than milliseconds since 1970.
@@ -195,7 +195,7 @@ async fn consume(mut cluster: ClusterClient, arguments: &Arguments, printer: Pri
         if arguments.change.dry_run {
             print_note("a share group cannot be read without acquiring its records; see `kastle groups lag`");
         } else {
-            let member_id = random_id()?.to_string();
+            let member_id = random_id().to_string();
             let consumer = ShareConsumer::new(cluster, (subscription, routes), group, &member_id, print_note);
             share::run(consumer, arguments, printer).await?;
         }

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
-use client::offsets::{self, EARLIEST, LATEST, NamedPartition};
 use client::partitions::{self, topics_of};
 use client::topics::records::{self, Deletions, Plan};
 use client::trash::{Estimate, Removal, is_purged_routinely};

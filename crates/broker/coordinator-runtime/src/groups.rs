@@ -34,7 +34,6 @@ use data_plane::DataPlane;
 use locks::Mutex;
 use model::{ErrorCode, Uuid};
 use net::{HandlerResult, Reply};
-pub use share_offsets::SharePosition;
 use wire::messages::{RequestKind, ResponseKind};
 
 use crate::groups::end_offsets::EndOffsetClient;
@@ -45,6 +44,7 @@ use crate::runtime::responses::{self, PendingResponse, ResponseBuilder};
 use crate::runtime::shard_runtime::{self, ShardContext};
 use crate::runtime::shards::CoordinatorRuntime;
 use crate::shares::admin::ShareStateAdmin;
+pub use share_offsets::SharePosition;
 
 /// Handles the group requests of one broker.
 pub struct GroupCoordinator {

@@ -26,13 +26,13 @@ use std::time::Duration;
 
 use disk::Disk;
 use model::{Offset, ProducerId, Timestamp};
-pub use pass::{CleanerPass, CleanerStats, CleanerStep};
-pub use writer::CleanedSegment;
 
 use crate::error::LogError;
 use crate::options::LogConfig;
 use crate::producers::LastBatch;
 use crate::transactions::AbortedTxn;
+pub use pass::{CleanerPass, CleanerStats, CleanerStep};
+pub use writer::CleanedSegment;
 
 /// The compaction settings of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use model::{Mutant, Offset, ProducerEpoch, ProducerId, Timestamp};
 use records::batch::{BatchHeader, BatchProducer, EndMarker};
+
 pub use snapshot::ProducerSnapshotError;
 pub use validate::{AppendOrigin, ProducerError, TransactionEnd, TxnVerification, next_sequence};
 pub use verification::{PendingVerifications, VerificationGuard, VerificationParams};

@@ -28,15 +28,15 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use disk::Disk;
-pub use entry::{Entry, Reason};
-pub use load::{MigrationFile, erase_migration_files, migration_files};
 use locks::{Mutex, MutexGuard};
 use model::{Timestamp, TopicId, TopicPartition, TrashCause};
+
+use crate::partition_metadata;
+pub use entry::{Entry, Reason};
+pub use load::{MigrationFile, erase_migration_files, migration_files};
 pub use restore::NewLog;
 pub(crate) use segments::Removed;
 pub use segments::{Disposal, LogTrash};
-
-use crate::partition_metadata;
 
 /// The migration journal. While a node has one, the migration can be rolled back.
 pub const MIGRATION_JOURNAL: &str = "kastle-migration.json";

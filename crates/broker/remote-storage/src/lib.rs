@@ -12,12 +12,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-pub use bucket::{Bucket, OpenError};
 use bytes::Bytes;
 use config::StoreLocation;
-pub use directory::Directory;
 use disk::Disk;
 use net::{Blocking, Chunk};
+
+pub use bucket::{Bucket, OpenError};
+pub use directory::Directory;
 
 /// The largest object that [`RemoteStorage::read_all`] returns. A manifest of 100,000 segments has 8 MiB.
 const SMALL_BYTES_MAX: usize = 64 << 20;

@@ -15,7 +15,6 @@ use cluster_link::{RegistrationState, VersionedImage};
 use data_plane::{
     BatchTraceEvent, LogMetricsInspection, PartitionInspection, SharesInspection, Stall, TrafficByTopic,
 };
-pub use groups::{CommittedOffset, GroupsInspection};
 use metrics::HistogramSnapshot;
 use model::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicPartition};
 use quorum::{QuorumDescription, QuorumInspection, QuorumStatus, Voters};
@@ -24,6 +23,7 @@ use crate::client_metrics::{ClientMetricsStats, PushedMetrics};
 use crate::node::Node;
 use crate::restart_risk;
 use crate::server::RequestInspection;
+pub use groups::{CommittedOffset, GroupsInspection};
 
 /// A snapshot of a node's state.
 #[derive(Clone)]

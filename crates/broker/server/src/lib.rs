@@ -32,22 +32,23 @@ mod sampler;
 mod server;
 mod user_access;
 
-pub use broker_client::{BrokerClient, QueryError};
-pub use client_metrics::{ClientMetricsStats, PushedMetrics};
 pub use cluster_link::{RegistrationState, VersionedImage};
-pub use consumer_lag::{ConsumerLag, LagMonitor};
 pub use data_plane::{AppendTiming, BatchTrace, BatchTraceEvent, FetchRecipient, TraceStage};
 pub use data_plane::{
     CleanerBacklog, CleanerInspection, LogInspection, LogMetricsInspection, PartitionInspection,
     PartitionRole, RemoteInspection, ShareCounter, ShareCounts, SharesInspection, Stall, StallCause,
     TrafficByTopic, TrafficCounter, TrafficCounts,
 };
+pub use quorum::{QuorumDescription, VoterHealth};
+
+pub use broker_client::{BrokerClient, QueryError};
+pub use client_metrics::{ClientMetricsStats, PushedMetrics};
+pub use consumer_lag::{ConsumerLag, LagMonitor};
 pub use handlers::diagnosis::set_release;
 pub use inspect::{
     CommittedOffset, GroupsInspection, InspectionChanges, NodeInspection, ReplicationInspection,
 };
 pub use node::{Node, NodeFailure, NodeOptions, StartError, bind_error, check_startup};
-pub use quorum::{QuorumDescription, VoterHealth};
 pub use server::RequestInspection;
 pub use user_access::{
     Credentials, Identity, LoginError, LoginMethods, LoginPolicy, UserAccess, UserConnectError,

@@ -23,18 +23,13 @@ use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
 
 use auth::ListenerSpec;
-pub(crate) use authenticators::{Authenticators, SaslSession, SaslVerifier};
 use futures_util::FutureExt;
 use kerberos::Acceptor;
-pub use limits::{ConnectionQuotas, ServerLimits};
 use locks::Mutex;
 use net::faults::caught;
 use net::task::Tasks;
 use net::{Faults, Listener, Network, NetworkThreads, Stream, ThreadPlacement};
-pub use request_metrics::RequestInspection;
-pub use sasl_settings::SaslSettings;
 use tls::AcceptedTls;
-pub use tokens::Tokens;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use wire::api::ListenerKind;
@@ -47,6 +42,11 @@ use crate::server::rejection_log::RejectionLog;
 use crate::server::request_metrics::RequestMetrics;
 use crate::server::sasl::SaslListener;
 use crate::server::users::ListenerUsers;
+pub(crate) use authenticators::{Authenticators, SaslSession, SaslVerifier};
+pub use limits::{ConnectionQuotas, ServerLimits};
+pub use request_metrics::RequestInspection;
+pub use sasl_settings::SaslSettings;
+pub use tokens::Tokens;
 
 /// A bound listener that does not accept connections yet.
 pub struct BoundListener {

@@ -18,14 +18,13 @@ mod policy;
 
 use std::sync::Arc;
 
-pub use connect::UserConnectError;
-pub use login::{Credentials, Identity, LoginError};
-pub use policy::{LoginMethods, LoginPolicy};
-
 use crate::context::NodeContext;
 use crate::node::Node;
 use crate::server::{Authenticators, SaslVerifier};
 use crate::user_access::policy::RemoteListeners;
+pub use connect::UserConnectError;
+pub use login::{Credentials, Identity, LoginError};
+pub use policy::{LoginMethods, LoginPolicy};
 
 /// Authenticates users with the cluster's credentials, and opens connections that act as them.
 pub struct UserAccess {

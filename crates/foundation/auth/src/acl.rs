@@ -6,19 +6,19 @@
 mod filter;
 mod host;
 
-use core::net::IpAddr;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Bound;
 use std::sync::Arc;
 
-pub use filter::Filter;
-pub use host::{Host, InvalidCidr, Network};
+use core::net::IpAddr;
 use model::Uuid;
 use record_schemas::metadata::AccessControlEntryRecord;
 
 use crate::operation::{Operation, Resource, ResourceType};
 use crate::principal::Principal;
+pub use filter::Filter;
+pub use host::{Host, InvalidCidr, Network};
 
 /// The wildcard for a resource name, a host or a principal name.
 pub const ANY: &str = "*";

@@ -5,10 +5,10 @@
 //! per minute. The number of distinct failures is bounded too, in total and per address, because a client can
 //! invent names at no cost.
 
-use core::net::IpAddr;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use core::net::IpAddr;
 use model::Millis;
 
 /// The time for which repeats are counted before they are logged.

@@ -8,10 +8,10 @@
 mod limits;
 mod usage;
 
-use core::net::IpAddr;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use core::net::IpAddr;
 use model::Millis;
 
 use crate::quota::limits::Limits;

@@ -1,12 +1,12 @@
 //! The request context, which identifies the client and authorizes its operations wherever a request is
 //! handled.
 
-use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::any::Any;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use model::ErrorCode;
 use wire::api::{ApiKey, ListenerKind};
 use wire::messages::StrBytes;

@@ -27,17 +27,17 @@ use std::os::fd::RawFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use model::Timestamp;
+
+use crate::descriptors::is_exhausted;
+use crate::open_files::OpenFileCache;
 use copy::copy_file;
 pub use copy::copy_range;
 pub use corruption::Corruption;
 pub use lent::LentFiles;
 pub use mem::{Crash, MemDisk};
-use model::Timestamp;
 pub use power_loss::{PowerLossModel, PowerLossStats};
 pub use real::{RealDisk, has_marked_calls, mark_calls};
-
-use crate::descriptors::is_exhausted;
-use crate::open_files::OpenFileCache;
 
 /// The mode for opening a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,10 +11,9 @@ mod initiator;
 mod names;
 mod os;
 
+use crate::os::{INSTALL, LIBRARY};
 pub use acceptor::Acceptor;
 pub use initiator::Initiator;
-
-use crate::os::{INSTALL, LIBRARY};
 
 /// Checks that the Kerberos library can be loaded.
 pub fn check() -> Result<(), KerberosError> {

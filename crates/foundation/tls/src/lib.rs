@@ -30,11 +30,12 @@ mod suites;
 mod token_provider;
 mod trust;
 
+use kerberos::KerberosError;
+
 pub use changes::validate_change;
 pub use client::{Client, client_config};
 pub use connector::{SecuredNetwork, secure_network};
 pub use endpoint::Endpoint;
-use kerberos::KerberosError;
 pub use server::{AcceptedTls, PeerCertificates, Server, is_authentication_failure};
 pub use store_error::StoreError;
 pub use stores::certificates;

@@ -10,9 +10,8 @@
 mod layout;
 mod shape;
 
-use layout::{Direction, Field, Kind, Layout};
-
 use crate::messages::{ApiKey, RequestKind};
+use layout::{Direction, Field, Kind, Layout};
 
 /// The maximum number of elements in an array, as in Kafka 4.4.
 pub const ELEMENTS_MAX: usize = 1_000_000;

@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use fastrand::Rng;
-use fuzz::Direction;
 use kastle_wire::api::{ApiKey, SERVED};
 use kastle_wire::bounds::BoundsError;
 use kastle_wire::frame::LENGTH_BYTES;
@@ -17,6 +16,8 @@ use kastle_wire::header::RequestHeader;
 use kastle_wire::messages::{RequestKind, ResponseKind};
 use kastle_wire::{client, errors, request, response};
 use model::ErrorCode;
+
+use fuzz::Direction;
 
 /// Calls `each` with every message in every version.
 fn messages(mut each: impl FnMut(Direction, ApiKey, i16)) {

@@ -14,7 +14,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::config_value::ConfigValue;
-
 pub use listener::{Authentication, Listener, ListenerType, OAuth};
 pub use pool::{Mount, PodTemplate, Pool, Role, Storage};
 pub use status::{BrokerAddress, KastleStatus, ListenerStatus, NodeStatus, Rollout};

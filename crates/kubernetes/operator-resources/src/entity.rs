@@ -13,7 +13,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::cluster::Kastle;
-
 pub(crate) use claims::Scope;
 pub use claims::{Claim, claims};
 pub use status::{EntityStatus, Problem, Severity};

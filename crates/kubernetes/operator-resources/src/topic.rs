@@ -20,7 +20,6 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::Kastle;
 use crate::config_value::ConfigValue;
 use crate::entity::{Entity, EntityStatus, Problem, Scope, immutable};
-
 pub use changes::{ConfigPlan, DesiredTopic};
 pub use replicas::{ReplicaPlan, plan_replicas};
 

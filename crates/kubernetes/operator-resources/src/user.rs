@@ -17,7 +17,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::Kastle;
 use crate::entity::{Entity, EntityStatus, Problem, Scope, immutable};
-
 pub use acl::{AclBinding, AclOperation, AclRule, PatternType, Permission, ResourceType};
 pub use listener::{ClientListener, client_listener};
 pub use secret::{Credential, SECRET_LABEL, SecretContent, StoredSecret};

@@ -27,11 +27,11 @@ mod marker;
 mod survey;
 
 use locks::{Mutex, MutexGuard, watch};
-pub(crate) use marker::MetadataLogMarker;
 use model::{LeaderEpoch, Mutant, NodeId};
-pub(crate) use survey::{CatchUpLimits, ReportedVoterState, SurveyOutcome, evaluate_survey, has_history};
 
 use crate::raft::types::LogId;
+pub(crate) use marker::MetadataLogMarker;
+pub(crate) use survey::{CatchUpLimits, ReportedVoterState, SurveyOutcome, evaluate_survey, has_history};
 
 /// The actions that this voter is currently allowed.
 pub(crate) struct VoterEligibility {

@@ -16,7 +16,6 @@ use std::collections::BTreeSet;
 use std::io;
 
 use bytes::Bytes;
-pub(crate) use checkpoint::{CommitCheckpoint, read as read_commit_checkpoint};
 use model::{LeaderEpoch, Offset, Timestamp, Uuid};
 use record_schemas::metadata::MetadataRecord;
 
@@ -25,6 +24,7 @@ use crate::snapshot::SnapshotFile;
 use crate::snapshot_id::SnapshotId;
 use crate::store::{check_batch, total_length};
 use crate::voters::Voters;
+pub(crate) use checkpoint::{CommitCheckpoint, read as read_commit_checkpoint};
 
 /// Identifies a committed batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -18,9 +18,6 @@ use std::path::{Path, PathBuf};
 use disk::{Disk, OpenMode};
 use model::{LeaderEpoch, Offset, Timestamp};
 use record_schemas::metadata::MetadataRecord;
-pub use remote::{ControllerProbe, KASTLE_BROKER_FEATURE, RemoteControllers, RemoteLog, RemoteProgress};
-pub(crate) use switch::first_index;
-pub use switch::{discard_kafka_log, read_for_switch, switch, undo_switch};
 
 use crate::applier::decode_batch;
 use crate::format::log_dir;
@@ -31,6 +28,9 @@ use crate::store::{
     ScanEnd, SegmentScan, advance_epoch, decode_control, read_batch, segment_offset, voters_in,
 };
 use crate::voters::Voters;
+pub use remote::{ControllerProbe, KASTLE_BROKER_FEATURE, RemoteControllers, RemoteLog, RemoteProgress};
+pub(crate) use switch::first_index;
+pub use switch::{discard_kafka_log, read_for_switch, switch, undo_switch};
 
 /// An error while reading or continuing a stopped controller's log.
 #[derive(Debug, thiserror::Error)]

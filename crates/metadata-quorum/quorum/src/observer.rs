@@ -25,14 +25,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use disk::Disk;
-use follow::ObserverLoop;
-pub(crate) use leader_connection::{FollowError, LeaderConnection, is_leader, probe_epoch};
 use locks::watch;
 use model::{ClusterId, DirectoryId, NodeId};
 use net::{Clock, Faults, Network};
 use openraft::base::BoxFuture;
-use replica::ObserverReplica;
-pub(crate) use requests::MetadataFetchResult;
 use tokio_util::sync::CancellationToken;
 
 use crate::contact::LeaderContact;
@@ -43,6 +39,10 @@ use crate::raft::runtime;
 use crate::status::QuorumStatus;
 use crate::thread;
 use crate::voters::Voters;
+use follow::ObserverLoop;
+pub(crate) use leader_connection::{FollowError, LeaderConnection, is_leader, probe_epoch};
+use replica::ObserverReplica;
+pub(crate) use requests::MetadataFetchResult;
 
 /// The configuration and dependencies of an observer.
 #[derive(Clone)]

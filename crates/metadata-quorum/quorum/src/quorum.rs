@@ -23,13 +23,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use describe::Observers;
-use driver::{Command, MetricsReceiver, VoterChangeRequest};
 use locks::watch;
 use model::{DirectoryId, LeaderEpoch, NodeId, Offset};
 use net::Clock;
 use openraft::async_runtime::WatchReceiver;
-pub use read::{MetadataRead, MetadataReadParams, ReadOutcome, SnapshotChunk};
 use record_schemas::metadata::MetadataRecord;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -49,6 +46,9 @@ use crate::snapshot_id::SnapshotId;
 use crate::status::QuorumStatus;
 use crate::store::RaftLogStore;
 use crate::voters::Voters;
+use describe::Observers;
+use driver::{Command, MetricsReceiver, VoterChangeRequest};
+pub use read::{MetadataRead, MetadataReadParams, ReadOutcome, SnapshotChunk};
 
 /// The capacity of the command queue. Further callers wait.
 const COMMANDS_MAX: usize = 1024;

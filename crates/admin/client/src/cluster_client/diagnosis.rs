@@ -8,6 +8,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use model::ErrorCode;
 use model::private_tags;
+use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse};
 use wire::messages::{ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest, text};
 
 use super::{ClusterClient, Destination};

@@ -26,7 +26,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use cluster_link::{PublishedMetadata, VersionedImage};
-use combining_lock::CombiningLock;
 use config::OffsetsCodec;
 use coordinator::{AppendFailure, Now, Record, RequestToken, ShardRequest};
 use data_plane::{LeaderHandle, LeaderHandleError, Waiter};
@@ -37,10 +36,11 @@ use records::batch::{BatchBuilder, NewRecord};
 use records::codec::Codec;
 use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::CancellationToken;
-pub use transactional::TxnContext;
 use wire::messages::ResponseKind;
 
 use crate::runtime::coordinator_shard::CoordinatorShard;
+use combining_lock::CombiningLock;
+pub use transactional::TxnContext;
 
 /// The placeholder token of a call that has not been submitted yet.
 pub const NO_TOKEN: RequestToken = RequestToken(0);

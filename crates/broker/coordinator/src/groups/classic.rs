@@ -20,7 +20,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use imbl::{OrdMap, OrdSet};
-pub use member::{ClassicMember, MemberProtocol, PendingRequest};
 use model::{Millis, Timestamp};
 use record_schemas::offsets::{GroupMetadataValue, MemberMetadata};
 use wire::messages::{Bytes, StrBytes, text};
@@ -28,6 +27,7 @@ use wire::messages::{Bytes, StrBytes, text};
 use crate::groups::error::GroupError;
 use crate::groups::rebalance_cause::{RebalanceCauses, RebalanceTrigger};
 use crate::groups::timer::Timer;
+pub use member::{ClassicMember, MemberProtocol, PendingRequest};
 
 /// The protocol type of consumers.
 pub const CONSUMER: &str = "consumer";

@@ -29,8 +29,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-pub use live::LiveConsumerGroup;
-pub use member::{CurrentAssignment, MemberState, OwnedPartitions, PartitionSet};
 use model::{Timestamp, TopicId};
 use record_schemas::offsets::ConsumerGroupMemberMetadataValue;
 use wire::messages::text;
@@ -39,6 +37,8 @@ use crate::call::ClientInfo;
 use crate::groups::error::GroupError;
 use crate::groups::rebalance_cause::RebalanceTrigger;
 use crate::groups::record::ConsumerGroupRecord;
+pub use live::LiveConsumerGroup;
+pub use member::{CurrentAssignment, MemberState, OwnedPartitions, PartitionSet};
 
 /// The metadata of a member, including its subscription.
 pub type ConsumerMember = ConsumerGroupMemberMetadataValue;

@@ -17,13 +17,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-pub use live::LiveShareGroup;
 use model::Timestamp;
 use record_schemas::offsets::{ShareGroupCurrentMemberAssignmentValue, ShareGroupMemberMetadataValue};
-use state_partitions::StatePartitionMetadata;
 
 use crate::groups::consumer::{MemberId, PartitionSet, TargetMetadata, member};
 use crate::groups::record::ShareGroupRecord;
+pub use live::LiveShareGroup;
+use state_partitions::StatePartitionMetadata;
 
 /// The protocol type of share groups.
 pub const PROTOCOL_TYPE: &str = "share";

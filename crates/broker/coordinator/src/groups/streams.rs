@@ -21,15 +21,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
-pub use live::LiveStreamsGroup;
-pub use member::{StreamsAssignment, StreamsMember, StreamsMemberState};
 use model::Timestamp;
 use record_schemas::offsets::{StreamsGroupMetadataValue, StreamsGroupTopologyValue, StreamsSubtopology};
-pub use task::{TaskId, TaskRole, TasksByRole};
 
 use crate::groups::consumer::{MemberId, TargetMetadata};
 use crate::groups::error::GroupError;
 use crate::groups::record::StreamsGroupRecord;
+pub use live::LiveStreamsGroup;
+pub use member::{StreamsAssignment, StreamsMember, StreamsMemberState};
+pub use task::{TaskId, TaskRole, TasksByRole};
 
 /// The protocol type of streams groups.
 pub const PROTOCOL_TYPE: &str = "streams";

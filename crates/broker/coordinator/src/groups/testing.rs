@@ -28,8 +28,6 @@ mod trash;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api::waits_for_state_op;
-pub use consumer::{TestCluster, id_of};
 use model::{ErrorCode, Millis, Offset, Timestamp, Uuid};
 use wire::messages::join_group_request::JoinGroupRequestProtocol;
 use wire::messages::leave_group_request::MemberIdentity;
@@ -42,6 +40,8 @@ use wire::messages::*;
 use crate::groups::{Group, GroupSettings, GroupShard, ShareStateOp, classic, hard_state, offsets, record};
 pub use crate::testing::{TestLog, check_transcript, commands, offset};
 use crate::*;
+use api::waits_for_state_op;
+pub use consumer::{TestCluster, id_of};
 
 /// The time on both clocks at the start of a test.
 pub const START_TIME: u64 = 1_000_000;

@@ -9,9 +9,7 @@ mod fetch;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-pub use acknowledge::handle as acknowledge;
 use auth::{Operation, RequestContext, Resource};
-pub use fetch::handle as fetch;
 use metadata::Image;
 use model::{ErrorCode, NodeId};
 use wire::messages::{GroupId, StrBytes, from_wire_uuid};
@@ -19,6 +17,8 @@ use wire::messages::{GroupId, StrBytes, from_wire_uuid};
 use crate::partitions::plane::{CurrentLeader, PlaneState};
 use crate::requests::hints::{self, LeaderEndpoint};
 use crate::share::sessions::{RequestedPartition, ShareSessionKey};
+pub use acknowledge::handle as acknowledge;
+pub use fetch::handle as fetch;
 
 /// Maximum length of a member ID.
 const MEMBER_ID_MAX: usize = 36;

@@ -7,8 +7,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::dirs::identity::{LOCK, META_PROPERTIES};
 use disk::{DirLock, Disk};
+
+use crate::dirs::identity::{LOCK, META_PROPERTIES};
 
 /// Holds the locks on a node's log directories until dropped.
 pub struct DirGuard {

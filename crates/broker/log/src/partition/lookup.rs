@@ -6,11 +6,12 @@
 
 use std::sync::Arc;
 
+use disk::DiskFile;
+
 use crate::error::LogError;
 use crate::index::{OffsetEntry, TimeEntry};
 use crate::partition::Log;
 use crate::segment::{BatchCursor, LogSegment, ScanError};
-use disk::DiskFile;
 
 impl Log {
     /// Returns a cursor over segment `index`, starting at the entry that `floor` selects or at position 0.

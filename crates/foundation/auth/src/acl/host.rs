@@ -1,8 +1,9 @@
 //! The host of an ACL: the wildcard, one IP address, or a network in CIDR notation (`10.0.0.0/8`).
 
-use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::fmt;
 use std::str::FromStr;
+
+use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::ANY;
 

@@ -1,7 +1,6 @@
 //! Tests of ACL evaluation, with ACLs and results written as text.
 
 use core::net::IpAddr;
-
 use model::Uuid;
 use record_schemas::metadata::AccessControlEntryRecord;
 

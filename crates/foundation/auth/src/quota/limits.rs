@@ -9,8 +9,9 @@
 //! level. A quota without a client id is shared by all clients of the user. A default quota applies to each
 //! user or client id separately.
 
-use core::net::IpAddr;
 use std::collections::BTreeMap;
+
+use core::net::IpAddr;
 
 use crate::quota::QuotaType;
 use crate::quota::usage::UsageKey;

@@ -14,10 +14,10 @@
 //!    0 +-------------+--> seconds
 //! ```
 
-use core::net::IpAddr;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use core::net::IpAddr;
 use model::Millis;
 
 use crate::quota::{QuotaStatus, QuotaType};

@@ -3,10 +3,10 @@
 //! Each entity is changed atomically and at most once per request. As in Kafka, if an entity appears twice,
 //! the first change is applied and the response reports the duplicate as an error.
 
-use core::net::IpAddr;
 use std::collections::{BTreeMap, BTreeSet};
 
 use auth::quota::QuotaType;
+use core::net::IpAddr;
 use metadata::QuotaEntity;
 use model::ErrorCode;
 use record_schemas::Float64;

@@ -12,13 +12,15 @@ pub mod watch;
 
 use std::any::Any;
 
-pub use cancel::CancelHandle;
 pub use futures_util::stream::BoxStream;
+
+pub use cancel::CancelHandle;
 pub use interfaces::instant::{self, Instant};
 pub use interfaces::mutex::{self, Mutex};
 pub use interfaces::oneshot::{self, Oneshot, OneshotSender};
 pub use mpsc::{Mpsc, MpscReceiver, MpscSender, MpscWeakSender, SendError, TryRecvError};
 pub use runtime::{AsyncRuntime, Select2, Select3, Select4};
+
 /// Only the multi-threaded variant exists here.
 pub use std::marker::{Send as OptionalSend, Sync as OptionalSync};
 pub use watch::{RecvError, Watch, WatchReceiver, WatchSender};

@@ -18,7 +18,6 @@ use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
 use openraft::metrics::RaftMetrics;
 use openraft::raft::ClientWriteResult;
-use report::VoterProgress;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -35,6 +34,7 @@ use crate::raft::types::{CommittedLeaderId, Proposal, Term, Types, VoterId, epoc
 use crate::snapshot::SnapshotSchedule;
 use crate::status::QuorumStatus;
 use crate::transport::{QuorumServer, Raft, WatchedLeader};
+use report::VoterProgress;
 
 /// The time to wait for openraft to report the cause of a failure.
 const FAILURE_WAIT: Duration = Duration::from_secs(1);

@@ -114,7 +114,7 @@ async fn a_client_for_one_node_reuses_connections_and_never_uses_another_node() 
     network.kill("a");
     assert_eq!(responder(&mut client).await, None);
     assert_eq!(responder(&mut client.fork()).await, None);
-    assert_eq!(responder(&mut client.sibling()).await, None);
+    assert_eq!(responder(&mut client.fork()).await, None);
 
     assert_eq!(responder(&mut root.fork()).await.as_deref(), Some("b"));
     assert_eq!(network.connections("client", "b"), 1);

@@ -13,10 +13,10 @@ mod uniform;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-pub use incremental::Baseline;
 use model::TopicId;
 
 use crate::groups::consumer::{MemberId, PartitionSet};
+pub use incremental::Baseline;
 
 /// The names of the built-in assignors.
 pub const NAMES: [&str; 2] = [UNIFORM, RANGE];

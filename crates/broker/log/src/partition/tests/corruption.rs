@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use disk::{Corruption, read_file};
+
 use super::*;
 use crate::producers::{AppendOrigin, TransactionEnd, TxnVerification};
-use disk::{Corruption, read_file};
 
 const SEGMENT_BYTES: u32 = 1_200;
 

@@ -1,9 +1,10 @@
 //! Tests for a truncation that did not reach the disk, so that the truncated records overlap their
 //! replacements.
 
+use disk::{OpenMode, PowerLossModel};
+
 use super::*;
 use crate::segment::{LOG_SUFFIX, file_name};
-use disk::{OpenMode, PowerLossModel};
 
 /// A power loss that preserves all writes and directory changes, but no unsynced change of length.
 struct LoseResizes;

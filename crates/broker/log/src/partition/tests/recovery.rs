@@ -3,11 +3,12 @@
 
 use std::collections::BTreeSet;
 
+use disk::{OpenMode, PowerLossModel};
+
 use super::*;
 use crate::producers::ProducerStateManager;
 use crate::segment::{LOG_SUFFIX, file_name};
 use crate::trash::Disposal;
-use disk::{OpenMode, PowerLossModel};
 
 const SUFFIXES: [&str; 2] = ["index", "timeindex"];
 

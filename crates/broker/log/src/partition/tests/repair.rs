@@ -1,8 +1,9 @@
 //! Tests for rebuilding corrupt checkpoints and snapshots, and for gaps between segments.
 
+use disk::{OpenMode, read_file};
+
 use super::*;
 use crate::epochs::FILE_NAME as EPOCHS;
-use disk::{OpenMode, read_file};
 
 /// Writes a log with four leader epochs in several segments, and a producer snapshot at the end.
 fn log_with_four_epochs() -> MemDisk {

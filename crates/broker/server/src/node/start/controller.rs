@@ -3,6 +3,7 @@
 use cluster_link::controller_registration::{self, ControllerDescription};
 use cluster_link::voting::{self, VoterDescription};
 use cluster_link::{ControllerLocation, ControllerLocator, PublishedMetadata, QueuedControllerRequest};
+use controller_runtime::{ControllerLoop, ControllerLoopConfig, ControllerOptions};
 use locks::watch;
 use quorum::{Quorum, QuorumStatus};
 use tokio::sync::mpsc;
@@ -11,7 +12,6 @@ use crate::bootstrap_credentials::BootstrapCredentials;
 use crate::context::{ControllerComponents, NodeContext};
 use crate::node::start::{NodeStartup, PendingQuorum};
 use crate::node::{StartError, setup};
-use controller_runtime::{ControllerLoop, ControllerLoopConfig, ControllerOptions};
 
 impl NodeStartup {
     /// Starts the controller loop.
