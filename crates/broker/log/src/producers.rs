@@ -206,11 +206,6 @@ impl ProducerStateManager {
         self.ongoing_txns.first_key_value().map(|(first, _)| *first)
     }
 
-    /// Returns the first offset of this producer's open transaction.
-    pub fn transaction_start_offset(&self, producer: ProducerId) -> Option<Offset> {
-        self.entries.get(&producer)?.transaction_start
-    }
-
     /// Returns the state of all producers, ordered by id.
     pub fn states(&self) -> impl Iterator<Item = ActiveProducer> {
         self.entries.iter().map(|(id, entry)| ActiveProducer {

@@ -206,13 +206,6 @@ impl Quorum {
         receiver.await.map_err(|_| Stopped::from_status(&self.status))
     }
 
-    /// Reports that the process of `node` is dead: its connections closed and its port refuses new ones. If
-    /// it was the leader, an election starts immediately. The quorum also watches the leader itself.
-    pub fn report_peer_dead(&self, node: NodeId) {
-        // This is only a hint. If the queue is full, the quorum's own watchdog detects the failure.
-        drop(self.commands.try_send(Command::PeerDead(node)));
-    }
-
     /// Returns the voters in this node's log.
     pub fn voters(&self) -> Voters {
         voters_of(self.shared.metrics.borrow_watched().membership_config.membership())

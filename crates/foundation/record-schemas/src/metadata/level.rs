@@ -101,11 +101,6 @@ impl MetadataVersion {
             .expect("every level is in the table")
     }
 
-    /// Each ISR shrink begins a new leader epoch (until 3.6-IV0).
-    pub const fn bumps_leader_epoch_on_isr_shrink(self) -> bool {
-        self.0 < 12
-    }
-
     /// KIP-900: SCRAM credentials in the log.
     pub const fn has_scram(self) -> bool {
         self.0 >= 11
@@ -114,11 +109,6 @@ impl MetadataVersion {
     /// KIP-868: metadata transactions.
     pub const fn has_transactions(self) -> bool {
         self.0 >= 13
-    }
-
-    /// Delegation tokens in the log.
-    pub const fn has_delegation_tokens(self) -> bool {
-        self.0 >= 14
     }
 
     /// KIP-919: controllers register themselves.
