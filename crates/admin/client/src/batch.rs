@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::ErrorCode;
+use wire::messages::{TopicName, topic};
 
 use crate::error::{Error, Result};
 
@@ -70,15 +71,29 @@ pub(crate) fn batches<T>(mut items: &[T], records: fn(&T) -> usize) -> Vec<&[T]>
     batches
 }
 
-/// Groups the entries for partitions by broker, and then by topic.
-pub(crate) fn by_broker<'a, V>(
-    entries: impl IntoIterator<Item = (i32, &'a str, V)>,
-) -> BTreeMap<i32, BTreeMap<&'a str, Vec<V>>> {
-    let mut brokers: BTreeMap<i32, BTreeMap<&str, Vec<V>>> = BTreeMap::new();
-    for (broker, topic, entry) in entries {
-        brokers.entry(broker).or_default().entry(topic).or_default().push(entry);
+/// Groups values by their keys, and keeps their order.
+pub(crate) fn group_by<K: Ord, V>(entries: impl IntoIterator<Item = (K, V)>) -> BTreeMap<K, Vec<V>> {
+    let mut groups: BTreeMap<K, Vec<V>> = BTreeMap::new();
+    for (key, value) in entries {
+        groups.entry(key).or_default().push(value);
     }
-    brokers
+    groups
+}
+
+/// Builds the topics of a request from the entries of their partitions.
+pub(crate) fn request_topics<'a, P, T>(
+    partitions: impl IntoIterator<Item = (&'a str, P)>,
+    build: fn(TopicName, Vec<P>) -> T,
+) -> Vec<T> {
+    group_by(partitions).into_iter().map(|(name, partitions)| build(topic(name), partitions)).collect()
+}
+
+/// Builds one request for each broker from its entries.
+pub(crate) fn per_broker<E, R>(
+    entries: impl IntoIterator<Item = (i32, E)>,
+    build: impl Fn(Vec<E>) -> R,
+) -> Vec<(i32, R)> {
+    group_by(entries).into_iter().map(|(broker, entries)| (broker, build(entries))).collect()
 }
 
 #[cfg(test)]

@@ -39,7 +39,7 @@ use self::timeouts::Timeouts;
 use crate::address::{Address, parse_addresses};
 use crate::connection_error::{ConnectionError, ConnectionErrorKind as Kind};
 use crate::error::{Error, Resource, Result};
-use crate::retry::{PropagationWait, RETRY_BACKOFF};
+use crate::retry::{PropagationWait, RETRY_BACKOFF, RETRY_TIMEOUT};
 
 /// The timeout of one request. It is longer than a broker's wait for its replicas.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -129,19 +129,18 @@ impl ClusterClient {
     }
 
     /// Returns the time for which retriable errors are retried.
-    pub fn retry_timeout(&self) -> Duration {
+    pub(crate) fn retry_timeout(&self) -> Duration {
         self.timeouts.retry
     }
 
     /// Returns a client for a single node, with the same security settings.
     pub fn for_node(&self, node: Address) -> Self {
-        let (nodes, links) = (BTreeMap::new(), BTreeMap::new());
         Self {
             transport: self.transport.clone(),
             timeouts: self.timeouts,
             bootstrap: vec![node],
-            nodes,
-            connections: links,
+            nodes: BTreeMap::new(),
+            connections: BTreeMap::new(),
             route: self.route.for_node(),
         }
     }
@@ -154,6 +153,23 @@ impl ClusterClient {
     ) -> impl Future<Output = Result<R::Response>> {
         let response = self.send_with_failover(to, request.into());
         response.map(|response| R::response(response?).ok_or_else(Error::unexpected_response))
+    }
+
+    /// Like [`Self::call`], but retries while the `code` of the response is retriable. The caller checks the last one.
+    pub(crate) async fn call_with_retries<R: ApiRequest + Clone>(
+        &mut self,
+        to: Destination,
+        request: R,
+        code: fn(&R::Response) -> i16,
+    ) -> Result<R::Response> {
+        let deadline = Instant::now() + RETRY_TIMEOUT;
+        loop {
+            let response = self.call(to, request.clone()).await?;
+            if !ErrorCode::from_code(code(&response)).is_retriable() || Instant::now() >= deadline {
+                return Ok(response);
+            }
+            tokio::time::sleep(RETRY_BACKOFF).await;
+        }
     }
 
     /// Like [`Self::call`], for callers that handle several APIs.
@@ -228,13 +244,7 @@ impl ClusterClient {
 
     /// Fetches the metadata of these topics, or of all, and updates the nodes' addresses.
     pub async fn metadata(&mut self, topics: Option<&[String]>, create: bool) -> Result<MetadataResponse> {
-        let request_topics = topics.map(|names| {
-            let to_request_topic =
-                |name: &String| MetadataRequestTopic::default().with_name(Some(topic(name)));
-            names.iter().map(to_request_topic).collect()
-        });
-        let request =
-            MetadataRequest::default().with_topics(request_topics).with_allow_auto_topic_creation(create);
+        let request = metadata_request(topics).with_allow_auto_topic_creation(create);
         let response = self.call(Destination::Any, request).await?;
         for broker in &response.brokers {
             if let Ok(port) = u16::try_from(broker.port) {
@@ -380,6 +390,20 @@ impl ClusterClient {
     }
 }
 
+/// Builds a request for these topics, or for all, that creates none.
+pub(crate) fn metadata_request(names: Option<&[String]>) -> MetadataRequest {
+    let by_name = |name: &String| MetadataRequestTopic::default().with_name(Some(topic(name)));
+    MetadataRequest::default()
+        .with_topics(names.map(|names| names.iter().map(by_name).collect()))
+        .with_allow_auto_topic_creation(false)
+}
+
+fn api_versions_request() -> ApiVersionsRequest {
+    ApiVersionsRequest::default()
+        .with_client_software_name(text("kastle"))
+        .with_client_software_version(text(env!("CARGO_PKG_VERSION")))
+}
+
 /// The id and partition leaders of a topic.
 #[derive(Clone, Debug, Default)]
 pub struct TopicLeaders {
@@ -407,11 +431,8 @@ impl NodeConnection {
         };
         let mut version = 3;
         loop {
-            let request = ApiVersionsRequest::default()
-                .with_client_software_name(text("kastle"))
-                .with_client_software_version(text(env!("CARGO_PKG_VERSION")));
             let response = connection
-                .send(version, request, timeout)
+                .send(version, api_versions_request(), timeout)
                 .await
                 .map_err(|error| ConnectionError::from_handshake(&connection, &error))?;
             let ResponseKind::ApiVersions(response) = response else {

@@ -12,4 +12,4 @@ pub use requests::{
     Configs, DescribeOptions, TOPIC_SOURCE, alter, alter_topics, await_topic_edits, broker_value, describe,
     describe_each, describe_topics, list_names, topic_values, value,
 };
-pub use resource_change::{ResourceChange, broker_overrides, missing_groups};
+pub use resource_change::{ResourceChange, broker_overrides};

@@ -126,7 +126,7 @@ impl Error {
         self
     }
 
-    /// Marks a retriable error code for [`UnreachableRetry`](crate::UnreachableRetry).
+    /// Marks a retriable error code for the operations that retry while the cluster is unreachable.
     pub fn retriable(self) -> Self {
         match self {
             Self::Response(error) if error.code.is_retriable() => Self::Retriable(error),

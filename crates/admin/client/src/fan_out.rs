@@ -10,15 +10,16 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use model::ErrorCode;
-use tokio::time::Instant;
-use wire::messages::metadata_request::MetadataRequestTopic;
-use wire::messages::{ApiRequest, MetadataRequest, topic};
+use wire::messages::ApiRequest;
 
+use crate::cluster_client::metadata_request;
 use crate::offsets::{self, NamedPartition, Offsets, Topics};
-use crate::{ClusterClient, Destination, Error, RETRY_BACKOFF, RETRY_TIMEOUT, Resource, Result};
+use crate::{ClusterClient, Destination, Error, Resource, Result};
 
 /// The longest interactive wait for a broker, including retries.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// The time for which a sequential report waits for the election of a leader.
+const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
 /// The number of errors of one report. An outage can cause one for each group or partition.
 const ERRORS_MAX: usize = 5;
 /// The bit of the Read operation in a topic's authorized operations (KIP-430).
@@ -132,17 +133,11 @@ impl FanOut {
         }
         let mut responses = Vec::new();
         for node in self.client.unfenced_brokers().await? {
-            let (node, deadline) = (node.get(), Instant::now() + RETRY_TIMEOUT);
-            loop {
-                let response = self.client.call(Destination::Node(node), request.clone()).await?;
-                let code = error_code(&response);
-                if !ErrorCode::from_code(code).is_retriable() || Instant::now() >= deadline {
-                    Resource::Node(node).check(&action, code, None)?;
-                    responses.push((node, response));
-                    break;
-                }
-                tokio::time::sleep(RETRY_BACKOFF).await;
-            }
+            let node = node.get();
+            let response =
+                self.client.call_with_retries(Destination::Node(node), request.clone(), error_code).await?;
+            Resource::Node(node).check(&action, error_code(&response), None)?;
+            responses.push((node, response));
         }
         Ok((responses, true))
     }
@@ -153,15 +148,12 @@ impl FanOut {
         if names.is_some_and(BTreeSet::is_empty) {
             return Ok(Topics::default());
         }
+        let names = names.map(|names| Vec::from_iter(names.iter().cloned()));
         if !self.is_interactive {
-            let names = names.map(|names| Vec::from_iter(names.iter().cloned()));
             return Ok(Topics::new(&self.client.metadata(names.as_deref(), false).await?));
         }
-        let named = |name: &String| MetadataRequestTopic::default().with_name(Some(topic(name)));
-        let request = MetadataRequest::default()
-            .with_topics(names.map(|names| names.iter().map(named).collect()))
-            .with_allow_auto_topic_creation(false)
-            .with_include_topic_authorized_operations(names.is_some());
+        let request =
+            metadata_request(names.as_deref()).with_include_topic_authorized_operations(names.is_some());
         let response = self.client.call(Destination::Any, request).await?;
         let mut topics = Topics::new(&response);
         for it in response.topics.iter().filter(|it| names.is_some() && !it.partitions.is_empty()) {
@@ -188,9 +180,9 @@ impl FanOut {
             }
             (found, error.map(|(id, code)| id.error("read the offsets of", code, None)))
         } else {
+            let (client, ids) = (&mut self.client, partitions.clone());
             let listed =
-                offsets::list_available(&mut self.client, partitions.clone(), timestamp, committed_only)
-                    .await;
+                offsets::list_within(client, ids, timestamp, committed_only, LEADERLESS_TIMEOUT).await;
             listed.unwrap_or_else(|error| (Offsets::new(), Some(error)))
         };
         error.into_iter().for_each(|error| self.note(error));

@@ -7,7 +7,7 @@
 mod aborted;
 mod batches;
 mod fetcher;
-mod request;
+pub(crate) mod request;
 mod topic_reader;
 
 pub use batches::{CorruptBatch, FetchedBatch, batches, for_each_record};

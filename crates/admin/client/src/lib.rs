@@ -6,52 +6,58 @@
 //! This crate has no presentation: it does not print, and knows no options, JSON shapes or exit codes. A front end
 //! chooses those, and its advice, from the fields of an [`Error`].
 
-pub mod acls;
+// Connections, routing, retries and errors.
 mod address;
 mod batch;
 mod cluster_client;
-pub mod configs;
 mod connection_error;
-pub mod consumer;
-pub mod coordinator;
-pub mod cordons;
-pub mod dir_moves;
+mod coordinator;
 mod error;
 mod fan_out;
-pub mod features;
-pub mod fetch;
-pub mod groups;
-pub mod health;
-pub mod history;
-pub mod layout;
-pub mod leaders;
-pub mod log_dirs;
-pub mod logs;
-pub mod nodes;
-pub mod offsets;
-pub mod partitions;
-pub mod produce;
-pub mod quorum;
-pub mod quotas;
-pub mod reassignments;
-pub mod registered;
 mod retry;
-pub mod statistics;
-pub mod throttles;
-pub mod tokens;
+
+// Records.
+pub mod consumer;
+pub mod fetch;
+pub mod offsets;
+pub mod produce;
+
+// Topics, groups and transactions.
+pub mod configs;
+pub mod groups;
 pub mod topics;
 pub mod transactions;
 pub mod trash;
+
+// Access.
+pub mod acls;
+pub mod quotas;
+pub mod tokens;
 pub mod users;
-pub mod voters;
+
+// Nodes, and the placement of replicas.
+pub mod features;
+pub mod leaders;
+pub mod log_dirs;
+pub mod nodes;
+pub mod partitions;
+pub mod quorum;
+pub mod reassignments;
+
+// Diagnostics.
+pub mod health;
+pub mod history;
+pub mod logs;
+pub mod statistics;
 
 pub use address::{Address, format_address, parse_addresses};
 pub use batch::Outcomes;
 pub use cluster_client::{
-    ClusterClient, ConnectFailure, ConnectionPool, Connector, Destination, DiagnosisReply,
-    PipelinedConnection, PipelinedConnections, REQUEST_TIMEOUT, TopicLeaders, UnreachableAddresses, within,
+    ClusterClient, ConnectFailure, ConnectionPool, Connector, Destination, DiagnosisReply, REQUEST_TIMEOUT,
+    TopicLeaders, UnreachableAddresses, within,
 };
+pub(crate) use cluster_client::{PipelinedConnection, PipelinedConnections};
 pub use connection_error::{ConnectionError, ConnectionErrorKind, Sources};
 pub use error::{Error, Resource, ResponseError, Result};
 pub use fan_out::{FanOut, from_coordinator};
-pub use retry::{PropagationWait, RETRY_BACKOFF, RETRY_TIMEOUT, UnreachableRetry};
+pub use retry::{RETRY_BACKOFF, RETRY_TIMEOUT};

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use model::{NodeId, TopicPartition};
-use wire::messages::DescribeLogDirsRequest;
-use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
+use wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use wire::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult};
+use wire::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
+use crate::batch::request_topics;
 use crate::cluster_client::{ClusterClient, Destination};
 use crate::error::{Resource, Result};
 use crate::partitions;
@@ -83,4 +85,20 @@ pub async fn describe(
     let response = cluster.call(to, DescribeLogDirsRequest::default().with_topics(None)).await?;
     Resource::Node(node.get()).check("describe the log directories of broker", response.error_code, None)?;
     Ok(response.results)
+}
+
+/// Builds a request for these replicas, each given as its topic and index.
+pub(crate) fn request(replicas: Vec<(&str, i32)>) -> DescribeLogDirsRequest {
+    let entry = |name, indexes| DescribableLogDirTopic::default().with_topic(name).with_partitions(indexes);
+    DescribeLogDirsRequest::default().with_topics(Some(request_topics(replicas, entry)))
+}
+
+/// Returns the replicas in a response with their topics, without the future ones.
+pub(crate) fn current_replicas(
+    response: &DescribeLogDirsResponse,
+) -> impl Iterator<Item = (&str, &DescribeLogDirsPartition)> {
+    let topics = response.results.iter().flat_map(|dir| &dir.topics);
+    topics.flat_map(|topic| {
+        topic.partitions.iter().filter(|it| !it.is_future_key).map(|it| (topic.name.as_str(), it))
+    })
 }

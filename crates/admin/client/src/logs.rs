@@ -4,8 +4,7 @@ use private_rpc::diagnosis::{DiagnosisRequest, LOG_LEVELS, LogLine, LogPage, Log
 
 use crate::cluster_client::ClusterClient;
 use crate::error::{Error, Resource, Result};
-use crate::nodes::ClusterNodes;
-use crate::registered::address_of;
+use crate::nodes::{ClusterNodes, address_of};
 
 /// Far above any useful search, and below the longest string of a request.
 const SEARCH_BYTES_MAX: usize = 1_000;

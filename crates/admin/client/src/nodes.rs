@@ -1,12 +1,15 @@
-//! Finds the nodes behind the bootstrap address, for requests that one particular node must handle, and unregisters
-//! brokers.
+//! Lists the nodes behind the bootstrap address, for requests that one particular node must handle, and unregisters
+//! them.
 //!
 //! A broker listener reveals the brokers, and a controller listener the controllers (KIP-919).
 
 use model::NodeId;
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
-use wire::messages::{ApiKey, BrokerId, DescribeClusterRequest, UnregisterBrokerRequest};
+use wire::messages::{
+    ApiKey, BrokerId, DescribeClusterRequest, UnregisterBrokerRequest, UnregisterControllerRequest,
+};
 
+use crate::address::Address;
 use crate::cluster_client::{ClusterClient, Destination};
 use crate::error::{Error, Resource, Result};
 use crate::retry::PropagationWait;
@@ -62,9 +65,7 @@ impl ClusterNodes {
             Some(node) if node.is_fenced => Err(Error::Rejected(format!(
                 "cannot send a request to broker {id}: it is down or fenced; start it"
             ))),
-            Some(node) => {
-                Ok(cluster.for_node((node.host.to_string(), u16::try_from(node.port).unwrap_or(0))))
-            }
+            Some(node) => Ok(cluster.for_node(address_of(node))),
         }
     }
 
@@ -74,6 +75,34 @@ impl ClusterNodes {
         let role = if self.are_controllers { "controller" } else { "broker" };
         Error::Rejected(format!("cannot find {role} {id}: the {role}s are {ids}"))
     }
+}
+
+/// The registered brokers, and the principal's permissions on the cluster.
+pub struct Registered {
+    pub brokers: Vec<DescribeClusterBroker>,
+    operations: i32,
+}
+
+impl Registered {
+    /// Lists the brokers, also the fenced ones unless the cluster's release cannot.
+    pub async fn fetch(client: &mut ClusterClient) -> Result<Self> {
+        let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
+        let has_fenced =
+            client.version_for(Destination::Any, &request.clone().into()).await? >= FENCED_BROKERS_VERSION;
+        let response = client.call(Destination::Any, request.with_include_fenced_brokers(has_fenced)).await?;
+        Ok(Self { brokers: response.brokers, operations: response.cluster_authorized_operations })
+    }
+
+    /// Whether the principal has a permission on the cluster. A page of the console checks this first, because its requests would
+    /// add a denial to the audit log on every refresh.
+    pub fn allows(&self, operation: auth::Operation) -> bool {
+        self.operations & (1 << operation as i32) != 0
+    }
+}
+
+/// Returns the address of a broker.
+pub fn address_of(broker: &DescribeClusterBroker) -> Address {
+    (broker.host.to_string(), u16::try_from(broker.port).unwrap_or(0))
 }
 
 /// Removes a broker's registration, which would block feature upgrades.
@@ -90,4 +119,11 @@ pub async fn await_unregistered(cluster: &mut ClusterClient, node: NodeId) -> Re
         && propagation.next_poll().await
     {}
     Ok(())
+}
+
+/// Deletes the registration of a controller that is no longer a voter.
+pub async fn unregister_controller(cluster: &mut ClusterClient, id: i32) -> Result {
+    let request = UnregisterControllerRequest::default().with_controller_id(id);
+    let response = cluster.call(Destination::Any, request).await?;
+    Resource::Node(id).check("unregister controller", response.error_code, response.error_message.as_deref())
 }

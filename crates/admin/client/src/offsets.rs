@@ -4,18 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use model::ErrorCode;
+use model::{ErrorCode, TopicPartition};
 use tokio::time::Instant;
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use wire::messages::{BrokerId, ListOffsetsRequest, ListOffsetsResponse, MetadataResponse, WireUuid, topic};
+use wire::messages::{BrokerId, ListOffsetsRequest, ListOffsetsResponse, MetadataResponse, WireUuid};
 
+use crate::batch::{per_broker, request_topics};
 use crate::{ClusterClient, Destination, Error, RETRY_BACKOFF, RETRY_TIMEOUT, Resource, Result};
 
 /// The ListOffsets timestamps that select the start and the end of the log.
 pub const EARLIEST: i64 = -2;
 pub const LATEST: i64 = -1;
-/// The time for which a report waits for the election of a leader.
-const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
+/// The timestamps of tiered storage: the local log start offset, and the offset of the last uploaded record.
+pub const LOCAL_START: i64 = -4;
+pub const LAST_UPLOADED: i64 = -5;
 
 /// Offsets by partition.
 pub type Offsets = BTreeMap<NamedPartition, i64>;
@@ -35,6 +37,12 @@ impl NamedPartition {
     /// Returns the error for a code that applies to this partition. Its name follows `action` in the text.
     pub fn error(&self, action: &str, code: ErrorCode, message: Option<&str>) -> Error {
         Resource::Partition(self.topic.clone(), self.partition).error(action, code, message)
+    }
+}
+
+impl From<&TopicPartition> for NamedPartition {
+    fn from(name: &TopicPartition) -> Self {
+        Self::new(name.topic.as_str(), name.partition.get())
     }
 }
 
@@ -124,16 +132,7 @@ pub async fn list(
 }
 
 /// Like [`list`], but returns the offsets of the available partitions, and a failure that names one of the others.
-pub async fn list_available(
-    cluster: &mut ClusterClient,
-    partition_ids: BTreeSet<NamedPartition>,
-    timestamp: i64,
-    committed_only: bool,
-) -> Result<(Offsets, Option<Error>)> {
-    list_within(cluster, partition_ids, timestamp, committed_only, LEADERLESS_TIMEOUT).await
-}
-
-async fn list_within(
+pub(crate) async fn list_within(
     cluster: &mut ClusterClient,
     mut remaining: BTreeSet<NamedPartition>,
     timestamp: i64,
@@ -176,26 +175,32 @@ pub(crate) fn requests(
     timestamp: i64,
     committed_only: bool,
 ) -> Vec<(i32, ListOffsetsRequest)> {
-    let mut by_leader: BTreeMap<i32, BTreeMap<&str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
-    for partition_id in partition_ids {
-        let Some(leader) = routes.get(partition_id).map(|route| route.leader).filter(|leader| *leader >= 0)
-        else {
-            continue;
-        };
-        let one = ListOffsetsPartition::default().with_partition_index(partition_id.partition);
-        let leader_topics = by_leader.entry(leader).or_default();
-        leader_topics.entry(&partition_id.topic).or_default().push(one.with_timestamp(timestamp));
-    }
-    let request = |topics: BTreeMap<&str, Vec<ListOffsetsPartition>>| {
-        let one = |(name, partitions): (&str, Vec<ListOffsetsPartition>)| {
-            ListOffsetsTopic::default().with_name(topic(name)).with_partitions(partitions)
-        };
-        ListOffsetsRequest::default()
-            .with_replica_id(BrokerId(-1))
-            .with_isolation_level(i8::from(committed_only))
-            .with_topics(topics.into_iter().map(one).collect())
-    };
-    by_leader.into_iter().map(|(leader, topics)| (leader, request(topics))).collect()
+    let led = partition_ids.iter().filter_map(|id| {
+        let leader = routes.get(id)?.leader;
+        (leader >= 0).then_some((leader, (id.topic.as_str(), id.partition, timestamp)))
+    });
+    per_broker(led, |partitions| request(partitions).with_isolation_level(i8::from(committed_only)))
+}
+
+/// Builds a `read_uncommitted` request from the topic, the index and the timestamp of each partition.
+pub(crate) fn request(partitions: Vec<(&str, i32, i64)>) -> ListOffsetsRequest {
+    let partitions = partitions.into_iter().map(|(name, index, timestamp)| {
+        (name, ListOffsetsPartition::default().with_partition_index(index).with_timestamp(timestamp))
+    });
+    let entry = |name, all| ListOffsetsTopic::default().with_name(name).with_partitions(all);
+    ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(request_topics(partitions, entry))
+}
+
+/// Returns the offset or the error code of each partition in a response.
+pub(crate) fn results(response: ListOffsetsResponse) -> Vec<(NamedPartition, Result<i64, ErrorCode>)> {
+    let partitions =
+        response.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
+    let results = partitions.map(|(topic, it)| {
+        let result =
+            if it.error_code == 0 { Ok(it.offset) } else { Err(ErrorCode::from_code(it.error_code)) };
+        (NamedPartition::new(topic.name.as_str(), it.partition_index), result)
+    });
+    results.collect()
 }
 
 /// Adds the offsets of a response to `found`, and returns the last error.
@@ -204,13 +209,10 @@ pub(crate) fn read_response(
     found: &mut Offsets,
 ) -> Option<(NamedPartition, ErrorCode)> {
     let mut last_error = None;
-    for topic in response.topics {
-        for it in topic.partitions {
-            let partition_id = NamedPartition::new(topic.name.as_str(), it.partition_index);
-            match ErrorCode::from_code(it.error_code) {
-                ErrorCode::None => _ = found.insert(partition_id, it.offset),
-                code => last_error = Some((partition_id, code)),
-            }
+    for (partition_id, result) in results(response) {
+        match result {
+            Ok(offset) => _ = found.insert(partition_id, offset),
+            Err(code) => last_error = Some((partition_id, code)),
         }
     }
     last_error

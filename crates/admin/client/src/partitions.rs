@@ -6,6 +6,7 @@ use model::{ErrorCode, NodeId, PartitionIndex, TopicName, TopicPartition};
 use reassignment::PartitionLayout;
 use wire::messages::BrokerId;
 
+use crate::batch::group_by;
 use crate::cluster_client::ClusterClient;
 use crate::error::{Error, Resource, Result};
 
@@ -41,7 +42,7 @@ pub fn name(topic: &str, index: i32) -> Result<TopicPartition> {
 }
 
 /// Converts broker ids from a response.
-pub fn nodes(ids: &[BrokerId]) -> Vec<NodeId> {
+pub(crate) fn nodes(ids: &[BrokerId]) -> Vec<NodeId> {
     ids.iter().map(|id| NodeId::new(id.0)).collect()
 }
 
@@ -52,9 +53,5 @@ pub fn topics_of<'a>(names: impl IntoIterator<Item = &'a TopicPartition>) -> Vec
 
 /// Groups partition indexes by topic, as requests require.
 pub fn by_topic<'a>(names: impl IntoIterator<Item = &'a TopicPartition>) -> BTreeMap<&'a str, Vec<i32>> {
-    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    for name in names {
-        topics.entry(name.topic.as_str()).or_default().push(name.partition.get());
-    }
-    topics
+    group_by(names.into_iter().map(|name| (name.topic.as_str(), name.partition.get())))
 }

@@ -1,4 +1,6 @@
-//! Describes the metadata quorum, and unregisters controllers.
+//! Describes the metadata quorum.
+
+pub mod voters;
 
 use std::time::Duration;
 
@@ -7,7 +9,7 @@ use model::{LeaderEpoch, METADATA_TOPIC, NodeId, Offset, Timestamp};
 use quorum::{QuorumDescription, VoterHealth};
 use wire::messages::describe_quorum_request::{PartitionData as RequestPartition, TopicData};
 use wire::messages::describe_quorum_response::{Node, PartitionData, ReplicaState};
-use wire::messages::{DescribeQuorumRequest, UnregisterControllerRequest, from_wire_uuid, topic};
+use wire::messages::{DescribeQuorumRequest, from_wire_uuid, topic};
 
 use crate::address::Address;
 use crate::cluster_client::{ClusterClient, Destination};
@@ -54,13 +56,6 @@ pub(crate) async fn describe_active(
 /// Converts the result of [`describe_active`] to the input of the health checks.
 pub(crate) fn observation(quorum: Option<&Quorum>) -> QuorumObservation {
     quorum.map_or(QuorumObservation::NoLeader, |quorum| QuorumObservation::Voters(quorum.voter_states()))
-}
-
-/// Deletes the registration of a controller that is no longer a voter.
-pub async fn unregister_controller(cluster: &mut ClusterClient, id: i32) -> Result {
-    let request = UnregisterControllerRequest::default().with_controller_id(id);
-    let response = cluster.call(Destination::Any, request).await?;
-    Resource::Node(id).check("unregister controller", response.error_code, response.error_message.as_deref())
 }
 
 impl Quorum {

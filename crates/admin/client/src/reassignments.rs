@@ -1,17 +1,20 @@
 //! Lists, starts and cancels partition reassignments (KIP-455), and measures their progress.
 
+pub mod cordons;
+pub mod dir_moves;
 mod execution;
+pub mod layout;
+pub mod throttles;
 
 use std::collections::BTreeMap;
 
 use model::{ErrorCode, TopicPartition};
 use reassignment::PartitionMove;
 use wire::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
-use wire::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, ListPartitionReassignmentsRequest, topic,
-};
+use wire::messages::{AlterPartitionReassignmentsRequest, BrokerId, ListPartitionReassignmentsRequest};
 
 pub use self::execution::Execution;
+use crate::batch::request_topics;
 use crate::cluster_client::ClusterClient;
 use crate::error::{Error, Resource, Result};
 use crate::log_dirs::BrokerDirs;
@@ -101,19 +104,16 @@ async fn alter(
 }
 
 fn request(moves: &[PartitionMove], alteration: Alteration) -> AlterPartitionReassignmentsRequest {
-    let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
-    for it in moves {
+    let partitions = moves.iter().map(|it| {
         let replicas = (alteration != Alteration::Cancel)
             .then(|| it.to.iter().map(|node| BrokerId(node.get())).collect());
         let partition = ReassignablePartition::default().with_partition_index(it.partition.partition.get());
-        topics.entry(it.partition.topic.as_str()).or_default().push(partition.with_replicas(replicas));
-    }
-    let topics = topics.into_iter().map(|(name, partitions)| {
-        ReassignableTopic::default().with_name(topic(name)).with_partitions(partitions)
+        (it.partition.topic.as_str(), partition.with_replicas(replicas))
     });
+    let entry = |name, all| ReassignableTopic::default().with_name(name).with_partitions(all);
     AlterPartitionReassignmentsRequest::default()
         .with_allow_replication_factor_change(alteration != Alteration::StartWithSameFactor)
-        .with_topics(topics.collect())
+        .with_topics(request_topics(partitions, entry))
 }
 
 /// Returns the bytes that the adding replicas of each move have copied. A replica on a fenced broker counts

@@ -11,7 +11,7 @@ use wire::messages::describe_cluster_response::DescribeClusterBroker;
 
 use crate::cluster_client::{ClusterClient, within};
 use crate::error::Error;
-use crate::registered::address_of;
+use crate::nodes::address_of;
 
 /// The wait for one broker, after which a page is shown without it.
 pub(crate) const BROKER_TIMEOUT: Duration = Duration::from_secs(2);

@@ -8,7 +8,7 @@ mod merge;
 use std::collections::BTreeMap;
 
 use client::ClusterClient;
-use client::registered::Registered;
+use client::nodes::Registered;
 use client::statistics::{self, BrokerSamples, Samples};
 use private_rpc::diagnosis::{CommitPosition, LagEntry, StatisticsQuery, operation};
 use wire::messages::describe_cluster_response::DescribeClusterBroker;

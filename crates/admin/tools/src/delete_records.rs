@@ -12,7 +12,6 @@ use client::topics::records::{self, Deletions, Plan};
 use client::trash::{Estimate, Removal, is_purged_routinely};
 use client::{ClusterClient, Resource, configs};
 use model::{ErrorCode, TopicPartition, is_internal_topic};
-use net::{Clock, SystemClock};
 use record_formats::time;
 use serde_json::{Value, json};
 
@@ -105,9 +104,8 @@ async fn delete(
             "cannot {ACTION}: {name} has no leader; see `kastle cluster check`, or select other partitions"
         )));
     }
-    let before_time = arguments
-        .before_time
-        .or(arguments.older_than.map(|age| SystemClock::new().wall().get().saturating_sub(age).max(0)));
+    let before_time =
+        arguments.before_time.or(arguments.older_than.map(|age| units::now_ms().saturating_sub(age).max(0)));
     let note = |error: client::Error| print_note(Failure::from(error));
     let mut deletions = match records::plan(&mut cluster, &requested, before_time, note).await? {
         Plan::Ready(deletions) => deletions,
@@ -191,7 +189,7 @@ fn report(deletions: &Deletions, estimate: Option<&Estimate>, arguments: &Argume
 
 /// Rejects the future, which a mistyped year would be.
 fn parse_time(text: &str) -> Result<i64, String> {
-    let time = Some(time::cutoff(text)?).filter(|time| *time <= SystemClock::new().wall().get());
+    let time = Some(time::cutoff(text)?).filter(|time| *time <= units::now_ms());
     time.ok_or_else(|| "the time is in the future; use --all to delete all records".to_owned())
 }
 

@@ -51,8 +51,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
 
 async fn examine(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let progress = Progress::spinner("checking the nodes");
-    let (cluster_id, observation) =
-        Box::pin(client::health::observe(&mut cluster, arguments.timeout)).await?;
+    let (cluster_id, observation) = client::health::observe(&mut cluster, arguments.timeout).await?;
     drop(progress);
     let thresholds = Thresholds {
         clock_skew_max_ms: arguments.max_clock_skew,

@@ -14,7 +14,8 @@ pub(crate) mod throttles;
 use std::num::NonZeroUsize;
 
 use clap::Args;
-use client::{ClusterClient, cordons, layout, reassignments};
+use client::ClusterClient;
+use client::reassignments::{self, cordons, layout};
 use reassignment::{BrokerAvailability, ClusterLayout, PlanError, ReassignmentGoal};
 
 use crate::change::ChangeArguments;

@@ -29,9 +29,3 @@ pub fn run(command: Command) -> CommandResult {
         Command::FindHanging(arguments) => find_hanging::run(&arguments),
     }
 }
-
-/// Returns the current time in milliseconds since the Unix epoch.
-fn now() -> i64 {
-    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
-}

@@ -35,7 +35,7 @@ pub fn span_ms(text: &str) -> Option<i64> {
 pub fn time_or_age(text: &str, absolute: fn(&str) -> Result<i64, String>) -> Result<i64, String> {
     let age = text.strip_prefix('-').unwrap_or(text).trim_end_matches(" ago");
     match if text == "now" { Some(0) } else { span_ms(age) } {
-        Some(age) => Ok(SystemClock::new().wall().get().saturating_sub(age).max(0)),
+        Some(age) => Ok(now_ms().saturating_sub(age).max(0)),
         None => {
             absolute(text).map_err(|cause| format!("{cause}; a duration such as 2h counts back from now"))
         }
@@ -53,6 +53,11 @@ pub fn config_value(key: &str, value: &str) -> CommandResult<String> {
         }
         Err(cause) => Err(Failure::usage(format!("invalid value {value} for {key}: {cause}"))),
     }
+}
+
+/// Returns the time in milliseconds since the Unix epoch.
+pub fn now_ms() -> i64 {
+    SystemClock::new().wall().get()
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ pub mod replace;
 
 use std::collections::BTreeSet;
 
-use client::voters::{Candidate, NotCandidate, Voters};
+use client::quorum::voters::{Candidate, NotCandidate, Voters};
 use model::{DirectoryId, NodeId};
 use serde_json::json;
 

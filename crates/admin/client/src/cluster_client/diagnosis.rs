@@ -9,9 +9,9 @@ use futures_util::stream::FuturesUnordered;
 use model::ErrorCode;
 use model::private_tags;
 use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse};
-use wire::messages::{ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest, text};
+use wire::messages::{ApiVersionsResponse, DescribeClusterRequest};
 
-use super::{ClusterClient, Destination};
+use super::{ClusterClient, Destination, api_versions_request};
 use crate::address::{Address, format_address};
 use crate::error::{Error, Resource, Result};
 
@@ -75,17 +75,14 @@ impl ClusterClient {
 
     /// Fetches a node's APIs and features.
     pub async fn api_versions(&mut self) -> Result<ApiVersionsResponse> {
-        let request = ApiVersionsRequest::default()
-            .with_client_software_name(text("kastle"))
-            .with_client_software_version(text(env!("CARGO_PKG_VERSION")));
-        let response = self.call(Destination::Any, request).await?;
+        let response = self.call(Destination::Any, api_versions_request()).await?;
         Resource::Cluster.check("list the API versions", response.error_code, None)?;
         Ok(response)
     }
 
     /// Sends a diagnostic request that takes long or changes something. It is not sent to a second node, because the
     /// first one may have executed it.
-    pub async fn diagnose_once(
+    pub(crate) async fn diagnose_once(
         &mut self,
         request: &DiagnosisRequest,
         timeout: Duration,

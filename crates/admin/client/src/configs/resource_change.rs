@@ -4,14 +4,13 @@
 
 use config::alter::AlterError;
 use config::{Overrides, Scope};
-use wire::messages::ListGroupsRequest;
 use wire::messages::describe_configs_response::DescribeConfigsResourceResult;
 
 use crate::cluster_client::{ClusterClient, Destination};
 use crate::configs::edit::{DELETE, Edit, change, find_key};
 use crate::configs::entity::EntityType;
 use crate::configs::requests::{Configs, DescribeOptions, alter, describe};
-use crate::error::{Resource, Result};
+use crate::error::Result;
 use crate::nodes::ClusterNodes;
 use crate::retry::PropagationWait;
 
@@ -137,18 +136,6 @@ pub async fn broker_overrides(
         overrides.extend(own.map(|it| (id, it)));
     }
     Ok(overrides)
-}
-
-/// Returns those of the `groups` that no running broker lists. Their configs have no effect yet.
-pub async fn missing_groups(cluster: &mut ClusterClient, groups: &[String]) -> Result<Vec<String>> {
-    let (nodes, mut missing) = (ClusterNodes::fetch(cluster).await?, groups.to_vec());
-    for id in nodes.running() {
-        let response =
-            nodes.client(cluster, id)?.call(Destination::Any, ListGroupsRequest::default()).await?;
-        Resource::Cluster.check("list groups", response.error_code, None)?;
-        missing.retain(|name| !response.groups.iter().any(|it| it.group_id.as_str() == name));
-    }
-    Ok(missing)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use model::ErrorCode;
 use tokio::time::Instant;
 use wire::messages::{ApiRequest, GroupId, RequestKind, ResponseKind, text};
 
-use crate::coordinator::{CoordinatorKeyType, find};
+use crate::coordinator::Coordinator;
 use crate::error::{Error, Resource, Result};
 use crate::{ClusterClient, Destination, REQUEST_TIMEOUT, RETRY_BACKOFF, RETRY_TIMEOUT};
 
@@ -78,7 +78,7 @@ impl GroupCoordinator {
     ) -> Result<Result<ResponseKind, ErrorCode>> {
         let node = match self.node {
             Some(node) => node,
-            None => match find(cluster, CoordinatorKeyType::Group, &self.group).await? {
+            None => match Coordinator::Group.find(cluster, &self.group).await? {
                 Ok(node) => *self.node.insert(node),
                 Err(code) => return Ok(Err(code)),
             },

@@ -10,17 +10,16 @@ use model::ErrorCode;
 use tokio::time::Instant;
 use wire::messages::join_group_request::JoinGroupRequestProtocol;
 use wire::messages::leave_group_request::MemberIdentity;
-use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use wire::messages::sync_group_request::SyncGroupRequestAssignment;
 use wire::messages::{
-    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, OffsetCommitRequest, StrBytes,
-    SyncGroupRequest, text, topic,
+    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, StrBytes, SyncGroupRequest,
+    text,
 };
 
 use super::assignor::{self, MemberSubscription};
 use super::coordinator::{GroupCoordinator, Notify};
 use crate::error::{Error, Result};
-use crate::groups::description;
+use crate::groups::{committed, description};
 use crate::offsets::{NamedPartition, Offsets, partitions_of};
 use crate::{ClusterClient, RETRY_BACKOFF};
 
@@ -112,22 +111,9 @@ impl GroupMember {
 
     /// Commits offsets. Returns `false` if the member has lost its partitions.
     pub async fn commit(&mut self, cluster: &mut ClusterClient, offsets: &Offsets) -> Result<bool> {
-        let offsets: Vec<_> = offsets.iter().collect();
-        let topics = offsets.chunk_by(|one, next| one.0.topic == next.0.topic).map(|chunk| {
-            let partitions = chunk.iter().map(|(partition_id, offset)| {
-                let partition =
-                    OffsetCommitRequestPartition::default().with_partition_index(partition_id.partition);
-                partition.with_committed_offset(**offset)
-            });
-            OffsetCommitRequestTopic::default()
-                .with_name(topic(&chunk[0].0.topic))
-                .with_partitions(partitions.collect())
-        });
-        let request = OffsetCommitRequest::default()
-            .with_group_id(self.coordinator.group_id())
+        let request = committed::commit_request(&self.coordinator.group, offsets)
             .with_generation_id_or_member_epoch(self.generation)
-            .with_member_id(self.id.clone())
-            .with_topics(topics.collect());
+            .with_member_id(self.id.clone());
         let (code, _) = self.coordinator.send(cluster, "commit the offsets of", request).await?;
         self.check("commit the offsets of", code)
     }

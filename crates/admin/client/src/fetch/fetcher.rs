@@ -13,7 +13,7 @@ use wire::messages::fetch_response::PartitionData;
 use wire::messages::{FetchRequest, ResponseKind, WireUuid};
 
 use super::batches::{CorruptBatch, for_each_record};
-use super::request::{self, PartitionRequest};
+use super::request::{self, PartitionRequest, Responses};
 use crate::error::{Error, Result};
 use crate::offsets::{self, NamedPartition, Offsets, PartitionRoute, partitions_of};
 use crate::{ClusterClient, PipelinedConnections, RETRY_BACKOFF, RETRY_TIMEOUT};
@@ -197,15 +197,11 @@ impl Fetcher {
     fn receive(&mut self, exchange: Exchange) -> Result<FetchResult> {
         let Exchange { leader, requested, latency, response } = exchange;
         self.busy_leaders.remove(&leader);
-        let (mut responses, mut request_error) = (BTreeMap::new(), (ErrorCode::None, None));
+        let (mut responses, mut request_error) = (Responses::default(), (ErrorCode::None, None));
         match response {
             Ok(ResponseKind::Fetch(response)) => {
                 request_error.0 = ErrorCode::from_code(response.error_code);
-                for it in response.responses {
-                    let key = |index| (it.topic_id, it.topic.to_string(), index);
-                    responses
-                        .extend(it.partitions.iter().map(|data| (key(data.partition_index), data.clone())));
-                }
+                responses = Responses::new(response);
             }
             Ok(_) => return Err(Error::unexpected_response()),
             Err(_) if leader < 0 => request_error.0 = ErrorCode::LeaderNotAvailable,
@@ -218,10 +214,7 @@ impl Fetcher {
         for (partition_id, topic_id, position) in requested {
             let is_current = |it: &&mut PartitionState| it.position == position && it.route.topic == topic_id;
             let Some(state) = self.partitions.get_mut(&partition_id).filter(is_current) else { continue };
-            let data = responses.remove(&(topic_id, String::new(), partition_id.partition));
-            let data = data.or_else(|| {
-                responses.remove(&(WireUuid::nil(), partition_id.topic.clone(), partition_id.partition))
-            });
+            let data = responses.take(&partition_id, topic_id);
             let failing_since = state.failing_since.take().unwrap_or_else(Instant::now);
             match data.as_ref().map_or(request_error.0, |data| ErrorCode::from_code(data.error_code)) {
                 ErrorCode::None => {

@@ -1,9 +1,13 @@
-//! Builds a consumer's Fetch request, without a fetch session.
+//! Builds a consumer's Fetch request, without a fetch session, and reads its response.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
-use wire::messages::{BrokerId, FetchRequest, WireUuid, topic};
+use wire::messages::fetch_response::PartitionData;
+use wire::messages::{BrokerId, FetchRequest, FetchResponse, WireUuid, topic};
+
+use crate::offsets::NamedPartition;
 
 /// The size limit of a response, apart from a first batch that exceeds it.
 pub const RESPONSE_BYTES: i32 = 8 << 20;
@@ -50,4 +54,43 @@ pub fn build(
         .with_isolation_level(i8::from(is_read_committed))
         .with_session_epoch(-1)
         .with_topics(topics.collect())
+}
+
+/// The partitions of a response, which identifies their topics either by id or by name.
+#[derive(Default)]
+pub struct Responses(BTreeMap<(WireUuid, String, i32), PartitionData>);
+
+impl Responses {
+    pub fn new(response: FetchResponse) -> Self {
+        let partitions = response.responses.into_iter().flat_map(|it| {
+            it.partitions
+                .into_iter()
+                .map(move |data| ((it.topic_id, it.topic.to_string(), data.partition_index), data))
+        });
+        Self(partitions.collect())
+    }
+
+    pub fn take(&mut self, id: &NamedPartition, topic_id: WireUuid) -> Option<PartitionData> {
+        let by_id = self.0.remove(&(topic_id, String::new(), id.partition));
+        by_id.or_else(|| self.0.remove(&(WireUuid::nil(), id.topic.clone(), id.partition)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::messages::fetch_response::FetchableTopicResponse;
+
+    use super::{FetchResponse, NamedPartition, PartitionData, Responses, WireUuid, topic};
+
+    #[test]
+    fn a_partition_is_found_by_the_id_or_the_name_of_its_own_topic() {
+        let (id, other_id) = (WireUuid::from_u128(7), WireUuid::from_u128(8));
+        let base = FetchableTopicResponse::default().with_partitions(vec![PartitionData::default()]);
+        for found in [base.clone().with_topic_id(id), base.with_topic(topic("t"))] {
+            let mut responses = Responses::new(FetchResponse::default().with_responses(vec![found]));
+            assert!(responses.take(&NamedPartition::new("u", 0), other_id).is_none());
+            assert!(responses.take(&NamedPartition::new("t", 1), id).is_none());
+            assert!(responses.take(&NamedPartition::new("t", 0), id).is_some());
+        }
+    }
 }

@@ -12,18 +12,14 @@ use model::ErrorCode;
 use records::batch::{BatchError, Batches};
 use tokio::time::Instant;
 use wire::messages::fetch_response::PartitionData;
-use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use wire::messages::{
-    BrokerId, FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, WireUuid, topic,
-};
+use wire::messages::{FetchRequest, FetchResponse, WireUuid};
 
 use super::request::{self, PartitionRequest, RESPONSE_BYTES};
+use crate::batch::group_by;
 use crate::error::{Error, Resource, Result};
-use crate::offsets::{EARLIEST, LATEST};
+use crate::offsets::{self, EARLIEST, LATEST, LOCAL_START};
 use crate::{ClusterClient, Destination, RETRY_BACKOFF};
 
-/// The timestamp of ListOffsets that selects the local log start offset.
-const EARLIEST_LOCAL: i64 = -4;
 /// The size of the responses of one round, apart from a first batch that exceeds it.
 const ROUND_BYTES: i32 = RESPONSE_BYTES;
 /// The size limit of a partition starts low if there are many, and grows with each fetch.
@@ -34,6 +30,7 @@ const FETCH_WAIT: Duration = Duration::from_millis(200);
 const RETRY_TIMEOUT: Duration = Duration::from_millis(700);
 /// The time for which a leader may return no records, as it does while it downloads them.
 const STALL_TIMEOUT: Duration = Duration::from_secs(10);
+const OMITTED: &str = "the response omits it";
 
 /// The leaders of a topic, and the state of the requests to them.
 pub struct TopicReader {
@@ -209,53 +206,26 @@ impl TopicReader {
             }
             self.refresh_if_stale().await?;
             let (started, groups) = (Instant::now(), self.by_leader(pending));
-            let requests = groups.iter().map(|(leader, led)| {
-                self.send(*leader, self.list_offsets_request(led, timestamp, is_read_committed))
-            });
+            let requests = groups
+                .iter()
+                .map(|(leader, led)| self.send_list_offsets(*leader, led, timestamp, is_read_committed));
             let responses = join_all(requests).await;
             for (led, response) in groups.values().zip(responses) {
-                let (mut results, cause) = match response {
-                    Ok(response) => {
-                        let results = response.topics.into_iter().flat_map(|topic| topic.partitions);
-                        (
-                            results.map(|it| (it.partition_index, it)).collect(),
-                            "the response omits it".to_owned(),
-                        )
-                    }
-                    Err(error) => (BTreeMap::new(), error.to_string()),
-                };
                 for &partition in led {
-                    match results
-                        .remove(&partition)
-                        .map(|it| (ErrorCode::from_code(it.error_code), it.offset))
-                    {
-                        Some((ErrorCode::None, offset)) => {
-                            found.insert(partition, offset);
+                    match response.as_ref().map(|results| results.get(&partition)) {
+                        Ok(Some(Ok(offset))) => {
+                            found.insert(partition, *offset);
                             self.state(partition).failing_since = None;
                         }
-                        Some((code, _)) => self.note_code(partition, code, started)?,
-                        None => self.note_failure(partition, &cause, started, RETRY_TIMEOUT),
+                        Ok(Some(Err(code))) => self.note_code(partition, *code, started)?,
+                        Ok(None) => self.note_failure(partition, OMITTED, started, RETRY_TIMEOUT),
+                        Err(error) => {
+                            self.note_failure(partition, &error.to_string(), started, RETRY_TIMEOUT)
+                        }
                     }
                 }
             }
         }
-    }
-
-    fn list_offsets_request(
-        &self,
-        partitions: &[i32],
-        timestamp: i64,
-        is_read_committed: bool,
-    ) -> ListOffsetsRequest {
-        let one = |index: &i32| {
-            ListOffsetsPartition::default().with_partition_index(*index).with_timestamp(timestamp)
-        };
-        let listed = ListOffsetsTopic::default().with_name(topic(&self.name));
-        ListOffsetsRequest::default()
-            .with_replica_id(BrokerId(-1))
-            .with_isolation_level(i8::from(is_read_committed))
-            .with_timeout_ms(STALL_TIMEOUT.as_millis() as i32)
-            .with_topics(vec![listed.with_partitions(partitions.iter().map(one).collect())])
     }
 
     /// Fails unless the user may read the topic. ListOffsets needs only Describe, so a denial would otherwise show
@@ -331,7 +301,7 @@ impl TopicReader {
         for &partition in led {
             let Some(data) = results.remove(&partition) else {
                 if throttle.is_zero() {
-                    self.note_failure(partition, "the response omits it", started, RETRY_TIMEOUT);
+                    self.note_failure(partition, OMITTED, started, RETRY_TIMEOUT);
                 }
                 continue;
             };
@@ -366,21 +336,17 @@ impl TopicReader {
     ) {
         let partitions: Vec<i32> = empty.iter().map(|(partition, _)| *partition).collect();
         let Some(leader) = partitions.first().map(|first| self.partitions[first].leader) else { return };
-        let mut local_starts = BTreeMap::new();
-        let request = self.list_offsets_request(&partitions, EARLIEST_LOCAL, false);
-        if let Ok(response) = self.send(leader, request).await {
-            // A broker that does not know this timestamp has no tiered storage.
-            let known = [ErrorCode::None.code(), ErrorCode::UnsupportedVersion.code()];
-            let results = response.topics.into_iter().flat_map(|topic| topic.partitions);
-            local_starts.extend(
-                results.filter(|it| known.contains(&it.error_code)).map(|it| (it.partition_index, it.offset)),
-            );
-        }
+        let local_starts =
+            self.send_list_offsets(leader, &partitions, LOCAL_START, false).await.unwrap_or_default();
         for (partition, visible_end) in empty {
             let range = &ranges[&partition];
+            // A broker that does not know this timestamp has no tiered storage.
+            let is_local = local_starts.get(&partition).is_some_and(|start| {
+                start.map_or_else(|code| code == ErrorCode::UnsupportedVersion, |start| start <= range.start)
+            });
             if visible_end < range.end {
                 self.note_failure(partition, "the end of its log has moved back", started, STALL_TIMEOUT);
-            } else if local_starts.get(&partition).is_some_and(|start| *start <= range.start) {
+            } else if is_local {
                 self.state(partition).failing_since = None;
                 fetched.push((partition, Fetched::Nothing));
             } else {
@@ -404,9 +370,20 @@ impl TopicReader {
         client.call(to, request::build(version, &partitions, wait, self.is_read_committed)).await
     }
 
-    async fn send(&self, leader: i32, request: ListOffsetsRequest) -> Result<ListOffsetsResponse> {
+    async fn send_list_offsets(
+        &self,
+        leader: i32,
+        partitions: &[i32],
+        timestamp: i64,
+        is_read_committed: bool,
+    ) -> Result<BTreeMap<i32, Result<i64, ErrorCode>>> {
         let (mut client, to) = self.client_for(leader)?;
-        client.call(to, request).await
+        let request =
+            offsets::request(partitions.iter().map(|it| (self.name.as_str(), *it, timestamp)).collect())
+                .with_isolation_level(i8::from(is_read_committed))
+                .with_timeout_ms(STALL_TIMEOUT.as_millis() as i32);
+        let results = offsets::results(client.call(to, request).await?);
+        Ok(results.into_iter().map(|(id, result)| (id.partition, result)).collect())
     }
 
     /// Returns a client of its own for a request to a leader, so that requests can run concurrently.
@@ -426,11 +403,7 @@ impl TopicReader {
     }
 
     fn by_leader(&self, partitions: Vec<i32>) -> BTreeMap<i32, Vec<i32>> {
-        let mut groups: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
-        for partition in partitions {
-            groups.entry(self.partitions[&partition].leader).or_default().push(partition);
-        }
-        groups
+        group_by(partitions.into_iter().map(|partition| (self.partitions[&partition].leader, partition)))
     }
 
     fn note_code(&mut self, partition: i32, code: ErrorCode, started: Instant) -> TopicResult<()> {

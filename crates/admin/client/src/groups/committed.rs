@@ -11,17 +11,23 @@ use wire::messages::{
     RequestKind, text, topic,
 };
 
+use crate::batch::request_topics;
+use crate::coordinator::Coordinator;
 use crate::groups::routing::{self, GroupError};
 use crate::offsets::{NamedPartition, Offsets};
 use crate::{ClusterClient, Destination, Error, Resource, Result};
 
 /// The first OffsetFetch version that takes a batch of groups.
 const FIRST_BATCHED_VERSION: i16 = 8;
+const FETCH: &str = "fetch the offsets of";
+
+/// Receives a group, a partition, its offset, and the lag that a share group's coordinator reports.
+pub(super) type AddOffset<'a> = &'a mut (dyn FnMut(&str, NamedPartition, i64, Option<i64>) + Send);
 
 /// Returns all committed offsets of a group.
 pub async fn fetch(cluster: &mut ClusterClient, group: &str) -> Result<Offsets> {
     let mut found = Offsets::new();
-    let mut add = |_: &str, partition_id, offset| _ = found.insert(partition_id, offset);
+    let mut add = |_: &str, partition_id, offset, _| _ = found.insert(partition_id, offset);
     let mut failures = for_each(cluster, &[group.to_owned()], &mut add).await?;
     failures.remove(group).map_or(Ok(found), Err)
 }
@@ -30,15 +36,14 @@ pub async fn fetch(cluster: &mut ClusterClient, group: &str) -> Result<Offsets> 
 pub(super) async fn for_each(
     cluster: &mut ClusterClient,
     groups: &[String],
-    add: &mut (dyn FnMut(&str, NamedPartition, i64) + Send),
+    add: AddOffset<'_>,
 ) -> Result<BTreeMap<String, Error>> {
-    const VERB: &str = "fetch the offsets of";
     if cluster.version_for(Destination::Any, &OffsetFetchRequest::default().into()).await?
         < FIRST_BATCHED_VERSION
     {
         let mut failures = BTreeMap::new();
         for group in groups {
-            if let Err(failure) = fetch_unbatched(cluster, group, VERB, add).await {
+            if let Err(failure) = fetch_unbatched(cluster, group, add).await {
                 failures.insert(group.clone(), failure);
             }
         }
@@ -59,28 +64,28 @@ pub(super) async fn for_each(
                 for it in topic.partitions.iter().filter(|it| it.error_code == 0 && it.committed_offset >= 0)
                 {
                     let partition_id = NamedPartition::new(topic.name.as_str(), it.partition_index);
-                    add(&group.group_id, partition_id, it.committed_offset);
+                    add(&group.group_id, partition_id, it.committed_offset, None);
                 }
             }
         }
         Ok(errors)
     };
-    routing::send_all(cluster, groups, VERB, &build, &mut read).await
+    routing::send_all(cluster, groups, FETCH, &build, &mut read).await
 }
 
 /// Fetches the offsets of one group from a broker older than Kafka 3.0.
-async fn fetch_unbatched(
-    cluster: &mut ClusterClient,
-    group: &str,
-    verb: &str,
-    add: &mut (dyn FnMut(&str, NamedPartition, i64) + Send),
-) -> Result {
+async fn fetch_unbatched(cluster: &mut ClusterClient, group: &str, add: AddOffset<'_>) -> Result {
     let request = OffsetFetchRequest::default().with_group_id(GroupId(text(group))).with_topics(None);
-    let response = routing::send(cluster, group, verb, request, |it| it.error_code).await?;
-    Resource::group(group).check(verb, response.error_code, None)?;
+    let (_, response) = Coordinator::Group.send(cluster, group, FETCH, request, |it| it.error_code).await?;
+    Resource::group(group).check(FETCH, response.error_code, None)?;
     for topic in response.topics {
         for it in topic.partitions.iter().filter(|it| it.error_code == 0 && it.committed_offset >= 0) {
-            add(group, NamedPartition::new(topic.name.as_str(), it.partition_index), it.committed_offset);
+            add(
+                group,
+                NamedPartition::new(topic.name.as_str(), it.partition_index),
+                it.committed_offset,
+                None,
+            );
         }
     }
     Ok(())
@@ -88,23 +93,20 @@ async fn fetch_unbatched(
 
 /// Commits the offsets as an admin client does, without a member id or generation.
 pub async fn commit(cluster: &mut ClusterClient, group: &str, offsets: &Offsets) -> Result {
-    let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-    for (partition_id, new) in offsets {
-        let one = OffsetCommitRequestPartition::default()
-            .with_partition_index(partition_id.partition)
-            .with_committed_offset(*new)
-            .with_committed_leader_epoch(-1)
-            .with_committed_metadata(Some(text("")));
-        topics.entry(&partition_id.topic).or_default().push(one);
-    }
-    let one = |(name, partitions): (&str, Vec<OffsetCommitRequestPartition>)| {
-        OffsetCommitRequestTopic::default().with_name(topic(name)).with_partitions(partitions)
-    };
-    let request = OffsetCommitRequest::default()
-        .with_group_id(GroupId(text(group)))
-        .with_topics(topics.into_iter().map(one).collect());
-    let response = routing::send(cluster, group, "reset", request, first_error).await?;
+    let (_, response) =
+        Coordinator::Group.send(cluster, group, "reset", commit_request(group, offsets), first_error).await?;
     Resource::group(group).check("reset", first_error(&response), None)
+}
+
+pub(crate) fn commit_request(group: &str, offsets: &Offsets) -> OffsetCommitRequest {
+    let partitions = offsets.iter().map(|(id, offset)| {
+        let partition = OffsetCommitRequestPartition::default().with_partition_index(id.partition);
+        (id.topic.as_str(), partition.with_committed_offset(*offset))
+    });
+    let entry = |name, all| OffsetCommitRequestTopic::default().with_name(name).with_partitions(all);
+    OffsetCommitRequest::default()
+        .with_group_id(GroupId(text(group)))
+        .with_topics(request_topics(partitions, entry))
 }
 
 fn first_error(response: &OffsetCommitResponse) -> i16 {
@@ -128,7 +130,7 @@ pub async fn delete(
     let request = OffsetDeleteRequest::default()
         .with_group_id(GroupId(text(group)))
         .with_topics(selected.iter().map(one).collect());
-    let response = routing::send(cluster, group, VERB, request, |it| it.error_code).await?;
+    let (_, response) = Coordinator::Group.send(cluster, group, VERB, request, |it| it.error_code).await?;
     Resource::group(group).check(VERB, response.error_code, None)?;
     let mut results = Vec::new();
     for found in response.topics {

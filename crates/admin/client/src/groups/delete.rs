@@ -3,14 +3,15 @@
 use model::ErrorCode;
 use wire::messages::{DeleteGroupsRequest, DeleteGroupsResponse, GroupId, text};
 
-use crate::groups::{description, routing};
+use crate::coordinator::Coordinator;
+use crate::groups::description;
 use crate::{ClusterClient, Error, Result};
 
 /// Deletes a group, and returns the error code of its coordinator.
 pub async fn delete(cluster: &mut ClusterClient, group: &str) -> Result<ErrorCode> {
     let request = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(group))]);
     let code = |response: &DeleteGroupsResponse| response.results.first().map_or(0, |it| it.error_code);
-    let response = routing::send(cluster, group, "delete", request, code).await?;
+    let (_, response) = Coordinator::Group.send(cluster, group, "delete", request, code).await?;
     let result = response.results.first().ok_or_else(Error::unexpected_response)?;
     Ok(ErrorCode::from_code(result.error_code))
 }

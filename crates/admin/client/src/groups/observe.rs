@@ -8,10 +8,10 @@ use model::OFFSETS_TOPIC;
 use wire::messages::ListGroupsRequest;
 use wire::messages::list_groups_response::ListedGroup;
 
-use crate::groups::committed;
+use crate::batch::group_by;
 use crate::groups::description::{self, GroupSummary, MemberSummary};
 use crate::groups::lag::PartitionLag;
-use crate::groups::share_offsets::{self, ShareOffset};
+use crate::groups::{committed, share_offsets};
 use crate::offsets::{EARLIEST, LATEST, NamedPartition, Offsets, Topics};
 use crate::{ClusterClient, Error, FanOut, Result};
 
@@ -134,11 +134,8 @@ pub async fn measure(brokers: &mut FanOut, groups: &mut [&mut Group]) -> Topics 
 
 /// Describes the groups that may have members and are not described yet.
 pub async fn describe(brokers: &mut FanOut, groups: &mut [&mut Group]) {
-    let mut by_coordinator: BTreeMap<i32, Vec<String>> = BTreeMap::new();
-    for group in groups.iter().filter(|group| group.member_count().is_none()) {
-        by_coordinator.entry(group.coordinator).or_default().push(group.id.clone());
-    }
-    let inputs: Vec<(i32, Vec<String>)> = by_coordinator.into_iter().collect();
+    let unknown = groups.iter().filter(|it| it.member_count().is_none());
+    let inputs = Vec::from_iter(group_by(unknown.map(|it| (it.coordinator, it.id.clone()))));
     let described = brokers.run_each("describe some groups", inputs, |client, _, ids: Vec<String>| {
         Box::pin(async move { description::find_all(client, &ids).await })
     });
@@ -156,10 +153,8 @@ pub async fn describe(brokers: &mut FanOut, groups: &mut [&mut Group]) {
 
 /// Fetches the committed offsets of the groups.
 pub async fn fetch_committed(brokers: &mut FanOut, groups: &mut [&mut Group]) {
-    let mut by_coordinator: BTreeMap<(i32, bool), Vec<String>> = BTreeMap::new();
-    for group in groups.iter() {
-        by_coordinator.entry((group.coordinator, group.kind == "share")).or_default().push(group.id.clone());
-    }
+    let by_coordinator =
+        group_by(groups.iter().map(|it| ((it.coordinator, it.kind == "share"), it.id.clone())));
     let inputs = by_coordinator.into_iter().map(|((node, is_share), ids)| (node, (ids, is_share))).collect();
     let results =
         brokers.run_each("fetch the offsets of some groups", inputs, |client, _, (ids, is_share)| {
@@ -192,12 +187,9 @@ async fn committed_of(
             partitions.push(PartitionLag { committed: Some(committed), share_lag, ..PartitionLag::new(id) });
         }
     };
-    let failures = if is_share {
-        let mut add = |group: &str, id, offset: ShareOffset| add(group, id, offset.start, offset.lag);
-        share_offsets::for_each(client, &ids, &mut add).await?
-    } else {
-        let mut add = |group: &str, id, offset| add(group, id, offset, None);
-        committed::for_each(client, &ids, &mut add).await?
+    let failures = match is_share {
+        true => share_offsets::for_each(client, &ids, &mut add).await?,
+        false => committed::for_each(client, &ids, &mut add).await?,
     };
     found.retain(|group, _| !failures.contains_key(group));
     Ok((found, failures))

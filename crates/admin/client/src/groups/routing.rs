@@ -1,14 +1,12 @@
-//! Sends requests to the coordinators of groups, and rediscovers a coordinator when it moves.
+//! Sends requests for many groups to their coordinators, and rediscovers a coordinator when it moves.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::ErrorCode;
 use tokio::time::Instant;
-use wire::messages::{
-    ApiRequest, FindCoordinatorRequest, GroupId, RequestKind, ResponseKind, StrBytes, text,
-};
+use wire::messages::{GroupId, RequestKind, ResponseKind, StrBytes, text};
 
-use crate::coordinator::{CoordinatorKeyType, FIRST_BATCHED_VERSION, find};
+use crate::coordinator::Coordinator;
 use crate::{ClusterClient, Destination, Error, RETRY_BACKOFF, RETRY_TIMEOUT, Resource, Result};
 
 /// The number of groups in one request. It bounds the size of a response and the work for a coordinator.
@@ -94,20 +92,8 @@ async fn find_all(
     let mut by_node: BTreeMap<i32, Vec<String>> = BTreeMap::new();
     // Updates the addresses of the coordinators.
     cluster.metadata(Some(&[]), false).await?;
-    let request = FindCoordinatorRequest::default().with_key_type(CoordinatorKeyType::Group as i8);
-    if cluster.version_for(Destination::Any, &request.clone().into()).await? < FIRST_BATCHED_VERSION {
-        for group in groups {
-            match find(cluster, CoordinatorKeyType::Group, &group).await? {
-                Ok(node) => by_node.entry(node).or_default().push(group),
-                Err(code) => errors.push(GroupError { group, code, message: None }),
-            }
-        }
-        return Ok(by_node);
-    }
     for batch in groups.chunks(GROUPS_PER_REQUEST) {
-        let request = request.clone().with_coordinator_keys(batch.iter().map(|group| text(group)).collect());
-        let response = cluster.call(Destination::Any, request).await?;
-        for found in response.coordinators {
+        for found in Coordinator::Group.find_all(cluster, batch).await? {
             match found.error_code {
                 0 => by_node.entry(found.node_id.0).or_default().push(found.key.to_string()),
                 code => errors.push(GroupError::new(&found.key, code, found.error_message.as_ref())),
@@ -115,35 +101,4 @@ async fn find_all(
         }
     }
     Ok(by_node)
-}
-
-/// Sends `request` to the group's coordinator, retrying while it is unavailable or loading. `code` extracts the
-/// group-level error from a response, which the caller checks. `verb` and the group's id complete "cannot ...".
-pub async fn send<R: ApiRequest + Clone>(
-    cluster: &mut ClusterClient,
-    group: &str,
-    verb: &str,
-    request: R,
-    code: fn(&R::Response) -> i16,
-) -> Result<R::Response> {
-    let deadline = Instant::now() + RETRY_TIMEOUT;
-    loop {
-        let last_error = match find(cluster, CoordinatorKeyType::Group, group).await? {
-            Err(code) => code,
-            Ok(node) => match cluster.call(Destination::Node(node), request.clone()).await {
-                Ok(response) => match ErrorCode::from_code(code(&response)) {
-                    code @ (ErrorCode::NotCoordinator
-                    | ErrorCode::CoordinatorLoadInProgress
-                    | ErrorCode::CoordinatorNotAvailable) => code,
-                    _ => return Ok(response),
-                },
-                Err(error) if error.is_unreachable() => ErrorCode::NetworkException,
-                Err(error) => return Err(error),
-            },
-        };
-        if Instant::now() >= deadline || !last_error.is_retriable() {
-            return Err(Resource::group(group).error(verb, last_error, None));
-        }
-        tokio::time::sleep(RETRY_BACKOFF).await;
-    }
 }

@@ -15,22 +15,17 @@ use wire::messages::{
     DescribeShareGroupOffsetsRequest, GroupId, RequestKind, text, topic,
 };
 
+use crate::batch::request_topics;
+use crate::coordinator::Coordinator;
+use crate::groups::committed::AddOffset;
 use crate::groups::routing::{self, GroupError};
 use crate::offsets::{NamedPartition, Offsets};
 use crate::{ClusterClient, Error, Resource, Result};
 
-/// A share group's start offset and lag in one partition.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct ShareOffset {
-    pub start: i64,
-    /// The number of unprocessed records, if the coordinator reports it.
-    pub lag: Option<i64>,
-}
-
 /// Returns the start offset of each initialized share-partition of a group.
 pub async fn fetch(cluster: &mut ClusterClient, group: &str) -> Result<Offsets> {
     let mut found = Offsets::new();
-    let mut add = |_: &str, partition_id, offset: ShareOffset| _ = found.insert(partition_id, offset.start);
+    let mut add = |_: &str, partition_id, start, _| _ = found.insert(partition_id, start);
     let mut failures = for_each(cluster, &[group.to_owned()], &mut add).await?;
     failures.remove(group).map_or(Ok(found), Err)
 }
@@ -39,7 +34,7 @@ pub async fn fetch(cluster: &mut ClusterClient, group: &str) -> Result<Offsets> 
 pub(super) async fn for_each(
     cluster: &mut ClusterClient,
     groups: &[String],
-    add: &mut (dyn FnMut(&str, NamedPartition, ShareOffset) + Send),
+    add: AddOffset<'_>,
 ) -> Result<BTreeMap<String, Error>> {
     let build = |ids: Vec<GroupId>| -> RequestKind {
         let all_topics =
@@ -62,7 +57,7 @@ pub(super) async fn for_each(
                 for it in topic.partitions.iter().filter(|it| it.error_code == 0 && it.start_offset >= 0) {
                     let partition_id = NamedPartition::new(topic.topic_name.as_str(), it.partition_index);
                     let lag = Some(it.lag).filter(|lag| *lag >= 0);
-                    add(&group.group_id, partition_id, ShareOffset { start: it.start_offset, lag });
+                    add(&group.group_id, partition_id, it.start_offset, lag);
                 }
             }
         }
@@ -73,19 +68,16 @@ pub(super) async fn for_each(
 
 /// Sets the start offsets of an empty share group.
 pub(super) async fn alter(cluster: &mut ClusterClient, group: &str, starts: &Offsets) -> Result {
-    let mut topics: BTreeMap<&str, Vec<AlterShareGroupOffsetsRequestPartition>> = BTreeMap::new();
-    for (partition_id, &start) in starts {
-        let one =
-            AlterShareGroupOffsetsRequestPartition::default().with_partition_index(partition_id.partition);
-        topics.entry(&partition_id.topic).or_default().push(one.with_start_offset(start));
-    }
-    let one = |(name, partitions): (&str, Vec<AlterShareGroupOffsetsRequestPartition>)| {
-        AlterShareGroupOffsetsRequestTopic::default().with_topic_name(topic(name)).with_partitions(partitions)
-    };
+    let partitions = starts.iter().map(|(id, start)| {
+        let partition = AlterShareGroupOffsetsRequestPartition::default().with_partition_index(id.partition);
+        (id.topic.as_str(), partition.with_start_offset(*start))
+    });
+    let entry =
+        |name, all| AlterShareGroupOffsetsRequestTopic::default().with_topic_name(name).with_partitions(all);
     let request = AlterShareGroupOffsetsRequest::default()
         .with_group_id(GroupId(text(group)))
-        .with_topics(topics.into_iter().map(one).collect());
-    let response = routing::send(cluster, group, "reset", request, |it| it.error_code).await?;
+        .with_topics(request_topics(partitions, entry));
+    let (_, response) = Coordinator::Group.send(cluster, group, "reset", request, |it| it.error_code).await?;
     Resource::group(group).check("reset", response.error_code, response.error_message.as_deref())?;
     let action = format!("reset {group} in");
     for topic in &response.responses {
@@ -108,7 +100,7 @@ pub async fn delete(
         .with_group_id(GroupId(text(group)))
         .with_topics(topics.iter().map(one).collect());
     const VERB: &str = "delete offsets of";
-    let response = routing::send(cluster, group, VERB, request, |it| it.error_code).await?;
+    let (_, response) = Coordinator::Group.send(cluster, group, VERB, request, |it| it.error_code).await?;
     Resource::group(group).check(VERB, response.error_code, response.error_message.as_deref())?;
     let action = format!("delete the offsets of {group} for");
     let results = response.responses.iter().map(|it| {

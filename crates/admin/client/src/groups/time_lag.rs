@@ -8,20 +8,18 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
-use model::ErrorCode;
 use records::batch::{BatchHeader, Batches};
 use tokio::time::{Instant, timeout_at};
-use wire::messages::fetch_request::{FetchPartition, FetchTopic};
-use wire::messages::{BrokerId, FetchRequest, WireUuid, topic};
+use wire::messages::{FetchRequest, WireUuid};
 
+use crate::batch::group_by;
+use crate::fetch::request::{self, PartitionRequest, Responses};
 use crate::groups::lag::{FirstRecord, PartitionLag};
 use crate::offsets::{NamedPartition, Topics};
 use crate::{ClusterClient, Destination, Result};
 
 /// The largest batch that is decompressed.
 const RECORDS_BYTES_MAX: usize = 64 << 20;
-/// The last Fetch version that identifies topics by name.
-const LAST_TOPIC_NAME_VERSION: i16 = 12;
 /// The range of the size limit for one partition, and the limit for a request.
 const PARTITION_BYTES_MIN: usize = 4 << 10;
 const PARTITION_BYTES_MAX: usize = 2 << 20;
@@ -70,10 +68,7 @@ pub async fn read(
     }
     let total = searches.values().map(|it| it.offsets.len() as u64).sum();
     let on_progress = |finished| on_progress(finished, total);
-    let mut by_leader: BTreeMap<i32, Vec<Search>> = BTreeMap::new();
-    for (id, search) in searches {
-        by_leader.entry(topics.routes[&id].leader).or_default().push(search);
-    }
+    let by_leader = group_by(searches.into_iter().map(|(id, search)| (topics.routes[&id].leader, search)));
     let deadline = timeout.map(|timeout| Instant::now() + timeout);
     let mut running: Vec<BoxFuture<'_, Result<Vec<Search>>>> = Vec::new();
     for (leader, searches) in by_leader {
@@ -130,36 +125,17 @@ async fn advance(cluster: &mut ClusterClient, leader: i32, searches: &mut [Searc
     };
     let count = searches.iter().take_while(fits).count();
     let searches = &mut searches[..count];
-    let request = FetchRequest::default()
-        .with_replica_id(BrokerId(-1))
-        .with_max_bytes(FETCH_BYTES_MAX as i32)
-        .with_session_epoch(-1);
     let to = Destination::Node(leader);
-    let uses_ids = cluster.version_for(to, &request.clone().into()).await? > LAST_TOPIC_NAME_VERSION;
-    let topics =
-        searches.chunk_by(|one, next| one.partition_id.topic == next.partition_id.topic).map(|chunk| {
-            let fetch_topic =
-                FetchTopic::default().with_partitions(chunk.iter().map(Search::request).collect());
-            match uses_ids {
-                true => fetch_topic.with_topic_id(chunk[0].topic_id),
-                false => fetch_topic.with_topic(topic(&chunk[0].partition_id.topic)),
-            }
-        });
-    let request = request.with_topics(topics.collect());
-    let response = cluster.call(to, request).await?;
-    let mut resolved = 0;
-    let mut results = BTreeMap::new();
-    for it in &response.responses {
-        let key = |index| (it.topic_id, it.topic.as_str(), index);
-        results.extend(it.partitions.iter().map(|data| (key(data.partition_index), data)));
-    }
+    let version = cluster.version_for(to, &FetchRequest::default().into()).await?;
+    let partitions: Vec<_> = searches.iter().map(Search::request).collect();
+    let request = request::build(version, &partitions, Duration::ZERO, false)
+        .with_min_bytes(0)
+        .with_max_bytes(FETCH_BYTES_MAX as i32);
+    let (mut responses, mut resolved) = (Responses::new(cluster.call(to, request).await?), 0);
     for (index, search) in searches.iter_mut().enumerate() {
-        let NamedPartition { topic, partition } = search.partition_id.clone();
-        let key =
-            if uses_ids { (search.topic_id, "", partition) } else { (WireUuid::nil(), &*topic, partition) };
         let before = search.offsets.len();
-        match results.get(&key).map(|data| (ErrorCode::from_code(data.error_code), data)) {
-            Some((ErrorCode::None, data)) if search.position() < data.high_watermark => {
+        match responses.take(&search.partition_id, search.topic_id) {
+            Some(data) if data.error_code == 0 && search.position() < data.high_watermark => {
                 search.read(data.records.as_deref().unwrap_or_default(), index == 0);
             }
             _ => search.offsets.clear(),
@@ -189,12 +165,9 @@ impl Search {
         self.offsets.first().map_or(self.skip_to, |first| self.skip_to.max(*first))
     }
 
-    fn request(&self) -> FetchPartition {
-        FetchPartition::default()
-            .with_partition(self.partition_id.partition)
-            .with_current_leader_epoch(-1)
-            .with_fetch_offset(self.position())
-            .with_partition_max_bytes(self.bytes_max as i32)
+    fn request(&self) -> PartitionRequest<'_> {
+        let (id, offset, max_bytes) = (&self.partition_id, self.position(), self.bytes_max as i32);
+        PartitionRequest { topic: (&id.topic, self.topic_id), partition: id.partition, offset, max_bytes }
     }
 
     /// Reads the batches that start at [`Self::position`]. With `must_advance`, ends the search if there is none.

@@ -18,8 +18,8 @@ use super::topics;
 use super::visit::{self, OMITTED};
 use crate::cluster_client::ClusterClient;
 use crate::error::{Error, Result};
+use crate::nodes::address_of;
 use crate::quorum::{self, Quorum};
-use crate::registered::address_of;
 
 /// The result of [`availability`].
 pub struct Availability {

@@ -27,7 +27,7 @@ use super::{groups, topics, transactions};
 use crate::address::Address;
 use crate::cluster_client::{ClusterClient, within};
 use crate::error::Result;
-use crate::registered::address_of;
+use crate::nodes::address_of;
 use crate::{quorum, reassignments};
 
 /// The number of nodes that are queried at a time, well below the usual limit on open files.
@@ -84,13 +84,13 @@ pub async fn observe(cluster: &mut ClusterClient, timeout: Duration) -> Result<(
         .collect::<Vec<_>>()
         .await;
     probed.into_iter().for_each(|probed| survey.add_probed(probed));
-    let hanging = Box::pin(transactions::hanging(connect(), &survey.nodes, &survey.relays, timeout)).await;
+    let hanging = transactions::hanging(connect(), &survey.nodes, &survey.relays, timeout).await;
     // A broker or partition that is unavailable is a problem already, and would delay the report.
     let is_available =
         survey.nodes.values().all(|node| !node.is_broker || node.is_running && !node.is_fenced)
             && topics.iter().flat_map(|topic| &topic.partitions).all(|partition| partition.has_leader);
     let commits_beyond_end = match is_available {
-        true => Box::pin(groups::commits_beyond_end(connect(), timeout)).await,
+        true => groups::commits_beyond_end(connect(), timeout).await,
         false => Ok(Vec::new()),
     };
     let finalized =

@@ -15,14 +15,13 @@ use net::{Clock, SystemClock};
 use private_rpc::diagnosis::{ClusterSummary, DegradedTopic, DiagnosisRequest, operation};
 use tokio::time::{Instant, timeout};
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
-use wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use wire::messages::{DescribeLogDirsRequest, topic};
 
 use super::visit::{self, OMITTED, within};
 use crate::cluster_client::{ClusterClient, Destination};
 use crate::error::Result;
+use crate::log_dirs;
+use crate::nodes::{Registered, address_of};
 use crate::quorum::{self, Quorum};
-use crate::registered::{Registered, address_of};
 use crate::statistics::BROKER_TIMEOUT;
 
 const LACKS_DESCRIBE: &str = "this user lacks Describe on the cluster";
@@ -165,28 +164,14 @@ impl Survey {
     }
 
     async fn reassigned_sizes(&self, client: &mut ClusterClient) -> BTreeMap<(String, i32), i64> {
-        let mut partitions: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-        for it in self.summary.iter().flat_map(|summary| &summary.reassignments) {
-            partitions.entry(&it.topic).or_default().push(it.partition);
+        let reassignments = self.summary.iter().flat_map(|summary| &summary.reassignments);
+        let partitions: Vec<_> = reassignments.map(|it| (it.topic.as_str(), it.partition)).collect();
+        if partitions.is_empty() {
+            return BTreeMap::new();
         }
-        let (mut sizes, mut topics) = (BTreeMap::new(), Vec::new());
-        for (name, partitions) in partitions {
-            topics
-                .push(DescribableLogDirTopic::default().with_topic(topic(name)).with_partitions(partitions));
-        }
-        if topics.is_empty() {
-            return sizes;
-        }
-        let request = DescribeLogDirsRequest::default().with_topics(Some(topics));
-        if let Ok(response) = client.call(Destination::Any, request).await {
-            for topic in response.results.iter().flat_map(|dir| &dir.topics) {
-                let current = topic.partitions.iter().filter(|it| !it.is_future_key);
-                sizes.extend(
-                    current.map(|it| ((topic.name.to_string(), it.partition_index), it.partition_size)),
-                );
-            }
-        }
-        sizes
+        let response = client.call(Destination::Any, log_dirs::request(partitions)).await.unwrap_or_default();
+        let replicas = log_dirs::current_replicas(&response);
+        replicas.map(|(topic, it)| ((topic.to_owned(), it.partition_index), it.partition_size)).collect()
     }
 
     async fn describe_quorum(&self, mut client: ClusterClient) -> Observed<Option<Quorum>> {

@@ -6,21 +6,20 @@ use std::time::Duration;
 use diagnosis::health::{
     AddressOutcome, BROKER_KEYS, ClockOffset, LogDirObservation, NodeObservation, Observed,
 };
-use model::ErrorCode;
+use model::{ErrorCode, NodeId};
 use net::{Clock, SystemClock};
 use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, NodeFacts, RestartCheck, operation};
 use record_schemas::metadata::MetadataVersion;
 use tokio::time::Instant;
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
 use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
-use wire::messages::{
-    ApiKey, ApiVersionsResponse, DescribeLogDirsRequest, DescribeLogDirsResponse, MetadataResponse,
-};
+use wire::messages::{ApiKey, ApiVersionsResponse, MetadataResponse};
 use wire::upload_stalls;
 
 use crate::cluster_client::{ClusterClient, Destination, DiagnosisReply};
 use crate::configs::{self, Configs, DescribeOptions, EntityType};
 use crate::error::{Error, Resource, Result};
+use crate::log_dirs;
 use crate::statistics::BROKER_TIMEOUT;
 
 /// The reason for an input that was not requested.
@@ -230,10 +229,11 @@ pub(super) async fn observe_log_dirs(
     node: &mut NodeObservation,
     timeout: Duration,
 ) -> Result {
-    let request = upload_stalls::request(DescribeLogDirsRequest::default().with_topics(Some(Vec::new())));
+    let request = upload_stalls::request(log_dirs::request(Vec::new()));
     let response = within(timeout, client.call(Destination::Any, request)).await;
     node.stalled_uploads = response.as_ref().map(upload_stalls::of).unwrap_or_default();
-    node.log_dirs = response.as_ref().map_err(Error::to_string).and_then(log_dirs);
+    node.log_dirs =
+        response.as_ref().map_err(Error::to_string).and_then(|it| observed_dirs(it.error_code, &it.results));
     response.map(drop)
 }
 
@@ -242,19 +242,16 @@ pub async fn log_dirs_with_replicas(
     client: &mut ClusterClient,
     id: i32,
 ) -> Result<Observed<Vec<(LogDirObservation, DescribeLogDirsResult)>>> {
-    let response = client.call(Destination::Any, DescribeLogDirsRequest::default().with_topics(None)).await?;
-    Resource::Node(id).check("describe the log directories of broker", response.error_code, None)?;
-    Ok(log_dirs(&response).map(|dirs| dirs.into_iter().zip(response.results).collect()))
+    let dirs = log_dirs::describe(client, Destination::Any, NodeId::new(id)).await?;
+    Ok(observed_dirs(0, &dirs).map(|observed| observed.into_iter().zip(dirs).collect()))
 }
 
-/// Extracts the log directories from a response, or the reason why it has none.
-fn log_dirs(response: &DescribeLogDirsResponse) -> Observed<Vec<LogDirObservation>> {
+/// Converts the error code and the log directories of a response, or returns the reason why it has none.
+fn observed_dirs(code: i16, dirs: &[DescribeLogDirsResult]) -> Observed<Vec<LogDirObservation>> {
     // Before version 3, an empty list is the only sign of a denial.
-    let denied = ErrorCode::ClusterAuthorizationFailed.code();
-    let code =
-        if response.error_code == 0 && response.results.is_empty() { denied } else { response.error_code };
+    let code = if code == 0 && dirs.is_empty() { ErrorCode::ClusterAuthorizationFailed.code() } else { code };
     check(code, "Describe on the cluster")?;
-    let dirs = response.results.iter().map(|dir| LogDirObservation {
+    let dirs = dirs.iter().map(|dir| LogDirObservation {
         path: dir.log_dir.to_string(),
         is_offline: dir.error_code == ErrorCode::KafkaStorageError.code(),
         total_bytes: dir.total_bytes,

@@ -20,6 +20,7 @@ use wire::messages::{MetadataRequest, ProduceRequest, ResponseKind};
 
 use super::request::{self, Acks, BatchError, network_error};
 use super::sequences::{self, Sequences, init_producer};
+use crate::batch::group_by;
 use crate::error::{Error, Resource, Result};
 use crate::offsets::partitions_of;
 use crate::{
@@ -188,11 +189,9 @@ impl Sender {
     }
 
     async fn start_round(&mut self, batches: Vec<SealedBatch>) -> Result<BoxFuture<'static, Vec<Attempt>>> {
-        let mut by_leader: BTreeMap<i32, Vec<SealedBatch>> = BTreeMap::new();
-        for batch in batches {
-            let leader = self.topic_leaders.leaders.get(&batch.partition).copied().unwrap_or(-1);
-            by_leader.entry(leader).or_default().push(batch);
-        }
+        let leader =
+            |batch: &SealedBatch| self.topic_leaders.leaders.get(&batch.partition).copied().unwrap_or(-1);
+        let by_leader = group_by(batches.into_iter().map(|batch| (leader(&batch), batch)));
         let mut requests = Vec::new();
         for (leader, batches) in by_leader {
             let prepared = match self.connections.get(&mut self.cluster, leader).await {

@@ -6,13 +6,12 @@
 
 use std::collections::BTreeMap;
 
-use model::{ErrorCode, ProducerEpoch, ProducerId};
+use model::{ProducerEpoch, ProducerId};
 use records::batch::BatchProducer;
-use tokio::time::Instant;
 use wire::messages::{self, InitProducerIdRequest};
 
 use crate::error::{Resource, Result};
-use crate::{ClusterClient, Destination, RETRY_BACKOFF, RETRY_TIMEOUT};
+use crate::{ClusterClient, Destination};
 
 /// The transaction timeout. It is unused, because this producer has no transactions.
 const NO_TIMEOUT_MS: i32 = i32::MAX;
@@ -26,28 +25,15 @@ pub struct Sequences {
 
 /// Obtains a producer id, retrying on retriable errors. Returns it with the first sequence number.
 pub async fn init_producer(cluster: &mut ClusterClient) -> Result<BatchProducer> {
-    let deadline = Instant::now() + RETRY_TIMEOUT;
-    loop {
-        let request = InitProducerIdRequest::default()
-            .with_transactional_id(None)
-            .with_transaction_timeout_ms(NO_TIMEOUT_MS)
-            .with_producer_id(messages::ProducerId(-1))
-            .with_producer_epoch(-1);
-        let response = cluster.call(Destination::Any, request).await?;
-        let code = ErrorCode::from_code(response.error_code);
-        if !code.is_error() {
-            let id = ProducerId::new(response.producer_id.0);
-            return Ok(BatchProducer {
-                id,
-                epoch: ProducerEpoch::new(response.producer_epoch),
-                base_sequence: 0,
-            });
-        }
-        if !code.is_retriable() || Instant::now() >= deadline {
-            return Err(Resource::Cluster.error("get a producer id", code, None));
-        }
-        tokio::time::sleep(RETRY_BACKOFF).await;
-    }
+    let request = InitProducerIdRequest::default()
+        .with_transactional_id(None)
+        .with_transaction_timeout_ms(NO_TIMEOUT_MS)
+        .with_producer_id(messages::ProducerId(-1))
+        .with_producer_epoch(-1);
+    let response = cluster.call_with_retries(Destination::Any, request, |it| it.error_code).await?;
+    Resource::Cluster.check("get a producer id", response.error_code, None)?;
+    let (id, epoch) = (ProducerId::new(response.producer_id.0), ProducerEpoch::new(response.producer_epoch));
+    Ok(BatchProducer { id, epoch, base_sequence: 0 })
 }
 
 impl Sequences {

@@ -2,12 +2,11 @@
 
 use auth::Operation;
 use model::ErrorCode;
-use wire::messages::metadata_request::MetadataRequestTopic;
 use wire::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-use wire::messages::{MetadataRequest, MetadataResponse, WireUuid, from_wire_uuid, topic};
+use wire::messages::{MetadataResponse, WireUuid, from_wire_uuid};
 
 use crate::batch::Outcomes;
-use crate::cluster_client::{ClusterClient, Destination};
+use crate::cluster_client::{ClusterClient, Destination, metadata_request};
 use crate::error::{Resource, Result};
 
 /// A topic with all or some of its partitions, in order.
@@ -28,12 +27,9 @@ pub async fn describe(
     names: Option<&[String]>,
     with_operations: bool,
 ) -> Result<Outcomes<String, Topic>> {
+    let request = metadata_request(names).with_include_topic_authorized_operations(true);
     let response = match with_operations {
-        true => {
-            cluster
-                .call(Destination::Any, request(names).with_include_topic_authorized_operations(true))
-                .await?
-        }
+        true => cluster.call(Destination::Any, request).await?,
         false => cluster.metadata(names, false).await?,
     };
     let topics = response.topics.into_iter().map(|found| {
@@ -56,7 +52,7 @@ pub async fn await_metadata(
     let shows_change = |response: &MetadataResponse| {
         response.topics.iter().all(|it| it.error_code == denied || is_applied(it))
     };
-    cluster.await_on_all(request(Some(&[name.to_owned()])), shows_change).await;
+    cluster.await_on_all(metadata_request(Some(&[name.to_owned()])), shows_change).await;
 }
 
 impl Topic {
@@ -96,11 +92,4 @@ pub fn leader(partition: &MetadataResponsePartition) -> Option<i32> {
 
 pub fn is_healthy(partition: &MetadataResponsePartition) -> bool {
     leader(partition).is_some() && partition.isr_nodes.len() >= partition.replica_nodes.len()
-}
-
-fn request(names: Option<&[String]>) -> MetadataRequest {
-    let by_name = |name: &String| MetadataRequestTopic::default().with_name(Some(topic(name)));
-    MetadataRequest::default()
-        .with_topics(names.map(|names| names.iter().map(by_name).collect()))
-        .with_allow_auto_topic_creation(false)
 }

@@ -5,25 +5,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use auth::Operation;
-use model::ErrorCode;
-use wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use wire::messages::metadata_response::MetadataResponsePartition;
-use wire::messages::{
-    BrokerId, DescribeClusterRequest, DescribeLogDirsRequest, DescribeLogDirsResponse, ListOffsetsRequest,
-    topic,
-};
+use wire::messages::{DescribeLogDirsResponse, ListOffsetsRequest};
 use wire::{remote_sizes, upload_stalls};
 
-use crate::batch::by_broker;
-use crate::cluster_client::{ClusterClient, Destination};
+use crate::batch::per_broker;
+use crate::cluster_client::ClusterClient;
 use crate::error::{Error, Resource, Result};
-use crate::offsets::{EARLIEST, LATEST};
+use crate::log_dirs;
+use crate::nodes::Registered;
+use crate::offsets::{self, EARLIEST, LAST_UPLOADED, LATEST, LOCAL_START};
 use crate::topics::describe::{Topic, leader};
-
-/// The special ListOffsets timestamps of tiered storage.
-pub const LOCAL_START: i64 = -4;
-pub const LAST_UPLOADED: i64 = -5;
 
 /// One value for each partition, and the reasons why some are missing.
 #[derive(Default)]
@@ -66,6 +58,15 @@ pub struct Sizes {
     pub stalls: Vec<String>,
 }
 
+/// The offsets and sizes of partitions in local and remote storage.
+pub struct Tiers {
+    pub ranges: Ranges,
+    pub local_starts: ByPartition<i64>,
+    /// The offsets of the last uploaded records.
+    pub uploaded: ByPartition<i64>,
+    pub sizes: Sizes,
+}
+
 #[derive(Default)]
 pub struct PartitionSize {
     /// The size of the local log on each broker.
@@ -96,6 +97,24 @@ impl Ranges {
     }
 }
 
+impl Tiers {
+    pub async fn fetch(cluster: &ClusterClient, topics: &[Topic]) -> Self {
+        let (ranges, local_starts, uploaded, sizes) = tokio::join!(
+            Ranges::fetch(cluster, topics),
+            offsets(cluster, topics, LOCAL_START),
+            offsets(cluster, topics, LAST_UPLOADED),
+            Sizes::fetch(cluster, topics),
+        );
+        Self { ranges, local_starts, uploaded, sizes }
+    }
+
+    pub fn failures(&self) -> Vec<LookupFailure> {
+        let Self { ranges, local_starts, uploaded, sizes } = self;
+        [&ranges.failures()[..], &local_starts.failures, &uploaded.failures, &sizes.partitions.failures]
+            .concat()
+    }
+}
+
 impl Sizes {
     pub async fn fetch(cluster: &ClusterClient, topics: &[Topic]) -> Self {
         let mut sizes = Self::default();
@@ -110,12 +129,11 @@ impl Sizes {
         for topic in topics {
             for it in &topic.partitions {
                 let online = it.replica_nodes.iter().filter(|id| !it.offline_replicas.contains(id));
-                replicas.extend(online.map(|id| (id.0, topic.name.as_str(), it.partition_index)));
+                replicas.extend(online.map(|id| (id.0, (topic.name.as_str(), it.partition_index))));
             }
         }
-        let requests =
-            size_requests(replicas).into_iter().map(|(id, it)| (id, upload_stalls::request(it))).collect();
-        for (broker, response) in cluster.call_each::<DescribeLogDirsRequest>(requests).await {
+        let requests = per_broker(replicas, |it| upload_stalls::request(log_dirs::request(it)));
+        for (broker, response) in cluster.call_each(requests).await {
             let added = response.and_then(|response| sizes.add(broker, response));
             sizes.partitions.failures.extend(added.err().map(|error| LookupFailure::Broker(broker, error)));
         }
@@ -125,14 +143,12 @@ impl Sizes {
     fn add(&mut self, broker: i32, response: DescribeLogDirsResponse) -> Result {
         Resource::Node(broker).check("describe the log directories of broker", response.error_code, None)?;
         self.stalls.extend(upload_stalls::of(&response));
-        for topic in response.results.into_iter().flat_map(|dir| dir.topics) {
-            let sizes = self.partitions.values.entry(topic.name.to_string()).or_default();
-            for it in topic.partitions.iter().filter(|it| !it.is_future_key) {
-                let size = sizes.entry(it.partition_index).or_default();
-                size.replicas.push((broker, it.partition_size));
-                let remote_bytes = remote_sizes::of(it).and_then(|bytes| i64::try_from(bytes).ok());
-                size.remote_bytes = size.remote_bytes.max(remote_bytes);
-            }
+        for (topic, it) in log_dirs::current_replicas(&response) {
+            let sizes = self.partitions.values.entry(topic.to_owned()).or_default();
+            let size = sizes.entry(it.partition_index).or_default();
+            size.replicas.push((broker, it.partition_size));
+            let remote_bytes = remote_sizes::of(it).and_then(|bytes| i64::try_from(bytes).ok());
+            size.remote_bytes = size.remote_bytes.max(remote_bytes);
         }
         Ok(())
     }
@@ -162,23 +178,21 @@ pub fn total(topic: &Topic, value: &dyn Fn(&MetadataResponsePartition) -> Option
 }
 
 /// Returns the offsets for a special timestamp, from the partitions that have a leader.
-pub async fn offsets(cluster: &ClusterClient, topics: &[Topic], timestamp: i64) -> ByPartition<i64> {
-    let mut partitions = Vec::new();
-    for topic in topics {
-        let name = topic.name.as_str();
-        partitions.extend(
-            topic.partitions.iter().filter_map(|it| Some((leader(it)?, name, it.partition_index, timestamp))),
-        );
-    }
-    list_offsets(cluster, offset_requests(partitions)).await
+async fn offsets(cluster: &ClusterClient, topics: &[Topic], timestamp: i64) -> ByPartition<i64> {
+    let partitions =
+        topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic.name.as_str(), it)));
+    let led = partitions.filter_map(|(name, it)| Some((leader(it)?, (name, it.partition_index, timestamp))));
+    let requests = per_broker(led, offsets::request);
+    list_offsets(cluster, requests).await
 }
 
 /// Returns the offsets of all partitions of a topic. Waits for leader elections, and fails unless all leaders respond.
 pub async fn tier_offsets(cluster: &mut ClusterClient, name: &str) -> Result<BTreeMap<i32, TierOffsets>> {
     let (leaders, mut columns) = (cluster.partitions(name, false).await?.leaders, Vec::new());
     for timestamp in [EARLIEST, LOCAL_START, LAST_UPLOADED, LATEST] {
-        let partitions = leaders.iter().map(|(index, leader)| (*leader, name, *index, timestamp)).collect();
-        let mut found = list_offsets(cluster, offset_requests(partitions)).await;
+        let partitions = leaders.iter().map(|(index, leader)| (*leader, (name, *index, timestamp)));
+        let requests = per_broker(partitions, offsets::request);
+        let mut found = list_offsets(cluster, requests).await;
         if let Some(LookupFailure::Broker(_, error) | LookupFailure::Other(error)) =
             found.failures.into_iter().next()
         {
@@ -189,71 +203,32 @@ pub async fn tier_offsets(cluster: &mut ClusterClient, name: &str) -> Result<BTr
     let offsets = leaders.keys().map(|index| {
         let [start, local_start, uploaded, end] =
             [0, 1, 2, 3].map(|at| columns[at].get(index).copied().unwrap_or(-1));
-        (
-            *index,
-            TierOffsets {
-                start,
-                local_start,
-                remote_end: if uploaded < 0 { start } else { uploaded + 1 },
-                end,
-            },
-        )
+        let remote_end = if uploaded < 0 { start } else { uploaded + 1 };
+        (*index, TierOffsets { start, local_start, remote_end, end })
     });
     Ok(offsets.collect())
 }
 
 async fn list_offsets(cluster: &ClusterClient, requests: Vec<(i32, ListOffsetsRequest)>) -> ByPartition<i64> {
-    let mut offsets = ByPartition::<i64>::default();
+    let mut found = ByPartition::<i64>::default();
     for (broker, response) in cluster.call_each(requests).await {
-        let topics = response.map(|response| response.topics);
-        let topics = topics.map_err(|error| offsets.failures.push(LookupFailure::Broker(broker, error)));
+        let response = response.map_err(|error| found.failures.push(LookupFailure::Broker(broker, error)));
         let mut codes = BTreeSet::new();
-        for topic in topics.unwrap_or_default() {
-            let found = offsets.values.entry(topic.name.to_string()).or_default();
-            for it in topic.partitions {
-                if it.error_code == 0 {
-                    found.insert(it.partition_index, it.offset);
-                } else if codes.insert(it.error_code) {
-                    let partition = Resource::Partition(topic.name.to_string(), it.partition_index);
-                    let error =
-                        partition.error("find the offsets of", ErrorCode::from_code(it.error_code), None);
-                    offsets.failures.push(LookupFailure::Other(error));
+        for (id, result) in offsets::results(response.unwrap_or_default()) {
+            match result {
+                Ok(offset) => _ = found.values.entry(id.topic).or_default().insert(id.partition, offset),
+                Err(code) if codes.insert(code.code()) => {
+                    found.failures.push(LookupFailure::Other(id.error("find the offsets of", code, None)));
                 }
+                Err(_) => {}
             }
         }
     }
-    offsets
+    found
 }
 
 /// Checks the permission silently, so that repeated lookups do not each add a denial to the audit log.
 async fn check_size_permission(cluster: &ClusterClient) -> Result<(), LookupFailure> {
-    let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
-    let response = cluster.fork().call(Destination::Any, request).await.map_err(LookupFailure::Other)?;
-    let is_allowed = response.cluster_authorized_operations & (1 << Operation::Describe as i32) != 0;
-    if is_allowed { Ok(()) } else { Err(LookupFailure::SizesDenied) }
-}
-
-/// Returns the request for each leader, given the leader, topic, index and timestamp of each partition.
-pub(crate) fn offset_requests(partitions: Vec<(i32, &str, i32, i64)>) -> Vec<(i32, ListOffsetsRequest)> {
-    let entries = partitions.into_iter().map(|(leader, name, index, timestamp)| {
-        (leader, name, ListOffsetsPartition::default().with_partition_index(index).with_timestamp(timestamp))
-    });
-    let requests = by_broker(entries).into_iter().map(|(leader, topics)| {
-        let topics = topics.into_iter().map(|(name, partitions)| {
-            ListOffsetsTopic::default().with_name(topic(name)).with_partitions(partitions)
-        });
-        (leader, ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics.collect()))
-    });
-    requests.collect()
-}
-
-/// Returns the request for each broker, given the broker, topic and index of each replica.
-pub(crate) fn size_requests(replicas: Vec<(i32, &str, i32)>) -> Vec<(i32, DescribeLogDirsRequest)> {
-    let requests = by_broker(replicas).into_iter().map(|(broker, topics)| {
-        let topics = topics.into_iter().map(|(name, indexes)| {
-            DescribableLogDirTopic::default().with_topic(topic(name)).with_partitions(indexes)
-        });
-        (broker, DescribeLogDirsRequest::default().with_topics(Some(topics.collect())))
-    });
-    requests.collect()
+    let registered = Registered::fetch(&mut cluster.fork()).await.map_err(LookupFailure::Other)?;
+    if registered.allows(Operation::Describe) { Ok(()) } else { Err(LookupFailure::SizesDenied) }
 }

@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 
 use model::{ErrorCode, TopicPartition};
 use tokio::time::Instant;
+use wire::messages::DeleteRecordsRequest;
 use wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use wire::messages::{DeleteRecordsRequest, topic};
 
-use crate::batch::{Outcomes, by_broker};
+use crate::batch::{Outcomes, per_broker, request_topics};
 use crate::cluster_client::ClusterClient;
 use crate::error::{Error, Resource, Result};
 use crate::offsets::{self, EARLIEST, LATEST, NamedPartition, Offsets};
+use crate::partitions::{self, topics_of};
 use crate::retry::RETRY_BACKOFF;
-use crate::topics::describe::{describe, leader};
 
 const ACTION: &str = "delete records of";
 
@@ -61,8 +61,7 @@ pub async fn plan(
     before_time: Option<i64>,
     on_unknown_starts: fn(Error),
 ) -> Result<Plan> {
-    let named = |name: &TopicPartition| NamedPartition::new(name.topic.as_str(), name.partition.get());
-    let names: Vec<_> = requested.keys().map(named).collect();
+    let names: Vec<_> = requested.keys().map(NamedPartition::from).collect();
     // The end comes first: if no record is as recent as the time, none before this end is.
     let ends = offsets::list(cluster, names.clone(), LATEST, false).await?;
     let starts = offsets::list(cluster, names.clone(), EARLIEST, false)
@@ -75,10 +74,9 @@ pub async fn plan(
     };
     let mut deletions = Deletions::new();
     for (name, &offset) in requested {
-        let of = |offsets: &Offsets| {
-            let unknown = || named(name).error(ACTION, ErrorCode::UnknownTopicOrPartition, None);
-            offsets.get(&named(name)).copied().ok_or_else(unknown)
-        };
+        let id = NamedPartition::from(name);
+        let unknown = || id.error(ACTION, ErrorCode::UnknownTopicOrPartition, None);
+        let of = |offsets: &Offsets| offsets.get(&id).copied().ok_or_else(unknown);
         let (start, end) = (of(&starts).ok(), of(&ends)?);
         if offset > end {
             return Ok(Plan::PastEnd { partition: name.clone(), offset, end });
@@ -97,28 +95,12 @@ pub async fn apply(cluster: &mut ClusterClient, deletions: &mut Deletions) -> Re
     let deadline = Instant::now() + cluster.retry_timeout();
     let is_pending = |it: &Deletion| it.error.is_some_and(ErrorCode::is_retriable);
     while deletions.values().any(is_pending) && Instant::now() < deadline {
-        let pending: Vec<_> = deletions
-            .iter()
-            .filter(|(_, it)| is_pending(it))
-            .map(|(name, it)| (name.clone(), it.offset))
-            .collect();
-        let mut names: Vec<String> = pending.iter().map(|(name, _)| name.topic.to_string()).collect();
-        names.dedup();
-        let mut leaders = BTreeMap::new();
-        for (name, topic) in describe(cluster, Some(&names), false).await? {
-            match topic {
-                Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
-                topic => leaders.extend(
-                    topic?
-                        .partitions
-                        .iter()
-                        .filter_map(|it| Some(((name.clone(), it.partition_index), leader(it)?))),
-                ),
-            }
-        }
-        let routed = pending.into_iter().filter_map(|(name, offset)| {
-            Some((*leaders.get(&(name.topic.to_string(), name.partition.get()))?, name, offset))
-        });
+        let pending: Vec<_> = deletions.iter().filter(|(_, it)| is_pending(it)).collect();
+        let topics = topics_of(pending.iter().map(|it| it.0));
+        let current = partitions::describe(cluster, Some(&topics)).await?;
+        let routed = pending
+            .into_iter()
+            .filter_map(|(name, it)| Some((current.get(name)?.leader?.get(), name.clone(), it.offset)));
         let routed: Vec<_> = routed.collect();
         for (name, result) in delete_once(cluster, &routed).await {
             let error = match result {
@@ -165,15 +147,12 @@ pub async fn delete_once(
 fn requests(deletions: &[(i32, TopicPartition, i64)], timeout_ms: i32) -> Vec<(i32, DeleteRecordsRequest)> {
     let entries = deletions.iter().map(|(leader, name, offset)| {
         let entry = DeleteRecordsPartition::default().with_partition_index(name.partition.get());
-        (*leader, name.topic.as_str(), entry.with_offset(*offset))
+        (*leader, (name.topic.as_str(), entry.with_offset(*offset)))
     });
-    let requests = by_broker(entries).into_iter().map(|(leader, topics)| {
-        let topics = topics.into_iter().map(|(name, partitions)| {
-            DeleteRecordsTopic::default().with_name(topic(name)).with_partitions(partitions)
-        });
-        (leader, DeleteRecordsRequest::default().with_topics(topics.collect()).with_timeout_ms(timeout_ms))
-    });
-    requests.collect()
+    per_broker(entries, |led| {
+        let entry = |name, all| DeleteRecordsTopic::default().with_name(name).with_partitions(all);
+        DeleteRecordsRequest::default().with_topics(request_topics(led, entry)).with_timeout_ms(timeout_ms)
+    })
 }
 
 /// Explains an error of DeleteRecords, which has no messages.

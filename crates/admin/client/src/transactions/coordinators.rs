@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::{ErrorCode, TRANSACTIONS_TOPIC};
-use tokio::time::Instant;
 use wire::messages::describe_transactions_response::TransactionState;
 use wire::messages::list_transactions_response::TransactionState as Listed;
-use wire::messages::{DescribeTransactionsRequest, ListTransactionsRequest, TransactionalId, text};
+use wire::messages::{
+    DescribeTransactionsRequest, DescribeTransactionsResponse, ListTransactionsRequest, TransactionalId, text,
+};
 
-use crate::coordinator::{CoordinatorKeyType, find};
-use crate::{ClusterClient, Destination, Error, FanOut, RETRY_BACKOFF, RETRY_TIMEOUT, Resource, Result};
+use crate::coordinator::Coordinator;
+use crate::{ClusterClient, Error, FanOut, Resource, Result};
 
 const OPEN_STATES: [&str; 4] = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
 
@@ -88,25 +89,12 @@ pub(super) async fn describe_listed(
 
 /// Returns the coordinator and state of a transactional id, or `None` if it does not exist.
 pub async fn describe(cluster: &mut ClusterClient, id: &str) -> Result<Option<(i32, TransactionState)>> {
-    let deadline = Instant::now() + RETRY_TIMEOUT;
-    loop {
-        let last_error = match find(cluster, CoordinatorKeyType::Transaction, id).await? {
-            Err(code) => code,
-            Ok(node) => {
-                let request = DescribeTransactionsRequest::default()
-                    .with_transactional_ids(vec![TransactionalId(text(id))]);
-                let response = cluster.call(Destination::Node(node), request).await?;
-                let Some(state) = response.transaction_states.into_iter().next() else { return Ok(None) };
-                match ErrorCode::from_code(state.error_code) {
-                    ErrorCode::None => return Ok(Some((node, state))),
-                    ErrorCode::TransactionalIdNotFound => return Ok(None),
-                    code => code,
-                }
-            }
-        };
-        if Instant::now() >= deadline || !last_error.is_retriable() {
-            return Err(Resource::TransactionalId(id.to_owned()).error("describe", last_error, None));
-        }
-        tokio::time::sleep(RETRY_BACKOFF).await;
-    }
+    let request =
+        DescribeTransactionsRequest::default().with_transactional_ids(vec![TransactionalId(text(id))]);
+    let code =
+        |it: &DescribeTransactionsResponse| it.transaction_states.first().map_or(0, |it| it.error_code);
+    let (node, mut response) = Coordinator::Transaction.send(cluster, id, "describe", request, code).await?;
+    let checked = Resource::TransactionalId(id.to_owned()).check("describe", code(&response), None);
+    checked.or_else(|error| error.ignore(ErrorCode::TransactionalIdNotFound))?;
+    Ok(response.transaction_states.pop().filter(|it| it.error_code == 0).map(|state| (node, state)))
 }

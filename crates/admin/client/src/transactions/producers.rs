@@ -8,6 +8,7 @@ use wire::messages::describe_producers_response::ProducerState;
 use wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use wire::messages::{DescribeProducersRequest, WriteTxnMarkersRequest, topic};
 
+use crate::batch::{per_broker, request_topics};
 use crate::offsets::NamedPartition;
 use crate::{ClusterClient, Destination, Error, FanOut, Resource, Result};
 
@@ -32,20 +33,12 @@ pub async fn open_transactions(
     brokers: &mut FanOut,
     leaders: &BTreeMap<NamedPartition, i32>,
 ) -> (Vec<OpenTransaction>, Option<Error>) {
-    let mut requests: BTreeMap<i32, DescribeProducersRequest> = BTreeMap::new();
-    for (id, leader) in leaders {
-        let topics = &mut requests.entry(*leader).or_default().topics;
-        match topics.last_mut().filter(|it| it.name.as_str() == id.topic) {
-            Some(last) => last.partition_indexes.push(id.partition),
-            None => topics.push(
-                TopicRequest::default()
-                    .with_name(topic(&id.topic))
-                    .with_partition_indexes(vec![id.partition]),
-            ),
-        }
-    }
-    let responses =
-        brokers.send_each("describe the producers of some partitions", Vec::from_iter(requests)).await;
+    let partitions = leaders.iter().map(|(id, leader)| (*leader, (id.topic.as_str(), id.partition)));
+    let requests = per_broker(partitions, |led| {
+        let entry = |name, indexes| TopicRequest::default().with_name(name).with_partition_indexes(indexes);
+        DescribeProducersRequest::default().with_topics(request_topics(led, entry))
+    });
+    let responses = brokers.send_each("describe the producers of some partitions", requests).await;
     let (mut open, mut first_error) = (Vec::new(), None);
     for (leader, response) in responses {
         for topic in response.topics {

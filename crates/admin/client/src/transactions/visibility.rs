@@ -1,10 +1,12 @@
 //! Finds out whether ACLs may hide a transactional id, which makes its running transaction look like a hanging one.
 
-use model::ErrorCode;
-use wire::messages::{DescribeAclsRequest, DescribeTransactionsRequest, StrBytes, TransactionalId, text};
+use std::collections::BTreeSet;
 
-use crate::acls::ANY;
-use crate::{ClusterClient, Destination};
+use auth::acl::Filter;
+use model::ErrorCode;
+use wire::messages::{DescribeTransactionsRequest, StrBytes, TransactionalId, text};
+
+use crate::{ClusterClient, Destination, acls};
 
 /// The code of DescribeAcls for the resource type of transactional ids.
 const TRANSACTIONAL_ID: i8 = 5;
@@ -16,23 +18,12 @@ pub async fn may_describe_all_ids(cluster: &mut ClusterClient) -> bool {
 
 /// Whether the principal may describe each name and prefix that has an ACL. Without an authorizer, nothing is hidden.
 async fn may_describe_ids_with_acls(cluster: &mut ClusterClient) -> bool {
-    let request = DescribeAclsRequest::default()
-        .with_resource_type_filter(TRANSACTIONAL_ID)
-        .with_resource_name_filter(None)
-        .with_pattern_type_filter(ANY)
-        .with_principal_filter(None)
-        .with_host_filter(None)
-        .with_operation(ANY)
-        .with_permission_type(ANY);
-    let Ok(response) = cluster.call(Destination::Any, request).await else {
-        return false;
-    };
-    match ErrorCode::from_code(response.error_code) {
-        ErrorCode::None => {
-            let names: Vec<StrBytes> = response.resources.into_iter().map(|it| it.resource_name).collect();
-            names.is_empty() || may_describe(cluster, names).await
+    match acls::describe(cluster, Filter { resource_type: TRANSACTIONAL_ID, ..acls::ALL }).await {
+        Ok(acls) => {
+            let names: BTreeSet<StrBytes> = acls.iter().map(|it| text(&it.resource_name)).collect();
+            names.is_empty() || may_describe(cluster, Vec::from_iter(names)).await
         }
-        code => code == ErrorCode::SecurityDisabled,
+        Err(error) => error.code() == Some(ErrorCode::SecurityDisabled),
     }
 }
 

@@ -13,6 +13,7 @@ use net::{Clock, SystemClock};
 use crate::cluster_client::ClusterClient;
 use crate::configs::{Configs, value};
 use crate::offsets::{EARLIEST, LATEST};
+use crate::partitions::topics_of;
 use crate::trash::survey::{ByPartition, Survey};
 
 const BROKER_KEYS: [&str; 5] = [
@@ -95,9 +96,7 @@ struct Limits {
 pub async fn estimate(cluster: &mut ClusterClient, removal: Removal<'_>) -> Estimate {
     let topics = match removal {
         Removal::Topics(names) => Some(names.to_vec()),
-        Removal::Records(offsets) => {
-            Some(offsets.keys().map(|it| it.topic.to_string()).collect::<BTreeSet<_>>().into_iter().collect())
-        }
+        Removal::Records(offsets) => Some(topics_of(offsets.keys())),
         Removal::Configs(ConfigTarget::Topic(name), _) => Some(vec![name.to_owned()]),
         Removal::Configs(..) => None,
     };
@@ -203,14 +202,12 @@ impl Estimate {
     }
 
     async fn count(&mut self, survey: &mut Survey, affected: &ByPartition<Limits>, removal: Removal<'_>) {
-        let all = |timestamp: i64| affected.keys().map(|name| (name.clone(), timestamp)).collect();
-        let (earliest, latest, now): (ByPartition<_>, ByPartition<_>, _) =
-            (all(EARLIEST), all(LATEST), SystemClock::new().wall().get());
-        let cutoffs =
-            affected.iter().filter_map(|(name, it)| Some((name.clone(), (now - it.age_ms?).max(0))));
-        let cutoffs: ByPartition<_> = cutoffs.collect();
-        let (starts, ends) = (survey.offsets(&earliest).await, survey.offsets(&latest).await);
-        let (recent, sizes) = (survey.offsets(&cutoffs).await, survey.sizes(&latest).await);
+        survey.partitions.retain(|name, _| affected.contains_key(name));
+        let now = SystemClock::new().wall().get();
+        let (starts, ends) =
+            (survey.offsets(|_| Some(EARLIEST)).await, survey.offsets(|_| Some(LATEST)).await);
+        let recent = survey.offsets(|name| Some((now - affected[name].age_ms?).max(0))).await;
+        let sizes = survey.sizes().await;
         for (name, limits) in affected {
             let size = sizes.get(name).copied();
             let cut = match removal {

@@ -57,7 +57,7 @@ async fn send<T>(
         ));
     }
     let request = DiagnosisRequest { node_id: -1, trash: Some(query), ..DiagnosisRequest::new(operation) };
-    let response = Box::pin(cluster.diagnose_once(&request, TIMEOUT)).await?.response.ok_or_else(no_trash)?;
+    let response = cluster.diagnose_once(&request, TIMEOUT).await?.response.ok_or_else(no_trash)?;
     match ErrorCode::from_code(response.error_code) {
         ErrorCode::None => result(response).ok_or_else(no_trash),
         // Only its text distinguishes a released node's unknown operation from the other causes, so all get the note.

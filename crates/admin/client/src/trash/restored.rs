@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use crate::cluster_client::ClusterClient;
 use crate::offsets::{EARLIEST, LATEST};
 use crate::retry::RETRY_BACKOFF;
-use crate::trash::survey::{ByPartition, Survey};
+use crate::trash::survey::Survey;
 
 /// The longest wait for the leaders to serve the records, which lets the next command of a script read them.
 const SERVING_TIMEOUT: Duration = Duration::from_secs(15);
@@ -19,9 +19,8 @@ pub async fn await_serving(cluster: &mut ClusterClient, plan: &RestorePlan) -> b
     let deadline = Instant::now() + SERVING_TIMEOUT;
     while Instant::now() < deadline {
         if let Some(mut survey) = Survey::start(cluster, Some(std::slice::from_ref(&plan.target))).await {
-            let all = |time| survey.partitions.keys().map(|name| (name.clone(), time)).collect();
-            let (earliest, latest): (ByPartition<_>, ByPartition<_>) = (all(EARLIEST), all(LATEST));
-            let (starts, ends) = (survey.offsets(&earliest).await, survey.offsets(&latest).await);
+            let (starts, ends) =
+                (survey.offsets(|_| Some(EARLIEST)).await, survey.offsets(|_| Some(LATEST)).await);
             let served = starts
                 .iter()
                 .filter_map(|(name, start)| Some((name.partition.get(), (*start, *ends.get(name)?))));

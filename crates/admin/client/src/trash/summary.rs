@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::{TopicId, TrashCause};
 use private_rpc::diagnosis::{TrashEntry, TrashListing};
 
+use crate::batch::group_by;
+
 /// The entries of one topic ID that have one cause.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TrashGroup {
@@ -75,10 +77,8 @@ pub fn summarize(listing: &TrashListing) -> Vec<TrashGroup> {
 /// Returns the cause of each entry's group. A follower's entry has that of a leader's entry with the same records.
 pub fn group_causes(entries: &[TrashEntry]) -> Vec<&str> {
     let is_leaders = |cause: TrashCause| cause.advances_start() && cause != TrashCause::FollowedLeader;
-    let mut of_leaders: BTreeMap<_, Vec<&TrashEntry>> = BTreeMap::new();
-    for entry in entries.iter().filter(|it| TrashCause::from_name(&it.cause).is_some_and(is_leaders)) {
-        of_leaders.entry((entry.topic_id, entry.partition)).or_default().push(entry);
-    }
+    let of_leaders = entries.iter().filter(|it| TrashCause::from_name(&it.cause).is_some_and(is_leaders));
+    let of_leaders = group_by(of_leaders.map(|it| ((it.topic_id, it.partition), it)));
     let causes = entries.iter().map(|entry| {
         let is_followers = entry.cause == TrashCause::FollowedLeader.name();
         let leaders = of_leaders.get(&(entry.topic_id, entry.partition)).filter(|_| is_followers);

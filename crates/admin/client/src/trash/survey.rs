@@ -7,12 +7,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use model::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
+use model::{ErrorCode, TopicPartition};
 use wire::messages::{ApiRequest, DescribeConfigsRequest, DescribeConfigsResponse};
 
+use crate::batch::per_broker;
 use crate::cluster_client::{ClusterClient, Destination, within};
 use crate::configs::{Configs, DescribeOptions, EntityType, describe_request};
-use crate::topics::logs::{offset_requests, size_requests};
+use crate::{log_dirs, offsets, partitions};
 
 /// The longest wait for one response. A broker that is frozen must not delay the change for long.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -43,7 +44,7 @@ impl Survey {
         for topic in &metadata.topics {
             survey.has_hidden_topics |= topic.error_code == ErrorCode::TopicAuthorizationFailed.code();
             for it in &topic.partitions {
-                let name = name(topic.name.as_ref()?, it.partition_index)?;
+                let name = partitions::name(topic.name.as_ref()?, it.partition_index).ok()?;
                 let replicas = it.replica_nodes.iter().map(|node| node.0).collect();
                 survey.partitions.insert(name, (it.leader_id.0, replicas));
             }
@@ -74,43 +75,28 @@ impl Survey {
         found
     }
 
-    /// Returns the offset for each partition's timestamp. It is negative if no record is as recent.
-    pub async fn offsets(&mut self, timestamps: &ByPartition<i64>) -> ByPartition<i64> {
-        let requests = offset_requests(self.with_leaders(timestamps));
-        let mut found = BTreeMap::new();
-        for response in self.send(requests).await {
-            for topic in &response.topics {
-                for it in topic.partitions.iter().filter(|it| it.error_code == 0) {
-                    found.extend(name(&topic.name, it.partition_index).map(|name| (name, it.offset)));
-                }
-            }
-        }
-        found
-    }
-
-    /// Returns the size of the leader's local log for each of `partitions`.
-    pub async fn sizes(&mut self, partitions: &ByPartition<i64>) -> ByPartition<u64> {
-        let replicas =
-            self.with_leaders(partitions).into_iter().map(|(leader, name, index, _)| (leader, name, index));
-        let requests = size_requests(replicas.collect());
-        let mut found = BTreeMap::new();
-        for response in self.send(requests).await {
-            for topic in response.results.iter().flat_map(|dir| &dir.topics) {
-                for it in topic.partitions.iter().filter(|it| !it.is_future_key) {
-                    found.extend(
-                        name(&topic.name, it.partition_index).zip(u64::try_from(it.partition_size).ok()),
-                    );
-                }
-            }
-        }
-        found
-    }
-
-    fn with_leaders<'a>(&self, values: &'a ByPartition<i64>) -> Vec<(i32, &'a str, i32, i64)> {
-        let known = values.iter().filter_map(|(name, value)| {
-            Some((self.partitions.get(name)?.0, name.topic.as_str(), name.partition.get(), *value))
+    /// Returns the offsets for the partitions that have a `timestamp`. One is negative if no record is as recent.
+    pub async fn offsets(&mut self, timestamp: impl Fn(&TopicPartition) -> Option<i64>) -> ByPartition<i64> {
+        let led = self.partitions.iter().filter_map(|(name, (leader, _))| {
+            Some((*leader, (name.topic.as_str(), name.partition.get(), timestamp(name)?)))
         });
-        known.collect()
+        let requests = per_broker(led, offsets::request);
+        let results = self.send(requests).await.into_iter().flat_map(offsets::results);
+        results
+            .filter_map(|(id, offset)| partitions::name(&id.topic, id.partition).ok().zip(offset.ok()))
+            .collect()
+    }
+
+    /// Returns the size of each leader's local log.
+    pub async fn sizes(&mut self) -> ByPartition<u64> {
+        let led =
+            self.partitions.iter().map(|(name, it)| (it.0, (name.topic.as_str(), name.partition.get())));
+        let requests = per_broker(led, log_dirs::request);
+        let responses = self.send(requests).await;
+        let sizes = responses.iter().flat_map(log_dirs::current_replicas).filter_map(|(topic, it)| {
+            partitions::name(topic, it.partition_index).ok().zip(u64::try_from(it.partition_size).ok())
+        });
+        sizes.collect()
     }
 
     /// Sends each broker its request, and drops the brokers that do not respond.
@@ -129,10 +115,6 @@ impl Survey {
         }
         responses
     }
-}
-
-fn name(topic: &str, index: i32) -> Option<TopicPartition> {
-    Some(TopicPartition { topic: TopicName::new(topic).ok()?, partition: PartitionIndex::new(index) })
 }
 
 fn describe(kind: EntityType, names: &[String], keys: &[&str]) -> DescribeConfigsRequest {

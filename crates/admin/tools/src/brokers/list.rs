@@ -1,7 +1,7 @@
 //! `kastle brokers list`: lists each broker with its state and load.
 
 use clap::Args;
-use client::layout;
+use client::reassignments::layout;
 use model::NodeId;
 use reassignment::{BrokerAvailability, BrokerLayout, BrokerLoad};
 use serde_json::{Value, json};

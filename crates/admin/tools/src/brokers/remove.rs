@@ -1,7 +1,8 @@
 //! `kastle brokers remove NODE`: unregisters a broker. A stale registration would block feature upgrades.
 
 use clap::Args;
-use client::{cordons, layout, nodes};
+use client::nodes;
+use client::reassignments::{cordons, layout};
 use model::NodeId;
 use reassignment::{BrokerAvailability, ClusterLayout};
 use serde_json::json;

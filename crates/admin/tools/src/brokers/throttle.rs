@@ -5,7 +5,7 @@
 //! it is left in place it only slows later reassignments.
 
 use clap::Args;
-use client::throttles;
+use client::reassignments::throttles;
 use serde_json::json;
 
 use crate::change::ChangeArguments;

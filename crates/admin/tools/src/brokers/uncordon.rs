@@ -1,7 +1,7 @@
 //! `kastle brokers uncordon NODE`: allows a drained broker to receive replicas again.
 
 use clap::Args;
-use client::cordons;
+use client::reassignments::cordons;
 use model::NodeId;
 use serde_json::json;
 

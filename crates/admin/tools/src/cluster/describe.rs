@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use client::features::FeatureLevels;
-use client::nodes::ClusterNodes;
-use client::registered::address_of;
+use client::nodes::{ClusterNodes, address_of};
 use client::{ClusterClient, format_address};
 use quorum::VoterHealth;
 use serde_json::{Value, json};

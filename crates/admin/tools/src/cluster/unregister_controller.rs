@@ -32,7 +32,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
         change
             .confirm(&format!("Unregister controller {id}? Feature upgrades will no longer consider it."))?;
         if !change.dry_run {
-            match client::quorum::unregister_controller(&mut cluster, id).await {
+            match client::nodes::unregister_controller(&mut cluster, id).await {
                 Err(error) if error.code() == Some(ErrorCode::ControllerIdNotRegistered) => {
                     return reject("it is not registered; for a broker, use `kastle brokers remove`");
                 }

@@ -6,8 +6,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use client::configs::{self, APPEND, DELETE, Edit, EntityType, ResourceChange, SET, SUBTRACT, find_key};
+use client::groups::observe;
 use client::trash::{self, ConfigTarget, Estimate, Removal};
-use client::{ClusterClient, Error};
+use client::{ClusterClient, Error, FanOut};
 use model::ErrorCode;
 use serde_json::{Value, json};
 
@@ -273,7 +274,8 @@ async fn note_ineffective(cluster: &mut ClusterClient, entities: &Entities, edit
     match entities.kind {
         _ if keys.is_empty() => {}
         EntityType::Group => {
-            for name in configs::missing_groups(cluster, &entities.names).await? {
+            let existing = observe::listing(&mut FanOut::sequential(cluster.fork())).await?;
+            for name in entities.names.iter().filter(|name| !existing.contains_key(*name)) {
                 print_note(format_args!("group {name} does not exist yet; its configs apply once it does"));
             }
         }

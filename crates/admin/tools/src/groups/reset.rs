@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::{ArgGroup, Args, ValueEnum};
 use client::groups::description;
@@ -110,8 +109,6 @@ pub fn run(arguments: &Arguments) -> CommandResult {
 }
 
 fn strategy(arguments: &Arguments) -> CommandResult<ResetStrategy> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis());
-    let now = i64::try_from(now).unwrap_or(i64::MAX);
     let invalid =
         |flag: &str, text: &str, cause: &str| Failure::usage(format!("invalid {flag} {text}: {cause}"));
     if let Some(text) = &arguments.to_datetime {
@@ -122,7 +119,7 @@ fn strategy(arguments: &Arguments) -> CommandResult<ResetStrategy> {
     if let Some(text) = &arguments.by_duration {
         let expected = "expected a duration with a unit, such as 15m, 2h, 30d or P1DT2H";
         let span = units::span_ms(text).ok_or_else(|| invalid("--by-duration", text, expected))?;
-        return Ok(ResetStrategy::Time(now.saturating_sub(span).max(0)));
+        return Ok(ResetStrategy::Time(units::now_ms().saturating_sub(span).max(0)));
     }
     if let Some(path) = &arguments.from_file {
         return Ok(ResetStrategy::PerPartition(offsets_file::read(path, &arguments.group)?));

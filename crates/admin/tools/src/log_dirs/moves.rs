@@ -1,8 +1,8 @@
 //! `kastle log-dirs move`: moves replicas between the log directories of one broker, or cancels such moves.
 
 use clap::{ArgGroup, Args};
-use client::dir_moves::{self, DirMove};
 use client::log_dirs::BrokerDirs;
+use client::reassignments::dir_moves::{self, DirMove};
 use client::{ClusterClient, partitions};
 use model::{NodeId, TopicPartition};
 use serde_json::{Value, json};

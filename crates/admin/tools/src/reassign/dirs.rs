@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use client::dir_moves::{self, DirMove, UnusableDir};
 use client::log_dirs::BrokerDirs;
+use client::reassignments::dir_moves::{self, DirMove, UnusableDir};
 use client::{ClusterClient, Error};
 use tokio::time::Instant;
 

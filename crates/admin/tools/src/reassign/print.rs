@@ -1,6 +1,7 @@
 //! Prints plans and the reassignments in progress, as tables or as JSON.
 
-use client::{ClusterClient, layout, reassignments};
+use client::ClusterClient;
+use client::reassignments::{self, layout};
 use model::{NodeId, TopicPartition};
 use reassignment::{BrokerLoad, ClusterLayout, PartitionMove};
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Parses the throttle of a plan, and reports its removal.
 
 use client::ClusterClient;
-use client::throttles::{self, Cleared};
+use client::reassignments::throttles::{self, Cleared};
 use model::TopicPartition;
 
 use crate::failure::{CommandResult, print_note};

@@ -9,7 +9,7 @@ use wire::messages::describe_transactions_response::TransactionState;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line};
 use crate::output;
-use crate::transactions::now;
+use crate::units::now_ms;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -75,7 +75,7 @@ fn show(node: i32, state: &TransactionState) -> CommandResult {
         state.transaction_timeout_ms,
     ))?;
     if let Some(start_time) = start_time(state) {
-        print_line(format_args!("  started {} ms ago", now().saturating_sub(start_time)))?;
+        print_line(format_args!("  started {} ms ago", now_ms().saturating_sub(start_time)))?;
     }
     let partitions = partitions(state);
     if !partitions.is_empty() {

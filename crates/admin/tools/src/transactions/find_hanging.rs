@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, record_failure};
 use crate::output;
-use crate::transactions::now;
+use crate::units::now_ms;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -79,7 +79,7 @@ async fn find_candidates(brokers: &mut FanOut, arguments: &Arguments) -> Command
             && arguments.broker.is_none_or(|broker| broker == *leader)
     });
     let max_timeout_ms = i64::try_from(arguments.max_timeout.as_millis()).unwrap_or(i64::MAX);
-    let cutoff = now().saturating_sub(max_timeout_ms);
+    let cutoff = now_ms().saturating_sub(max_timeout_ms);
     let (mut open, error) = producers::open_transactions(brokers, &selected.collect()).await;
     error.map_or(brokers.check(), Err)?;
     open.retain(|it| it.producer.last_timestamp < cutoff);
@@ -104,6 +104,6 @@ fn row(open: &OpenTransaction) -> Vec<String> {
         producer.producer_id.0.to_string(),
         producer.producer_epoch.to_string(),
         producer.coordinator_epoch.to_string(),
-        now().saturating_sub(producer.last_timestamp).to_string(),
+        now_ms().saturating_sub(producer.last_timestamp).to_string(),
     ]
 }

@@ -1,7 +1,7 @@
 //! `kastle quorum add`: makes an observing controller a voter.
 
 use clap::Args;
-use client::voters::{self, Voters};
+use client::quorum::voters::{self, Voters};
 use model::NodeId;
 use quorum::VoterHealth;
 

@@ -1,7 +1,7 @@
 //! `kastle quorum remove`: removes a controller from the voters.
 
 use clap::Args;
-use client::voters::{self, Voters};
+use client::quorum::voters::{self, Voters};
 use model::{ErrorCode, NodeId};
 use quorum::VoterHealth;
 
@@ -39,7 +39,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
         }
         // A stale registration would block upgrades to feature levels that it does not support.
         if !change.dry_run && quorum.health(node) == Some(VoterHealth::Unresponsive) {
-            let outcome = client::quorum::unregister_controller(&mut cluster, node.get()).await;
+            let outcome = client::nodes::unregister_controller(&mut cluster, node.get()).await;
             outcome.or_else(|error| error.ignore(ErrorCode::ControllerIdNotRegistered))?;
         }
         let others = quorum.ids().filter(|id| *id != node);

@@ -1,7 +1,7 @@
 //! `kastle quorum replace`: replaces a voter's directory id after its disk was replaced.
 
 use clap::Args;
-use client::voters::{self, Voters};
+use client::quorum::voters::{self, Voters};
 use model::NodeId;
 use quorum::VoterHealth;
 

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use client::configs::{self, EntityType};
 use client::features::{self, UpdateType};
 use client::leaders::{self, ElectionType};
-use client::voters::{self, Voters};
-use client::{ClusterClient, Destination, cordons, reassignments};
+use client::quorum::voters::{self, Voters};
+use client::reassignments::{self, cordons};
+use client::{ClusterClient, Destination};
 use model::{ErrorCode, NodeId};
 use operator_plan::{Membership, PodState, Step};
 use operator_resources::{names, render};
@@ -200,7 +201,7 @@ impl<'a> Executor<'a, '_> {
             outcome.or_else(|error| error.ignore(ErrorCode::BrokerIdNotRegistered))?;
         }
         if pool.is_controller() {
-            let outcome = client::quorum::unregister_controller(admin, node.get()).await;
+            let outcome = client::nodes::unregister_controller(admin, node.get()).await;
             let outcome = outcome.or_else(|error| error.ignore(ErrorCode::ControllerIdNotRegistered));
             // An older `metadata.version` cannot remove the registration.
             outcome.or_else(|error| error.ignore(ErrorCode::UnsupportedVersion))?;

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use client::configs::{self, DescribeOptions, EntityType};
 use client::features::FeatureLevels;
-use client::{ClusterClient, Destination, Error, layout, reassignments};
+use client::reassignments::{self, layout};
+use client::{ClusterClient, Destination, Error};
 use futures_util::future::join_all;
 use model::{NodeId, Offset, TopicName};
 use operator_plan::{ClusterState, Membership, PodPhase, PodState, QuorumState, VoterProgress, VoterState};

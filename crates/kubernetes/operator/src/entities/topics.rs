@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 
+use client::reassignments::{self, layout};
 use client::topics::{self, NewPartitions, NewTopic, Topic};
-use client::{ClusterClient, Result, configs, layout, reassignments};
+use client::{ClusterClient, Result, configs};
 use model::{ErrorCode, PartitionIndex, TopicId, TopicName};
 use operator_resources::entity::{Entity, Problem};
 use operator_resources::topic::{DesiredTopic, KastleTopic, TopicDetails, plan_replicas};

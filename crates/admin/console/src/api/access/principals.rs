@@ -61,7 +61,7 @@ struct Principals {
 
 pub(super) async fn list(caller: Caller, Query(paging): Query<PageQuery>) -> ApiResult<Json<PrincipalList>> {
     let sort = paging.sort_key(&["principal", "acl_count", "quota_count"])?;
-    let Principals { rows, has_authorizer, notices, .. } = Box::pin(Principals::read(&caller)).await?;
+    let Principals { rows, has_authorizer, notices, .. } = Principals::read(&caller).await?;
     let mut rows: Vec<PrincipalRow> =
         rows.into_values().filter(|row| paging.matches(&row.principal)).collect();
     paging.sort_by(&mut rows, |one, other| match sort {
@@ -77,7 +77,7 @@ pub(super) async fn describe(
     Query(query): Query<DescribeQuery>,
 ) -> ApiResult<Json<PrincipalDetails>> {
     let principal = parse_principal(&query.name);
-    let mut all = Box::pin(Principals::read(&caller)).await?;
+    let mut all = Principals::read(&caller).await?;
     let row = all.row(principal.to_string()).clone();
     // The defaults for users apply where the user has no quota of its own.
     let applies = |quota: &Quota| {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use client::history::search_audit_log;
-use client::registered::address_of;
+use client::nodes::address_of;
 use client::{ClusterClient, within};
 use futures_util::future::join_all;
 use private_rpc::diagnosis::{AuditEntry, AuditPage, AuditQuery};

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use auth::Operation;
 use axum::Json;
 use axum::extract::Query;
-use client::registered::Registered;
+use client::nodes::Registered;
 use diagnosis::statistics::{HISTORY_MS, STEP_MS};
 use model::ErrorCode;
 use serde::{Deserialize, Serialize};

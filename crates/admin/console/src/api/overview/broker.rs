@@ -8,7 +8,7 @@ use auth::Operation;
 use axum::Json;
 use axum::extract::Query;
 use client::configs::{DescribeOptions, EntityType};
-use client::registered::{Registered, address_of};
+use client::nodes::{Registered, address_of};
 use client::{ClusterClient, Destination, format_address, health, within};
 use private_rpc::diagnosis::NodeFacts;
 use serde::{Deserialize, Serialize};

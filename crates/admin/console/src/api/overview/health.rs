@@ -60,7 +60,7 @@ pub(super) async fn full_check(State(console): State<Console>, caller: Caller) -
         ));
     };
     let mut client = caller.client();
-    let (_, observation) = Box::pin(health::observe(&mut client, FULL_CHECK_TIMEOUT)).await?;
+    let (_, observation) = health::observe(&mut client, FULL_CHECK_TIMEOUT).await?;
     Ok(Json(diagnose(&observation, &Thresholds::default()).into()))
 }
 

@@ -3,7 +3,7 @@
 use auth::Operation;
 use client::format_address;
 use client::health::{NO_SUMMARY, Survey};
-use client::registered::address_of;
+use client::nodes::address_of;
 use diagnosis::health::{BrokerState, LogDirObservation, VoterState};
 use private_rpc::diagnosis::{ClusterSummary, RunningReassignment};
 use serde::Serialize;

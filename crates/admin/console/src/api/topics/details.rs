@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::Query;
 use client::Error;
 use client::topics::leader;
-use client::topics::logs::{LAST_UPLOADED, LOCAL_START, Ranges, Sizes, offsets, total};
+use client::topics::logs::{Tiers, total};
 use serde::Serialize;
 
 use crate::api::topics::errors::lookup_notices;
@@ -85,13 +85,9 @@ pub(super) async fn traffic(caller: Caller, Query(query): Query<TopicQuery>) -> 
 pub(super) async fn tiering(caller: Caller, Query(query): Query<TopicQuery>) -> ApiResult<Json<Tiering>> {
     caller.require(Capability::Details)?;
     let topic = &find_topic(&caller, &query.name).await?;
-    let (client, topics) = (caller.client(), slice::from_ref(topic));
-    let (ranges, local_starts, uploaded, sizes) = tokio::join!(
-        Box::pin(Ranges::fetch(&client, topics)),
-        Box::pin(offsets(&client, topics, LOCAL_START)),
-        Box::pin(offsets(&client, topics, LAST_UPLOADED)),
-        Box::pin(Sizes::fetch(&client, topics)),
-    );
+    let tiers = Tiers::fetch(&caller.client(), slice::from_ref(topic)).await;
+    let notices = lookup_notices(&caller, &[&tiers.failures()]);
+    let Tiers { ranges, local_starts, uploaded, sizes } = tiers;
     let between = |from: i64, to: i64| Some((to - from).max(0));
     let local_records =
         total(topic, &|it| between(*local_starts.get(topic, it)?, *ranges.ends.get(topic, it)?));
@@ -103,10 +99,6 @@ pub(super) async fn tiering(caller: Caller, Query(query): Query<TopicQuery>) -> 
     stalls.retain(|stall| concerns(stall, &topic.name));
     stalls.sort();
     stalls.dedup();
-    let notices = lookup_notices(
-        &caller,
-        &[&ranges.failures(), &local_starts.failures, &uploaded.failures, &sizes.partitions.failures],
-    );
     Ok(Json(Tiering { local_records, remote_records, pending_records, stalls, notices }))
 }
 

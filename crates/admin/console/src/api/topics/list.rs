@@ -74,7 +74,7 @@ pub(super) async fn list(
     topics.retain(|topic| (query.internal || !topic.is_internal) && paging.matches(&topic.name));
     topics.sort_by(|one, other| one.name.cmp(&other.name));
     let mut notices = Vec::new();
-    let values = Box::pin(sort_values(&caller, &topics, key, &mut notices)).await;
+    let values = sort_values(&caller, &topics, key, &mut notices).await;
     let mut rows: Vec<(Option<i64>, Topic)> = values.into_iter().zip(topics).collect();
     paging.sort_by_optional(&mut rows, |(value, _)| *value);
     let Page { items, total, offset, limit } = paging.page(rows).map(|(_, topic)| topic);

@@ -5,7 +5,7 @@ use std::slice;
 use auth::Operation;
 use axum::Json;
 use axum::extract::Query;
-use client::topics::logs::{LAST_UPLOADED, LOCAL_START, Ranges, Sizes, offsets};
+use client::topics::logs::{Ranges, Sizes, Tiers};
 use client::topics::{self, NewPartitions, Topic, is_healthy, leader};
 use serde::{Deserialize, Serialize};
 use wire::messages::BrokerId;
@@ -71,9 +71,8 @@ pub(super) async fn list(
     let mut topic = find_topic(&caller, &query.name).await?;
     topic.partitions.retain(|it| !query.unhealthy || !is_healthy(it));
     let (client, all) = (caller.client(), slice::from_ref(&topic));
-    let ranges =
-        if key == "records" { Box::pin(Ranges::fetch(&client, all)).await } else { Ranges::default() };
-    let sizes = if key == "size" { Box::pin(Sizes::fetch(&client, all)).await } else { Sizes::default() };
+    let ranges = if key == "records" { Ranges::fetch(&client, all).await } else { Ranges::default() };
+    let sizes = if key == "size" { Sizes::fetch(&client, all).await } else { Sizes::default() };
     let mut rows = std::mem::take(&mut topic.partitions);
     paging.sort_by_optional(&mut rows, |it| match key {
         "leader" => leader(it).map(i64::from),
@@ -92,13 +91,8 @@ pub(super) async fn list(
 }
 
 async fn describe(caller: &Caller, topic: &Topic) -> (Vec<Partition>, Vec<Notice>) {
-    let (client, topics) = (caller.client(), slice::from_ref(topic));
-    let (ranges, local_starts, uploaded, sizes) = tokio::join!(
-        Box::pin(Ranges::fetch(&client, topics)),
-        Box::pin(offsets(&client, topics, LOCAL_START)),
-        Box::pin(offsets(&client, topics, LAST_UPLOADED)),
-        Box::pin(Sizes::fetch(&client, topics)),
-    );
+    let tiers = Tiers::fetch(&caller.client(), slice::from_ref(topic)).await;
+    let Tiers { ranges, local_starts, uploaded, sizes } = &tiers;
     let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect();
     let row = |it: &MetadataResponsePartition| Partition {
         partition: it.partition_index,
@@ -114,14 +108,7 @@ async fn describe(caller: &Caller, topic: &Topic) -> (Vec<Partition>, Vec<Notice
         size_bytes: sizes.local(topic, it),
         remote_size_bytes: sizes.remote(topic, it),
     };
-    let rows = topic.partitions.iter().map(row).collect();
-    (
-        rows,
-        lookup_notices(
-            caller,
-            &[&ranges.failures(), &local_starts.failures, &uploaded.failures, &sizes.partitions.failures],
-        ),
-    )
+    (topic.partitions.iter().map(row).collect(), lookup_notices(caller, &[&tiers.failures()]))
 }
 
 pub(super) async fn grow(

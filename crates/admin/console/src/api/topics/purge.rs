@@ -10,11 +10,11 @@ use std::slice;
 use auth::Operation;
 use axum::Json;
 use axum::extract::Query;
-use client::Error;
+use client::partitions;
 use client::topics::logs::Ranges;
 use client::topics::{Topic, leader, records};
 use client::trash::Removal;
-use model::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
+use model::{ErrorCode, TopicPartition};
 use net::{Clock, SystemClock};
 use serde::{Deserialize, Serialize};
 
@@ -88,7 +88,7 @@ pub(super) async fn plan(caller: Caller, Query(query): Query<PlanQuery>) -> ApiR
     }
     let mut offsets = BTreeMap::new();
     for (&index, offset) in &before_offsets {
-        offsets.insert(partition_of(&topic, index)?, offset.0);
+        offsets.insert(partitions::name(&topic.name, index)?, offset.0);
     }
     let removal = RemovalEstimate::new(&caller, Removal::Records(&offsets)).await;
     Ok(Json(Plan { id: topic.id_text(), records: total, before_offsets, removal, notices }))
@@ -140,14 +140,9 @@ fn deletions(topic: &Topic, offsets: &Offsets, action: &str) -> ApiResult<Vec<(i
                 "cannot {action}: partition {index} has no leader; select other partitions"
             ))
         })?;
-        deletions.push((leader, partition_of(topic, index)?, offset));
+        deletions.push((leader, partitions::name(&topic.name, index)?, offset));
     }
     Ok(deletions)
-}
-
-fn partition_of(topic: &Topic, index: i32) -> ApiResult<TopicPartition> {
-    let topic = TopicName::new(&topic.name).map_err(|_| Error::unexpected_response())?;
-    Ok(TopicPartition { topic, partition: PartitionIndex::new(index) })
 }
 
 fn parse_partitions(text: &str, count: usize) -> Result<Vec<RangeInclusive<i32>>, String> {

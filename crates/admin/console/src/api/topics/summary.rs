@@ -77,11 +77,11 @@ pub(super) async fn summarize(caller: &Caller, topics: &[Topic]) -> (Vec<TopicSu
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone()).collect();
     let client = caller.client();
     let (ranges, sizes, configs, rates, mut groups) = tokio::join!(
-        Box::pin(Ranges::fetch(&client, topics)),
-        Box::pin(Sizes::fetch(&client, topics)),
-        Box::pin(main_configs(caller, topics)),
-        Box::pin(statistics::rates_of(caller, &names)),
-        Box::pin(statistics::topic_groups(caller, &names)),
+        Ranges::fetch(&client, topics),
+        Sizes::fetch(&client, topics),
+        main_configs(caller, topics),
+        statistics::rates_of(caller, &names),
+        statistics::topic_groups(caller, &names),
     );
     let mut notices = lookup_notices(caller, &[&ranges.failures(), &sizes.partitions.failures]);
     notices.extend(sample_notices(&rates).chain(sample_notices(&groups)));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
-use client::dir_moves::{self, DirMove};
+use client::reassignments::dir_moves::{self, DirMove};
 use client::{ClusterClient, partitions, reassignments};
 use model::TopicPartition;
 use serde_json::json;

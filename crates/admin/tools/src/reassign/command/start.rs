@@ -9,9 +9,10 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
-use client::dir_moves::{self, DirMove};
 use client::partitions::topics_of;
-use client::{ClusterClient, configs, layout, reassignments};
+use client::reassignments::dir_moves::{self, DirMove};
+use client::reassignments::{self, layout};
+use client::{ClusterClient, configs};
 use reassignment::{ClusterLayout, PartitionMove};
 use serde_json::{Value, json};
 
@@ -200,7 +201,7 @@ fn save_rollback(path: &Path, moves: &[PartitionMove], dry_run: bool) -> Command
 async fn apply(cluster: &mut ClusterClient, plan: Plan, arguments: &Arguments) -> CommandResult {
     let Plan { targets, moves, replacing, dir_moves } = plan;
     if let Some(rate) = arguments.throttle {
-        client::throttles::set(cluster, &moves, rate).await?;
+        reassignments::throttles::set(cluster, &moves, rate).await?;
     }
     if let Some(rate) = arguments.log_dirs_throttle {
         dir_moves::set_throttle(cluster, &dir_moves, rate).await?;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use client::ClusterClient;
-use client::dir_moves::DirMove;
 use client::log_dirs::BrokerDirs;
+use client::reassignments::dir_moves::DirMove;
 use model::{NodeId, TopicPartition};
 use reassignment::{BrokerAvailability, ClusterLayout, PartitionMove};
 

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::Args;
+use client::ClusterClient;
 use client::partitions::{self, topics_of};
-use client::{ClusterClient, dir_moves, reassignments};
+use client::reassignments::{self, dir_moves};
 use model::{NodeId, TopicPartition};
 use serde_json::{Value, json};
 

@@ -11,12 +11,13 @@ use tokio::time::Instant;
 use wire::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use wire::messages::{AlterReplicaLogDirsRequest, text, topic};
 
+use crate::batch::group_by;
 use crate::cluster_client::{ClusterClient, Destination};
 use crate::error::{Error, Resource, Result};
 use crate::log_dirs::{BrokerDirs, ReplicaLocation};
 use crate::partitions::{self, by_topic};
+use crate::reassignments::{cordons, throttles};
 use crate::retry::{RETRY_BACKOFF, RETRY_TIMEOUT, UnreachableRetry};
-use crate::{cordons, throttles};
 
 const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -94,9 +95,9 @@ pub async fn clear_throttle(cluster: &mut ClusterClient, nodes: BTreeSet<NodeId>
 
 /// Starts the moves. A move to a replica's current directory cancels its move in progress.
 pub async fn start(cluster: &mut ClusterClient, moves: &[DirMove]) -> Result {
-    let mut groups: BTreeMap<(NodeId, &str), Vec<TopicPartition>> = BTreeMap::new();
-    moves.iter().for_each(|it| groups.entry((it.node, &it.to)).or_default().push(it.partition.clone()));
-    for ((node, dir), mut pending) in groups {
+    for ((node, dir), mut pending) in
+        group_by(moves.iter().map(|it| ((it.node, &it.to), it.partition.clone())))
+    {
         let deadline = Instant::now() + RETRY_TIMEOUT;
         while !pending.is_empty() {
             let topics = by_topic(&pending).into_iter().map(|(name, indexes)| {

@@ -11,8 +11,9 @@ use crate::cluster_client::ClusterClient;
 use crate::error::{Error, Result};
 use crate::log_dirs::BrokerDirs;
 use crate::nodes::ClusterNodes;
+use crate::partitions;
+use crate::reassignments::cordons;
 use crate::retry::UnreachableRetry;
-use crate::{cordons, partitions};
 
 /// Reads the layout of the whole cluster. Retries while a failed broker is not yet fenced.
 pub async fn read(cluster: &mut ClusterClient) -> Result<ClusterLayout> {
