@@ -12,6 +12,7 @@ pub mod members;
 pub mod open_loop;
 pub mod paced;
 pub mod produce;
+pub mod raw;
 pub mod responses;
 pub mod schedule;
 pub mod stream;

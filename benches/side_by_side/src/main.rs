@@ -10,7 +10,6 @@
 //! standard output.
 
 mod arguments;
-mod client;
 mod floor;
 mod load;
 mod os;

@@ -26,8 +26,9 @@ mod workload;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use client::topics::{self, NewTopic};
+use needs::wait::{Wait, block_on, eventually, require};
 
-use crate::client::BenchTopic;
 use crate::load::frames::{BatchSize, EncodedBatch, ProduceFrame};
 use crate::load::produce::RunBounds;
 use crate::load::stream::dial;
@@ -178,16 +179,23 @@ const TOPICS_PER_REQUEST: usize = 100;
 
 /// Creates topics with `partitions` partitions in total, and waits until each has a leader.
 fn create_many(cluster: &BenchCluster<'_>, partitions: usize) -> Result<()> {
-    let topics: Vec<BenchTopic> = (0..partitions / PARTITIONS_EACH as usize)
-        .map(|number| BenchTopic {
-            name: format!("many-{number}"),
-            partitions: PARTITIONS_EACH,
-            configs: Vec::new(),
-        })
-        .collect();
+    let topic = |number| NewTopic {
+        name: format!("many-{number}"),
+        partitions: Some(PARTITIONS_EACH),
+        ..NewTopic::default()
+    };
+    let all: Vec<NewTopic> = (0..partitions / PARTITIONS_EACH as usize).map(topic).collect();
     let mut client = cluster.client()?;
-    topics.chunks(TOPICS_PER_REQUEST).try_for_each(|call| client.create(call))?;
-    client.await_leaders(None, partitions).map(drop)
+    for batch in all.chunks(TOPICS_PER_REQUEST) {
+        block_on(topics::create(&mut client, batch, false))?.all()?;
+    }
+    // The wait is measured, so it polls more often than the client would.
+    eventually(Wait::secs(120).every_ms(5).fail_fast(), || {
+        let metadata = block_on(client.metadata(None, false))?;
+        let led =
+            metadata.topics.iter().flat_map(|it| &it.partitions).filter(|it| it.leader_id.0 >= 0).count();
+        require(led >= partitions, format!("{partitions} partitions have a leader, not only {led}"))
+    })
 }
 
 /// Counts the partitions that `node` leads, or those without a leader for `-1`.

@@ -1,5 +1,6 @@
 //! The servers under test: obtaining them, and starting, stopping and measuring their nodes.
 
+mod admin;
 mod build;
 mod cluster;
 mod cpu;
@@ -9,6 +10,7 @@ mod security;
 mod software;
 mod tracer;
 
+pub use admin::{await_coordinator, client_for, total_end_offset};
 pub use cluster::{BenchCluster, ClusterProfile, WarmUpOutcome};
 pub use cpu::own_cpu_seconds;
 pub use process::ServerProcess;

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
 use needs::ports::free_ports;
-use needs::wait::{Wait, eventually, require};
+use needs::wait::{Wait, block_on, eventually, require};
 use tempfile::TempDir;
 
 const WAIT: Wait = Wait::secs(900).every_ms(100);
@@ -562,8 +562,7 @@ fn send(
     request: impl Into<wire::messages::RequestKind>,
 ) -> wire::messages::ResponseKind {
     let (host, port) = address.rsplit_once(':').expect("an address");
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    runtime.block_on(async {
+    block_on(async {
         let port = port.parse().expect("a port");
         let options = net::ConnectOptions::default();
         let connection = net::Connection::connect(&net::TcpNetwork, host, port, &options).await;
@@ -571,21 +570,6 @@ fn send(
             connection.expect("the node is listening").send(version, request, Duration::from_secs(10)).await;
         sent.expect("a response")
     })
-}
-
-/// Disables the leader's verification of transactions with their coordinator.
-fn disable_transaction_verification(address: &str) {
-    use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-    use wire::messages::{IncrementalAlterConfigsRequest, ResponseKind, text};
-
-    let config = AlterableConfig::default()
-        .with_name(text("transaction.partition.verification.enable"))
-        .with_value(Some(text("false")));
-    let brokers = AlterConfigsResource::default().with_resource_type(4).with_configs(vec![config]);
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![brokers]);
-    let response = send(address, 1, request);
-    let ResponseKind::IncrementalAlterConfigs(response) = response else { panic!("{response:?}") };
-    assert_eq!(response.responses[0].error_code, 0, "{response:?}");
 }
 
 /// Sends the first record of a transaction that is unknown to any coordinator.
@@ -635,7 +619,8 @@ fn hanging_transaction_is_found_and_aborted() {
     check(cwd, &with_bootstrap("topics create t"), 0, &[]);
     check_with(cwd, &with_bootstrap("produce t"), "a\nb\n", 0, &[]);
     check(cwd, &with_bootstrap("transactions find-hanging --max-timeout 0"), 0, &["none"]);
-    disable_transaction_verification(node.address());
+    let unverified = "configs set --broker-defaults transaction.partition.verification.enable=false";
+    check(cwd, &with_bootstrap(unverified), 0, &[]);
     leave_a_transaction_open(node.address(), "t", 77);
     let json = check(cwd, &with_bootstrap("transactions find-hanging --max-timeout 0 --json"), 0, &[]);
     let found: serde_json::Value = serde_json::from_str(&json).expect("JSON");

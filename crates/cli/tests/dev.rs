@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-use needs::wait::{Wait, eventually, require};
+use needs::wait::{Wait, block_on, eventually, require};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -146,15 +146,11 @@ fn every_node_has_the_topics_with_their_leaders_once_the_line_is_printed() {
     assert_eq!(servers.len(), 3);
     for (index, server) in servers.into_iter().enumerate() {
         assert_eq!(cluster.ready["nodes"][index], json!({"id": index + 1, "address": server}));
-        let client = client::ClusterClient::new(server, &Default::default()).expect("an address");
-        let checked = tools::connection::run_with_existing_client(client, async |mut client| {
-            let topics = client.metadata(None, false).await?.topics;
-            assert_eq!(topics.iter().map(|topic| topic.partitions.len()).collect::<Vec<_>>(), [5, 2]);
-            let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
-            assert!(partitions.all(|it| it.leader_id.0 > 0 && it.replica_nodes.len() == 3));
-            Ok(())
-        });
-        checked.expect("the node responds");
+        let mut client = client::ClusterClient::new(server, &Default::default()).expect("an address");
+        let topics = block_on(client.metadata(None, false)).expect("the node responds").topics;
+        assert_eq!(topics.iter().map(|topic| topic.partitions.len()).collect::<Vec<_>>(), [5, 2]);
+        let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
+        assert!(partitions.all(|it| it.leader_id.0 > 0 && it.replica_nodes.len() == 3));
     }
     let documented: Value = serde_json::from_str(block("json")).expect("JSON");
     let keys = |value: &Value| value.as_object().expect("an object").keys().cloned().collect::<Vec<_>>();

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use cluster::{Cluster, ClusterSpec};
-use needs::wait::{Wait, eventually, unmet};
+use needs::wait::{Wait, block_on, eventually, unmet};
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, Consumer};
@@ -94,8 +94,7 @@ fn create_topic(bootstrap: &str) -> Result<()> {
     let admin: AdminClient<DefaultClientContext> =
         ClientConfig::new().set("bootstrap.servers", bootstrap).create()?;
     let topic = NewTopic::new(TOPIC, i32::try_from(PARTITIONS)?, TopicReplication::Fixed(3));
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
-    let created = runtime.block_on(admin.create_topics(&[topic], &AdminOptions::new()))?;
+    let created = block_on(admin.create_topics(&[topic], &AdminOptions::new()))?;
     created.into_iter().try_for_each(|item| item.map(|_| ()).map_err(|(_, code)| code.into()))
 }
 

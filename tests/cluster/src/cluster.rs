@@ -5,11 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
-use model::METADATA_TOPIC;
-use net::{ConnectOptions, Connection, TcpNetwork};
-use wire::messages::describe_quorum_request::{PartitionData, TopicData};
-use wire::messages::{DescribeQuorumRequest, MetadataRequest, MetadataResponse, ResponseKind, topic};
+use anyhow::{Context, Result, bail, ensure};
+use client::{ClusterClient, Destination, quorum};
+use wire::messages::{MetadataRequest, MetadataResponse};
 
 use crate::binary::binary;
 use crate::disk::Disk;
@@ -115,7 +113,6 @@ pub struct Cluster {
     dir: tempfile::TempDir,
 }
 
-const METADATA_VERSION: i16 = 12;
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Cluster {
@@ -211,29 +208,31 @@ impl Cluster {
         self.dir.path().join(format!("data{id}"))
     }
 
+    /// Returns a client that prefers the first broker that is reachable.
+    pub fn client(&self) -> Result<ClusterClient> {
+        Ok(ClusterClient::new(&self.bootstrap(), &Default::default())?)
+    }
+
+    /// Returns a client that is connected to node `id`.
+    pub async fn client_of(&self, id: i32) -> Result<ClusterClient> {
+        let node = self.nodes.iter().find(|node| node.id == id).context("no such node")?;
+        let client = ClusterClient::new(&format!("127.0.0.1:{}", node.client_port), &Default::default())?;
+        let mut client = client.with_request_timeout(METADATA_TIMEOUT);
+        client.api_versions().await?;
+        Ok(client)
+    }
+
     /// Requests the metadata of all topics from node `id`.
     pub async fn metadata_of(&self, id: i32) -> Result<MetadataResponse> {
-        metadata(&self.connect(id).await?).await
+        metadata(&mut self.client_of(id).await?).await
     }
 
     /// Returns the ID of the active controller according to node 1. Uses DescribeQuorum, because in Metadata
     /// every broker names itself as the controller.
     pub async fn controller(&self) -> Result<i32> {
-        let topic_data = TopicData::default()
-            .with_topic_name(topic(METADATA_TOPIC))
-            .with_partitions(vec![PartitionData::default()]);
-        let request = DescribeQuorumRequest::default().with_topics(vec![topic_data]);
-        let kind = self.connect(1).await?.send(0, request, METADATA_TIMEOUT).await?;
-        let ResponseKind::DescribeQuorum(response) = &kind else { bail!("{kind:?}") };
-        let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-        let leader = partitions.next().map(|partition| partition.leader_id.0).filter(|&leader| leader > 0);
-        leader.with_context(|| format!("the quorum has no leader: {kind:?}"))
-    }
-
-    async fn connect(&self, id: i32) -> Result<Connection> {
-        let node = self.nodes.iter().find(|node| node.id == id).context("no such node")?;
-        let options = ConnectOptions::default();
-        Ok(Connection::connect(&TcpNetwork, "127.0.0.1", node.client_port, &options).await?)
+        let leader = quorum::describe(&mut self.client_of(1).await?).await?.partition.leader_id.0;
+        ensure!(leader > 0, "the quorum has no leader");
+        Ok(leader)
     }
 
     fn properties(&self, node: &Node) -> String {
@@ -307,13 +306,10 @@ fn disk_dir(cluster: &tempfile::TempDir, node: &Node) -> PathBuf {
     cluster.path().join(format!("disk{}", node.id))
 }
 
-/// Requests the metadata of all topics over an existing connection.
-pub async fn metadata(connection: &Connection) -> Result<MetadataResponse> {
-    let request = MetadataRequest::default().with_topics(None);
-    match connection.send(METADATA_VERSION, request, METADATA_TIMEOUT).await? {
-        ResponseKind::Metadata(response) => Ok(response),
-        other => bail!("unexpected response to Metadata: {other:?}"),
-    }
+/// Requests the metadata of all topics. Unlike with [`ClusterClient::metadata`], the client learns no other node to
+/// fail over to.
+pub async fn metadata(client: &mut ClusterClient) -> Result<MetadataResponse> {
+    Ok(client.call(Destination::Any, MetadataRequest::default().with_topics(None)).await?)
 }
 
 /// Runs the binary with `arguments` and returns its standard output.

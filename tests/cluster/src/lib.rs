@@ -4,6 +4,7 @@
 //! and restarts them, and cleans up. The scenarios run at full size in the `kastle-cluster` binary, and in
 //! short form in the tests.
 
+mod admin;
 mod binary;
 mod cluster;
 mod collector;
@@ -13,10 +14,10 @@ mod issuer;
 mod links;
 mod member;
 mod node;
-mod offsets;
 pub mod scenarios;
 mod secure;
 
+pub use admin::{commit_offsets, start_reassignment};
 pub use binary::binary;
 pub use cluster::{Cluster, ClusterSpec, run};
 pub use collector::Collector;
@@ -26,5 +27,4 @@ pub use links::{Direction, Links};
 pub use member::Member;
 pub use needs::ports::{free_port, free_ports};
 pub use node::Node;
-pub use offsets::commit_offsets;
 pub use secure::{SecureCluster, certify, certify_for, create_ca};

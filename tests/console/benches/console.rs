@@ -16,7 +16,7 @@ use std::{env, fs, thread};
 use anyhow::{Context, Result, ensure};
 use cluster::{Cluster, ClusterSpec, commit_offsets, http_address, run};
 use kastle_console_tests::{Api, TIMEOUT};
-use needs::wait::eventually;
+use needs::wait::{block_on, eventually};
 use rdkafka::config::ClientConfig;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::producer::{BaseProducer, BaseRecord, FutureProducer, FutureRecord, Producer};
@@ -222,10 +222,9 @@ fn latency(cluster: &Cluster, window: Duration) -> Result<Value> {
         .set("linger.ms", "0")
         .set("socket.nagle.disable", "true");
     let producer: FutureProducer = config.create()?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let send = || -> Result<f64> {
         let (start, record) = (Instant::now(), FutureRecord::<str, str>::to("topic-0").payload("a record"));
-        runtime.block_on(producer.send(record, Duration::ZERO)).map_err(|(error, _)| error)?;
+        block_on(producer.send(record, Duration::ZERO)).map_err(|(error, _)| error)?;
         Ok(start.elapsed().as_secs_f64() * 1_000.0)
     };
     // The first record waits for the connection.

@@ -19,11 +19,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use kastle_kafka_tests::{JavaServer, Kafka, KafkaSpec, cluster_id};
-use needs::wait::{eventually, require};
+use needs::wait::{block_on, eventually, require};
 use rdkafka::ClientConfig;
 use rdkafka::producer::{FutureProducer, FutureRecord};
 
-use self::cluster::{IDS, LiveMigration, WAIT, block_on, spec};
+use self::cluster::{IDS, LiveMigration, WAIT, spec};
 
 const ROUNDS: usize = 3;
 const TOPIC: &str = "measured";

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cluster::{Cluster, ClusterSpec};
 use kastle_kafka_tests::{Kafka, KafkaCluster, KafkaSpec};
-use needs::wait::{Wait, eventually, require};
+use needs::wait::{Wait, block_on, eventually, require};
 
 const TOPICS: &str = "org.apache.kafka.tools.TopicCommand";
 const PRODUCER: &str = "org.apache.kafka.tools.VerifiableProducer";
@@ -152,8 +152,7 @@ fn offsets(data: &Path, extension: &str) -> Vec<i64> {
 }
 
 fn active_controller(cluster: &Cluster) -> i32 {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    let metadata = runtime.block_on(cluster.metadata_of(1)).expect("node 1 is available");
+    let metadata = block_on(cluster.metadata_of(1)).expect("node 1 is available");
     metadata.controller_id.0
 }
 

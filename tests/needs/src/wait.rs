@@ -1,9 +1,11 @@
-//! Waits for a condition that other processes reach in the background.
+//! Waits for a condition that other processes reach in the background, or for a future.
 
 use std::fmt::{self, Display};
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use anyhow::{Error, Result, anyhow};
+use tokio::runtime::{Builder, Runtime};
 
 /// The timeout and polling interval of [`eventually`]. A `Duration` converts to a wait with that timeout.
 #[derive(Clone, Copy, Debug)]
@@ -79,6 +81,14 @@ pub async fn eventually_async<T>(
     }
 }
 
+/// Runs a future from synchronous code. All calls share one runtime, so a client keeps its connections between them.
+pub fn block_on<T>(future: impl Future<Output = T>) -> T {
+    static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
+        Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime")
+    });
+    RUNTIME.block_on(future)
+}
+
 /// Fails with [`unmet`] unless `condition` is true.
 pub fn require(condition: bool, expected: impl Display) -> Result<()> {
     if condition { Ok(()) } else { Err(unmet(expected)) }
@@ -104,7 +114,7 @@ impl std::error::Error for Unmet {}
 mod tests {
     use anyhow::{Result, anyhow};
 
-    use super::{Wait, eventually, eventually_async, unmet};
+    use super::{Wait, block_on, eventually, eventually_async, unmet};
 
     const LONG: Wait = Wait::secs(600).every_ms(0);
 
@@ -113,8 +123,7 @@ mod tests {
         let attempts = || [Err(unmet("ready")), Err(anyhow!("exited")), Ok(3)].into_iter();
         let (mut first, mut second) = (attempts(), attempts());
         let blocking = eventually(wait, || first.next().expect("an attempt"));
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
-        let awaited = runtime.block_on(eventually_async(wait, async || second.next().expect("an attempt")));
+        let awaited = block_on(eventually_async(wait, async || second.next().expect("an attempt")));
         for outcome in [blocking, awaited] {
             assert_eq!(outcome.map_err(|error| error.to_string()), expected.map_err(str::to_owned));
         }

@@ -14,13 +14,10 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::LocalSet;
-use wire::messages::{FindCoordinatorRequest, ResponseKind, text};
-
-use crate::client::ControlClient;
 
 /// Heartbeat interval of classic members. KIP-848 members use the server's interval, which is set to the same
 /// value on both brokers.
@@ -32,10 +29,6 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 /// Pause before disturbing a stable group. KIP-848 groups compute an assignment at most once per second
 /// (KIP-1263), and that wait should not be measured.
 const SETTLE: Duration = Duration::from_millis(1_500);
-const FIND_COORDINATOR: i16 = 4;
-/// Key types of FindCoordinator.
-const GROUP: i8 = 0;
-const TRANSACTION: i8 = 1;
 
 /// The group protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -241,38 +234,6 @@ impl GroupRuntime {
     fn wake_all(&self) {
         self.wakeups.update(|wakeups| wakeups + 1);
         self.wakeup.notify_waiters();
-    }
-}
-
-/// Waits until a group has an available coordinator, which implies that the offsets topic exists.
-pub fn await_coordinator(port: u16, group: &str) -> Result<()> {
-    await_key(port, GROUP, group)
-}
-
-/// Waits until a transactional ID has an available coordinator.
-pub fn await_transactions(port: u16, id: &str) -> Result<()> {
-    await_key(port, TRANSACTION, id)
-}
-
-fn await_key(port: u16, kind: i8, key: &str) -> Result<()> {
-    let mut client = ControlClient::connect(port)?;
-    let deadline = Instant::now() + STABLE_TIMEOUT;
-    loop {
-        let request =
-            FindCoordinatorRequest::default().with_key_type(kind).with_coordinator_keys(vec![text(key)]);
-        let ResponseKind::FindCoordinator(response) = client.call(FIND_COORDINATOR, request)? else {
-            bail!("unexpected response to FindCoordinator");
-        };
-        let entry = response.coordinators.first().context("the response has no coordinator entry")?;
-        if entry.error_code == 0 {
-            return Ok(());
-        }
-        ensure!(
-            Instant::now() < deadline,
-            "no coordinator after {STABLE_TIMEOUT:?}: error {}",
-            entry.error_code
-        );
-        std::thread::sleep(RETRY_BACKOFF);
     }
 }
 

@@ -10,14 +10,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use records::batch::Batches;
 
-use crate::client::ControlClient;
 use crate::load::frames::{FetchFrame, ProduceFrame, read_fetch_head};
 use crate::load::latencies::Latencies;
 use crate::load::produce::ProduceConnection;
 use crate::load::responses::ResponseBuffer;
 use crate::load::schedule::Schedule;
 use crate::load::stream::dial;
-use crate::server::BenchCluster;
+use crate::server::{BenchCluster, client_for, total_end_offset};
 
 /// Time for all threads to start before the first record is due.
 const START_DELAY: Duration = Duration::from_millis(100);
@@ -40,7 +39,7 @@ pub fn drive(
     schedule: Schedule,
 ) -> Result<LatencyResult> {
     let (port, frame) = (connection.port, &connection.frames[0]);
-    let first_offset = ControlClient::connect(port)?.total_end_offset(name, &[0])?;
+    let first_offset = total_end_offset(&mut client_for(port)?, name, 1)?;
     let (producing, consuming) = (dial(port)?, dial(port)?);
     let cpu_before = cluster.cpu_seconds()?;
     let start_time = Instant::now() + START_DELAY;

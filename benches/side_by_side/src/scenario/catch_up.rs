@@ -8,8 +8,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use client::ClusterClient;
+use needs::wait::block_on;
 
-use crate::client::ControlClient;
 use crate::load::frames::{BatchSize, EncodedBatch, ProduceFrame};
 use crate::load::produce::{ProduceConnection, RunBounds, drive};
 use crate::report::Measurement;
@@ -68,10 +69,9 @@ fn run(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>
 
 /// Produces to the current leaders, and returns the number of bytes written.
 fn write(cluster: &BenchCluster<'_>, scale: &Scale) -> Result<u64> {
-    let metadata = cluster.client()?.await_leaders(Some(TOPIC), usize::try_from(PARTITIONS)?)?;
     let mut led: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
-    for partition in metadata.topics.iter().flat_map(|topic| &topic.partitions) {
-        led.entry(partition.leader_id.0).or_default().push(partition.partition_index);
+    for (partition, leader) in block_on(cluster.client()?.partitions(TOPIC, false))?.leaders {
+        led.entry(leader).or_default().push(partition);
     }
     ensure!(!led.contains_key(&STOPPED_NODE), "node {STOPPED_NODE} is still a leader after it was stopped");
     let batch = EncodedBatch::new(BatchSize::Bytes(64 << 10), scale.value_bytes)?;
@@ -86,10 +86,10 @@ fn write(cluster: &BenchCluster<'_>, scale: &Scale) -> Result<u64> {
 }
 
 /// Waits until every partition's ISR has exactly `replicas` members.
-fn await_isr_size(client: &mut ControlClient, replicas: usize) -> Result<()> {
+fn await_isr_size(client: &mut ClusterClient, replicas: usize) -> Result<()> {
     let start_time = Instant::now();
     loop {
-        let metadata = client.metadata(Some(TOPIC))?;
+        let metadata = block_on(client.metadata(Some(&[TOPIC.to_owned()]), false))?;
         let mut partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
         if partitions.all(|partition| partition.isr_nodes.len() == replicas) {
             return Ok(());

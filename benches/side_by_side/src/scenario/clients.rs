@@ -11,7 +11,7 @@ use anyhow::Result;
 
 use crate::report::Measurement;
 use crate::scenario::{Scale, Scenario};
-use crate::server::BenchCluster;
+use crate::server::{BenchCluster, total_end_offset};
 
 const TOPIC: &str = "clients";
 const PARTITIONS: i32 = 12;
@@ -56,6 +56,5 @@ fn run(cluster: &mut BenchCluster<'_>, scale: &Scale, measure: Measure) -> Resul
 
 /// Returns the number of records that the server has stored.
 fn stored_records(cluster: &BenchCluster<'_>) -> Result<u64> {
-    let partitions: Vec<i32> = (0..PARTITIONS).collect();
-    Ok(u64::try_from(cluster.client()?.total_end_offset(TOPIC, &partitions)?)?)
+    Ok(u64::try_from(total_end_offset(&mut cluster.client()?, TOPIC, PARTITIONS)?)?)
 }

@@ -4,11 +4,11 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use needs::wait::block_on;
 
-use crate::client::ControlClient;
 use crate::report::Measurement;
 use crate::scenario::{Scale, Scenario, create_many, led_by};
-use crate::server::BenchCluster;
+use crate::server::{BenchCluster, client_for};
 
 const PARTITIONS: u64 = 1_000;
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -31,7 +31,7 @@ pub fn scenarios() -> Vec<Scenario> {
 /// Returns the ID of the node to stop, which is the active controller if `with_controller`, and the port of
 /// another node.
 pub fn victim_and_witness(cluster: &BenchCluster<'_>, with_controller: bool) -> Result<(i32, u16)> {
-    let controller = cluster.client()?.controller()?;
+    let controller = block_on(client::quorum::describe(&mut cluster.client()?))?.partition.leader_id.0;
     let ids = || cluster.nodes.iter().map(|node| node.id);
     let victim = ids().find(|&id| (id == controller) == with_controller).context("no node to stop")?;
     let witness = cluster.nodes.iter().find(|node| node.id != victim).context("no other node")?;
@@ -41,12 +41,12 @@ pub fn victim_and_witness(cluster: &BenchCluster<'_>, with_controller: bool) -> 
 fn run(cluster: &mut BenchCluster<'_>, scale: &Scale, with_controller: bool) -> Result<Vec<Measurement>> {
     create_many(cluster, usize::try_from(scale.scaled(PARTITIONS))?)?;
     let (victim, witness) = victim_and_witness(cluster, with_controller)?;
-    let mut client = ControlClient::connect(witness)?;
-    ensure!(led_by(&client.metadata(None)?, victim) > 0, "node {victim} leads nothing");
+    let mut client = client_for(witness)?;
+    ensure!(led_by(&block_on(client.metadata(None, false))?, victim) > 0, "node {victim} leads nothing");
     let start_time = Instant::now();
     cluster.node(victim)?.kill()?;
     loop {
-        let metadata = client.metadata(None)?;
+        let metadata = block_on(client.metadata(None, false))?;
         let leaderless = led_by(&metadata, victim) + led_by(&metadata, -1);
         if leaderless == 0 {
             break;

@@ -7,11 +7,12 @@
 use std::time::Instant;
 
 use anyhow::Result;
+use client::coordinator::CoordinatorKeyType;
 
-use crate::load::members::{BenchGroup, BenchGroupProtocol, GroupSetup, await_coordinator};
+use crate::load::members::{BenchGroup, BenchGroupProtocol, GroupSetup};
 use crate::report::Measurement;
 use crate::scenario::{Scale, Scenario};
-use crate::server::BenchCluster;
+use crate::server::{BenchCluster, await_coordinator};
 
 const MEMBERS: u64 = 1_000;
 /// Size of the group that runs first, to warm up the JVM.
@@ -50,7 +51,7 @@ fn measure_group(
     let members = usize::try_from(members)?;
     let partitions = i32::try_from(members)?;
     let port = cluster.create_topic(name, partitions, &[])?[0];
-    await_coordinator(port, name)?;
+    await_coordinator(port, CoordinatorKeyType::Group, name)?;
     let setup = GroupSetup { port, group: name.to_owned(), topic: name.to_owned(), partitions };
     let cpu_before = cluster.cpu_seconds()?;
     let start_time = Instant::now();

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use wire::messages::ApiVersionsRequest;
 
-use crate::client::ControlClient;
+use crate::load::raw::RawConnection;
 use crate::report::Measurement;
 use crate::scenario::{Scale, Scenario};
 use crate::server::BenchCluster;
@@ -45,7 +45,7 @@ fn connections(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Meas
     let mut open = Vec::new();
     let cpu_before = cluster.cpu_seconds()?;
     for _ in 0..scale.scaled(CONNECTIONS) {
-        let mut client = ControlClient::connect(port)?;
+        let mut client = RawConnection::connect(port)?;
         client.call(0, ApiVersionsRequest::default())?;
         open.push(client);
     }

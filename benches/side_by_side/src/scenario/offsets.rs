@@ -6,16 +6,16 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use client::coordinator::CoordinatorKeyType;
 use model::ErrorCode;
 use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use wire::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use wire::messages::{GroupId, OffsetCommitRequest, OffsetFetchRequest, ResponseKind, text, topic};
 
-use crate::client::ControlClient;
-use crate::load::members::await_coordinator;
+use crate::load::raw::RawConnection;
 use crate::report::Measurement;
 use crate::scenario::{Scale, Scenario, warm_up};
-use crate::server::BenchCluster;
+use crate::server::{BenchCluster, await_coordinator};
 
 const COMMIT: i16 = 9;
 const FETCH: i16 = 9;
@@ -50,7 +50,7 @@ pub fn scenarios() -> Vec<Scenario> {
 
 fn commits(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>> {
     let port = cluster.create_topic(TOPIC, 1, &[])?[0];
-    await_coordinator(port, "g0")?;
+    await_coordinator(port, CoordinatorKeyType::Group, "g0")?;
     warm_up::until_steady(
         cluster,
         scale,
@@ -70,7 +70,7 @@ fn commits(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurem
 fn drive(port: u16, duration: Duration) -> Result<i64> {
     let until = Instant::now() + duration;
     let connection = |number: u64| -> Result<i64> {
-        let (mut client, group) = (ControlClient::connect(port)?, format!("g{number}"));
+        let (mut client, group) = (RawConnection::connect(port)?, format!("g{number}"));
         let mut offset = 0;
         while Instant::now() < until {
             commit(&mut client, &group, 1, offset)?;
@@ -86,7 +86,7 @@ fn drive(port: u16, duration: Duration) -> Result<i64> {
 }
 
 /// Sends one commit, retrying while the coordinator is not ready.
-fn commit(client: &mut ControlClient, group: &str, partitions: i32, offset: i64) -> Result<()> {
+fn commit(client: &mut RawConnection, group: &str, partitions: i32, offset: i64) -> Result<()> {
     let partition = |index: i32| {
         OffsetCommitRequestPartition::default()
             .with_partition_index(index)
@@ -115,10 +115,10 @@ fn loads(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measuremen
     let port = cluster.create_topic(TOPIC, PARTITIONS, &[])?[0];
     let groups = names(usize::try_from(scale.scaled(GROUPS))?);
     let last = groups.last().context("there are no groups")?.clone();
-    await_coordinator(port, &last)?;
-    commit(&mut ControlClient::connect(port)?, &last, 1, 7)?;
+    await_coordinator(port, CoordinatorKeyType::Group, &last)?;
+    commit(&mut RawConnection::connect(port)?, &last, 1, 7)?;
     let (empty, _) = restart(cluster, port, &last)?;
-    let mut client = ControlClient::connect(port)?;
+    let mut client = RawConnection::connect(port)?;
     groups.iter().try_for_each(|group| commit(&mut client, group, PARTITIONS, 7))?;
     drop(client);
     let (full, cpu) = restart(cluster, port, &last)?;
@@ -154,7 +154,7 @@ fn has_offsets(port: u16, group: &str) -> Result<bool> {
     let item =
         OffsetFetchRequestGroup::default().with_group_id(GroupId(text(group))).with_topics(Some(vec![item]));
     let request = OffsetFetchRequest::default().with_groups(vec![item]);
-    let ResponseKind::OffsetFetch(response) = ControlClient::connect(port)?.call(FETCH, request)? else {
+    let ResponseKind::OffsetFetch(response) = RawConnection::connect(port)?.call(FETCH, request)? else {
         bail!("unexpected response to OffsetFetch");
     };
     let group = response.groups.first().context("the response has no group")?;

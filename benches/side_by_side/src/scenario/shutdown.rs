@@ -3,12 +3,12 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use needs::wait::block_on;
 
-use crate::client::ControlClient;
 use crate::report::Measurement;
 use crate::scenario::failover::victim_and_witness;
 use crate::scenario::{Scale, Scenario, create_many, led_by};
-use crate::server::BenchCluster;
+use crate::server::{BenchCluster, client_for};
 
 const PARTITIONS: u64 = 1_000;
 /// The other node may learn of the last leader change shortly after the process has exited.
@@ -27,14 +27,14 @@ pub fn scenarios() -> Vec<Scenario> {
 fn run(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>> {
     create_many(cluster, usize::try_from(scale.scaled(PARTITIONS))?)?;
     let (victim, witness) = victim_and_witness(cluster, false)?;
-    let mut client = ControlClient::connect(witness)?;
-    ensure!(led_by(&client.metadata(None)?, victim) > 0, "node {victim} leads nothing");
+    let mut client = client_for(witness)?;
+    ensure!(led_by(&block_on(client.metadata(None, false))?, victim) > 0, "node {victim} leads nothing");
     let start_time = Instant::now();
     cluster.node(victim)?.stop()?;
     let value = start_time.elapsed().as_secs_f64() * 1e3;
     let exited_at = Instant::now();
     loop {
-        let metadata = client.metadata(None)?;
+        let metadata = block_on(client.metadata(None, false))?;
         let leaderless = led_by(&metadata, victim) + led_by(&metadata, -1);
         if leaderless == 0 {
             break;

@@ -10,8 +10,8 @@ use anyhow::{Context, Result};
 use rustix::process::{Resource, getrlimit};
 use wire::messages::ApiVersionsRequest;
 
-use crate::client::ControlClient;
 use crate::load::produce::{RunBounds, RunTotals};
+use crate::load::raw::RawConnection;
 use crate::report::Measurement;
 use crate::scenario::create::await_logs;
 use crate::scenario::workload::{ProduceWorkload, WorkloadTopic};
@@ -50,7 +50,9 @@ fn run(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>
     await_logs(cluster, idle_partitions)?;
     let count =
         connections_max(getrlimit(Resource::Nofile).current).saturating_sub(ACTIVE.connections as u64);
-    let mut idle = (0..scale.scaled(count)).map(|_| cluster.client()).collect::<Result<Vec<_>>>()?;
+    let port = cluster.node(1)?.port;
+    let mut idle =
+        (0..scale.scaled(count)).map(|_| RawConnection::connect(port)).collect::<Result<Vec<_>>>()?;
     send_request(&mut idle)?;
     await_idle(cluster)?;
     let mut topic = warm_topic(cluster, scale)?;
@@ -89,7 +91,7 @@ fn connections_max(open_files: Option<u64>) -> u64 {
     accepted.saturating_sub(SPARE_CONNECTIONS).min(CONNECTIONS)
 }
 
-fn send_request(clients: &mut [ControlClient]) -> Result<()> {
+fn send_request(clients: &mut [RawConnection]) -> Result<()> {
     clients.iter_mut().try_for_each(|client| client.call(0, ApiVersionsRequest::default()).map(drop))
 }
 

@@ -7,6 +7,7 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail, ensure};
+use client::coordinator::CoordinatorKeyType;
 use model::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use records::batch::{BatchBuilder, BatchProducer, NewRecord};
 use wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
@@ -16,10 +17,10 @@ use wire::messages::{
     ResponseKind, TransactionalId, text, topic,
 };
 
-use crate::client::ControlClient;
+use crate::load::raw::RawConnection;
 use crate::report::Measurement;
 use crate::scenario::{Scale, Scenario, warm_up};
-use crate::server::BenchCluster;
+use crate::server::{BenchCluster, await_coordinator};
 
 const TOPIC: &str = "transactional";
 /// Minimum number of producers in the warm-up. One makes too few calls for a JVM to compile the code.
@@ -110,7 +111,7 @@ fn drive(connections: &mut [TxnConnection], duration: Duration) -> Result<(u64, 
 
 /// A producer with its own connection.
 struct TxnConnection {
-    client: ControlClient,
+    client: RawConnection,
     id: TransactionalId,
     protocol: TxnProtocol,
     producer: BatchProducer,
@@ -119,8 +120,8 @@ struct TxnConnection {
 
 impl TxnConnection {
     fn begin(port: u16, id: &str, protocol: TxnProtocol) -> Result<Self> {
-        let mut client = ControlClient::connect(port)?;
-        crate::load::members::await_transactions(port, id)?;
+        let mut client = RawConnection::connect(port)?;
+        await_coordinator(port, CoordinatorKeyType::Transaction, id)?;
         let id = TransactionalId(text(id));
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(id.clone()))

@@ -4,15 +4,18 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use private_rpc::diagnosis::{TrashQuery, operation};
+use client::{topics, trash};
+use needs::wait::block_on;
+use private_rpc::diagnosis::TrashQuery;
 use records::batch::Batches;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
+use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use wire::messages::metadata_response::MetadataResponsePartition;
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use wire::messages::{BrokerId, FetchRequest, ProduceRequest, ResponseKind, topic};
+use wire::messages::{BrokerId, FetchRequest, ListOffsetsRequest, ProduceRequest, ResponseKind, topic};
 
-use crate::client::ControlClient;
 use crate::load::frames::{EncodedBatch, FETCH, PRODUCE};
+use crate::load::raw::RawConnection;
 use crate::report::Measurement;
 use crate::scenario::{Scale, Scenario};
 use crate::server::BenchCluster;
@@ -21,6 +24,7 @@ const TOPIC: &str = "restored";
 const PARTITIONS: u64 = 10_000;
 /// Bounds the work of one Produce or Fetch request.
 const PARTITIONS_PER_REQUEST: usize = 20;
+const LIST_OFFSETS: i16 = 5;
 const TIMEOUT: Duration = Duration::from_secs(300);
 /// Each poll describes all partitions, which takes CPU time from the work that is measured.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -41,18 +45,19 @@ fn run(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>
     for_each_chunk(&await_leaders(cluster, partitions)?, produce)?;
 
     let mut client = cluster.client()?;
+    // Connects before the measurement.
+    block_on(client.api_versions())?;
     let query = TrashQuery { topic: TOPIC.to_owned(), ..TrashQuery::default() };
     let (cpu_before, start_time) = (cluster.cpu_seconds()?, Instant::now());
-    client.delete(TOPIC)?;
+    block_on(topics::delete(&mut client, &[TOPIC.to_owned()]))?.single()?;
     poll("the trash entries", || {
-        let listing = client.trash(operation::LIST_TRASH, query.clone())?.and_then(|it| it.trash);
-        let entries = listing.context("the server has no trash")?.entries.len();
+        let entries = block_on(trash::list(&mut client, query.clone()))?.entries.len();
         Ok((entries == partitions * cluster.nodes.len()).then_some(()))
     })?;
     let deleted = start_time.elapsed().as_secs_f64();
 
     let start_time = Instant::now();
-    client.trash(operation::RESTORE_TOPIC, query)?;
+    block_on(trash::restore_topic(&mut client, query))?;
     await_leaders(cluster, partitions)?;
     let served = start_time.elapsed().as_secs_f64();
     await_full_isr(cluster)?;
@@ -90,12 +95,27 @@ fn await_leaders(cluster: &BenchCluster<'_>, partitions: usize) -> Result<Leader
             leaders.entry(node.context("unknown leader")?.port).or_default().push(partition.partition_index);
         }
         for (port, led) in &leaders {
-            if !ControlClient::connect(*port)?.serves(TOPIC, led)? {
+            if !serves(*port, led)? {
                 return Ok(None);
             }
         }
         Ok(Some(leaders))
     })
+}
+
+/// Whether the node serves all these partitions. The client would add Metadata requests to the measured work.
+fn serves(port: u16, partitions: &[i32]) -> Result<bool> {
+    let latest =
+        |&index: &i32| ListOffsetsPartition::default().with_partition_index(index).with_timestamp(-1);
+    let item = ListOffsetsTopic::default()
+        .with_name(topic(TOPIC))
+        .with_partitions(partitions.iter().map(latest).collect());
+    let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![item]);
+    let ResponseKind::ListOffsets(response) = RawConnection::connect(port)?.call(LIST_OFFSETS, request)?
+    else {
+        bail!("unexpected response to ListOffsets");
+    };
+    Ok(response.topics.iter().flat_map(|it| &it.partitions).all(|it| it.error_code == 0))
 }
 
 fn await_full_isr(cluster: &BenchCluster<'_>) -> Result<()> {
@@ -104,22 +124,22 @@ fn await_full_isr(cluster: &BenchCluster<'_>) -> Result<()> {
     })
 }
 
-/// Returns the topic's partitions. It requests all topics, because a request for a missing one would create it.
+/// Returns the topic's partitions.
 fn describe(cluster: &BenchCluster<'_>) -> Result<Vec<MetadataResponsePartition>> {
-    let topics = cluster.client()?.metadata(None)?.topics.into_iter();
+    let topics = block_on(cluster.client()?.metadata(None, false))?.topics.into_iter();
     Ok(topics.filter(|it| it.name == Some(topic(TOPIC))).flat_map(|it| it.partitions).collect())
 }
 
-fn for_each_chunk(leaders: &Leaders, action: fn(&mut ControlClient, &[i32]) -> Result<()>) -> Result<()> {
+fn for_each_chunk(leaders: &Leaders, action: fn(&mut RawConnection, &[i32]) -> Result<()>) -> Result<()> {
     for (port, led) in leaders {
-        let mut client = ControlClient::connect(*port)?;
+        let mut client = RawConnection::connect(*port)?;
         led.chunks(PARTITIONS_PER_REQUEST).try_for_each(|chunk| action(&mut client, chunk))?;
     }
     Ok(())
 }
 
 /// Writes a record to each partition, whose value is the partition's index.
-fn produce(client: &mut ControlClient, partitions: &[i32]) -> Result<()> {
+fn produce(client: &mut RawConnection, partitions: &[i32]) -> Result<()> {
     let mut data = TopicProduceData::default().with_name(topic(TOPIC));
     for &index in partitions {
         let batch = EncodedBatch::single(&index.to_be_bytes())?.bytes;
@@ -138,7 +158,7 @@ fn produce(client: &mut ControlClient, partitions: &[i32]) -> Result<()> {
 }
 
 /// Checks that each partition has exactly its record, at offset 0.
-fn verify(client: &mut ControlClient, partitions: &[i32]) -> Result<()> {
+fn verify(client: &mut RawConnection, partitions: &[i32]) -> Result<()> {
     let items = partitions.iter().map(|&index| {
         FetchPartition::default()
             .with_partition(index)

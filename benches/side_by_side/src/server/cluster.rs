@@ -9,14 +9,17 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use model::{ProducerEpoch, ProducerId};
+use client::topics::{self, NewTopic};
+use client::{ClusterClient, configs, produce, trash};
+use model::{ErrorCode, ProducerEpoch, ProducerId};
 use needs::ports::free_port;
-use private_rpc::diagnosis::{TrashQuery, operation};
+use needs::wait::{Wait, block_on, eventually};
+use private_rpc::diagnosis::TrashQuery;
 use records::batch::BatchProducer;
 use rustix::process::Signal;
 
-use crate::client::{BenchTopic, ControlClient};
 use crate::load::stream::{LoadStream, dial};
+use crate::server::admin::{client_for, total_end_offset};
 use crate::server::process::ServerProcess;
 use crate::server::security::{BenchSecurity, SecurePorts};
 use crate::server::{ServerKind, Software, Tracer};
@@ -290,37 +293,42 @@ impl<'a> BenchCluster<'a> {
                 base_sequence: 0,
             });
         }
-        self.client()?.new_producer()
+        Ok(block_on(produce::init_producer(&mut self.client()?))?)
     }
 
-    /// Connects to the first running node.
-    pub fn client(&self) -> Result<ControlClient> {
+    /// Returns a client that prefers the first running node.
+    pub fn client(&self) -> Result<ClusterClient> {
         let node = self.nodes.iter().find(|node| node.process.is_some()).context("no node is running")?;
-        ControlClient::connect(node.port)
+        client_for(node.port)
     }
 
-    /// Creates a topic and waits until it has leaders. Returns the port of each partition's leader.
+    /// Creates a topic and waits until its leaders serve it. Returns the port of each partition's leader.
     pub fn create_topic(
         &self,
         name: &str,
         partitions: i32,
         configs: &[(&'static str, &'static str)],
     ) -> Result<Vec<u16>> {
-        let count = usize::try_from(partitions)?;
         if self.kind == ServerKind::Floor {
-            return Ok(vec![self.nodes[0].port; count]);
+            return Ok(vec![self.nodes[0].port; usize::try_from(partitions)?]);
         }
         let mut client = self.client()?;
-        client.create(&[BenchTopic { name: name.to_owned(), partitions, configs: configs.to_vec() }])?;
-        let metadata = client.await_leaders(Some(name), count)?;
-        let mut ports = vec![0; count];
-        for partition in metadata.topics.iter().flat_map(|topic| &topic.partitions) {
-            let leader = self.nodes.iter().find(|node| node.id == partition.leader_id.0);
-            let slot = ports.get_mut(usize::try_from(partition.partition_index)?);
-            *slot.context("unknown partition")? = leader.context("unknown leader")?.port;
-        }
-        self.nodes.iter().try_for_each(|node| await_served(node.port, name, &ports))?;
-        Ok(ports)
+        let configs = configs.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
+        let topic =
+            NewTopic { name: name.to_owned(), partitions: Some(partitions), configs, ..NewTopic::default() };
+        block_on(topics::create(&mut client, &[topic], false))?.single()?;
+        // The metadata can name a leader before it is ready.
+        eventually(Wait::from(START_TIMEOUT).every_ms(5), || {
+            total_end_offset(&mut client, name, partitions)
+        })?;
+        let port = |id| Ok(self.nodes.iter().find(|node| node.id == id).context("unknown leader")?.port);
+        block_on(client.partitions(name, false))?.leaders.into_values().map(port).collect()
+    }
+
+    /// Sets one config of a topic.
+    pub fn set_topic_config(&self, name: &str, key: &str, value: &str) -> Result<()> {
+        let edits = [(name.to_owned(), vec![configs::change(key, Some(value))])].into();
+        Ok(block_on(configs::alter_topics(&mut self.client()?, edits, "configure"))?.single()?)
     }
 
     /// Deletes a topic, purges the trash, and waits until its files are removed.
@@ -329,8 +337,10 @@ impl<'a> BenchCluster<'a> {
             return self.reset_floor();
         }
         let mut client = self.client()?;
-        client.delete(name)?;
-        client.trash(operation::PURGE_TRASH, TrashQuery::default())?;
+        block_on(topics::delete(&mut client, &[name.to_owned()]))?.single()?;
+        // Kafka has no trash.
+        let purged = block_on(trash::purge(&mut client, TrashQuery::default()));
+        purged.map(drop).or_else(|error| error.ignore(ErrorCode::UnsupportedVersion))?;
         let start_time = Instant::now();
         let belongs_to_topic =
             |file: &str| file.starts_with(&format!("{name}-")) || file.starts_with(&format!("{name}."));
@@ -400,27 +410,11 @@ fn is_used_trash(data: &Path, name: &str) -> bool {
         && fs::read_dir(data.join(name)).into_iter().flatten().flatten().any(|entry| entry.path().is_dir())
 }
 
-/// Waits until the node at `port` serves the partitions that it leads. The metadata can name a leader before
-/// it is ready.
-fn await_served(port: u16, name: &str, leaders: &[u16]) -> Result<()> {
-    let led = (0..).zip(leaders).filter(|&(_, &leader)| leader == port).map(|(index, _)| index);
-    let led: Vec<i32> = led.collect();
-    let mut client = ControlClient::connect(port)?;
-    let start_time = Instant::now();
-    while !led.is_empty() && !client.serves(name, &led)? {
-        ensure!(
-            start_time.elapsed() < START_TIMEOUT,
-            "the leaders of {name} are not ready after {START_TIMEOUT:?}"
-        );
-        std::thread::sleep(POLL_INTERVAL);
-    }
-    Ok(())
-}
-
 fn serves(kind: ServerKind, port: u16, brokers: usize) -> bool {
     if kind == ServerKind::Floor {
         return TcpStream::connect(("127.0.0.1", port)).is_ok();
     }
-    let metadata = ControlClient::connect(port).and_then(|mut client| client.metadata(Some("nothing")));
+    let metadata = client_for(port)
+        .and_then(|mut client| Ok(block_on(client.metadata(Some(&["nothing".to_owned()]), true))?));
     metadata.is_ok_and(|metadata| metadata.brokers.len() == brokers)
 }

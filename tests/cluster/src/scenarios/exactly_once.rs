@@ -12,15 +12,16 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::thread::ScopedJoinHandle;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
+use client::coordinator::{self, CoordinatorKeyType};
+use needs::wait::block_on;
 use rdkafka::config::ClientConfig;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::Message;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
-use wire::messages::{FindCoordinatorRequest, ResponseKind, text};
 
 use crate::cluster::{Cluster, ClusterSpec, run as kastle};
-use crate::scenarios::faults::{kill, send_to_any};
+use crate::scenarios::faults::kill;
 use crate::scenarios::reader::reader;
 
 /// The input topic.
@@ -34,8 +35,6 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(180);
 /// Time for in-flight requests to complete after the copiers have exited.
 const DRAIN_TIME: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const FIND_COORDINATOR_VERSION: i16 = 4;
-const TRANSACTION: i8 = 1;
 
 /// Parameters of a run.
 #[derive(Clone, Copy, Debug)]
@@ -234,13 +233,9 @@ fn inject(cluster: &mut Cluster, copiers: &Copiers, params: &ExactlyOnceParams) 
 
 /// Returns the index in `cluster.nodes` of the coordinator of a transactional ID.
 fn coordinator(cluster: &Cluster, id: &str) -> Result<usize> {
-    let request =
-        FindCoordinatorRequest::default().with_key_type(TRANSACTION).with_coordinator_keys(vec![text(id)]);
-    let response = send_to_any(cluster, FIND_COORDINATOR_VERSION, request)?;
-    let ResponseKind::FindCoordinator(response) = &response else { bail!("{response:?}") };
-    let node = response.coordinators.first().context("the response has no coordinator entry")?.node_id.0;
+    let node = block_on(coordinator::find(&mut cluster.client()?, CoordinatorKeyType::Transaction, id))?;
     // During a failover there is no coordinator, and the first node is as good as any.
-    Ok(cluster.nodes.iter().position(|it| it.id == node).unwrap_or(0))
+    Ok(cluster.nodes.iter().position(|it| node == Ok(it.id)).unwrap_or(0))
 }
 
 /// Reads the sink's committed records from the beginning until `is_enough` holds. If `follow_for` is zero,

@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use needs::wait::{Wait, eventually_async, require};
-use net::{ConnectOptions, Connection, TcpNetwork};
 use wire::messages::MetadataResponse;
 
 use crate::cluster::{Cluster, ClusterSpec, metadata};
@@ -31,12 +30,11 @@ pub async fn run(topics: TopicsSpec, kill_controller: bool) -> Result<FailoverOu
     let victim = (1..=3).find(|&id| (id == controller) == kill_controller).context("three nodes")?;
     let witness = (1..=3).find(|&id| id != victim).context("three nodes")?;
     let led = led_by(&before, victim);
-    let port = cluster.node(witness).client_port;
-    let connection = Connection::connect(&TcpNetwork, "127.0.0.1", port, &ConnectOptions::default()).await?;
+    let mut client = cluster.client_of(witness).await?;
     let start = Instant::now();
     cluster.node(victim).kill()?;
     eventually_async(ELECTION, async || {
-        let current = metadata(&connection).await?;
+        let current = metadata(&mut client).await?;
         let (elapsed, left) = (start.elapsed(), led_by(&current, victim) + led_by(&current, -1));
         require(left == 0, format!("{left} more partitions have a new leader"))?;
         Ok(FailoverOutcome { led, elapsed })

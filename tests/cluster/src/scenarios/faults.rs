@@ -10,30 +10,20 @@ mod partition;
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
-use needs::wait::{Wait, eventually, require};
-use net::{ConnectOptions, Connection, TcpNetwork};
-use wire::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
-use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use client::Destination;
+use client::configs::{self, EntityType};
+use needs::wait::{Wait, block_on, eventually, require};
+use wire::messages::MetadataResponse;
 use wire::messages::metadata_response::MetadataResponsePartition;
-use wire::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, IncrementalAlterConfigsRequest, MetadataResponse,
-    RequestKind, ResponseKind, text, topic,
-};
 
+use crate::admin::start_reassignment;
 use crate::cluster::{Cluster, ClusterSpec};
 
-/// The config resource type `BROKER`.
-const BROKER: i8 = 4;
 /// A size that exceeds any disk.
 const HUGE_RESERVE: &str = "4611686018427387904";
 const RESERVE: &str = "log.dir.reserve.bytes";
-/// Timeout of one request.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-/// Limit on retries and polls. A request can go to a node that was just killed, and is then retried on the
-/// next.
-const ATTEMPTS: usize = 40;
 const WAIT: Wait = Wait::secs(60).every_ms(500).fail_fast();
 
 /// The fault to inject.
@@ -165,70 +155,18 @@ fn exhaust_disk_space(cluster: &mut Cluster, index: usize, duration: Duration) -
 
 /// Sets a node's disk space reserve.
 fn set_reserve(cluster: &Cluster, node: i32, bytes: &str) -> Result<()> {
-    let config = AlterableConfig::default().with_name(text(RESERVE)).with_value(Some(text(bytes)));
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(BROKER)
-        .with_resource_name(text(&node.to_string()))
-        .with_configs(vec![config]);
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    match send_to_any(cluster, 1, request)? {
-        ResponseKind::IncrementalAlterConfigs(response) if response.responses[0].error_code == 0 => Ok(()),
-        other => bail!("cannot set {RESERVE}: {other:?}"),
-    }
+    let (mut client, edits) = (cluster.client()?, [configs::change(RESERVE, Some(bytes))]);
+    let broker = (EntityType::Broker, &*node.to_string());
+    Ok(block_on(configs::alter(&mut client, Destination::Any, broker, &edits, false, "set the reserve of"))?)
 }
 
 /// Reassigns each partition to the next three nodes.
 fn reassign(cluster: &Cluster, name: &str, partitions: i32, round: usize) -> Result<()> {
-    let nodes = cluster.nodes.len();
     let replicas = |partition: i32| {
         let first = partition as usize + round + 1;
-        (first..first + 3).map(|index| BrokerId(cluster.nodes[index % nodes].id)).collect()
+        (first..first + 3).map(|index| cluster.nodes[index % cluster.nodes.len()].id).collect()
     };
-    let target = |partition| {
-        let target = ReassignablePartition::default().with_partition_index(partition);
-        target.with_replicas(Some(replicas(partition)))
-    };
-    let reassignment = ReassignableTopic::default()
-        .with_name(topic(name))
-        .with_partitions((0..partitions).map(target).collect());
-    let request =
-        AlterPartitionReassignmentsRequest::default().with_topics(vec![reassignment]).with_timeout_ms(10_000);
+    let targets: Vec<Vec<i32>> = (0..partitions).map(replicas).collect();
     // The topic is auto-created by its first record, which may still be in flight.
-    eventually(WAIT.every_ms(250), || {
-        let kind = send_to_any(cluster, 0, request.clone())?;
-        let ResponseKind::AlterPartitionReassignments(response) = &kind else { bail!("{kind:?}") };
-        let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
-        let is_accepted = response.error_code == 0 && partitions.all(|it| it.error_code == 0);
-        require(is_accepted, format!("the reassignment is accepted: {kind:?}"))
-    })
-}
-
-/// Sends a request to each broker in turn until one responds.
-pub(super) fn send_to_any(
-    cluster: &Cluster,
-    version: i16,
-    request: impl Into<RequestKind>,
-) -> Result<ResponseKind> {
-    let request = request.into();
-    let mut last_error = None;
-    for round in 0..ATTEMPTS {
-        let brokers = cluster.brokers();
-        let port = brokers[round % brokers.len()].client_port;
-        let attempt = async {
-            let connection =
-                Connection::connect(&TcpNetwork, "127.0.0.1", port, &ConnectOptions::default()).await?;
-            anyhow::Ok(connection.send(version, request.clone(), REQUEST_TIMEOUT).await?)
-        };
-        match block_on(attempt) {
-            Ok(response) => return Ok(response),
-            Err(error) => last_error = Some(error),
-        }
-        std::thread::sleep(Duration::from_millis(250));
-    }
-    Err(last_error.context("no request was sent")?)
-}
-
-/// Runs a future to completion. The scenarios run on plain threads, without a runtime.
-pub(super) fn block_on<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(future)
+    eventually(Wait::secs(60).every_ms(250), || start_reassignment(&mut cluster.client()?, name, &targets))
 }

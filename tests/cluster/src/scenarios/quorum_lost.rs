@@ -6,25 +6,26 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
-use needs::wait::{Wait, eventually, require};
+use anyhow::{Context, Result, ensure};
+use client::Destination;
+use needs::wait::{Wait, block_on, eventually, require};
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::BaseConsumer;
 use rdkafka::message::Message;
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use wire::messages::create_topics_request::CreatableTopic;
-use wire::messages::{CreateTopicsRequest, ResponseKind, topic};
+use wire::messages::{CreateTopicsRequest, topic};
 
 use crate::cluster::{Cluster, ClusterSpec};
-use crate::scenarios::faults::{block_on, send_to_any};
 use crate::scenarios::reader::reader;
 
 const TOPIC: &str = "going-on";
 const PARTITIONS: i32 = 3;
 const CONTROLLERS: i32 = 3;
-const CREATE_VERSION: i16 = 7;
 /// Timeout of a metadata change.
 const CHANGE_TIMEOUT_MS: i32 = 2_000;
+/// Time limit for the response to it.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time limit for one record, with or without a quorum.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time limit for the quorum to recover.
@@ -112,7 +113,7 @@ fn restore_quorum(cluster: &mut Cluster, round: usize) -> Result<Duration> {
     Ok(start.elapsed())
 }
 
-/// Sends CreateTopics and returns whether it succeeded.
+/// Sends CreateTopics with a short timeout, and returns whether it succeeded. A broker must respond in any case.
 pub(super) fn create(cluster: &Cluster, name: &str) -> Result<bool> {
     let created = CreatableTopic::default()
         .with_name(topic(name))
@@ -120,10 +121,9 @@ pub(super) fn create(cluster: &Cluster, name: &str) -> Result<bool> {
         .with_replication_factor(-1);
     let request =
         CreateTopicsRequest::default().with_topics(vec![created]).with_timeout_ms(CHANGE_TIMEOUT_MS);
-    match send_to_any(cluster, CREATE_VERSION, request)? {
-        ResponseKind::CreateTopics(response) => Ok(response.topics.iter().all(|topic| topic.error_code == 0)),
-        other => bail!("unexpected response to CreateTopics: {other:?}"),
-    }
+    let response =
+        block_on(cluster.client()?.with_request_timeout(RESPONSE_TIMEOUT).call(Destination::Any, request))?;
+    Ok(response.topics.iter().all(|topic| topic.error_code == 0))
 }
 
 struct Clients {
@@ -156,9 +156,7 @@ impl Clients {
 
     fn round_trip(&self, partition: i32) -> Result<()> {
         let record = FutureRecord::<(), _>::to(TOPIC).partition(partition).payload("on and on");
-        let delivered = block_on(async {
-            self.producer.send(record, RECORD_TIMEOUT).await.map_err(|(reason, _)| reason.into())
-        });
+        let delivered = block_on(self.producer.send(record, RECORD_TIMEOUT)).map_err(|(reason, _)| reason);
         let written = delivered.context("cannot produce a record")?;
         loop {
             let read = self.consumer.poll(RECORD_TIMEOUT).context("timed out waiting for a record")?;

@@ -2,23 +2,18 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
-use needs::wait::{Wait, eventually_async, require, unmet};
+use anyhow::{Context, Result, ensure};
+use client::groups::committed;
+use client::offsets::NamedPartition;
+use client::topics::NewTopic;
+use needs::wait::{Wait, eventually_async, require};
 use net::{ConnectOptions, Connection, TcpNetwork};
-use wire::messages::create_topics_request::CreatableTopic;
-use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use wire::messages::{
-    CreateTopicsRequest, FindCoordinatorRequest, OffsetCommitRequest, ResponseKind, text, topic,
-};
 
 use crate::cluster::{Cluster, ClusterSpec, metadata};
 use crate::http::{get, http_address};
 use crate::scenarios::startup::{produce, produce_one};
 
-const CREATE_VERSION: i16 = 7;
 const CREATE_TIMEOUT: Duration = Duration::from_secs(60);
-const COMMIT_VERSION: i16 = 8;
-const FIND_VERSION: i16 = 4;
 const SCRAPES: usize = 9;
 const WAIT: Wait = Wait::secs(CREATE_TIMEOUT.as_secs()).every_ms(5).fail_fast();
 
@@ -85,28 +80,9 @@ pub async fn run(topics: TopicsSpec) -> Result<ScaleOutcome> {
 
 /// Commits one offset for each of `groups` groups.
 async fn commit(cluster: &Cluster, groups: usize) -> Result<()> {
-    let connection = connect(cluster).await?;
-    let partition = OffsetCommitRequestPartition::default().with_committed_offset(1);
-    let topic =
-        OffsetCommitRequestTopic::default().with_name(topic("topic-0")).with_partitions(vec![partition]);
+    let (mut client, offsets) = (cluster.client()?, [(NamedPartition::new("topic-0", 0), 1)].into());
     for number in 0..groups {
-        let id = text(&format!("group-{number}"));
-        let commit =
-            OffsetCommitRequest::default().with_group_id(id.clone().into()).with_topics(vec![topic.clone()]);
-        eventually_async(WAIT, async || {
-            let response = connection.send(COMMIT_VERSION, commit.clone(), CREATE_TIMEOUT).await?;
-            let ResponseKind::OffsetCommit(response) = response else { bail!("{response:?}") };
-            let code =
-                response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code).max();
-            if code == Some(0) {
-                return Ok(());
-            }
-            // FindCoordinator triggers the creation of the offsets topic.
-            let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![id.clone()]);
-            connection.send(FIND_VERSION, find, CREATE_TIMEOUT).await?;
-            Err(unmet(format!("OffsetCommit succeeds, but it fails with error {code:?}")))
-        })
-        .await?;
+        committed::commit(&mut client, &format!("group-{number}"), &offsets).await?;
     }
     Ok(())
 }
@@ -128,19 +104,22 @@ fn scrape(cluster: &Cluster) -> Result<(Duration, usize)> {
 }
 
 /// Creates `topics` and waits until every partition has a leader.
-pub async fn create(cluster: &Cluster, topics: TopicsSpec) -> Result<Duration> {
-    let connection = connect(cluster).await?;
-    let start = Instant::now();
-    let names: Vec<usize> = (0..topics.count).collect();
-    for call in names.chunks(topics.per_call) {
-        create_batch(&connection, call, topics.partitions).await?;
+pub async fn create(cluster: &Cluster, topics: TopicsSpec) -> Result<()> {
+    let mut client = cluster.client()?.with_request_timeout(CREATE_TIMEOUT);
+    let topic = |number| NewTopic {
+        name: format!("topic-{number}"),
+        partitions: Some(topics.partitions),
+        ..NewTopic::default()
+    };
+    for call in Vec::from_iter((0..topics.count).map(topic)).chunks(topics.per_call) {
+        client::topics::create(&mut client, call, false).await?.all()?;
     }
     let expected = topics.count * usize::try_from(topics.partitions)?;
     eventually_async(WAIT, async || {
-        let current = metadata(&connection).await?;
+        let current = metadata(&mut client).await?;
         let partitions = current.topics.iter().flat_map(|topic| &topic.partitions);
         let led = partitions.filter(|partition| partition.leader_id.0 >= 0).count();
-        require(led == expected, "every partition has a leader").map(|()| start.elapsed())
+        require(led == expected, "every partition has a leader")
     })
     .await
 }
@@ -170,26 +149,4 @@ async fn await_logs(cluster: &Cluster, topics: TopicsSpec) -> Result<()> {
         require(logs >= expected, format!("{expected} logs exist, but there are {logs}"))
     })
     .await
-}
-
-async fn create_batch(connection: &Connection, numbers: &[usize], partitions: i32) -> Result<()> {
-    let topics = numbers
-        .iter()
-        .map(|number| {
-            CreatableTopic::default()
-                .with_name(topic(&format!("topic-{number}")))
-                .with_num_partitions(partitions)
-                .with_replication_factor(-1)
-        })
-        .collect();
-    let timeout_ms = i32::try_from(CREATE_TIMEOUT.as_millis())?;
-    let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(timeout_ms);
-    match connection.send(CREATE_VERSION, request, CREATE_TIMEOUT).await? {
-        ResponseKind::CreateTopics(response) => {
-            let failed = response.topics.iter().find(|topic| topic.error_code != 0);
-            failed
-                .map_or(Ok(()), |topic| bail!("{:?} was not created: error {}", topic.name, topic.error_code))
-        }
-        other => bail!("unexpected response to CreateTopics: {other:?}"),
-    }
 }

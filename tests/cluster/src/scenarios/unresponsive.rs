@@ -10,6 +10,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use client::ClusterClient;
 use needs::wait::{Wait, eventually_async, require, unmet};
 use net::{ConnectOptions, Connection, TcpNetwork};
 use wire::messages::MetadataResponse;
@@ -158,10 +159,10 @@ async fn inject(cluster: &mut Cluster, role: VictimRole, fault: Unresponsiveness
         .position(|leader| (leader == victim) == role.is_leader)
         .with_context(|| format!("no partition matches {role:?}: {view:?}"))?;
     let witness = (1..=3).find(|&id| id != victim).context("three nodes")?;
-    let witness = connect(cluster, witness).await?;
+    let mut witness = cluster.client_of(witness).await?;
     let start = Instant::now();
     set_fault(cluster, victim, fault, true)?;
-    let acked = next_ack(cluster, &witness, victim, partition).await;
+    let acked = next_ack(cluster, &mut witness, victim, partition).await;
     let elapsed = start.elapsed();
     set_fault(cluster, victim, fault, false)?;
     acked.map(|()| elapsed)
@@ -185,7 +186,12 @@ fn set_fault(cluster: &mut Cluster, victim: i32, fault: Unresponsiveness, is_act
 }
 
 /// Produces to the current leader, unless that is the unresponsive node, until a record is acknowledged.
-async fn next_ack(cluster: &Cluster, witness: &Connection, victim: i32, partition: usize) -> Result<()> {
+async fn next_ack(
+    cluster: &Cluster,
+    witness: &mut ClusterClient,
+    victim: i32,
+    partition: usize,
+) -> Result<()> {
     let index = i32::try_from(partition)?;
     eventually_async(WAIT, async || {
         let leader = leaders(&metadata(witness).await?).nth(partition);

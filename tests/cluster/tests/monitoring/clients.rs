@@ -1,38 +1,21 @@
 //! Tests that the metrics which librdkafka pushes (KIP-714) reach the collector.
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, ensure};
+use client::Destination;
+use client::configs::{self, EntityType};
 use kastle_cluster::{Cluster, ClusterSpec, Collector, free_port};
-use needs::wait::{Wait, eventually, unmet};
-use net::{ConnectOptions, Connection, TcpNetwork};
+use needs::wait::{Wait, block_on, eventually, unmet};
 use rdkafka::config::ClientConfig;
 use rdkafka::producer::BaseProducer;
 use serde_json::Value;
-use wire::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use wire::messages::{AlterConfigsRequest, ResponseKind, text};
 
 use super::{TIMEOUT, run, send, until_sum};
 
 /// Creates a client metrics subscription.
 fn subscribe(cluster: &Cluster, configs: &[(&str, &str)]) -> Result<()> {
-    let config = |(key, value): &(&str, &str)| {
-        AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)))
-    };
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(16)
-        .with_resource_name(text("shops"))
-        .with_configs(configs.iter().map(config).collect());
-    let request = AlterConfigsRequest::default().with_resources(vec![resource]);
-    let server = cluster.bootstrap();
-    let (host, port) = server.rsplit_once(':').context("the bootstrap address has no port")?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let response = runtime.block_on(async {
-        let options = ConnectOptions::default();
-        let connection = Connection::connect(&TcpNetwork, host, port.parse()?, &options).await?;
-        anyhow::Ok(connection.send(2, request, TIMEOUT).await?)
-    })?;
-    let ResponseKind::AlterConfigs(response) = response else { bail!("unexpected response: {response:?}") };
-    ensure!(response.responses[0].error_code == 0, "{response:?}");
-    Ok(())
+    let edits: Vec<_> = configs.iter().map(|(key, value)| configs::change(key, Some(value))).collect();
+    let (mut client, shops) = (cluster.client()?, (EntityType::ClientMetrics, "shops"));
+    Ok(block_on(configs::alter(&mut client, Destination::Any, shops, &edits, false, "create"))?)
 }
 
 /// Returns the value of a resource attribute.

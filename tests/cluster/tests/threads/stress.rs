@@ -11,7 +11,7 @@ use std::{fs, thread};
 use anyhow::{Context, Result, ensure};
 use kastle_cluster::{Cluster, ClusterSpec, Node, http_address, run};
 use model::METADATA_TOPIC;
-use needs::wait::eventually;
+use needs::wait::{block_on, eventually};
 use net::{ConnectOptions, Connection, TcpNetwork};
 use wire::api::{Api, Listeners, SERVED};
 use wire::messages::*;
@@ -134,7 +134,7 @@ fn status_of(address: &str, path: &str) -> Result<u16> {
 }
 
 fn call_apis(node: &Node, is_done: &AtomicBool) -> Result<()> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+    block_on(async {
         let options = ConnectOptions::default();
         let broker = Connection::connect(&TcpNetwork, "127.0.0.1", node.client_port, &options).await?;
         let controller =

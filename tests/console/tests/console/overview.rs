@@ -2,16 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, Result, anyhow, ensure};
-use client::{ClusterClient, Destination};
+use anyhow::{Context, Error, Result, ensure};
+use client::ClusterClient;
+use cluster::start_reassignment;
 use kastle_console_tests::{ADMIN, Api, Mode, RESTRICTED, TIMEOUT, TestCluster, User, open};
 use model::ErrorCode;
-use needs::wait::eventually;
+use needs::wait::{block_on, eventually};
 use private_rpc::diagnosis::{DiagnosisRequest, StatisticsQuery, operation};
 use serde_json::{Value, json};
-use tokio::runtime::Runtime;
-use wire::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
-use wire::messages::{AlterPartitionReassignmentsRequest, BrokerId, topic};
 
 /// The stages share a cluster of their own, because they count everything in it and then kill its nodes.
 #[test]
@@ -183,8 +181,8 @@ fn check_restart_safety(cluster: &TestCluster) -> Result<()> {
     expect(&api, "broker/restart?id=3", is_safe, json!(false)).map(drop)
 }
 
-/// Returns a Kafka client of `user`, and the runtime for its requests.
-fn kafka_client(cluster: &TestCluster, user: User) -> Result<(Runtime, ClusterClient)> {
+/// Returns a Kafka client of `user`.
+fn kafka_client(cluster: &TestCluster, user: User) -> Result<ClusterClient> {
     let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
     let jaas = format!("{module} required username=\"{}\" password=\"{}\";", user.name, user.password);
     let settings = [
@@ -194,18 +192,13 @@ fn kafka_client(cluster: &TestCluster, user: User) -> Result<(Runtime, ClusterCl
     ];
     let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
     let security = config::client_security(&config::Properties::from_overrides("the test", &settings))
-        .map_err(failed)?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    Ok((runtime, ClusterClient::new(&cluster.bootstrap(), &security).map_err(failed)?))
-}
-
-fn failed(failure: impl std::fmt::Display) -> anyhow::Error {
-    anyhow!("{failure}")
+        .map_err(Error::msg)?;
+    Ok(ClusterClient::new(&cluster.bootstrap(), &security)?)
 }
 
 /// The brokers must deny the samples themselves, because any Kafka client can request them.
 fn check_denied_operations(cluster: &TestCluster) -> Result<()> {
-    let (runtime, mut client) = kafka_client(cluster, RESTRICTED)?;
+    let mut client = kafka_client(cluster, RESTRICTED)?;
     for (requested, name, expected) in [
         (operation::NODE_HISTORY, "", ErrorCode::ClusterAuthorizationFailed),
         (operation::TOPIC_HISTORY, "secret", ErrorCode::TopicAuthorizationFailed),
@@ -217,11 +210,7 @@ fn check_denied_operations(cluster: &TestCluster) -> Result<()> {
         let query = StatisticsQuery { names: vec![name.to_owned()], ..StatisticsQuery::default() };
         let request = DiagnosisRequest { statistics: Some(query), ..DiagnosisRequest::new(requested) };
         eventually(TIMEOUT, || {
-            let response = runtime
-                .block_on(client.diagnose(&request))
-                .map_err(failed)?
-                .response
-                .context("no diagnostics")?;
+            let response = block_on(client.diagnose(&request))?.response.context("no diagnostics")?;
             ensure!(response.error_code == expected.code(), "operation {requested}: {response:?}");
             ensure!(!format!("{response:?}").contains("secret"), "operation {requested}: {response:?}");
             Ok(())
@@ -244,13 +233,10 @@ fn check_failures(cluster: &mut TestCluster) -> Result<()> {
     expect(&api, "overview/activity", lags, json!([["public-a", "hidden"], [4_000, 3_000]]))?;
 
     // A reassignment to the dead broker cannot finish. The command would not start it.
-    let (runtime, mut client) = kafka_client(cluster, ADMIN)?;
-    let partition = ReassignablePartition::default().with_replicas(Some(vec![BrokerId(3)]));
-    let moved = ReassignableTopic::default().with_name(topic("secret")).with_partitions(vec![partition]);
-    let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![moved]);
+    let mut client = kafka_client(cluster, ADMIN)?;
     eventually(TIMEOUT, || {
-        let response = runtime.block_on(client.send(Destination::Any, request.clone())).map_err(failed)?;
-        ensure!(api.get("overview")?["reassignment_count"] == 1, "{response:?}");
+        let started = start_reassignment(&mut client, "secret", &[vec![3]]);
+        ensure!(api.get("overview")?["reassignment_count"] == 1, "{started:?}");
         Ok(())
     })?;
     let expected = json!([["secret"], [[1]], [[3]]]);

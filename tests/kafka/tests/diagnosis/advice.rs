@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use cluster::{Cluster, ClusterSpec, binary};
 use model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use needs::wait::eventually;
+use needs::wait::{block_on, eventually};
 use net::{ConnectOptions, Connection, TcpNetwork};
 use records::batch::{BatchBuilder, BatchProducer, NewRecord};
 use serde_json::Value;
@@ -157,7 +157,7 @@ fn hang(port: u16, name: &str) -> Result<()> {
         .with_topic_data(vec![
             TopicProduceData::default().with_name(topic(name)).with_partition_data(vec![partition]),
         ]);
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+    block_on(async {
         let connection =
             Connection::connect(&TcpNetwork, "127.0.0.1", port, &ConnectOptions::default()).await?;
         let response = connection.send(11, request, Duration::from_secs(60)).await?;

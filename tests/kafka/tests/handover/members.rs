@@ -8,7 +8,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use needs::wait::{Wait, eventually, unmet};
+use needs::wait::{Wait, block_on, eventually, unmet};
 use net::{ConnectOptions, Connection, TcpNetwork};
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{CommitMode, Consumer};
@@ -120,7 +120,7 @@ fn join_classic(port: u16, name: &str) -> Result<HeartbeatRequest> {
 
 fn send(port: u16, version: i16, request: impl Into<RequestKind>) -> Result<ResponseKind> {
     let request: RequestKind = request.into();
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+    block_on(async {
         let connection =
             Connection::connect(&TcpNetwork, "127.0.0.1", port, &ConnectOptions::default()).await?;
         Ok(connection.send(version, request, REQUEST_TIMEOUT).await?)

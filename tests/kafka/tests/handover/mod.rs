@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use anyhow::Result;
 use cluster::{Cluster, ClusterSpec};
 use kastle_kafka_tests::{Kafka, KafkaCluster, KafkaSpec, dumped_files};
-use needs::wait::{Wait, eventually, require};
+use needs::wait::{Wait, block_on, eventually, require};
 
 use state::broker_state;
 use workload::{COMPACTED, RECORDS, Workload, log_start};
@@ -119,10 +119,7 @@ impl Fixture {
 
     /// Returns the state that the current owner reports.
     fn state(&self) -> Vec<String> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        runtime
-            .block_on(broker_state(self.extra.port(OWNER_ID), &self.bootstrap()))
-            .expect("the broker responds")
+        block_on(broker_state(self.extra.port(OWNER_ID), &self.bootstrap())).expect("the broker responds")
     }
 
     /// Runs a round of the workload and waits for compaction and the checkpoints.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use needs::wait::block_on;
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::config::ClientConfig;
@@ -40,7 +41,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The clients that stay connected across all handovers.
 pub struct Workload {
     bootstrap: String,
-    runtime: tokio::runtime::Runtime,
     admin: AdminClient<DefaultClientContext>,
     open: BaseProducer,
     members: Members,
@@ -49,7 +49,6 @@ pub struct Workload {
 impl Workload {
     /// Creates the clients and the topics, each with its only replica on the broker at `port`.
     pub fn start(bootstrap: &str, port: u16) -> Result<Self> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let admin = client(bootstrap).create()?;
         let compacted = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01")];
         let topics = [
@@ -59,7 +58,7 @@ impl Workload {
             (COMPACTED, &compacted),
             (COPIES, &[]),
         ];
-        runtime.block_on(create(&admin, &topics))?;
+        block_on(create(&admin, &topics))?;
         // Its transaction stays open while JVMs start, which can exceed the default of 60 s on a busy machine.
         let open: BaseProducer = client(bootstrap)
             .set("transactional.id", OPEN)
@@ -68,7 +67,7 @@ impl Workload {
         open.init_transactions(REQUEST_TIMEOUT)?;
         open.begin_transaction()?;
         let members = Members::join(client(bootstrap), port, COPIES)?;
-        Ok(Self { bootstrap: bootstrap.to_owned(), runtime, admin, open, members })
+        Ok(Self { bootstrap: bootstrap.to_owned(), admin, open, members })
     }
 
     /// Adds to every kind of state. `round` makes the data of each round distinct.
@@ -79,7 +78,7 @@ impl Workload {
         self.overwrite(round).context("a compacted topic")?;
         self.transact(round).context("transactions")?;
         self.members.commit(round as i64 + 1).context("offsets")?;
-        self.runtime.block_on(self.delete(round)).context("deletions")
+        block_on(self.delete(round)).context("deletions")
     }
 
     fn fill(&self, codec: &str, round: usize) -> Result<()> {

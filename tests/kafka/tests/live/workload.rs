@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use kastle_kafka_tests::{BackgroundTool, Kafka};
-use needs::wait::{Wait, eventually, require};
+use needs::wait::{Wait, block_on, eventually, require};
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::config::ClientConfig;
@@ -184,8 +184,7 @@ fn create_topics(settings: &ClientSettings) -> Result<()> {
     let topic =
         |name| NewTopic::new(name, PARTITIONS, TopicReplication::Fixed(3)).set("min.insync.replicas", "2");
     let (topics, options) = (TOPICS.map(topic), AdminOptions::new().operation_timeout(Some(TIMEOUT / 10)));
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    for result in runtime.block_on(admin.create_topics(&topics, &options))? {
+    for result in block_on(admin.create_topics(&topics, &options))? {
         result.map_err(|(topic, code)| anyhow!("cannot create {topic}: {code}"))?;
     }
     Ok(())
@@ -202,7 +201,6 @@ fn produce(settings: &ClientSettings, shared: &Shared, topic: usize) -> Result<(
         config.set("transactional.id", TOPICS[topic]).set("transaction.timeout.ms", &timeout);
     }
     let producer: FutureProducer = config.create()?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     if is_transactional(topic) {
         retry(|| producer.init_transactions(TIMEOUT))?;
     }
@@ -215,7 +213,7 @@ fn produce(settings: &ClientSettings, shared: &Shared, topic: usize) -> Result<(
         let sent =
             (0..PARTITIONS).map(|index| producer.send_result(record(index)).map_err(|(error, _)| error));
         for delivery in sent.collect::<KafkaResult<Vec<_>>>()? {
-            runtime.block_on(delivery)?.map_err(|(error, _)| error).context(TOPICS[topic])?;
+            block_on(delivery)?.map_err(|(error, _)| error).context(TOPICS[topic])?;
         }
         if is_transactional(topic) && round % ABORT_EVERY == 0 {
             retry(|| producer.abort_transaction(TIMEOUT))?;

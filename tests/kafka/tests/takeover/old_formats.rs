@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use kastle_kafka_tests::{Kafka, KafkaCluster, KafkaSpec};
-use needs::wait::{Wait, eventually, require, unmet};
+use needs::wait::{Wait, block_on, eventually, require, unmet};
 use rdkafka::admin::{AdminClient, AdminOptions, AlterConfig, NewTopic, ResourceSpecifier, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
@@ -139,7 +139,6 @@ impl OldTopics {
 
     /// Creates the topics, writes three rounds of records, and commits an offset.
     fn fill(&self) -> Result<()> {
-        let runtime = tokio::runtime::Builder::new_current_thread().build()?;
         let admin: AdminClient<DefaultClientContext> = self.config().create()?;
         let options = AdminOptions::new().operation_timeout(Some(TIMEOUT)).request_timeout(Some(TIMEOUT));
         eventually(TIMEOUT, || {
@@ -148,7 +147,7 @@ impl OldTopics {
         })?;
         let topics =
             self.topics.iter().map(|it| NewTopic::new(&it.0, 1, TopicReplication::Variable(&[&[1]])));
-        let created = runtime.block_on(admin.create_topics(&topics.collect::<Vec<_>>(), &options))?;
+        let created = block_on(admin.create_topics(&topics.collect::<Vec<_>>(), &options))?;
         ensure!(created.iter().all(Result::is_ok), "{created:?}");
         for round in 0..3 {
             for (topic, codec, formats) in &self.topics {
@@ -156,9 +155,9 @@ impl OldTopics {
                 let change = AlterConfig::new(ResourceSpecifier::Topic(topic))
                     .set("message.format.version", FORMATS[formats[round]])
                     .set("compression.type", codec);
-                ensure!(runtime.block_on(admin.alter_configs([&change], &options))?[0].is_ok());
+                ensure!(block_on(admin.alter_configs([&change], &options))?[0].is_ok());
             }
-            self.await_config_changes(&runtime, &admin, round)?;
+            self.await_config_changes(&admin, round)?;
             self.produce(round as i64 * ROUND..(round as i64 + 1) * ROUND)?;
         }
         let mut offsets = TopicPartitionList::new();
@@ -169,19 +168,13 @@ impl OldTopics {
 
     /// Waits until broker 1 has applied the topic configs. It applies changes in order, and describes its own
     /// config only once it has applied it.
-    fn await_config_changes(
-        &self,
-        runtime: &tokio::runtime::Runtime,
-        admin: &AdminClient<DefaultClientContext>,
-        round: usize,
-    ) -> Result<()> {
+    fn await_config_changes(&self, admin: &AdminClient<DefaultClientContext>, round: usize) -> Result<()> {
         let (key, value, options) =
             ("log.cleaner.backoff.ms", (201 + round).to_string(), AdminOptions::new());
         let change = AlterConfig::new(ResourceSpecifier::Broker(1)).set(key, &value);
-        ensure!(runtime.block_on(admin.alter_configs([&change], &options))?[0].is_ok());
+        ensure!(block_on(admin.alter_configs([&change], &options))?[0].is_ok());
         eventually(TIMEOUT, || {
-            let described =
-                runtime.block_on(admin.describe_configs([&ResourceSpecifier::Broker(1)], &options));
+            let described = block_on(admin.describe_configs([&ResourceSpecifier::Broker(1)], &options));
             let config = described.ok().and_then(|mut all| all.pop()?.ok());
             let actual = config.and_then(|config| config.get(key)?.value.clone());
             require(actual.as_ref() == Some(&value), format!("{key} is {value}, not {actual:?}"))

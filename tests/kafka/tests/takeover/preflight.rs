@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result, ensure};
 use cluster::{Node, binary, free_port, run};
 use kastle_kafka_tests::{Kafka, Quorum};
+use needs::wait::block_on;
 use rdkafka::ClientConfig;
 use rdkafka::admin::{AdminClient, AdminOptions, AlterConfig, ConfigSource, ResourceSpecifier};
 use rdkafka::client::DefaultClientContext;
@@ -47,10 +48,6 @@ fn with_lines(file: &Path, lines: &str) -> Result<PathBuf> {
     let copy = file.with_extension("copy");
     fs::write(&copy, fs::read_to_string(file)? + lines)?;
     Ok(copy)
-}
-
-fn block_on<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(future)
 }
 
 /// Returns whether the broker accepts a record whose timestamp is `ahead` of now.

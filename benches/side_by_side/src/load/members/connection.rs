@@ -6,7 +6,7 @@ use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use wire::messages::{ApiVersionsRequest, RequestKind, ResponseKind};
 
-use crate::client::{RESPONSE_BYTES_MAX, decode_frame, encode_frame};
+use crate::load::raw::{RESPONSE_BYTES_MAX, decode_frame, encode_frame};
 
 /// Limit on concurrent connects. It is below Kafka's listen backlog of 50, whose overflow causes connection
 /// resets.

@@ -61,7 +61,7 @@ pub fn compaction(cluster: &BenchCluster<'_>, name: &'static str, scale: &Scale)
         removed += fill::append(cluster, port, vec![duplicate.clone()], RUN_BATCHES - RETAINED_BATCHES)?;
     }
     let run = move |cluster: &BenchCluster<'_>| {
-        cluster.client()?.set_topic_config(name, "cleanup.policy", "compact")?;
+        cluster.set_topic_config(name, "cleanup.policy", "compact")?;
         // The active segment is not compacted.
         let stored = || files::total_bytes(&files::segments(&cluster.nodes[0].data, name));
         await_result("compaction", || stored() <= retained + segment_bytes)
@@ -78,7 +78,7 @@ pub fn upload(cluster: &BenchCluster<'_>, name: &'static str, scale: &Scale) -> 
     let run = move |cluster: &BenchCluster<'_>| {
         let uploaded = || files::total_bytes(&files::files_under(&cluster.remote_dir()));
         let before = uploaded();
-        cluster.client()?.set_topic_config(name, "remote.storage.enable", "true")?;
+        cluster.set_topic_config(name, "remote.storage.enable", "true")?;
         await_result("the upload", || uploaded() >= before + bytes)
     };
     Ok(BackgroundWork { bytes, run: Box::new(run) })

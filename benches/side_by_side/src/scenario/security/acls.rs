@@ -3,9 +3,10 @@
 //! The producer is allowed by one ACL among those of 10,000 other users, half of which are prefixed. The
 //! baseline has no ACLs, which allows everyone.
 
-use anyhow::{Result, bail, ensure};
-use wire::messages::create_acls_request::AclCreation;
-use wire::messages::{CreateAclsRequest, ResponseKind, text};
+use anyhow::Result;
+use model::Uuid;
+use needs::wait::block_on;
+use record_schemas::metadata::AccessControlEntryRecord;
 
 use crate::report::Measurement;
 use crate::scenario::workload::{ProduceWorkload, WorkloadTopic};
@@ -14,8 +15,6 @@ use crate::server::BenchCluster;
 
 const TOPIC: &str = "work";
 const ACLS: u64 = 10_000;
-const ACLS_PER_REQUEST: usize = 500;
-const VERSION: i16 = 3;
 const REQUESTS: u64 = 200_000;
 
 // Kafka's wire values.
@@ -27,9 +26,9 @@ const ALLOW: i8 = 3;
 
 pub fn run(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>> {
     let without = measure(cluster, scale)?;
-    let acls: Vec<AclCreation> = (0..ACLS).map(other_users_acl).collect();
-    acls.chunks(ACLS_PER_REQUEST).try_for_each(|chunk| add(cluster, chunk))?;
-    add(cluster, &[acl("User:ANONYMOUS", TOPIC, LITERAL)])?;
+    let acls: Vec<_> =
+        (0..ACLS).map(other_users_acl).chain([acl("User:ANONYMOUS", TOPIC, LITERAL)]).collect();
+    block_on(client::acls::create(&mut cluster.client()?, &acls))?.all()?;
     let with = measure(cluster, scale)?;
     Ok(vec![
         Measurement::new("requests/s with none", without.per_second),
@@ -60,28 +59,20 @@ fn measure(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<AclResults> 
     })
 }
 
-fn other_users_acl(number: u64) -> AclCreation {
+fn other_users_acl(number: u64) -> AccessControlEntryRecord {
     let pattern = if number.is_multiple_of(2) { LITERAL } else { PREFIXED };
     acl(&format!("User:user-{number}"), &format!("orders-{number}"), pattern)
 }
 
-fn acl(principal: &str, name: &str, pattern: i8) -> AclCreation {
-    AclCreation::default()
-        .with_resource_type(RESOURCE_TOPIC)
-        .with_resource_name(text(name))
-        .with_resource_pattern_type(pattern)
-        .with_principal(text(principal))
-        .with_host(text("*"))
-        .with_operation(OPERATION_ALL)
-        .with_permission_type(ALLOW)
-}
-
-fn add(cluster: &BenchCluster<'_>, acls: &[AclCreation]) -> Result<()> {
-    let request = CreateAclsRequest::default().with_creations(acls.to_vec());
-    let ResponseKind::CreateAcls(response) = cluster.client()?.call(VERSION, request)? else {
-        bail!("unexpected response to CreateAcls");
-    };
-    let failed = response.results.iter().find(|result| result.error_code != 0);
-    ensure!(failed.is_none(), "cannot create an ACL: {failed:?}");
-    Ok(())
+fn acl(principal: &str, name: &str, pattern: i8) -> AccessControlEntryRecord {
+    AccessControlEntryRecord {
+        id: Uuid::ZERO,
+        resource_type: RESOURCE_TOPIC,
+        resource_name: name.to_owned(),
+        pattern_type: pattern,
+        principal: principal.to_owned(),
+        host: "*".to_owned(),
+        operation: OPERATION_ALL,
+        permission_type: ALLOW,
+    }
 }

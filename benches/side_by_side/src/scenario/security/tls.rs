@@ -3,9 +3,9 @@
 use anyhow::Result;
 use wire::messages::ApiVersionsRequest;
 
-use crate::client::ControlClient;
 use crate::load::churn::{self, ChurnResult};
 use crate::load::produce::{RunBounds, RunTotals};
+use crate::load::raw::RawConnection;
 use crate::report::Measurement;
 use crate::scenario::workload::{ProduceWorkload, WorkloadTopic};
 use crate::scenario::{Scale, fetch, warm_up};
@@ -53,7 +53,7 @@ pub fn connect(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Meas
     let port = cluster.node(1)?.secure_ports.tls;
     let run_clients = |cluster: &BenchCluster<'_>, duration| {
         churn::drive(cluster, duration, || {
-            ControlClient::from_stream(cluster.dial(port)?).call(0, ApiVersionsRequest::default()).map(drop)
+            RawConnection::from_stream(cluster.dial(port)?).call(0, ApiVersionsRequest::default()).map(drop)
         })
     };
     warm_up::until_steady(cluster, scale, |cluster, window| Ok(run_clients(cluster, window)?.per_second))?;

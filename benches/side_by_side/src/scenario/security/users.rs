@@ -3,16 +3,15 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use auth::sasl::{Client as Login, ClientCredentials, ITERATIONS_MIN, Scram};
+use client::users::{self, ScramCredential};
 use model::Mechanism;
-use wire::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
-use wire::messages::{
-    AlterUserScramCredentialsRequest, ResponseKind, SaslAuthenticateRequest, SaslHandshakeRequest, text,
-};
+use needs::wait::block_on;
+use wire::messages::{ResponseKind, SaslAuthenticateRequest, SaslHandshakeRequest, text};
 
-use crate::client::ControlClient;
 use crate::load::churn::{self, ChurnResult};
+use crate::load::raw::RawConnection;
 use crate::report::Measurement;
 use crate::scenario::memory::resident;
 use crate::scenario::{Scale, warm_up};
@@ -57,7 +56,7 @@ fn authenticate_once(port: u16, nonce: String) -> Result<()> {
         by_token: false,
     };
     let mut login = Login::new(&credentials, nonce);
-    let mut client = ControlClient::connect(port)?;
+    let mut client = RawConnection::connect(port)?;
     client.call(HANDSHAKE, SaslHandshakeRequest::default().with_mechanism(text(mechanism.name())))?;
     let mut challenge = Vec::new();
     while let Some(message) = login.step(&challenge)? {
@@ -80,19 +79,14 @@ pub fn many(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measure
 /// Creates users with the same password and salt, so that it is hashed only once.
 fn add(cluster: &BenchCluster<'_>, names: &[String]) -> Result<()> {
     let salted = Scram::Sha256.salted_password(PASSWORD.as_bytes(), SALT, ITERATIONS_MIN);
-    let upsertions = names.iter().map(|name| {
-        ScramCredentialUpsertion::default()
-            .with_name(text(name))
-            .with_mechanism(Scram::Sha256.code())
-            .with_iterations(ITERATIONS_MIN)
-            .with_salt(SALT.into())
-            .with_salted_password(salted.clone().into())
-    });
-    let request = AlterUserScramCredentialsRequest::default().with_upsertions(upsertions.collect());
-    let ResponseKind::AlterUserScramCredentials(response) = cluster.client()?.call(0, request)? else {
-        bail!("unexpected response to AlterUserScramCredentials");
+    let credential = |name: &String| ScramCredential {
+        user: name.clone(),
+        scram: Scram::Sha256,
+        iterations: ITERATIONS_MIN,
+        salt: SALT.to_vec(),
+        salted_password: salted.clone(),
     };
-    let first = response.results.first().context("the response has no results")?;
-    ensure!(first.error_code == 0, "cannot create a user: {:?}", first.error_message);
+    let credentials: Vec<_> = names.iter().map(credential).collect();
+    block_on(users::set_credentials(&mut cluster.client()?, &credentials))?.all()?;
     Ok(())
 }

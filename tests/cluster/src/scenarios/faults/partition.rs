@@ -5,8 +5,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use needs::wait::block_on;
 
-use super::{await_metadata, block_on, partitions};
+use super::{await_metadata, partitions};
 use crate::cluster::Cluster;
 use crate::links::Direction;
 

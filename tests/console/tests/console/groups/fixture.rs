@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use anyhow::{Result, anyhow, bail, ensure};
+use anyhow::{Error, Result, bail, ensure};
 use client::ClusterClient;
 use client::groups::committed;
 use client::offsets::NamedPartition;
 use config::{ClientSecurity, Properties};
 use kastle_console_tests::{Api, Mode, TIMEOUT, TestCluster};
 use model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
-use needs::wait::eventually;
+use needs::wait::{block_on, eventually};
 use net::{ConnectOptions, Connection, Network, TcpNetwork};
 use records::batch::{BatchBuilder, BatchProducer, NewRecord};
 use serde_json::Value;
@@ -27,7 +27,6 @@ const PRODUCE_VERSION: i16 = 11;
 /// A cluster with a Kafka client.
 pub struct Fixture<'a> {
     pub cluster: &'a TestCluster,
-    runtime: tokio::runtime::Runtime,
     client: ClusterClient,
     network: Arc<dyn Network>,
 }
@@ -38,13 +37,13 @@ impl<'a> Fixture<'a> {
             Mode::Open => ClientSecurity::default(),
             Mode::Secured => {
                 let bytes = std::fs::read(cluster.dir().join("admin.properties"))?;
-                convert(config::client_security(&convert(Properties::parse("admin.properties", &bytes))?))?
+                config::client_security(&Properties::parse("admin.properties", &bytes)?)
+                    .map_err(Error::msg)?
             }
         };
-        let client = convert(ClusterClient::new(&cluster.bootstrap(), &security))?;
+        let client = ClusterClient::new(&cluster.bootstrap(), &security)?;
         let network = tls::secure_network(Arc::new(TcpNetwork), &security)?.network;
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        Ok(Self { cluster, runtime, client, network })
+        Ok(Self { cluster, client, network })
     }
 
     /// Creates a topic with this number of records in each partition.
@@ -85,7 +84,7 @@ impl<'a> Fixture<'a> {
         builder.finish(&mut records)?;
         let data = PartitionProduceData::default().with_index(partition).with_records(Some(records.into()));
         eventually(TIMEOUT, || {
-            let found = convert(self.runtime.block_on(self.client.partitions(name, false)))?;
+            let found = block_on(self.client.partitions(name, false))?;
             let data =
                 TopicProduceData::default().with_name(topic(name)).with_partition_data(vec![data.clone()]);
             let request = ProduceRequest::default()
@@ -104,15 +103,13 @@ impl<'a> Fixture<'a> {
     pub fn commit(&mut self, group: &str, name: &str, offsets: &[i64]) -> Result<()> {
         let offsets =
             (0..).zip(offsets).map(|(index, offset)| (NamedPartition::new(name, index), *offset)).collect();
-        eventually(TIMEOUT, || {
-            convert(self.runtime.block_on(committed::commit(&mut self.client, group, &offsets)))
-        })
+        eventually(TIMEOUT, || Ok(block_on(committed::commit(&mut self.client, group, &offsets))?))
     }
 
     /// Waits until a group has these offsets, ordered by topic and partition.
     pub fn expect_committed(&mut self, group: &str, expected: &[i64]) -> Result<()> {
         eventually(TIMEOUT, || {
-            let found = convert(self.runtime.block_on(committed::fetch(&mut self.client, group)))?;
+            let found = block_on(committed::fetch(&mut self.client, group))?;
             ensure!(found.values().eq(expected), "{group} has {found:?}, not {expected:?}");
             Ok(())
         })
@@ -121,7 +118,7 @@ impl<'a> Fixture<'a> {
     /// Sends a request in this version to a broker.
     pub fn send(&self, node: i32, version: i16, request: RequestKind) -> Result<ResponseKind> {
         let port = self.cluster.nodes[node as usize - 1].client_port;
-        self.runtime.block_on(async {
+        block_on(async {
             let options = ConnectOptions::default();
             let connection = Connection::connect(self.network.as_ref(), "127.0.0.1", port, &options).await?;
             Ok(connection.send(version, request, TIMEOUT / 3).await?)
@@ -183,8 +180,4 @@ pub fn expect_rejection(api: &Api, path: &str, body: &Value, status: u16, words:
         ensure!(response.status == status && response.text.contains(words), "{body}: {response:?}");
         Ok(())
     })
-}
-
-fn convert<T>(outcome: Result<T, impl std::fmt::Display>) -> Result<T> {
-    outcome.map_err(|failure| anyhow!("{failure}"))
 }

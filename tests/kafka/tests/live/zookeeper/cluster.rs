@@ -9,7 +9,7 @@ use std::sync::Arc;
 use ::cluster::binary;
 use anyhow::{Context, Result, ensure};
 use kastle_kafka_tests::{Kafka, KafkaCluster, KafkaSpec};
-use needs::wait::{Wait, eventually, require};
+use needs::wait::{Wait, block_on, eventually, require};
 use net::TcpNetwork;
 use serde_json::Value;
 use zookeeper::{ClientOptions, ZkClient};
@@ -183,10 +183,6 @@ impl LiveMigration {
 
 fn text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned() + &String::from_utf8_lossy(&output.stdout)
-}
-
-pub fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
 }
 
 /// Runs `work` in an unauthenticated session.
