@@ -7,7 +7,7 @@
 use std::time::Instant;
 
 use anyhow::Result;
-use client::coordinator::CoordinatorKeyType;
+use client::coordinator::Coordinator;
 
 use crate::load::members::{BenchGroup, BenchGroupProtocol, GroupSetup};
 use crate::report::Measurement;
@@ -51,7 +51,7 @@ fn measure_group(
     let members = usize::try_from(members)?;
     let partitions = i32::try_from(members)?;
     let port = cluster.create_topic(name, partitions, &[])?[0];
-    await_coordinator(port, CoordinatorKeyType::Group, name)?;
+    await_coordinator(port, Coordinator::Group, name)?;
     let setup = GroupSetup { port, group: name.to_owned(), topic: name.to_owned(), partitions };
     let cpu_before = cluster.cpu_seconds()?;
     let start_time = Instant::now();

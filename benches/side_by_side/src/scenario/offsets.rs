@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use client::coordinator::CoordinatorKeyType;
+use client::coordinator::Coordinator;
 use model::ErrorCode;
 use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use wire::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
@@ -50,7 +50,7 @@ pub fn scenarios() -> Vec<Scenario> {
 
 fn commits(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>> {
     let port = cluster.create_topic(TOPIC, 1, &[])?[0];
-    await_coordinator(port, CoordinatorKeyType::Group, "g0")?;
+    await_coordinator(port, Coordinator::Group, "g0")?;
     warm_up::until_steady(
         cluster,
         scale,
@@ -115,7 +115,7 @@ fn loads(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measuremen
     let port = cluster.create_topic(TOPIC, PARTITIONS, &[])?[0];
     let groups = names(usize::try_from(scale.scaled(GROUPS))?);
     let last = groups.last().context("there are no groups")?.clone();
-    await_coordinator(port, CoordinatorKeyType::Group, &last)?;
+    await_coordinator(port, Coordinator::Group, &last)?;
     commit(&mut RawConnection::connect(port)?, &last, 1, 7)?;
     let (empty, _) = restart(cluster, port, &last)?;
     let mut client = RawConnection::connect(port)?;

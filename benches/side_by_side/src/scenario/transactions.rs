@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail, ensure};
-use client::coordinator::CoordinatorKeyType;
+use client::coordinator::Coordinator;
 use model::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use records::batch::{BatchBuilder, BatchProducer, NewRecord};
 use wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
@@ -121,7 +121,7 @@ struct TxnConnection {
 impl TxnConnection {
     fn begin(port: u16, id: &str, protocol: TxnProtocol) -> Result<Self> {
         let mut client = RawConnection::connect(port)?;
-        await_coordinator(port, CoordinatorKeyType::Transaction, id)?;
+        await_coordinator(port, Coordinator::Transaction, id)?;
         let id = TransactionalId(text(id));
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(id.clone()))

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use client::ClusterClient;
-use client::coordinator::{self, CoordinatorKeyType};
+use client::coordinator::Coordinator;
 use client::offsets::{self, LATEST, NamedPartition};
 use needs::wait::{Wait, block_on, eventually, unmet};
 
@@ -16,10 +16,10 @@ pub fn client_for(port: u16) -> Result<ClusterClient> {
 }
 
 /// Waits until a group or a transactional ID has a coordinator, which implies that its internal topic exists.
-pub fn await_coordinator(port: u16, kind: CoordinatorKeyType, key: &str) -> Result<()> {
+pub fn await_coordinator(port: u16, kind: Coordinator, key: &str) -> Result<()> {
     let mut client = client_for(port)?;
     eventually(COORDINATOR, || {
-        let found = block_on(coordinator::find(&mut client, kind, key))?;
+        let found = block_on(kind.find(&mut client, key))?;
         found.map(drop).map_err(|code| unmet(format!("{key} has a coordinator: {}", code.name())))
     })
 }

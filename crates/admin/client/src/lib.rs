@@ -11,7 +11,7 @@ mod address;
 mod batch;
 mod cluster_client;
 mod connection_error;
-mod coordinator;
+pub mod coordinator;
 mod error;
 mod fan_out;
 mod retry;

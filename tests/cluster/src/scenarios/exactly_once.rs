@@ -13,7 +13,7 @@ use std::thread::ScopedJoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use client::coordinator::{self, CoordinatorKeyType};
+use client::coordinator::Coordinator;
 use needs::wait::block_on;
 use rdkafka::config::ClientConfig;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
@@ -233,7 +233,7 @@ fn inject(cluster: &mut Cluster, copiers: &Copiers, params: &ExactlyOnceParams) 
 
 /// Returns the index in `cluster.nodes` of the coordinator of a transactional ID.
 fn coordinator(cluster: &Cluster, id: &str) -> Result<usize> {
-    let node = block_on(coordinator::find(&mut cluster.client()?, CoordinatorKeyType::Transaction, id))?;
+    let node = block_on(Coordinator::Transaction.find(&mut cluster.client()?, id))?;
     // During a failover there is no coordinator, and the first node is as good as any.
     Ok(cluster.nodes.iter().position(|it| node == Ok(it.id)).unwrap_or(0))
 }

@@ -28,7 +28,16 @@ pub async fn delete(cluster: &mut ClusterClient, names: &[String]) -> Result<Out
         } else {
             empty.clone().with_topic_names(batch.iter().map(|name| topic(name)).collect())
         };
-        for it in cluster.call(controller, request).await?.responses {
+        let response = match cluster.call(controller, request).await {
+            // The caller must learn which topics the earlier batches have deleted.
+            Err(error) if !outcomes.is_empty() => {
+                let remaining = names.iter().skip(outcomes.len());
+                outcomes.extend(remaining.map(|name| (name.clone(), Err(error.clone()))));
+                break;
+            }
+            response => response?,
+        };
+        for it in response.responses {
             let name = it.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
             outcomes.push((name, check(&it).map(|()| from_wire_uuid(it.topic_id))));
         }
