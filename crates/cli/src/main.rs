@@ -50,7 +50,7 @@ enum Command {
     Start(start::Arguments),
     /// Start a node or a cluster for development and tests, without any configuration.
     Dev(dev::Arguments),
-    /// Migrate a stopped Kafka cluster to Kastle in place.
+    /// Migrate a Kafka cluster to Kastle in place, while it runs or after it has stopped.
     Migrate(tools::migrate::Arguments),
     /// Manage topics.
     #[command(subcommand)]

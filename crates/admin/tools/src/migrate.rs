@@ -85,7 +85,7 @@ enum Step {
     Status(StatusArguments),
     /// Return stopped nodes to Kafka, including all data written since the migration.
     Rollback(rollback::RollbackArguments),
-    /// Show and release the retention, compaction and offset expiration that migrated brokers hold.
+    /// Show the deletions that migrated brokers have postponed, and let them proceed.
     ConfirmDeletions(ConfirmDeletionsArguments),
     /// Make the migration permanent. Rollback is impossible afterward.
     Finalize(FinalizeArguments),
@@ -103,7 +103,7 @@ struct ClusterArguments {
     /// ensemble, give the path of its data directory, its zoo.cfg or an export.
     #[arg(long, value_name = "CONNECT|PATH", conflicts_with = "kraft")]
     zookeeper: Option<String>,
-    /// Migrate without these nodes, which are gone for good. Their partitions stay under-replicated until they are
+    /// Migrate without these nodes, which are permanently lost. Their partitions stay under-replicated until they are
     /// reassigned.
     #[arg(long, value_name = "ID,...", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
     dead_brokers: Vec<i32>,

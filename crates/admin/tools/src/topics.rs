@@ -29,7 +29,7 @@ pub enum Command {
     Alter(alter::Arguments),
     /// Change the replication factor of topics.
     Replicate(replicate::Arguments),
-    /// Delete topics. They stay in the trash for a while, unless --purge is given.
+    /// Delete topics. They stay in the trash, for a day by default, unless --purge is given.
     Delete(delete::Arguments),
     /// Restore a deleted topic from the trash, with its records, configs and committed offsets.
     Restore(trash::restore::TopicArguments),
