@@ -1,8 +1,8 @@
 //! Observes a cluster for the checks of [`diagnosis::health`], at three costs:
 //!
-//! - [`availability`] reads only the brokers, the quorum and the partitions, for scripts that poll.
+//! - [`availability()`] reads only the brokers, the quorum and the partitions, for scripts that poll.
 //! - [`Survey`] adds each broker's facts, and reads a summary instead of all topics, for a page that refreshes.
-//! - [`observe`] gathers the input of every check.
+//! - [`observe()`] gathers the input of every check.
 
 mod availability;
 mod groups;
