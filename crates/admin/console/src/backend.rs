@@ -1,4 +1,4 @@
-//! Connects the console to its node: the login policy, the verification of credentials, and clients that act as a user.
+//! Creates the clients that act as a user, on connections that the node opens.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -6,11 +6,9 @@ use std::sync::Arc;
 use client::{Address, ClusterClient, ConnectFailure, ConnectionPool, Connector};
 use futures_util::future::BoxFuture;
 use net::Connection;
-pub(crate) use server::{Credentials, Identity, LoginError, LoginMethods, LoginPolicy};
-use server::{Node, UserAccess, UserConnectError};
+use server::{Identity, UserAccess, UserConnectError};
 
-/// The console's only access to the cluster. Clones share the connections.
-#[derive(Clone)]
+/// The console's only access to the cluster.
 pub(crate) struct Backend {
     access: Arc<UserAccess>,
     pool: ConnectionPool,
@@ -24,27 +22,8 @@ struct UserConnector {
 }
 
 impl Backend {
-    pub(crate) fn new(node: &Node) -> Self {
-        Self { access: Arc::new(node.user_access()), pool: ConnectionPool::default() }
-    }
-
-    /// Returns whether users must log in, which can change while the node runs.
-    pub(crate) async fn login_policy(&self) -> LoginPolicy {
-        self.access.login_policy().await
-    }
-
-    /// Authenticates a user. The outcome is audited, and a failure is delayed.
-    pub(crate) async fn log_in(
-        &self,
-        credentials: Credentials,
-        from: IpAddr,
-    ) -> Result<Identity, LoginError> {
-        self.access.log_in(credentials, from).await
-    }
-
-    /// Whether the credentials of a login are still valid.
-    pub(crate) fn is_valid(&self, identity: &Identity) -> bool {
-        self.access.is_valid(identity)
+    pub(crate) fn new(access: Arc<UserAccess>) -> Self {
+        Self { access, pool: ConnectionPool::default() }
     }
 
     /// Returns a client that acts as a user at the address `from`, or else as an anonymous client. It knows the unfenced

@@ -4,6 +4,7 @@
 //! declares itself [`ReadOnly`].
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
@@ -16,11 +17,13 @@ use crate::policy::{Capability, Policy};
 use crate::state::Console;
 
 const ANONYMOUS: &str = "User:ANONYMOUS";
+/// Longer than the timeout of a page's reads, because a page retries by itself and a submitted form does not.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The authenticated user, or the anonymous one on a cluster without authentication.
 #[derive(Clone)]
 pub(crate) struct Caller {
-    console: Console,
+    pub(crate) console: Console,
     login: Option<Login>,
     principal: String,
     address: IpAddr,
@@ -52,7 +55,12 @@ impl Caller {
 
     /// Returns a Kafka client that acts as this user from this address. It does not connect yet.
     pub(crate) fn client(&self) -> ClusterClient {
-        self.console.backend().client(self.login.as_ref().map(|login| &login.identity), self.address)
+        self.console.backend.client(self.login.as_ref().map(|login| &login.identity), self.address)
+    }
+
+    /// Returns the client for a change, whose checks and reads wait as long as the change itself.
+    pub(crate) fn change_client(&self) -> ClusterClient {
+        self.client().with_request_timeout(CHANGE_TIMEOUT)
     }
 
     /// Fails with the config key to set if the capability is off.
@@ -88,7 +96,7 @@ impl Caller {
 
     /// Whether the login has not ended since the request began.
     pub(crate) fn is_valid(&self) -> bool {
-        self.login.as_ref().is_none_or(|login| self.console.logins().is_valid(login))
+        self.login.as_ref().is_none_or(|login| self.console.logins.is_valid(login))
     }
 }
 

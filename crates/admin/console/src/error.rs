@@ -2,6 +2,8 @@
 //!
 //! An error is `{"error": {"code": ..., "message": ...}}`. The code is Kafka's error name if a broker returned one.
 
+use std::collections::BTreeSet;
+
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -143,6 +145,13 @@ impl From<Error> for Notice {
     fn from(error: Error) -> Self {
         ApiError::from(error).into()
     }
+}
+
+/// Removes repeated notices, such as those of several requests to one broker that fail for the same reason.
+pub(crate) fn distinct(mut notices: Vec<Notice>) -> Vec<Notice> {
+    let mut seen = BTreeSet::new();
+    notices.retain(|notice| seen.insert(notice.message.clone()));
+    notices
 }
 
 fn status_of(code: ErrorCode) -> StatusCode {

@@ -14,11 +14,11 @@ use axum::{BoxError, Router};
 use futures_util::StreamExt;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use observability::HttpPeer;
+use server::LoginMethods;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tower_service::Service;
 
-use crate::backend::{LoginMethods, LoginPolicy};
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::origin;
@@ -77,17 +77,13 @@ async fn route(
     peer: HttpPeer,
 ) -> ApiResult<Response> {
     let (mut head, body) = request.into_parts();
-    console.hosts().check(&head)?;
-    let methods = match console.backend().login_policy().await {
-        LoginPolicy::NotRequired => None,
-        LoginPolicy::Required(methods) => Some(methods),
-        LoginPolicy::Unavailable(reason) => return Err(ApiError::unavailable(reason)),
-    };
+    console.hosts.check(&head)?;
+    let methods = console.logins.required_methods().await?;
     let policy = console.policy(methods.is_some(), origin::seems_local(&head));
     let is_session_route = head.uri.path() == SESSION_PATH;
     // Wrong credentials in a header must not prevent a login or a logout.
     let login = match policy.requires_login && (head.method.is_safe() || !is_session_route) {
-        true => console.logins().authenticate(&head.headers, peer.address).await?,
+        true => console.logins.authenticate(&head.headers, peer.address).await?,
         false => None,
     };
     let caller = Caller::new(console, login, peer.address, policy);

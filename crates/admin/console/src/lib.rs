@@ -22,5 +22,6 @@ mod service;
 mod sessions;
 mod state;
 mod statistics;
+mod sync;
 
 pub use service::open;

@@ -5,7 +5,7 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::http::header::{AUTHORIZATION, COOKIE};
@@ -13,12 +13,13 @@ use axum::http::{HeaderMap, StatusCode};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use cookie::{Cookie, SameSite};
-use locks::{Mutex, MutexGuard};
+use locks::Mutex;
+use server::{Credentials, Identity, LoginMethods, LoginPolicy, UserAccess};
 use sha2::{Digest, Sha256};
 
-use crate::backend::{Backend, Credentials, Identity};
 use crate::error::{ApiError, ApiResult};
 use crate::sessions::{FAILURE_WINDOW, FailedLogins, SecretHash, Sessions};
+use crate::sync::lock;
 
 /// Each address uses one of these queues, and each queue checks one login at a time. That bounds the CPU time and
 /// the rate of guesses, and one address cannot delay most others.
@@ -34,12 +35,11 @@ pub(crate) struct Login {
     session: Option<SecretHash>,
 }
 
-/// The logins of one node. Clones share them.
-#[derive(Clone)]
+/// The logins of one node.
 pub(crate) struct Logins(Arc<LoginState>);
 
 struct LoginState {
-    backend: Backend,
+    access: Arc<UserAccess>,
     cookie_name: String,
     sessions: Mutex<Sessions<Identity>>,
     headers: Mutex<Sessions<Identity>>,
@@ -51,9 +51,9 @@ struct LoginState {
 impl Logins {
     /// `scope` identifies the node. Browsers share cookies between the ports of a host, so it is part of the
     /// cookie's name.
-    pub(crate) fn new(backend: Backend, scope: &str, session_timeout: Duration) -> Self {
+    pub(crate) fn new(access: Arc<UserAccess>, scope: &str, session_timeout: Duration) -> Self {
         Self(Arc::new(LoginState {
-            backend,
+            access,
             cookie_name: format!("kastle_session_{}", hex::encode(&Sha256::digest(scope)[..6])),
             sessions: Mutex::new(Sessions::new(session_timeout)),
             headers: Mutex::new(Sessions::new(HEADER_LIFETIME)),
@@ -61,6 +61,15 @@ impl Logins {
             queues: Default::default(),
             queue_hasher: RandomState::new(),
         }))
+    }
+
+    /// Returns the methods with which users must log in, or `None` if they need not. That can change while the node runs.
+    pub(crate) async fn required_methods(&self) -> ApiResult<Option<LoginMethods>> {
+        match self.0.access.login_policy().await {
+            LoginPolicy::NotRequired => Ok(None),
+            LoginPolicy::Required(methods) => Ok(Some(methods)),
+            LoginPolicy::Unavailable(reason) => Err(ApiError::unavailable(reason)),
+        }
     }
 
     /// Returns the user of a request, or `None` if it has neither a valid session nor credentials.
@@ -111,7 +120,7 @@ impl Logins {
     pub(crate) fn is_valid(&self, login: &Login) -> bool {
         match login.session {
             Some(id) => self.find(&self.0.sessions, id).is_some(),
-            None => self.0.backend.is_valid(&login.identity),
+            None => self.0.access.is_valid(&login.identity),
         }
     }
 
@@ -140,13 +149,14 @@ impl Logins {
 
     fn find(&self, table: &Mutex<Sessions<Identity>>, id: SecretHash) -> Option<Identity> {
         let identity = lock(table).get(id, Instant::now())?.clone();
-        if !self.0.backend.is_valid(&identity) {
+        if !self.0.access.is_valid(&identity) {
             lock(table).remove(id);
             return None;
         }
         Some(identity)
     }
 
+    /// Authenticates a user. The node audits the outcome, and delays a failure.
     async fn verify(&self, credentials: Credentials, from: IpAddr) -> ApiResult<Identity> {
         // Tokens cannot be guessed, so only passwords have a limit on failures.
         let user = match &credentials {
@@ -164,7 +174,7 @@ impl Logins {
         // A task, so that a client cannot skip the delay or the count by disconnecting.
         let state = self.0.clone();
         let verification = tokio::spawn(async move {
-            let result = state.backend.log_in(credentials, from).await;
+            let result = state.access.log_in(credentials, from).await;
             if let (Err(_), Some(user)) = (&result, user) {
                 lock(&state.failures).record(from, user, Instant::now());
             }
@@ -173,10 +183,6 @@ impl Logins {
         });
         verification.await.map_err(|error| ApiError::internal(format!("cannot verify the login: {error}")))?
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 pub(crate) fn login_failed(message: impl Into<String>) -> ApiError {

@@ -54,10 +54,6 @@ impl PageQuery {
         })
     }
 
-    pub(crate) fn is_descending(&self) -> bool {
-        self.order == Order::Desc
-    }
-
     /// Sorts in the requested direction. Equal rows keep their order.
     pub(crate) fn sort_by<T>(&self, rows: &mut [T], compare: impl Fn(&T, &T) -> Ordering) {
         rows.sort_by(|left, right| self.directed(compare(left, right)));
@@ -81,7 +77,7 @@ impl PageQuery {
     }
 
     fn directed(&self, ordering: Ordering) -> Ordering {
-        if self.is_descending() { ordering.reverse() } else { ordering }
+        if self.order == Order::Desc { ordering.reverse() } else { ordering }
     }
 }
 

@@ -6,11 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::net::SocketAddr;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use config::SchemaRegistryConfig;
-use locks::{Mutex, MutexGuard};
+use locks::Mutex;
 use net::addresses::first_success;
 use net::http::RESEND_DELAY;
 use net::{Network, TcpNetwork};
@@ -18,6 +18,8 @@ use record_formats::{Reference, STACK_BYTES, Schema};
 use reqwest::{StatusCode, Url};
 use serde::Deserialize;
 use tokio::time::{Instant, timeout};
+
+use crate::sync::lock;
 
 /// The time to fetch a schema with all its references.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -84,7 +86,7 @@ impl SchemaRegistry {
 
     /// Returns the result of an earlier [`Self::load`], if it is still valid.
     pub(crate) fn cached(&self, id: u32) -> Option<Loaded> {
-        self.cache().get(id)
+        lock(&self.cache).get(id)
     }
 
     pub(crate) async fn load(&self, id: u32) -> Loaded {
@@ -100,11 +102,7 @@ impl SchemaRegistry {
             *client = Some(responsive);
             fetched
         });
-        self.cache().insert(id, fetched)
-    }
-
-    fn cache(&self) -> MutexGuard<'_, Cache> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.cache).insert(id, fetched)
     }
 }
 

@@ -24,7 +24,7 @@ use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::error::{ApiError, ApiResult};
-use crate::state::Console;
+use crate::state::{Console, ConsoleState};
 use crate::{api, assets, guards};
 
 /// With two threads, one busy handler does not delay the others.
@@ -56,7 +56,7 @@ pub fn open(
     if !node.config().console.is_enabled {
         return None;
     }
-    let console = Console::new(node, listener, version);
+    let console = ConsoleState::new(node, listener, version);
     let scheme = if console.has_tls() { "https" } else { "http" };
     tracing::info!("web console: {scheme}://{}/", listener.address());
     warn_if_open_to_anyone(node.config(), listener.address());
@@ -82,11 +82,8 @@ fn warn_if_open_to_anyone(config: &NodeConfig, address: SocketAddr) {
 struct ConsoleService {
     console: Console,
     router: Router,
-    runtime: OnceLock<ConsoleRuntime>,
+    runtime: OnceLock<Runtime>,
 }
-
-/// A runtime that can be dropped inside another one.
-struct ConsoleRuntime(Option<Runtime>);
 
 impl HttpApplication for ConsoleService {
     fn serves(&self, method: &Method, path: &str) -> bool {
@@ -133,14 +130,12 @@ impl ConsoleService {
     }
 
     fn runtime(&self) -> io::Result<&Runtime> {
-        let runtime = match self.runtime.get() {
-            Some(runtime) => runtime,
-            None => {
-                let started = ConsoleRuntime::start()?;
-                self.runtime.get_or_init(|| started)
-            }
-        };
-        Ok(runtime.0.as_ref().expect("the runtime is taken only when it is dropped"))
+        if self.runtime.get().is_none()
+            && let Err(duplicate) = self.runtime.set(start_runtime()?)
+        {
+            duplicate.shutdown_background();
+        }
+        Ok(self.runtime.get().expect("this or a concurrent request has set the runtime"))
     }
 }
 
@@ -162,22 +157,21 @@ fn relay(runtime: &Runtime, body: Body) -> Body {
     }))
 }
 
-impl ConsoleRuntime {
-    fn start() -> io::Result<Self> {
-        let mut builder = Builder::new_multi_thread();
-        builder
-            .worker_threads(THREADS)
-            .thread_name("console")
-            .thread_stack_size(record_formats::STACK_BYTES)
-            .enable_all();
-        crate::os::lower_priority(&mut builder);
-        Ok(Self(Some(builder.build()?)))
-    }
+fn start_runtime() -> io::Result<Runtime> {
+    let mut builder = Builder::new_multi_thread();
+    builder
+        .worker_threads(THREADS)
+        .thread_name("console")
+        .thread_stack_size(record_formats::STACK_BYTES)
+        .enable_all();
+    crate::os::lower_priority(&mut builder);
+    builder.build()
 }
 
-impl Drop for ConsoleRuntime {
+/// A runtime cannot simply be dropped inside another one.
+impl Drop for ConsoleService {
     fn drop(&mut self) {
-        if let Some(runtime) = self.0.take() {
+        if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }
     }

@@ -2,7 +2,7 @@
 
 use std::any::{Any, TypeId};
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use config::{ConsoleConfig, NodeConfig};
 use locks::Mutex;
@@ -13,59 +13,54 @@ use crate::backend::Backend;
 use crate::login::Logins;
 use crate::origin::AllowedHosts;
 use crate::policy::{CapabilityKeys, Policy};
+use crate::schema_registry::SchemaRegistry;
+use crate::sync::lock;
 
 /// The console of one node. Clones share it.
-#[derive(Clone)]
-pub(crate) struct Console(Arc<ConsoleState>);
+pub(crate) type Console = Arc<ConsoleState>;
 
-struct ConsoleState {
+pub(crate) struct ConsoleState {
     /// Private, because handlers must get the cluster's state through the caller's client.
     node: Arc<Node>,
-    cluster_id: String,
-    version: &'static str,
     is_loopback: bool,
-    backend: Backend,
-    logins: Logins,
-    hosts: AllowedHosts,
+    pub(crate) cluster_id: String,
+    pub(crate) version: &'static str,
+    pub(crate) backend: Backend,
+    pub(crate) logins: Logins,
+    pub(crate) hosts: AllowedHosts,
+    pub(crate) schema_registry: Option<Arc<SchemaRegistry>>,
     shared: Mutex<BTreeMap<TypeId, Arc<dyn Any + Send + Sync>>>,
 }
 
-impl Console {
-    pub(crate) fn new(node: &Arc<Node>, listener: &HttpAcceptor, version: &'static str) -> Self {
-        let (config, backend) = (node.config(), Backend::new(node));
+impl ConsoleState {
+    pub(crate) fn new(node: &Arc<Node>, listener: &HttpAcceptor, version: &'static str) -> Console {
+        let (config, access) = (node.config(), Arc::new(node.user_access()));
         let (cluster_id, settings) = (node.cluster().to_string(), &config.console);
         let scope = format!("{cluster_id} {}", config.node_id);
-        Self(Arc::new(ConsoleState {
+        Arc::new(Self {
             node: node.clone(),
             cluster_id,
             version,
             is_loopback: listener.address().ip().to_canonical().is_loopback(),
-            logins: Logins::new(backend.clone(), &scope, settings.session_timeout),
+            logins: Logins::new(access.clone(), &scope, settings.session_timeout),
             hosts: AllowedHosts::new(own_names(config), &settings.allowed_hosts),
-            backend,
+            backend: Backend::new(access),
+            schema_registry: settings.schema_registry.clone().map(SchemaRegistry::new).map(Arc::new),
             shared: Mutex::default(),
-        }))
+        })
     }
 
     pub(crate) fn config(&self) -> &NodeConfig {
-        self.0.node.config()
+        self.node.config()
     }
 
     pub(crate) fn node_id(&self) -> i32 {
         self.config().node_id.get()
     }
 
-    pub(crate) fn cluster_id(&self) -> &str {
-        &self.0.cluster_id
-    }
-
-    pub(crate) fn version(&self) -> &'static str {
-        self.0.version
-    }
-
     /// Returns the node's one value of type `T`, such as a cache or a semaphore of some routes.
     pub(crate) fn shared<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
-        let mut shared = self.0.shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = lock(&self.shared);
         let value = shared.entry(TypeId::of::<T>()).or_insert_with(|| Arc::new(T::default()));
         value.clone().downcast().expect("values are stored by their type")
     }
@@ -77,24 +72,12 @@ impl Console {
             keys: CapabilityKeys { details, records, changes },
             requires_login,
             has_monitoring_users: self.config().http.as_ref().is_some_and(|http| !http.users.is_empty()),
-            is_local: self.0.is_loopback && seems_local,
+            is_local: self.is_loopback && seems_local,
         }
     }
 
     pub(crate) fn has_tls(&self) -> bool {
         self.config().http.as_ref().is_some_and(|http| http.tls.is_some())
-    }
-
-    pub(crate) fn backend(&self) -> &Backend {
-        &self.0.backend
-    }
-
-    pub(crate) fn logins(&self) -> &Logins {
-        &self.0.logins
-    }
-
-    pub(crate) fn hosts(&self) -> &AllowedHosts {
-        &self.0.hosts
     }
 }
 

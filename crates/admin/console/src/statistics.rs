@@ -23,13 +23,8 @@ pub(crate) struct Sampled<T> {
     pub(crate) notices: Vec<String>,
 }
 
-/// Returns the current rates of the topics that have traffic.
-pub(crate) async fn topic_rates(caller: &Caller) -> Sampled<BTreeMap<String, Rates>> {
-    rates_of(caller, &[]).await
-}
-
-/// Like [`topic_rates`], for only `topics` unless that is empty.
-pub(crate) async fn rates_of(caller: &Caller, topics: &[String]) -> Sampled<BTreeMap<String, Rates>> {
+/// Returns the current rates of those of `topics` that have traffic. An empty list selects all topics.
+pub(crate) async fn topic_rates(caller: &Caller, topics: &[String]) -> Sampled<BTreeMap<String, Rates>> {
     query(caller, operation::TOPIC_RATES, topics).await.map(|brokers| merge::rates(&brokers))
 }
 
@@ -51,7 +46,7 @@ pub(crate) async fn topic_groups(
 ) -> Sampled<BTreeMap<String, Vec<(String, Lag)>>> {
     query(caller, operation::TOPIC_GROUPS, topics).await.map(|brokers| {
         let mut groups: BTreeMap<String, Vec<(String, Lag)>> = BTreeMap::new();
-        for ((topic, group), (_, entry)) in merge::latest(brokers) {
+        for ((topic, group), entry) in merge::latest(brokers) {
             groups.entry(topic).or_default().push((group, Lag::of(&entry)));
         }
         groups.values_mut().for_each(|groups| groups.sort_by_key(|it| std::cmp::Reverse(it.1.records)));
@@ -61,8 +56,8 @@ pub(crate) async fn topic_groups(
 
 /// Returns the total lag of each group that has committed offsets.
 pub(crate) async fn group_lags(caller: &Caller) -> Sampled<BTreeMap<String, GroupLag>> {
-    let total = |((_, group), (time, entry)): ((String, String), (i64, LagEntry))| {
-        (group, GroupLag { lag: Lag::of(&entry), topics: usize::try_from(entry.topics).unwrap_or(0), time })
+    let total = |((_, group), entry): ((String, String), LagEntry)| {
+        (group, GroupLag { lag: Lag::of(&entry), topics: usize::try_from(entry.topics).unwrap_or(0) })
     };
     query(caller, operation::GROUP_LAGS, &[])
         .await

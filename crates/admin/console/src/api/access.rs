@@ -5,7 +5,6 @@
 mod acl;
 mod acls;
 mod authorizer;
-mod change_client;
 mod check;
 mod principals;
 mod quotas;

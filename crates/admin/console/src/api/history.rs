@@ -13,7 +13,7 @@ mod rows;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use axum::extract::{Query, State};
+use axum::extract::Query;
 use axum::routing::get;
 use axum::{Json, Router};
 use diagnosis::history::{Action, Event, ResourceKind};
@@ -55,25 +55,24 @@ pub(crate) fn routes() -> Router<Console> {
 }
 
 async fn history(
-    State(console): State<Console>,
     caller: Caller,
     Query(filter): Query<HistoryFilter>,
     Query(paging): Query<PageQuery>,
 ) -> ApiResult<Json<HistoryResponse>> {
     caller.require(Capability::Details)?;
     let filter = filter.validate()?;
-    let log = console.shared::<LogCache>().read(&caller).await?;
+    let log = caller.console.shared::<LogCache>().read(&caller).await?;
     let mut audit = AuditLogs::open(&caller).await?;
 
     let mut unlogged = audit.search(&unlogged_queries(&filter, &log)).await;
-    let mut is_truncated = audit.has_reached_limit();
+    let mut is_truncated = audit.has_reached_limit;
     remove_logged_deletions(&mut unlogged, &log.events);
 
     // The text also selects the changes of the principals that contain it.
     let query = filter.has_text().then(|| filter.audit_query(&[], i64::MIN, i64::MAX));
     let mut by_principal = audit.search(query.as_slice()).await;
     by_principal.retain(|it| filter.has_text_in(&it.entry.principal));
-    is_truncated |= audit.has_reached_limit() && !by_principal.is_empty();
+    is_truncated |= audit.has_reached_limit && !by_principal.is_empty();
     let by_principal = Attribution::new(by_principal, &log.events, true);
 
     let is_selected = |event: &&Arc<Event>| {
@@ -85,7 +84,7 @@ async fn history(
         unlogged.into_iter().filter(|it| it.entry.is_done && filter.selects_audited(it)).map(Item::Audited),
     );
     let count = items.len();
-    items.retain(|item| filter.includes_routine() || !item.is_routine());
+    items.retain(|item| filter.routine || !item.is_routine());
     let routine_count = count - items.len();
     let page = paging.page(rows::group(items));
 

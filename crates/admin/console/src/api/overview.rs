@@ -9,7 +9,7 @@ mod logs;
 mod migration;
 mod view;
 
-use axum::extract::{Query, State};
+use axum::extract::Query;
 use axum::routing::get;
 use axum::{Json, Router};
 use client::health::Survey;
@@ -39,11 +39,7 @@ struct OverviewQuery {
     probe: Option<bool>,
 }
 
-async fn overview(
-    State(console): State<Console>,
-    caller: Caller,
-    Query(query): Query<OverviewQuery>,
-) -> ApiResult<Json<Overview>> {
+async fn overview(caller: Caller, Query(query): Query<OverviewQuery>) -> ApiResult<Json<Overview>> {
     let (mut client, has_details) = (caller.client(), caller.can(Capability::Details));
     let mut survey = Survey::start(&mut client).await?;
     if query.probe == Some(false) {
@@ -52,6 +48,6 @@ async fn overview(
     survey.probe(&client).await;
     let mut overview = Overview::new(&survey, has_details);
     overview.health = Some(health::of(&survey, has_details));
-    overview.migration = migration::of(&survey, &client, &console.shared()).await;
+    overview.migration = migration::of(&survey, &client, &caller.console.shared()).await;
     Ok(Json(overview))
 }

@@ -28,8 +28,8 @@ use crate::state::Console;
 /// A cursor of thousands of partitions does not fit a URL, so the streams also accept their parameters in a body.
 pub(crate) fn routes() -> Router<Console> {
     Router::new()
-        .route("/api/v1/records", get(browse::get).post(browse::post))
-        .route("/api/v1/records/live", get(live::get).post(live::post))
+        .route("/api/v1/records", get(browse::stream).post(browse::stream))
+        .route("/api/v1/records/live", get(live::stream).post(live::stream))
         .route("/api/v1/records/one", get(lookup::get))
         .route("/api/v1/records/export", post(export::post))
         .route("/api/v1/records/produce", post(produce::post))

@@ -8,8 +8,8 @@ use axum::routing::get;
 use axum::{Extension, Json, Router};
 use observability::HttpPeer;
 use serde::{Deserialize, Serialize};
+use server::Credentials;
 
-use crate::backend::Credentials;
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::guards::RequestFacts;
@@ -85,7 +85,7 @@ async fn log_in(
             login_failed("the browser sent no client certificate; install one, and restart the browser")
         })?),
     };
-    let logins = console.logins();
+    let logins = &console.logins;
     let (identity, secret) = logins.log_in(credentials, facts.address).await?;
     // The new cookie replaces the browser's previous one.
     logins.log_out(&headers);
@@ -98,9 +98,8 @@ async fn log_out(
     Extension(facts): Extension<RequestFacts>,
     headers: HeaderMap,
 ) -> Response {
-    console.logins().log_out(&headers);
-    (StatusCode::NO_CONTENT, [(SET_COOKIE, console.logins().cookie(None, facts.is_encrypted))])
-        .into_response()
+    console.logins.log_out(&headers);
+    (StatusCode::NO_CONTENT, [(SET_COOKIE, console.logins.cookie(None, facts.is_encrypted))]).into_response()
 }
 
 impl SessionResponse {
@@ -119,14 +118,14 @@ impl SessionResponse {
         };
         Self {
             node_id: console.node_id(),
-            cluster_id: console.cluster_id().to_owned(),
-            version: console.version(),
+            cluster_id: console.cluster_id.clone(),
+            version: console.version,
             login_required: facts.policy.requires_login,
             methods: methods.filter(|(_, is_enabled)| *is_enabled).map(|(name, _)| name).collect(),
             principal,
             is_encrypted: facts.is_encrypted,
             is_local: facts.policy.is_local,
-            has_schema_registry: console.config().console.schema_registry.is_some(),
+            has_schema_registry: console.schema_registry.is_some(),
             capabilities: Capabilities {
                 details: state(Capability::Details),
                 records: state(Capability::Records),

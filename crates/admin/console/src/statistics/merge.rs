@@ -4,6 +4,7 @@
 //! because the sum of the others would look like a drop.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 
 use client::statistics::BrokerSamples;
 use metrics::HistogramSnapshot;
@@ -32,12 +33,11 @@ pub(crate) struct Lag {
     pub(crate) seconds: Option<f64>,
 }
 
-/// The lag of a group over all its topics, measured at `time`.
-#[derive(Clone, Copy, Debug, Default, Serialize)]
+/// The lag of a group over all its topics.
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct GroupLag {
     pub(crate) lag: Lag,
     pub(crate) topics: usize,
-    pub(crate) time: i64,
 }
 
 /// Traffic per second at each of `times`. `None` is a gap.
@@ -89,20 +89,14 @@ impl Rates {
         let sum = |count: fn(&StatisticsSample) -> i64| {
             samples.iter().filter(|it| it.time > since).map(count).sum()
         };
-        let mut rates = Self::default();
         let counts = [sum(|it| it.bytes_in), sum(|it| it.records_in), sum(|it| it.bytes_out)];
-        rates.add_counts(counts, sum(|it| it.duration_ms.into()));
-        rates
+        Self::of(counts, sum(|it| it.duration_ms.into()))
     }
 
-    /// Adds the rates of counts that cover `duration_ms`.
-    fn add_counts(&mut self, [bytes_in, records_in, bytes_out]: [i64; 3], duration_ms: i64) {
-        let rate = |count: i64| per_second(count, duration_ms);
-        *self = self.plus(Self {
-            bytes_in: rate(bytes_in),
-            records_in: rate(records_in),
-            bytes_out: rate(bytes_out),
-        });
+    /// Returns the rates of counts that cover `duration_ms`.
+    fn of(counts: [i64; 3], duration_ms: i64) -> Self {
+        let [bytes_in, records_in, bytes_out] = counts.map(|count| per_second(count, duration_ms));
+        Self { bytes_in, records_in, bytes_out }
     }
 
     pub(crate) fn plus(self, other: Self) -> Self {
@@ -210,24 +204,19 @@ pub(super) fn rates(brokers: &[BrokerSamples]) -> BTreeMap<String, Rates> {
     for BrokerSamples { statistics, .. } in brokers {
         for it in &statistics.rates {
             let counts = [it.bytes_in, it.records_in, it.bytes_out];
-            rates.entry(it.topic.clone()).or_default().add_counts(counts, statistics.duration_ms.into());
+            let sum = rates.entry(it.topic.clone()).or_default();
+            *sum = sum.plus(Rates::of(counts, statistics.duration_ms.into()));
         }
     }
     rates
 }
 
-/// Returns the newest entry of each topic and group with its time. After a group has moved, its old coordinator
+/// Returns the newest entry of each topic and group. After a group has moved, its old coordinator
 /// reports it until the next measurement.
-pub(super) fn latest(mut brokers: Vec<BrokerSamples>) -> BTreeMap<(String, String), (i64, LagEntry)> {
+pub(super) fn latest(mut brokers: Vec<BrokerSamples>) -> BTreeMap<(String, String), LagEntry> {
     brokers.sort_by_key(|it| it.statistics.lag_time + it.clock_shift_ms);
-    let mut entries = BTreeMap::new();
-    for BrokerSamples { statistics, clock_shift_ms, .. } in brokers {
-        for mut entry in statistics.lags {
-            let key = (std::mem::take(&mut entry.topic), std::mem::take(&mut entry.group));
-            entries.insert(key, (statistics.lag_time + clock_shift_ms, entry));
-        }
-    }
-    entries
+    let entries = brokers.into_iter().flat_map(|it| it.statistics.lags);
+    entries.map(|mut it| ((take(&mut it.topic), take(&mut it.group)), it)).collect()
 }
 
 /// Returns the largest lag that any broker reports for each topic.
@@ -339,6 +328,6 @@ mod tests {
             LagHistory::merge(&brokers).total.records,
             [Some(1), None, Some(3), None, Some(7), Some(8)]
         );
-        assert_eq!(latest(brokers).values().map(|it| it.1.records).collect::<Vec<_>>(), [8]);
+        assert_eq!(latest(brokers).values().map(|it| it.records).collect::<Vec<_>>(), [8]);
     }
 }

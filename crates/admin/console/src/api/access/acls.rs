@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use super::acl::{AclBinding, check_applies, parse_resource_type};
 use super::authorizer;
-use super::change_client::change_client;
 use super::warnings::{self, AclChange};
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult, Notice};
@@ -106,7 +105,7 @@ pub(super) async fn add(caller: Caller, Json(request): Json<AddRequest>) -> ApiR
     let records = request.acls.iter().map(validate).collect::<ApiResult<Vec<_>>>()?;
     let warnings = find_warnings(&caller, AclChange { added: &records, removed: None }).await?;
     if !request.dry_run {
-        let mut client = change_client(&caller);
+        let mut client = caller.change_client();
         let results = acls::create(&mut client, &records).await?;
         let added = results.0.iter().filter(|(_, result)| result.is_ok()).count();
         let action =
@@ -127,7 +126,7 @@ pub(super) async fn remove(
 ) -> ApiResult<Json<ChangeResponse>> {
     let record = request.acl.to_record()?;
     let warnings = find_warnings(&caller, AclChange { added: &[], removed: Some(&record) }).await?;
-    let mut client = change_client(&caller);
+    let mut client = caller.change_client();
     let existed = if request.dry_run {
         acls::exists(&mut client, &record).await?
     } else {
@@ -166,7 +165,7 @@ fn validate(binding: &AclBinding) -> ApiResult<AccessControlEntryRecord> {
 }
 
 async fn find_warnings(caller: &Caller, change: AclChange<'_>) -> ApiResult<Vec<Notice>> {
-    let (existing, settings) = authorizer::read(change_client(caller), change_client(caller)).await;
+    let (existing, settings) = authorizer::read(caller.change_client(), caller.change_client()).await;
     let existing = match existing {
         // The change itself is sent, so that the broker denies and audits it.
         Err(error) if error.is_denied() => return Ok(vec![error.into()]),

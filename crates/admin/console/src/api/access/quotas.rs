@@ -8,7 +8,6 @@ use client::ClusterClient;
 use client::quotas::{self, Entity, QuotaChange};
 use serde::{Deserialize, Serialize};
 
-use super::change_client::change_client;
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::paging::{Page, PageQuery};
@@ -52,11 +51,11 @@ pub(super) async fn set(caller: Caller, Json(request): Json<SetRequest>) -> ApiR
         return Err(ApiError::invalid("cannot set the quotas: limits is empty; name at least one quota"));
     }
     let change = QuotaChange { entity: request.entity, limits: request.limits.into_iter().collect() };
-    alter(&mut change_client(&caller), change, "set the quotas").await.map(Json)
+    alter(&mut caller.change_client(), change, "set the quotas").await.map(Json)
 }
 
 pub(super) async fn remove(caller: Caller, Json(request): Json<RemoveRequest>) -> ApiResult<Json<Quota>> {
-    let mut client = change_client(&caller);
+    let mut client = caller.change_client();
     let existing = quotas::limits(&mut client, &request.entity).await?;
     let limits: Vec<_> = existing.into_iter().map(|(key, _)| (key, None)).collect();
     if limits.is_empty() {

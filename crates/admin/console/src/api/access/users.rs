@@ -11,7 +11,6 @@ use model::Mechanism;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::change_client::change_client;
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 
@@ -58,7 +57,7 @@ pub(super) async fn create(
             })?]
         }
     };
-    let mut client = change_client(&caller);
+    let mut client = caller.change_client();
     if find(&mut client, name).await?.is_some() {
         let message =
             format!("cannot create the user {name}: it already exists; change its password instead");
@@ -80,7 +79,7 @@ pub(super) async fn change_password(
             "cannot change the password: it changes for all mechanisms; remove mechanism",
         ));
     }
-    let mut client = change_client(&caller);
+    let mut client = caller.change_client();
     let credentials = credentials(&caller, &require(&mut client, name).await?);
     for (scram, iterations) in credentials.clone() {
         users::set_password(&mut client, name, password, &[scram], iterations).await?;
@@ -92,7 +91,7 @@ pub(super) async fn delete(
     caller: Caller,
     Query(query): Query<DeleteQuery>,
 ) -> ApiResult<Json<UserResponse>> {
-    let mut client = change_client(&caller);
+    let mut client = caller.change_client();
     let user = require(&mut client, &query.name).await?;
     let scrams: Vec<Scram> = credentials(&caller, &user).into_iter().map(|(scram, _)| scram).collect();
     users::delete(&mut client, &[user], &scrams).await?;

@@ -7,7 +7,7 @@ use auth::{Operation, Principal, Resource, ResourceType};
 use client::acls::{AuthorizerSettings, index, is_allowed};
 use record_schemas::metadata::AccessControlEntryRecord;
 
-use crate::error::Notice;
+use crate::error::{Notice, distinct};
 
 /// The ACLs that a request adds or removes.
 pub(super) struct AclChange<'a> {
@@ -26,7 +26,7 @@ pub(super) fn find(
     let before = index(existing);
     let after = index(existing.iter().filter(|it| Some(*it) != change.removed).chain(change.added));
     let is_open = settings.is_none_or(|it| it.is_open_by_default);
-    let mut found: Vec<(&'static str, String)> = Vec::new();
+    let mut found = Vec::new();
     if !settings.is_some_and(|it| it.is_super_user(caller)) {
         let allows = |acls: &Acls, operation, is_open| {
             is_allowed(acls.authorize(caller, address, operation, Resource::CLUSTER), is_open)
@@ -46,7 +46,7 @@ pub(super) fn find(
                 let text = format!(
                     "This locks you out: {caller} loses {operation:?} on the cluster. {effect}{unless}"
                 );
-                found.push(("LOCKS_OUT_CALLER", text));
+                found.push(Notice::new("LOCKS_OUT_CALLER", text));
             }
         }
     }
@@ -61,7 +61,7 @@ pub(super) fn find(
                  without an Allow ACL is denied, except super users.",
                 describe_resource(&acl)
             );
-            found.push(("CLOSES_RESOURCE", text));
+            found.push(Notice::new("CLOSES_RESOURCE", text));
         }
         found.extend(mistakes(&acl));
     }
@@ -69,14 +69,10 @@ pub(super) fn find(
         change.removed.and_then(Acl::from_record).filter(|acl| is_open && !is_covered(&after, acl))
     {
         let resource = describe_resource(&acl);
-        found.push((
-            "OPENS_RESOURCE",
-            format!("This is the last ACL for {resource}. {setting}, everyone gets full access."),
-        ));
+        let text = format!("This is the last ACL for {resource}. {setting}, everyone gets full access.");
+        found.push(Notice::new("OPENS_RESOURCE", text));
     }
-    let mut seen = std::collections::BTreeSet::new();
-    found.retain(|warning| seen.insert(warning.clone()));
-    found.into_iter().map(|(code, text)| Notice::new(code, text)).collect()
+    distinct(found)
 }
 
 /// Whether every resource that `acl` selects has one of `acls`.
@@ -88,29 +84,27 @@ fn is_covered(acls: &Acls, acl: &Acl) -> bool {
     })
 }
 
-fn mistakes(acl: &Acl) -> Vec<(&'static str, String)> {
+fn mistakes(acl: &Acl) -> Vec<Notice> {
     let Acl { principal, name, .. } = acl;
     let mut found = Vec::new();
     if name.contains(ANY) && (name != ANY || acl.pattern == Pattern::Prefixed) {
         let text = format!(
             "The * in {name} is not a wildcard. Use a prefixed ACL without it, or the literal name * alone."
         );
-        found.push(("NOT_A_WILDCARD", text));
+        found.push(Notice::new("NOT_A_WILDCARD", text));
     }
     if principal.name.contains(ANY) && !principal.is_wildcard() {
-        found.push((
-            "NOT_A_WILDCARD",
-            format!("The * in {principal} is not a wildcard. Only User:* matches all users."),
-        ));
+        let text = format!("The * in {principal} is not a wildcard. Only User:* matches all users.");
+        found.push(Notice::new("NOT_A_WILDCARD", text));
     }
     if principal.kind != Principal::USER {
         let text = format!("Clients have the principal type User, so {principal} matches none of them.");
-        found.push(("UNKNOWN_PRINCIPAL_TYPE", text));
+        found.push(Notice::new("UNKNOWN_PRINCIPAL_TYPE", text));
     }
     if name.trim() != name || principal.name.trim() != principal.name {
-        found.push((
+        found.push(Notice::new(
             "WHITESPACE",
-            "The principal or the resource name starts or ends with a space.".to_owned(),
+            "The principal or the resource name starts or ends with a space.",
         ));
     }
     let denies_nodes = acl.permission == Permission::Deny
@@ -120,7 +114,7 @@ fn mistakes(acl: &Acl) -> Vec<(&'static str, String)> {
     if denies_nodes {
         let text =
             "This denies ClusterAction to the nodes too. Replication stops unless they are super users.";
-        found.push(("DENIES_NODES", text.to_owned()));
+        found.push(Notice::new("DENIES_NODES", text));
     }
     found
 }

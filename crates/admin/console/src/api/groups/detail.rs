@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::{Query, State};
+use axum::extract::Query;
 use client::groups::description::{self, GroupSummary};
 use client::groups::lag::{OffsetStatus, PartitionLag, TotalLag, oldest_ms};
 use client::groups::observe::{self, Group};
@@ -24,7 +24,6 @@ use crate::error::{ApiError, ApiResult, Notice};
 use crate::int64::Int64;
 use crate::paging::{Page, PageQuery};
 use crate::policy::Capability;
-use crate::state::Console;
 use crate::statistics::{self, LagHistory};
 
 const SORT_KEYS: [&str; 4] = ["partition", "lag_records", "lag_seconds", "owner"];
@@ -118,7 +117,6 @@ struct Rebalance {
 }
 
 pub(super) async fn get(
-    State(console): State<Console>,
     caller: Caller,
     Query(paging): Query<PageQuery>,
     Query(Selection { id }): Query<Selection>,
@@ -132,7 +130,7 @@ pub(super) async fn get(
     );
     let (mut group, topics) = observed?;
     let shows_details = caller.can(Capability::Details);
-    let observations = console.shared::<Observations>();
+    let observations = caller.console.shared::<Observations>();
     let has_advanced = observations.compare(caller.cache_key(), &mut group, now_ms());
     let selected = to_read(&group, &topics, &page(&group, &paging, key, shows_details, now_ms()));
     let partitions = group.partitions.values_mut().filter(|it| selected.contains(&it.id)).collect();

@@ -4,7 +4,6 @@
 //! or the user's previous request. That one also saves reading the same timestamps again. Each user has separate entries.
 
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
 
 use client::groups::lag::{FirstRecord, PartitionLag};
 use client::groups::observe::Group;
@@ -14,6 +13,7 @@ use private_rpc::diagnosis::CommitPosition;
 
 use crate::caller::CacheKey;
 use crate::statistics::LagHistory;
+use crate::sync::lock;
 
 /// The number of partitions in all entries, which need about 10 MiB. The least recently used entries are removed.
 const PARTITIONS_MAX: usize = 50_000;
@@ -37,7 +37,7 @@ struct Observation {
 impl Observations {
     /// Compares the group with its last observation. Returns whether a committed offset has advanced recently.
     pub fn compare(&self, user: CacheKey, group: &mut Group, now_ms: i64) -> bool {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = lock(&self.0);
         let last = all.get(&(user, group.id.clone())).filter(|it| now_ms - it.at_ms < AGE_MAX_MS);
         let mut has_advanced = false;
         for partition in group.partitions.values_mut() {
@@ -54,7 +54,7 @@ impl Observations {
             return;
         }
         let partitions = group.partitions.clone();
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = lock(&self.0);
         all.retain(|_, it| now_ms - it.at_ms < AGE_MAX_MS);
         all.insert((user, group.id.clone()), Observation { at_ms: now_ms, partitions });
         while all.len() > ENTRIES_MAX

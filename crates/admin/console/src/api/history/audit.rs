@@ -38,7 +38,8 @@ pub(super) struct AuditLogs {
     brokers: Vec<(i32, ClusterClient)>,
     coverage: AuditCoverage,
     problems: BTreeSet<String>,
-    has_reached_limit: bool,
+    /// Whether the last search may have missed older changes.
+    pub(super) has_reached_limit: bool,
 }
 
 impl AuditedChange {
@@ -80,11 +81,6 @@ impl AuditLogs {
         Ok(logs)
     }
 
-    /// Whether the last search may have missed older changes.
-    pub(super) fn has_reached_limit(&self) -> bool {
-        self.has_reached_limit
-    }
-
     /// Whether the last search covered every broker's audit log.
     pub(super) fn is_complete(&self) -> bool {
         self.problems.is_empty() && self.coverage.disabled.is_empty() && !self.has_reached_limit
@@ -101,12 +97,10 @@ impl AuditLogs {
 
     /// Returns the changes that the queries find on all brokers.
     pub(super) async fn search(&mut self, queries: &[AuditQuery]) -> Vec<AuditedChange> {
-        let (mut found, mut searches) = (Vec::new(), Vec::new());
-        for (node_id, client) in std::mem::take(&mut self.brokers) {
-            searches.push(search_broker(node_id, client, queries));
-        }
+        let (mut brokers, mut found) = (std::mem::take(&mut self.brokers), Vec::new());
+        let outcomes = join_all(brokers.iter_mut().map(|(_, client)| search_broker(client, queries))).await;
         self.has_reached_limit = false;
-        for (node_id, client, outcome) in join_all(searches).await {
+        for ((node_id, client), outcome) in brokers.into_iter().zip(outcomes) {
             match outcome {
                 Err(error) => self.mark_unavailable(node_id, &error.message),
                 Ok(pages) if pages.iter().any(|page| !page.is_enabled) => {
@@ -141,22 +135,11 @@ impl AuditLogs {
     }
 }
 
-async fn search_broker(
-    node_id: i32,
-    mut client: ClusterClient,
-    queries: &[AuditQuery],
-) -> (i32, ClusterClient, ApiResult<Vec<AuditPage>>) {
+async fn search_broker(client: &mut ClusterClient, queries: &[AuditQuery]) -> ApiResult<Vec<AuditPage>> {
     let mut pages = Vec::new();
     for query in queries {
-        match search_once(&mut client, query).await {
-            Ok(page) => pages.push(page),
-            Err(error) => return (node_id, client, Err(error)),
-        }
+        let page = within(SEARCH_TIMEOUT, search_audit_log(client, query)).await?;
+        pages.push(page.ok_or_else(|| ApiError::unavailable("it runs Kafka or an earlier release"))?);
     }
-    (node_id, client, Ok(pages))
-}
-
-async fn search_once(client: &mut ClusterClient, query: &AuditQuery) -> ApiResult<AuditPage> {
-    let page = within(SEARCH_TIMEOUT, search_audit_log(client, query)).await?;
-    page.ok_or_else(|| ApiError::unavailable("it runs Kafka or an earlier release"))
+    Ok(pages)
 }

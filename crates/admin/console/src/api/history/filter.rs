@@ -26,7 +26,7 @@ pub(super) struct HistoryFilter {
     since: Option<i64>,
     until: Option<i64>,
     #[serde(default)]
-    routine: bool,
+    pub(super) routine: bool,
 }
 
 impl HistoryFilter {
@@ -45,10 +45,6 @@ impl HistoryFilter {
         }
         self.search = self.search.trim().to_lowercase();
         Ok(self)
-    }
-
-    pub(super) fn includes_routine(&self) -> bool {
-        self.routine
     }
 
     pub(super) fn has_text(&self) -> bool {

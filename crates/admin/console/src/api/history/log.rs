@@ -4,7 +4,7 @@
 //! and address, and it is rebuilt after any ACL change. A request may be canceled between any two pages.
 
 use std::ops::ControlFlow;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use client::history::NodeLog;
@@ -16,6 +16,7 @@ use model::ErrorCode;
 use super::events::EventStore;
 use crate::caller::{CacheKey, Caller};
 use crate::error::{ApiError, ApiResult, Notice};
+use crate::sync::lock;
 
 /// The number of users whose events are cached. Another user's request replaces the least recently used.
 const USERS_MAX: usize = 4;
@@ -86,7 +87,7 @@ impl LogCache {
     }
 
     fn replay_of(&self, key: CacheKey) -> SharedReplay {
-        let mut users = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut users = lock(&self.0);
         let own = users.iter().position(|(other, ..)| *other == key).map(|index| users.remove(index).2);
         users.retain(|(_, used, _)| used.elapsed() < IDLE_MAX);
         if users.len() >= USERS_MAX {

@@ -100,7 +100,7 @@ pub(super) async fn traffic(caller: Caller, Query(query): Query<TrafficQuery>) -
 }
 
 pub(super) async fn activity(caller: Caller) -> ApiResult<Json<Activity>> {
-    let (rates, lags) = tokio::join!(statistics::topic_rates(&caller), statistics::group_lags(&caller));
+    let (rates, lags) = tokio::join!(statistics::topic_rates(&caller, &[]), statistics::group_lags(&caller));
     let total = rates.value.values().copied().reduce(Rates::plus);
     let mut topics: Vec<_> =
         rates.value.into_iter().map(|(name, rates)| TopicRates { name, rates }).collect();

@@ -92,13 +92,19 @@ pub(super) fn find(registered: &Registered, id: i32) -> ApiResult<&DescribeClust
     found.ok_or_else(|| ApiError::not_found(format!("cannot find broker {id}: it is not registered")))
 }
 
+/// Returns the registered brokers, and a client for the one with this id.
+async fn connect(caller: &Caller, id: i32) -> ApiResult<(Registered, ClusterClient)> {
+    let mut client = caller.client();
+    let registered = Registered::fetch(&mut client).await?;
+    let broker = client.for_node(address_of(find(&registered, id)?));
+    Ok((registered, broker))
+}
+
 pub(super) async fn describe(
     caller: Caller,
     Query(query): Query<BrokerQuery>,
 ) -> ApiResult<Json<BrokerDetails>> {
-    let mut client = caller.client();
-    let registered = Registered::fetch(&mut client).await?;
-    let broker = client.for_node(address_of(find(&registered, query.id)?));
+    let (registered, broker) = connect(&caller, query.id).await?;
     let has_details = caller.can(Capability::Details);
     let facts = async {
         if !has_details || !registered.allows(Operation::DescribeConfigs) {
@@ -161,9 +167,7 @@ pub(super) async fn configs(
     Query(query): Query<BrokerQuery>,
 ) -> ApiResult<Json<BrokerConfigs>> {
     caller.require(Capability::Details)?;
-    let mut client = caller.client();
-    let registered = Registered::fetch(&mut client).await?;
-    let mut broker = client.for_node(address_of(find(&registered, query.id)?));
+    let (_, mut broker) = connect(&caller, query.id).await?;
     let (name, options) = (query.id.to_string(), DescribeOptions::default());
     let configs =
         client::configs::describe(&mut broker, Destination::Any, (EntityType::Broker, &name), options)
@@ -190,9 +194,7 @@ pub(super) async fn restart(
     caller: Caller,
     Query(query): Query<BrokerQuery>,
 ) -> ApiResult<Json<RestartSafety>> {
-    let mut client = caller.client();
-    let registered = Registered::fetch(&mut client).await?;
-    let mut broker = client.for_node(address_of(find(&registered, query.id)?));
+    let (_, mut broker) = connect(&caller, query.id).await?;
     let failed = |cause: &str| {
         ApiError::unavailable(format!("cannot check a restart of broker {}: {cause}", query.id))
     };

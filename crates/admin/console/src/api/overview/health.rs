@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::State;
 use client::health::{self, OMITTED, Survey};
 use diagnosis::health::{
     AddressOutcome, Check, ClusterObservation, HealthReport, Severity, Thresholds, diagnose,
@@ -16,7 +15,6 @@ use serde::Serialize;
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::policy::Capability;
-use crate::state::Console;
 
 /// The wait for each response in the full check.
 const FULL_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -51,9 +49,9 @@ struct SkippedCheck {
 struct FullCheckLock(tokio::sync::Mutex<()>);
 
 /// Runs all checks of `kastle doctor`.
-pub(super) async fn full_check(State(console): State<Console>, caller: Caller) -> ApiResult<Json<Health>> {
+pub(super) async fn full_check(caller: Caller) -> ApiResult<Json<Health>> {
     caller.require(Capability::Details)?;
-    let lock = console.shared::<FullCheckLock>();
+    let lock = caller.console.shared::<FullCheckLock>();
     let Ok(_running) = tokio::time::timeout(FULL_CHECK_TIMEOUT * 10, lock.0.lock()).await else {
         return Err(ApiError::too_many_requests(
             "cannot check the cluster: other checks are running; retry later",

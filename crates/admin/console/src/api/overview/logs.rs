@@ -1,7 +1,7 @@
 //! The recent log of a broker or controller.
 
 use axum::Json;
-use axum::extract::{Query, State};
+use axum::extract::Query;
 use client::{logs, within};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -10,7 +10,6 @@ use super::broker::NODE_TIMEOUT;
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::policy::Capability;
-use crate::state::Console;
 
 #[derive(Deserialize)]
 pub(super) struct LogsQuery {
@@ -20,13 +19,9 @@ pub(super) struct LogsQuery {
     limit: Option<u32>,
 }
 
-pub(super) async fn get(
-    State(console): State<Console>,
-    caller: Caller,
-    Query(query): Query<LogsQuery>,
-) -> ApiResult<Json<Value>> {
+pub(super) async fn get(caller: Caller, Query(query): Query<LogsQuery>) -> ApiResult<Json<Value>> {
     caller.require(Capability::Details)?;
-    let node = query.node.unwrap_or(console.node_id());
+    let node = query.node.unwrap_or(caller.console.node_id());
     if node < 0 {
         return Err(ApiError::invalid("cannot read the log: a node ID is not negative"));
     }

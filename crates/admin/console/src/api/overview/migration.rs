@@ -2,7 +2,6 @@
 //!
 //! A migration runs while ZooKeeper or Kafka's controllers store the metadata.
 
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use client::ClusterClient;
@@ -10,6 +9,8 @@ use client::health::{self, Software, Survey};
 use locks::Mutex;
 use serde::Serialize;
 use tokio::time::Instant;
+
+use crate::sync::lock;
 
 /// The time after which an active controller that could not be identified is tried again.
 const RETRY_AFTER: Duration = Duration::from_secs(300);
@@ -70,9 +71,8 @@ async fn identify_controller(
     known: &ControllerSoftware,
 ) -> Option<Software> {
     let quorum = survey.quorum.as_ref().ok()?.as_ref()?;
-    let (epoch, lock) =
-        (quorum.description.epoch.get(), || known.0.lock().unwrap_or_else(PoisonError::into_inner));
-    let last = *lock();
+    let epoch = quorum.description.epoch.get();
+    let last = *lock(&known.0);
     if let Some(last) =
         last.filter(|it| it.epoch == epoch && (it.software.is_some() || it.at.elapsed() < RETRY_AFTER))
     {
@@ -80,6 +80,6 @@ async fn identify_controller(
     }
     let mut controller = client.for_node(quorum.address_of(quorum.description.leader.get())?);
     let software = health::identify_controller(&mut controller).await;
-    *lock() = Some(Identified { epoch, software, at: Instant::now() });
+    *lock(&known.0) = Some(Identified { epoch, software, at: Instant::now() });
     software
 }

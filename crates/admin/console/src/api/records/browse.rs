@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use axum::Json;
-use axum::extract::{Query, State};
 use axum::response::Response;
 use client::fetch::Bounds;
 use serde::Serialize;
@@ -17,10 +15,9 @@ use super::query::{Direction, RecordQuery, Start};
 use super::scan::{EndReason, Event, ReadError, Scan, ScanOptions, Totals};
 use super::source::Source;
 use super::view::{OpenTransaction, PREVIEW, RecordView, open_transactions};
-use crate::caller::{Caller, ReadOnly};
+use crate::caller::ReadOnly;
 use crate::error::ApiResult;
 use crate::int64::Int64;
-use crate::state::Console;
 
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 /// With more partitions, the cursor is too long to repeat in every progress line.
@@ -54,23 +51,7 @@ struct EndLine {
     errors: Vec<ReadError>,
 }
 
-pub(super) async fn get(
-    State(console): State<Console>,
-    caller: Caller,
-    Query(query): Query<RecordQuery>,
-) -> ApiResult<Response> {
-    Box::pin(respond(console, caller, query)).await
-}
-
-pub(super) async fn post(
-    State(console): State<Console>,
-    ReadOnly(caller): ReadOnly,
-    Json(query): Json<RecordQuery>,
-) -> ApiResult<Response> {
-    Box::pin(respond(console, caller, query)).await
-}
-
-async fn respond(console: Console, caller: Caller, query: RecordQuery) -> ApiResult<Response> {
+pub(super) async fn stream(ReadOnly(caller): ReadOnly, query: RecordQuery) -> ApiResult<Response> {
     let start = query.start()?;
     let options = ScanOptions {
         direction: query.direction(start),
@@ -80,8 +61,7 @@ async fn respond(console: Console, caller: Caller, query: RecordQuery) -> ApiRes
         time_limit: TIME_LIMIT,
     };
     let work = if options.matcher.is_some() { Work::Search } else { Work::Browse };
-    let mut source =
-        Source::open(&console, &caller, work, &query.topic, !query.uncommitted, query.formats()).await?;
+    let mut source = Source::open(&caller, work, &query.topic, !query.uncommitted, query.formats()).await?;
     let (partitions, cursor) = (query.partitions(&source.reader)?, query.cursor(&source.reader)?);
     let bounds = source.authorized_bounds(&partitions).await?;
     let mut positions = positions(&mut source, &bounds, start, cursor.as_ref()).await?;
@@ -101,12 +81,12 @@ async fn respond(console: Console, caller: Caller, query: RecordQuery) -> ApiRes
     let scan = Scan::new(options, ranges, source.reader.partition_count());
     let start_line = StartLine {
         cursor: current_cursor(&source, &scan, &mut positions),
-        opposite_cursor: has_opposite.then(|| Cursor::text(&source.reader, positions.clone())),
+        opposite_cursor: has_opposite.then(|| Cursor::text(&source.reader, &positions)),
         remaining_offsets: scan.remaining().into(),
         open_transactions: open_transactions(&bounds),
         notices: notices(start, &bounds).filter(|_| cursor.is_none()).into_iter().collect(),
     };
-    Ok(lines::respond(|lines| Box::pin(write(lines, source, scan, start_line, positions))))
+    Ok(lines::respond(|lines| write(lines, source, scan, start_line, positions)))
 }
 
 /// Returns the position of each partition that has one. An unavailable partition keeps that of the cursor.
@@ -173,14 +153,12 @@ async fn write(
         };
         match event {
             Event::Record(partition, record) => {
-                lines
-                    .send("record", &RecordView::new(&source.decoder, partition, &record, PREVIEW).await)
-                    .await?;
+                let view = RecordView::new(&source.decoder, partition, &record, PREVIEW).await;
+                lines.send("record", &view).await?;
             }
             Event::Progress => {
-                lines
-                    .send("progress", &progress(scan.partitions.len() <= PROGRESS_CURSOR_PARTITIONS_MAX))
-                    .await?;
+                let has_cursor = scan.partitions.len() <= PROGRESS_CURSOR_PARTITIONS_MAX;
+                lines.send("progress", &progress(has_cursor)).await?;
             }
             Event::End(reason) => {
                 let (progress, errors) = (progress(true), scan.errors(&source.reader));
@@ -195,5 +173,5 @@ async fn write(
 
 fn current_cursor(source: &Source, scan: &Scan, positions: &mut BTreeMap<i32, i64>) -> String {
     positions.extend(scan.partitions.iter().map(|(partition, scan)| (*partition, scan.cursor())));
-    Cursor::text(&source.reader, positions.clone())
+    Cursor::text(&source.reader, positions)
 }

@@ -8,7 +8,6 @@
 //! whose leader was unavailable has no entry, and starts where the query says.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use client::fetch::TopicReader;
 
@@ -16,14 +15,16 @@ use client::fetch::TopicReader;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Cursor {
     pub topic_id: u128,
-    pub partition_count: i32,
-    pub offsets: BTreeMap<i32, i64>,
+    partition_count: i32,
+    offsets: BTreeMap<i32, i64>,
 }
 
 impl Cursor {
     /// Returns the text of a cursor with these offsets.
-    pub fn text(reader: &TopicReader, offsets: BTreeMap<i32, i64>) -> String {
-        Self { topic_id: reader.id.as_u128(), partition_count: reader.initial_count, offsets }.to_string()
+    pub fn text(reader: &TopicReader, offsets: &BTreeMap<i32, i64>) -> String {
+        let entries: Vec<String> =
+            offsets.iter().map(|(partition, offset)| format!("{partition}:{offset}")).collect();
+        format!("{:x}.{}.{}", reader.id.as_u128(), reader.initial_count, entries.join(","))
     }
 
     pub fn parse(text: &str) -> Option<Self> {
@@ -43,15 +44,5 @@ impl Cursor {
     /// Returns the position in a partition. All records of a partition that was added since are newer.
     pub fn offset(&self, partition: i32) -> Option<i64> {
         self.offsets.get(&partition).copied().or((partition >= self.partition_count).then_some(0))
-    }
-}
-
-impl fmt::Display for Cursor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:x}.{}.", self.topic_id, self.partition_count)?;
-        for (at, (partition, offset)) in self.offsets.iter().enumerate() {
-            write!(f, "{}{partition}:{offset}", if at > 0 { "," } else { "" })?;
-        }
-        Ok(())
     }
 }

@@ -11,8 +11,8 @@ use locks::Mutex;
 use record_formats::{ChosenFormat, Decoded};
 use tokio::time::Instant;
 
-use super::limits::lock;
 use crate::schema_registry::SchemaRegistry;
+use crate::sync::lock;
 
 /// The start of a key or value that is decoded and that a detail has. An export has the rest.
 pub(super) const DATA_BYTES_MAX: usize = 2 << 20;

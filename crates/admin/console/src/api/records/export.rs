@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderName};
 use axum::response::{IntoResponse, Response};
@@ -26,7 +25,6 @@ use super::source::Source;
 use crate::caller::ReadOnly;
 use crate::error::{ApiError, ApiResult};
 use crate::int64::Int64;
-use crate::state::Console;
 
 const RECORDS_MAX: usize = 10_000;
 const FILE_BYTES_MAX: usize = 64 << 20;
@@ -82,7 +80,6 @@ struct CsvHeader<'a> {
 }
 
 pub(super) async fn post(
-    State(console): State<Console>,
     ReadOnly(caller): ReadOnly,
     Json(request): Json<ExportRequest>,
 ) -> ApiResult<Response> {
@@ -90,7 +87,7 @@ pub(super) async fn post(
         return Err(too_large(&format!("{RECORDS_MAX} records")));
     }
     let formats = [request.key_format, request.value_format];
-    let mut source = Source::open(&console, &caller, Work::Search, &request.topic, false, formats).await?;
+    let mut source = Source::open(&caller, Work::Search, &request.topic, false, formats).await?;
     let mut wanted: BTreeMap<i32, BTreeSet<i64>> = BTreeMap::new();
     for RecordPosition { partition, offset } in request.records {
         check_partition(&source.reader, partition)?;
@@ -110,7 +107,7 @@ pub(super) async fn post(
     for (&partition, offsets) in &wanted {
         let bounds = *bounds.get(&partition).ok_or_else(|| lookup::unavailable(&source, partition))?;
         let offsets = Vec::from_iter(offsets.iter().copied());
-        file = Box::pin(lookup::read(&mut source, partition, bounds, &offsets, file)).await?;
+        file = lookup::read(&mut source, partition, bounds, &offsets, file).await?;
     }
     let missing = wanted.values().map(BTreeSet::len).sum::<usize>().saturating_sub(file.record_count);
     let is_safe = |it: &char| it.is_ascii_alphanumeric() || "._-".contains(*it);

@@ -4,15 +4,15 @@
 //! elapsed time, so on a busy machine they rest longer.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use locks::{Mutex, MutexGuard};
+use locks::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::error::{ApiError, ApiResult};
+use crate::sync::lock;
 
 /// The rate at which all paced scans together may read.
 const BYTES_PER_SECOND: f64 = (128 << 20) as f64;
@@ -44,9 +44,6 @@ pub(super) struct Slot {
     limits: Arc<Limits>,
     key: (Work, String),
 }
-
-/// Asks the work on a blocking thread to stop once nothing waits for its result.
-struct StopOnDrop(Arc<AtomicBool>);
 
 impl Work {
     /// Returns the limit per user, the limit per node, and the plural noun. The streams of one user leave one of a
@@ -117,11 +114,12 @@ impl Limits {
         if is_paced && rest_until > Instant::now() + REST_MIN {
             tokio::time::sleep_until(rest_until).await;
         }
-        let (limits, stop) = (self.clone(), StopOnDrop(Arc::default()));
-        let is_stopped = stop.0.clone();
+        // A canceled request drops `waiting`, which stops the work.
+        let waiting = Arc::new(());
+        let (limits, waiters) = (self.clone(), Arc::downgrade(&waiting));
         let task = tokio::task::spawn_blocking(move || {
             let started = Instant::now();
-            let result = work(&|| is_stopped.load(Ordering::Relaxed));
+            let result = work(&|| waiters.strong_count() == 0);
             if is_paced {
                 let cost =
                     (started.elapsed() * 2).max(Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND));
@@ -140,14 +138,4 @@ impl Drop for Slot {
         *running.get_mut(&self.key).expect("a slot is counted") -= 1;
         running.retain(|_, count| *count > 0);
     }
-}
-
-impl Drop for StopOnDrop {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -9,7 +9,6 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
-use futures_util::future::BoxFuture;
 use futures_util::stream;
 use serde::Serialize;
 use tokio::sync::mpsc;
@@ -41,7 +40,10 @@ struct ErrorLine {
 }
 
 /// Returns the response with the lines that `write` sends. If it fails, the last line has the type `error`.
-pub(super) fn respond(write: impl FnOnce(Lines) -> BoxFuture<'static, ApiResult<()>>) -> Response {
+pub(super) fn respond<F>(write: impl FnOnce(Lines) -> F) -> Response
+where
+    F: Future<Output = ApiResult<()>> + Send + 'static,
+{
     let (sender, receiver) = mpsc::channel(QUEUED_LINES_MAX);
     let lines = Lines(sender);
     let writing = write(lines.clone());

@@ -7,8 +7,6 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use axum::Json;
-use axum::extract::{Query, State};
 use axum::response::Response;
 use serde::Serialize;
 use tokio::time::Instant;
@@ -20,10 +18,9 @@ use super::query::{Direction, RecordQuery};
 use super::scan::{EndReason, Event, ReadError, Scan, ScanOptions};
 use super::source::Source;
 use super::view::{OpenTransaction, PREVIEW, RecordView, open_transactions};
-use crate::caller::{Caller, ReadOnly};
+use crate::caller::ReadOnly;
 use crate::error::ApiResult;
 use crate::int64::Int64;
-use crate::state::Console;
 
 /// The pause between two scans. It grows by [`PARTITION_INTERVAL`] for each partition.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -59,23 +56,7 @@ struct EndLine {
     reason: EndReason,
 }
 
-pub(super) async fn get(
-    State(console): State<Console>,
-    caller: Caller,
-    Query(query): Query<RecordQuery>,
-) -> ApiResult<Response> {
-    Box::pin(respond(console, caller, query)).await
-}
-
-pub(super) async fn post(
-    State(console): State<Console>,
-    ReadOnly(caller): ReadOnly,
-    Json(query): Json<RecordQuery>,
-) -> ApiResult<Response> {
-    Box::pin(respond(console, caller, query)).await
-}
-
-async fn respond(console: Console, caller: Caller, query: RecordQuery) -> ApiResult<Response> {
+pub(super) async fn stream(ReadOnly(caller): ReadOnly, query: RecordQuery) -> ApiResult<Response> {
     let options = ScanOptions {
         direction: Direction::Older,
         matcher: query.matcher()?,
@@ -84,8 +65,7 @@ async fn respond(console: Console, caller: Caller, query: RecordQuery) -> ApiRes
         time_limit: SCAN_TIME_LIMIT,
     };
     let mut source =
-        Source::open(&console, &caller, Work::Live, &query.topic, !query.uncommitted, query.formats())
-            .await?;
+        Source::open(&caller, Work::Live, &query.topic, !query.uncommitted, query.formats()).await?;
     let (partitions, cursor) = (query.partitions(&source.reader)?, query.cursor(&source.reader)?);
     let bounds = source.authorized_bounds(&partitions).await?;
     let position = |partition: i32| {
@@ -94,7 +74,7 @@ async fn respond(console: Console, caller: Caller, query: RecordQuery) -> ApiRes
     };
     let positions = partitions.into_iter().filter_map(position).collect();
     let view = LiveView { source, query, options, positions };
-    Ok(lines::respond(|lines| Box::pin(view.write(lines))))
+    Ok(lines::respond(|lines| view.write(lines)))
 }
 
 impl LiveView {
@@ -107,9 +87,9 @@ impl LiveView {
                 self.source.reader.refresh().await?;
                 refreshed = Instant::now();
             }
-            let mut status = Box::pin(self.write_new_records(&lines)).await?;
+            let mut status = self.write_new_records(&lines).await?;
             if sent_positions.as_ref() != Some(&self.positions) {
-                status.cursor = Some(Cursor::text(&self.source.reader, self.positions.clone()));
+                status.cursor = Some(Cursor::text(&self.source.reader, &self.positions));
                 sent_positions = Some(self.positions.clone());
             }
             lines.send("status", &status).await?;

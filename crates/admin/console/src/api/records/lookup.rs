@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::{Query, State};
+use axum::extract::Query;
 use client::fetch::{Bounds, Fetched};
 use record_formats::ChosenFormat;
 use records::batch::{BatchRef, Record};
@@ -18,7 +18,6 @@ use super::view::{DETAIL, RecordView};
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::int64::Int64;
-use crate::state::Console;
 
 /// Receives the records of a lookup, on a blocking thread.
 pub(super) trait RecordSink: Send + 'static {
@@ -39,24 +38,19 @@ pub(super) struct RecordAddress {
     value_format: ChosenFormat,
 }
 
-pub(super) async fn get(
-    State(console): State<Console>,
-    caller: Caller,
-    Query(address): Query<RecordAddress>,
-) -> ApiResult<Json<RecordView>> {
+pub(super) async fn get(caller: Caller, Query(address): Query<RecordAddress>) -> ApiResult<Json<RecordView>> {
     let RecordAddress { topic, partition, offset: Int64(offset), key_format, value_format } = address;
-    let mut source =
-        Source::open(&console, &caller, Work::Browse, &topic, true, [key_format, value_format]).await?;
+    let mut source = Source::open(&caller, Work::Browse, &topic, true, [key_format, value_format]).await?;
     check_partition(&source.reader, partition)?;
     let bounds = source.authorized_bounds(&[partition]).await?.remove(&partition);
     let bounds = bounds.ok_or_else(|| unavailable(&source, partition))?;
     let mut transaction = if offset < bounds.end { "committed" } else { "open" };
-    let mut found = Box::pin(read(&mut source, partition, bounds, &[offset], None)).await?;
+    let mut found = read(&mut source, partition, bounds, &[offset], None).await?;
     if found.is_none() {
         transaction = if offset < bounds.end { "aborted" } else { "open" };
         source.reader.is_read_committed = false;
         let uncommitted = Bounds { end: bounds.high_watermark, ..bounds };
-        found = Box::pin(read(&mut source, partition, uncommitted, &[offset], None)).await?;
+        found = read(&mut source, partition, uncommitted, &[offset], None).await?;
     }
     let record = found.ok_or_else(|| {
         let cause = match offset {

@@ -6,7 +6,6 @@
 use std::collections::VecDeque;
 
 use axum::Json;
-use axum::extract::State;
 use client::Resource;
 use client::fetch::TopicReader;
 use client::produce::{WriteOutcome, init_producer, partition_for_key, write_record};
@@ -18,13 +17,12 @@ use records::batch::{BatchProducer, NewRecord};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::limits::lock;
 use super::query::check_partition;
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::int64::Int64;
 use crate::policy::Capability;
-use crate::state::Console;
+use crate::sync::lock;
 
 /// The number of requests whose producers are remembered.
 const REMEMBERED_MAX: usize = 1_000;
@@ -71,11 +69,7 @@ type Assignment = (BatchProducer, i32);
 #[derive(Default)]
 struct RecentRequests(Mutex<VecDeque<([u8; 32], Assignment)>>);
 
-pub(super) async fn post(
-    State(console): State<Console>,
-    caller: Caller,
-    Json(request): Json<NewRecordRequest>,
-) -> ApiResult<Json<Produced>> {
+pub(super) async fn post(caller: Caller, Json(request): Json<NewRecordRequest>) -> ApiResult<Json<Produced>> {
     caller.require(Capability::Change)?;
     if model::is_internal_topic(&request.topic) {
         let cause = "it is an internal topic, which only the brokers may write";
@@ -96,7 +90,7 @@ pub(super) async fn post(
     if request.request_id.is_some() {
         let identity = serde_json::to_vec(&(caller.principal(), reader.id.as_bytes(), &request));
         let hash = Sha256::digest(identity.expect("the request came from JSON")).into();
-        assignment = console.shared::<RecentRequests>().remember(hash, assignment);
+        assignment = caller.console.shared::<RecentRequests>().remember(hash, assignment);
     }
     let headers: Vec<_> = request
         .headers

@@ -3,6 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use axum::Json;
+use axum::extract::{FromRequest, Query, Request};
+use axum::response::{IntoResponse, Response};
 use client::fetch::TopicReader;
 use record_formats::ChosenFormat;
 use serde::Deserialize;
@@ -71,6 +74,19 @@ pub(super) enum Start {
 pub(super) enum Direction {
     Older,
     Newer,
+}
+
+impl<S: Send + Sync> FromRequest<S> for RecordQuery {
+    type Rejection = Response;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, Response> {
+        match request.method().is_safe() {
+            true => Query::try_from_uri(request.uri()).map(|it| it.0).map_err(IntoResponse::into_response),
+            false => {
+                Json::from_request(request, state).await.map(|it| it.0).map_err(IntoResponse::into_response)
+            }
+        }
+    }
 }
 
 impl RecordQuery {

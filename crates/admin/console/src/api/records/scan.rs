@@ -155,9 +155,7 @@ impl Scan {
                 self.interruption = Some(EndReason::Bytes);
             } else if Instant::now() >= self.deadline {
                 self.interruption = Some(EndReason::Time);
-            } else if let Ok(result) =
-                timeout_at(self.deadline, Box::pin(self.advance(source, blockers))).await
-            {
+            } else if let Ok(result) = timeout_at(self.deadline, self.advance(source, blockers)).await {
                 result?;
             }
         }

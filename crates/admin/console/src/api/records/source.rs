@@ -1,7 +1,7 @@
 //! The access of one request to the records of a topic.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use client::fetch::{Bounds, TopicReader};
 
@@ -10,8 +10,6 @@ use super::limits::{Limits, Slot, Work};
 use crate::caller::Caller;
 use crate::error::ApiResult;
 use crate::policy::Capability;
-use crate::schema_registry::SchemaRegistry;
-use crate::state::Console;
 
 /// A reader that acts as the user, with the node's shared resources.
 pub(super) struct Source {
@@ -21,14 +19,10 @@ pub(super) struct Source {
     _slot: Slot,
 }
 
-#[derive(Default)]
-struct SharedRegistry(OnceLock<Option<Arc<SchemaRegistry>>>);
-
 impl Source {
     /// Fails if record contents are hidden, if too many requests of this kind are running, or if the user cannot
     /// describe the topic.
     pub async fn open(
-        console: &Console,
         caller: &Caller,
         work: Work,
         topic: &str,
@@ -41,12 +35,9 @@ impl Source {
             "User:ANONYMOUS" => caller.address().to_string(),
             principal => principal.to_owned(),
         };
-        let limits = console.shared::<Limits>();
+        let limits = caller.console.shared::<Limits>();
         let slot = limits.acquire(work, user).await?;
-        let new_registry =
-            || console.config().console.schema_registry.clone().map(SchemaRegistry::new).map(Arc::new);
-        let registry = console.shared::<SharedRegistry>().0.get_or_init(new_registry).clone();
-        let decoder = Arc::new(Decoder::new(registry, topic, formats));
+        let decoder = Arc::new(Decoder::new(caller.console.schema_registry.clone(), topic, formats));
         let reader = TopicReader::open(caller.client(), topic, is_read_committed).await?;
         Ok(Self { reader, limits, decoder, _slot: slot })
     }

@@ -1,7 +1,5 @@
 //! Errors that name the missing permission, and notices about missing offsets and sizes.
 
-use std::collections::BTreeSet;
-
 use auth::Operation;
 use axum::http::StatusCode;
 use client::Error;
@@ -9,7 +7,7 @@ use client::topics::logs::LookupFailure;
 use model::ErrorCode;
 
 use crate::caller::Caller;
-use crate::error::{ApiError, Notice};
+use crate::error::{ApiError, Notice, distinct};
 
 /// Converts the error of an action on a topic. `action` completes "cannot ...", and requires `operation`.
 pub(super) fn topic_error(caller: &Caller, (action, operation): (&str, Operation), error: Error) -> ApiError {
@@ -43,11 +41,4 @@ pub(super) fn lookup_notices(caller: &Caller, failures: &[&[LookupFailure]]) -> 
         LookupFailure::Other(error) => error.into(),
     });
     distinct(notices.collect())
-}
-
-/// Removes repeated notices: several requests to one broker fail for the same reason.
-pub(super) fn distinct(mut notices: Vec<Notice>) -> Vec<Notice> {
-    let mut seen = BTreeSet::new();
-    notices.retain(|notice| seen.insert(notice.message.clone()));
-    notices
 }

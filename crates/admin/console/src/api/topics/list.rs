@@ -8,13 +8,13 @@ use client::topics::Topic;
 use client::topics::logs::{Ranges, Sizes, total};
 use serde::{Deserialize, Serialize};
 
-use crate::api::topics::errors::{distinct, lookup_notices};
+use crate::api::topics::errors::lookup_notices;
 use crate::api::topics::metadata::list_topics;
 use crate::api::topics::summary::{
     MainConfigs, TopicSummary, main_configs, replication_factor, sample_notices, summarize, topic_rates,
 };
 use crate::caller::Caller;
-use crate::error::{ApiResult, Notice};
+use crate::error::{ApiResult, Notice, distinct};
 use crate::paging::{Page, PageQuery};
 use crate::statistics;
 
@@ -109,7 +109,7 @@ async fn sort_values(
             each(&|topic| total(topic, &|it| ranges.records(topic, it)))
         }
         "records_in" | "bytes_in" | "bytes_out" => {
-            let rates = statistics::topic_rates(caller).await;
+            let rates = statistics::topic_rates(caller, &[]).await;
             notices.extend(sample_notices(&rates));
             each(&|topic| {
                 let rates = topic_rates(&rates, topic)?;

@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 use wire::messages::BrokerId;
 use wire::messages::metadata_response::MetadataResponsePartition;
 
-use crate::api::topics::errors::{distinct, lookup_notices, topic_error};
+use crate::api::topics::errors::{lookup_notices, topic_error};
 use crate::api::topics::metadata::{TopicQuery, check_id, find_topic, reject_internal};
 use crate::caller::Caller;
-use crate::error::{ApiResult, Notice};
+use crate::error::{ApiResult, Notice, distinct};
 use crate::int64::Int64;
 use crate::paging::{Page, PageQuery};
 

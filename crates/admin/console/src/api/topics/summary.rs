@@ -9,10 +9,10 @@ use client::topics::{PROTECTION_KEY, Topic};
 use serde::Serialize;
 use wire::messages::describe_configs_response::DescribeConfigsResourceResult;
 
-use crate::api::topics::errors::{distinct, lookup_notices};
+use crate::api::topics::errors::lookup_notices;
 use crate::api::topics::metadata::list_topics;
 use crate::caller::Caller;
-use crate::error::{ApiResult, Notice};
+use crate::error::{ApiResult, Notice, distinct};
 use crate::int64::Int64;
 use crate::policy::Capability;
 use crate::statistics::{self, Rates, Sampled};
@@ -80,7 +80,7 @@ pub(super) async fn summarize(caller: &Caller, topics: &[Topic]) -> (Vec<TopicSu
         Ranges::fetch(&client, topics),
         Sizes::fetch(&client, topics),
         main_configs(caller, topics),
-        statistics::rates_of(caller, &names),
+        statistics::topic_rates(caller, &names),
         statistics::topic_groups(caller, &names),
     );
     let mut notices = lookup_notices(caller, &[&ranges.failures(), &sizes.partitions.failures]);
