@@ -6,6 +6,7 @@
 
 mod aborted;
 mod batches;
+mod epochs;
 mod fetcher;
 pub(crate) mod request;
 mod topic_reader;

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
+use std::io::Read;
 use std::process::{Child, ExitStatus, Stdio};
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use rdkafka::consumer::Consumer;
 use rdkafka::message::Message;
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{Tools, WAIT};
+use super::{TIMEOUT, Tools, WAIT};
 
 /// A command that is killed on drop.
 struct Background(Child);
@@ -160,4 +161,57 @@ fn the_lag_of_many_groups_takes_few_requests_and_has_the_age_of_each_offset() ->
         assert_eq!((seconds(0) - seconds(group)).round(), group as f64 * 1_000.0);
     }
     Ok(())
+}
+
+#[test]
+fn offsets_of_a_deleted_topic_are_not_committed_to_a_recreated_one() -> Result<()> {
+    let tools = Tools::start(ClusterSpec::new(1))?;
+    tools.stdout("topics create t")?;
+    // More than a pipe holds, so that the command is still writing when the topic is recreated.
+    tools.run("produce t", format!("{:0100}\n", 0).repeat(3_000), 0)?;
+    let mut command = tools.command("consume t -g g --from-beginning -n 3000")?;
+    let mut blocked = Background(command.stdout(Stdio::piped()).spawn()?);
+    let mut output = blocked.0.stdout.take().expect("a pipe");
+    output.read_exact(&mut [0])?;
+    tools.stdout("topics delete t --yes")?;
+    eventually(TIMEOUT, || tools.stdout("topics create t"))?;
+    tools.run("produce t", "new\n".repeat(4_000), 0)?;
+    let mut printed = String::new();
+    output.read_to_string(&mut printed)?;
+    blocked.wait()?;
+    printed += &tools.stdout("consume t -g g --from-beginning -e")?;
+    assert_eq!(printed.matches("new").count(), 4_000);
+    Ok(())
+}
+
+#[test]
+fn a_consumer_notices_a_truncation_and_a_listing_notices_a_missing_coordinator() -> Result<()> {
+    let mut tools = Tools::start(ClusterSpec::new(3).with_controllers(1).with("min.insync.replicas=1"))?;
+    let [first, second, _] = [0, 1, 2].map(|index| tools.cluster.brokers()[index].id);
+    tools.stdout(&format!("topics create t --replica-assignment {first}:{second}"))?;
+    // Gives each broker one partition of the offsets topic.
+    tools.stdout("groups reset-offsets g -t t --to-earliest --execute")?;
+    tools.run("produce t", "shared\n".repeat(10), 0)?;
+    tools.cluster.node(second).stop()?;
+    eventually(TIMEOUT, || tools.run("groups list", "", 1))?;
+    tools.run("produce t", "lost\n".repeat(10), 0)?;
+    let path = tools.dir.path().join("output");
+    let consumer =
+        Background(tools.command("consume t --from-beginning")?.stdout(File::create(&path)?).spawn()?);
+    let has_printed = |value: &str, count: usize| {
+        eventually(WAIT, || {
+            require(fs::read_to_string(&path)?.matches(value).count() == count, format!("{count} {value}"))
+        })
+    };
+    has_printed("lost", 10)?;
+    kill_process(Pid::from_child(&consumer.0), Signal::STOP)?;
+    tools.cluster.node(first).kill()?;
+    tools.cluster.node(second).start()?;
+    eventually(TIMEOUT, || {
+        require(tools.stdout("topics describe t --offline --json")?.contains("\"t\""), "t is offline")
+    })?;
+    tools.stdout("leaders elect t --unclean --yes")?;
+    tools.run("produce t", "new\n".repeat(20), 0)?;
+    kill_process(Pid::from_child(&consumer.0), Signal::CONT)?;
+    has_printed("new", 20)
 }

@@ -105,8 +105,17 @@ impl Consumer {
 
     /// Resets the positions that are out of range. Commits, and looks for new partitions, if that is due.
     pub async fn finish_poll(&mut self, fetched: FetchResult) -> Result {
-        if !fetched.out_of_range.is_empty() {
-            self.move_into_range(fetched.out_of_range).await?;
+        let mut moved = fetched.out_of_range;
+        for (id, old) in fetched.truncated {
+            let new = self.fetcher.position(&id);
+            (self.options.notify)(format!(
+                "{id}: the log was truncated before offset {old}; continuing at {new}"
+            ));
+            self.uncommitted.insert(id.clone(), new);
+            moved.push(id);
+        }
+        if !moved.is_empty() {
+            self.move_into_range(moved).await?;
         }
         if self.committed_at.elapsed() >= COMMIT_INTERVAL {
             self.commit().await?;
@@ -156,7 +165,13 @@ impl Consumer {
         let Some(member) = self.member.as_mut().filter(|_| !self.uncommitted.is_empty()) else {
             return Ok(true);
         };
-        let is_committed = member.commit(&mut self.cluster, &self.uncommitted).await?;
+        // A commit names topics, so a recreated topic would inherit the offsets of the deleted one.
+        let topics = self.uncommitted.keys().map(|id| id.topic.clone()).collect();
+        if let Ok(current) = offsets::partitions_of(&mut self.cluster, &topics).await {
+            self.uncommitted.retain(|id, _| self.routes.get(id).is_some_and(|it| has_same(&current, id, it)));
+        }
+        let is_committed =
+            self.uncommitted.is_empty() || member.commit(&mut self.cluster, &self.uncommitted).await?;
         self.uncommitted.clear();
         if !is_committed {
             let note = "cannot commit: the group rebalanced without this member; the last records will be delivered again";

@@ -13,6 +13,7 @@ use wire::messages::fetch_response::PartitionData;
 use wire::messages::{FetchRequest, ResponseKind, WireUuid};
 
 use super::batches::{CorruptBatch, for_each_record};
+use super::epochs::FetchedEpochs;
 use super::request::{self, PartitionRequest, Responses};
 use crate::error::{Error, Result};
 use crate::offsets::{self, NamedPartition, Offsets, PartitionRoute, partitions_of};
@@ -40,6 +41,7 @@ pub struct Fetcher {
 struct PartitionState {
     route: PartitionRoute,
     position: i64,
+    epochs: FetchedEpochs,
     /// The time of the first of the current run of errors.
     failing_since: Option<Instant>,
 }
@@ -59,6 +61,8 @@ pub struct FetchResult {
     pub partitions: Vec<(NamedPartition, PartitionData)>,
     /// The partitions whose position is outside the log. The caller must move or remove them.
     pub out_of_range: Vec<NamedPartition>,
+    /// The partitions whose position has moved back after a truncation, each with its previous position.
+    pub truncated: Vec<(NamedPartition, i64)>,
     pub latency: Duration,
 }
 
@@ -79,7 +83,8 @@ impl Fetcher {
     }
 
     pub fn assign(&mut self, partition_id: NamedPartition, route: PartitionRoute, position: i64) {
-        self.partitions.insert(partition_id, PartitionState { route, position, failing_since: None });
+        let epochs = FetchedEpochs::default();
+        self.partitions.insert(partition_id, PartitionState { route, position, epochs, failing_since: None });
     }
 
     /// Keeps the partitions that `keep` accepts.
@@ -174,6 +179,7 @@ impl Fetcher {
                     topic: (&id.topic, *topic_id),
                     partition: id.partition,
                     offset: *offset,
+                    last_epoch: self.partitions[id].epochs.before(*offset),
                     max_bytes: PARTITION_BYTES,
                 });
                 let partitions: Vec<_> = partitions.collect();
@@ -218,13 +224,24 @@ impl Fetcher {
             let failing_since = state.failing_since.take().unwrap_or_else(Instant::now);
             match data.as_ref().map_or(request_error.0, |data| ErrorCode::from_code(data.error_code)) {
                 ErrorCode::None => {
-                    if let Some(data) = data.filter(|it| it.records.as_ref().is_some_and(|it| !it.is_empty()))
-                    {
+                    let Some(data) = data else { continue };
+                    let diverging = &data.diverging_epoch;
+                    if diverging.end_offset >= 0 {
+                        state.position =
+                            state.epochs.truncate(position, diverging.epoch, diverging.end_offset);
+                        result
+                            .truncated
+                            .extend((state.position < position).then_some((partition_id, position)));
+                    } else if data.records.as_ref().is_some_and(|it| !it.is_empty()) {
+                        state.epochs.add(&data, position);
                         self.last_served.insert(leader, partition_id.clone());
                         result.partitions.push((partition_id, data));
                     }
                 }
-                ErrorCode::OffsetOutOfRange => result.out_of_range.push(partition_id),
+                ErrorCode::OffsetOutOfRange => {
+                    state.epochs = FetchedEpochs::default();
+                    result.out_of_range.push(partition_id);
+                }
                 code if code.is_retriable() && failing_since.elapsed() < RETRY_TIMEOUT => {
                     (state.failing_since, self.has_stale_routes) = (Some(failing_since), true);
                 }

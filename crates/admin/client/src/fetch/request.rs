@@ -11,6 +11,8 @@ use crate::offsets::NamedPartition;
 
 /// The size limit of a response, apart from a first batch that exceeds it.
 pub const RESPONSE_BYTES: i32 = 8 << 20;
+/// The first Fetch version in which a leader detects a diverging position.
+const FIRST_LAST_EPOCH_VERSION: i16 = 12;
 /// The first Fetch version that identifies topics by id.
 const FIRST_TOPIC_ID_VERSION: i16 = 13;
 
@@ -20,6 +22,8 @@ pub struct PartitionRequest<'a> {
     pub topic: (&'a str, WireUuid),
     pub partition: i32,
     pub offset: i64,
+    /// The leader epoch of the record before `offset`, or -1.
+    pub last_epoch: i32,
     pub max_bytes: i32,
 }
 
@@ -36,6 +40,7 @@ pub fn build(
                 .with_partition(it.partition)
                 .with_current_leader_epoch(-1)
                 .with_fetch_offset(it.offset)
+                .with_last_fetched_epoch(if version >= FIRST_LAST_EPOCH_VERSION { it.last_epoch } else { -1 })
                 .with_partition_max_bytes(it.max_bytes)
         });
         let (fetched, (name, id)) =

@@ -365,7 +365,13 @@ impl TopicReader {
         let (mut client, to) = self.client_for(leader)?;
         let version = client.version_for(to, &FetchRequest::default().into()).await?;
         let topic = (self.name.as_str(), self.id);
-        let one = |&(partition, offset, max_bytes)| PartitionRequest { topic, partition, offset, max_bytes };
+        let one = |&(partition, offset, max_bytes)| PartitionRequest {
+            topic,
+            partition,
+            offset,
+            last_epoch: -1,
+            max_bytes,
+        };
         let partitions: Vec<_> = partitions.iter().map(one).collect();
         client.call(to, request::build(version, &partitions, wait, self.is_read_committed)).await
     }

@@ -91,12 +91,13 @@ impl From<GroupSummary> for Group {
     }
 }
 
-/// Returns the groups that the user may see, by id, each with its coordinator.
+/// Returns the groups that the user may see, by id, each with its coordinator. Notes an error if a coordinator is missing.
 pub async fn listing(brokers: &mut FanOut) -> Result<BTreeMap<String, (i32, ListedGroup)>> {
     let (responses, _) = brokers.list("groups", ListGroupsRequest::default(), |it| it.error_code).await?;
     if responses.is_empty() {
         return Err(Error::Unavailable("cannot list the groups: no broker is responding".to_owned()));
     }
+    brokers.note_missing_coordinators("groups", OFFSETS_TOPIC).await;
     let mut groups = BTreeMap::new();
     for (node, response) in responses {
         groups.extend(response.groups.into_iter().map(|it| (it.group_id.to_string(), (node, it))));
@@ -104,11 +105,9 @@ pub async fn listing(brokers: &mut FanOut) -> Result<BTreeMap<String, (i32, List
     Ok(groups)
 }
 
-/// Returns the [`listing`] as groups to observe, and notes an error if a coordinator is missing from it.
+/// Returns the [`listing`] as groups to observe.
 pub async fn list(brokers: &mut FanOut) -> Result<Vec<Group>> {
-    let listing = listing(brokers).await?;
-    brokers.note_missing_coordinators("groups", OFFSETS_TOPIC).await;
-    let groups = listing.into_iter().map(|(id, (coordinator, listed))| {
+    let groups = listing(brokers).await?.into_iter().map(|(id, (coordinator, listed))| {
         // Kafka before 3.8 has only classic groups, and returns no type.
         let kind = if listed.group_type.is_empty() { "classic" } else { listed.group_type.as_str() };
         Group {

@@ -167,7 +167,13 @@ impl Search {
 
     fn request(&self) -> PartitionRequest<'_> {
         let (id, offset, max_bytes) = (&self.partition_id, self.position(), self.bytes_max as i32);
-        PartitionRequest { topic: (&id.topic, self.topic_id), partition: id.partition, offset, max_bytes }
+        PartitionRequest {
+            topic: (&id.topic, self.topic_id),
+            partition: id.partition,
+            offset,
+            last_epoch: -1,
+            max_bytes,
+        }
     }
 
     /// Reads the batches that start at [`Self::position`]. With `must_advance`, ends the search if there is none.
