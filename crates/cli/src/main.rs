@@ -142,7 +142,7 @@ enum Command {
 #[derive(Subcommand)]
 enum QuorumCommand {
     /// Show the quorum's leader, and the state and lag of each voter and observer.
-    Describe(quorum_describe::Arguments),
+    Describe(tools::connection::ConnectionArguments),
     /// Add a controller to the voters.
     Add(voters::add::Arguments),
     /// Remove a controller from the voters, to decommission it or after it failed permanently.

@@ -318,7 +318,7 @@ fn node_serves_when_its_output_is_not_writable() {
         require(is_met, "the topic is created")
     });
     created.expect("the node serves");
-    check_with(cwd, &format!("produce t -b {address}"), "a\n", 0, &["1 records acknowledged"]);
+    check_with(cwd, &format!("produce t -b {address}"), "a\n", 0, &["1 record acknowledged"]);
     node.stop("-TERM");
 }
 
@@ -346,7 +346,7 @@ fn missing_log_directory_goes_offline_and_is_not_recreated() {
     node.stop("-TERM");
     let node = RunningNode::start(cwd, "start server.properties");
     check(cwd, &format!("topics create u -p 4 -b {}", node.address()), 0, &["created u"]);
-    check_with(cwd, &format!("produce u -b {}", node.address()), "a\n", 0, &["1 records acknowledged"]);
+    check_with(cwd, &format!("produce u -b {}", node.address()), "a\n", 0, &["1 record acknowledged"]);
     assert_eq!(leaders(&node), 1, "one partition is in the offline directory");
     node.stop("-TERM");
     assert!(!second.exists(), "a recreated directory would be on the wrong disk");
@@ -369,7 +369,7 @@ fn produced_records_are_consumed() {
     for codec in ["gzip", "snappy", "lz4", "zstd"] {
         let produce =
             with_bootstrap(&format!("produce t -z {codec} -k : -H h=v --null NULL --timestamp 1000"));
-        check_with(cwd, &produce, "k:NULL\n", 0, &["1 records acknowledged"]);
+        check_with(cwd, &produce, "k:NULL\n", 0, &["1 record acknowledged"]);
         let shown = check(cwd, &with_bootstrap("consume t --offset -1 -e --json"), 0, &[]);
         let record: serde_json::Value = serde_json::from_str(&shown).expect("JSON");
         assert_eq!((&record["key"], &record["timestamp"]), (&"k".into(), &1_000.into()), "{codec}");

@@ -134,9 +134,9 @@ fn json_output_is_produced_again_byte_for_byte() -> Result<()> {
         assert_eq!(tools.describe_records(topic, 25)?, expected, "{format}");
     }
     let json = tools.stdout("consume from -p 1 --from-beginning -n 1 --json")?;
-    tools.check("produce narrow --format json", &json, (2, "", "narrow has 1 partitions"))?;
-    tools.check("produce narrow --format json --repartition", &json, (0, "1 records acknowledged\n", ""))?;
-    tools.check("produce narrow", &json, (0, "1 records acknowledged\n", "use --format json"))
+    tools.check("produce narrow --format json", &json, (2, "", "narrow has 1 partition ("))?;
+    tools.check("produce narrow --format json --repartition", &json, (0, "1 record acknowledged\n", ""))?;
+    tools.check("produce narrow", &json, (0, "1 record acknowledged\n", "use --format json"))
 }
 
 #[test]
@@ -152,13 +152,13 @@ fn produce_writes_all_lines_before_an_error_and_splits_large_batches() -> Result
     )?;
     let invalid_utf16 = tools.run("produce orders", b"\xff\xfea\0\n\0b", 1)?.stderr;
     assert!(
-        invalid_utf16.contains("line 2") && invalid_utf16.contains("1 earlier records"),
+        invalid_utf16.contains("line 2") && invalid_utf16.contains("1 earlier record was"),
         "{invalid_utf16}"
     );
     tools.check(
         "produce orders --format json",
         "{\"value\":\"b\"}\n{\"vaule\":1}\n",
-        (2, "", "1 earlier records"),
+        (2, "", "1 earlier record was"),
     )?;
     tools.check("produce orders", "\u{feff}c\rd\r\r", (0, "2 records acknowledged\n", ""))?;
     assert_eq!(tools.stdout("consume orders --from-beginning -e")?, format!("{lines}a\nb\nc\nd\n"));
@@ -172,7 +172,7 @@ fn consume_selects_topics_and_times_and_reports_offsets_outside_the_log() -> Res
     let line = |time| format!("{{\"value\":\"{time}\",\"timestamp\":{time}}}\n");
     tools.run("produce a --format json", [10, 20, 5, 40, 25, 30].map(line).concat(), 0)?;
     tools.run("produce ab", "x\n", 0)?;
-    tools.check("produce b", "y\n", (0, "1 records acknowledged\n", "topic b does not exist"))?;
+    tools.check("produce b", "y\n", (0, "1 record acknowledged\n", "topic b does not exist"))?;
     for (arguments, expected) in [
         ("a --since 20 --until 30", (0, "20\n25\n", "")),
         ("a --timestamp 30 -e", (0, "40\n25\n30\n", "")),

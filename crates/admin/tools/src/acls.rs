@@ -10,6 +10,7 @@ use auth::ResourceType;
 use auth::acl::{Acl, Pattern, Permission};
 use clap::Subcommand;
 
+use crate::connection::run_with_client;
 use crate::failure::CommandResult;
 
 #[derive(Subcommand)]
@@ -26,10 +27,10 @@ pub enum Command {
 
 pub fn run(command: Command) -> CommandResult {
     match command {
-        Command::List(arguments) => list::run(&arguments),
-        Command::Add(arguments) => add::run(&arguments),
-        Command::Remove(arguments) => remove::run(&arguments),
-        Command::Check(arguments) => check::run(&arguments),
+        Command::List(it) => run_with_client(&it.target, |cluster| list::run(cluster, &it)),
+        Command::Add(it) => add::run(&it),
+        Command::Remove(it) => remove::run(&it),
+        Command::Check(it) => check::run(&it),
     }
 }
 

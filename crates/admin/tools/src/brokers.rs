@@ -11,13 +11,14 @@ mod uncordon;
 use clap::Subcommand;
 use reassignment::ReassignmentGoal;
 
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::CommandResult;
 use crate::reassign;
 
 #[derive(Subcommand)]
 pub enum Command {
     /// List brokers with their state, replica and leader counts, and disk usage.
-    List(list::Arguments),
+    List(ConnectionArguments),
     /// Reassign partitions to balance replicas and leaders across all brokers, including new ones.
     Balance(reassign::ReassignOptions),
     /// Cordon brokers and reassign all their replicas, to decommission them or replace failed ones.
@@ -34,14 +35,12 @@ pub enum Command {
 
 pub fn run(command: Command) -> CommandResult {
     match command {
-        Command::List(arguments) => list::run(&arguments),
-        Command::Balance(arguments) => {
-            reassign::run(&ReassignmentGoal::Balance, "balance the brokers", &arguments)
-        }
-        Command::Drain(arguments) => drain::run(&arguments),
-        Command::Uncordon(arguments) => uncordon::run(&arguments),
-        Command::Remove(arguments) => remove::run(&arguments),
-        Command::Moves(arguments) => moves::run(&arguments),
-        Command::Throttle(arguments) => throttle::run(&arguments),
+        Command::List(it) => run_with_client(&it, |cluster| list::run(cluster, it.json)),
+        Command::Balance(it) => reassign::run(&ReassignmentGoal::Balance, "balance the brokers", &it),
+        Command::Drain(it) => drain::run(&it),
+        Command::Uncordon(it) => run_with_client(&it.target, |cluster| uncordon::run(cluster, &it)),
+        Command::Remove(it) => run_with_client(&it.target, |cluster| remove::run(cluster, &it)),
+        Command::Moves(it) => run_with_client(&it.target, |cluster| moves::run(cluster, &it)),
+        Command::Throttle(it) => run_with_client(&it.target, |cluster| throttle::run(cluster, &it)),
     }
 }

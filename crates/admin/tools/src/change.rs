@@ -3,6 +3,7 @@
 //! A prompt appears only if both stdin and stderr are terminals, so a script is never blocked by one, and a
 //! prompt never consumes piped data. Any answer other than the expected one cancels the command.
 
+use std::fmt::Display;
 use std::io::{self, BufRead, IsTerminal, Read, Write};
 use std::sync::OnceLock;
 
@@ -80,9 +81,18 @@ impl ChangeArguments {
 
     /// Prints the result of a command as a line, or as JSON if `json` is given, and the note of a dry run.
     pub fn print_result(self, line: &str, json: Option<Value>) -> CommandResult {
+        self.print_results([line], json)
+    }
+
+    /// Like [`Self::print_result`], for any number of lines.
+    pub fn print_results(
+        self,
+        lines: impl IntoIterator<Item: Display>,
+        json: Option<Value>,
+    ) -> CommandResult {
         match json {
             Some(json) => print_line(self.mark(json))?,
-            None => print_line(line)?,
+            None => lines.into_iter().try_for_each(print_line)?,
         }
         self.note_dry_run();
         Ok(())

@@ -72,7 +72,7 @@ impl ClientConfig {
     pub fn security(&self) -> CommandResult<ClientSecurity> {
         let action = format!("read the client settings in {}", self.source);
         let mut properties = config_file::resolve_providers(self.properties.clone(), &action)?;
-        librdkafka::translate(&mut properties, self.has_librdkafka_names, read_bounded)
+        librdkafka::translate(&mut properties, self.has_librdkafka_names)
             .and_then(|()| config::client_security(&properties))
             .map_err(|cause| {
                 Failure::usage(format!("invalid client configuration in {}: {cause}", self.source))

@@ -8,6 +8,7 @@ mod unregister_controller;
 
 use clap::Subcommand;
 
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::CommandResult;
 
 #[derive(Subcommand)]
@@ -17,7 +18,7 @@ pub enum Command {
     Check(check::Arguments),
     /// Show the cluster id, the brokers and controllers, and the number of topics and partitions.
     #[command(aliases = ["cluster-id", "list-endpoints", "info"])]
-    Describe(describe::Arguments),
+    Describe(ConnectionArguments),
     /// List the API versions that each node supports.
     ApiVersions(api_versions::Arguments),
     /// Unregister a controller that was removed from the quorum and stopped.
@@ -26,9 +27,11 @@ pub enum Command {
 
 pub fn run(command: Command) -> CommandResult {
     match command {
-        Command::Check(arguments) => check::run(&arguments),
-        Command::Describe(arguments) => describe::run(&arguments),
-        Command::ApiVersions(arguments) => api_versions::run(&arguments),
-        Command::UnregisterController(arguments) => unregister_controller::run(&arguments),
+        Command::Check(it) => run_with_client(&it.target, |cluster| check::run(cluster, &it)),
+        Command::Describe(it) => run_with_client(&it, |cluster| describe::run(cluster, it.json)),
+        Command::ApiVersions(it) => run_with_client(&it.target, |cluster| api_versions::run(cluster, &it)),
+        Command::UnregisterController(it) => {
+            run_with_client(&it.target, |cluster| unregister_controller::run(cluster, &it))
+        }
     }
 }

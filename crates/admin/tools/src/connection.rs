@@ -5,11 +5,11 @@
 //! Invariant: a profile's credentials go to an address from elsewhere only if `--profile` names the profile.
 
 use std::path::{Path, PathBuf};
-use std::pin::{Pin, pin};
 
 use clap::Args;
 use client::{Address, ClusterClient, format_address};
 use config::ClientSecurity;
+use futures_util::future::LocalBoxFuture;
 
 use crate::change;
 use crate::client_config::ClientConfig;
@@ -75,11 +75,11 @@ where
     F: Future<Output = CommandResult>,
 {
     let unreachable = cluster.unreachable_addresses();
-    block_on(pin!(command(cluster))).map_err(|failure| failure.with_connection_error(unreachable.first()))
+    block_on(Box::pin(command(cluster))).map_err(|failure| failure.with_connection_error(unreachable.first()))
 }
 
 /// Not generic, so that the runtime's code is compiled once rather than for each command.
-fn block_on(command: Pin<&mut dyn Future<Output = CommandResult>>) -> CommandResult {
+fn block_on(command: LocalBoxFuture<'_, CommandResult>) -> CommandResult {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| {
         Failure::rejected(format!("cannot start the runtime: {error}; too many threads?"))
     })?;

@@ -27,7 +27,8 @@ use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::consume::printer::Printer;
 use crate::failure::{CommandResult, Failure, print_note};
-use crate::units;
+use crate::topics::filter::parse_pattern;
+use crate::{output, units};
 
 /// The numbers that are more likely an age or an offset than milliseconds since 1970.
 const FIRST_DAY: Range<i64> = 1..86_400_000;
@@ -146,7 +147,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
     for number in start.into_iter().chain(arguments.until).filter(|number| FIRST_DAY.contains(number)) {
         print_note(format_args!("{number} is {}: a number is milliseconds since 1970", time::text(number)));
     }
-    run_with_client(&arguments.target, |cluster| Box::pin(consume(cluster, arguments, printer)))
+    run_with_client(&arguments.target, |cluster| consume(cluster, arguments, printer))
 }
 
 /// Parses the value of `--offset`.
@@ -158,17 +159,6 @@ fn parse_offset(text: &str) -> Result<Start, String> {
         (_, "latest" | "end") => Ok(Start::End),
         _ => Err("expected a number, earliest or latest".to_owned()),
     }
-}
-
-/// Parses a pattern that must match a whole topic name, as in Kafka.
-fn parse_pattern(text: &str) -> Result<Regex, String> {
-    let cause = |error: regex::Error| {
-        let message = error.to_string();
-        let last = message.lines().last().unwrap_or_default().trim_start_matches("error: ");
-        format!("{last}; expected a regular expression such as 'orders.*'")
-    };
-    Regex::new(text).map_err(cause)?;
-    Regex::new(&format!("^(?:{text})$")).map_err(cause)
 }
 
 /// Parses a point in time into milliseconds since 1970.
@@ -244,9 +234,9 @@ async fn check_group(cluster: &mut ClusterClient, arguments: &Arguments, group: 
         "classic" | "consumer" if is_share => "use --group",
         _ if found.members.is_empty() || arguments.change.dry_run => return Ok(()),
         _ => {
-            let count = found.members.len();
+            let others = output::count(found.members.len(), "other member");
             print_note(format_args!(
-                "group {group} has {count} other members; they will not get the records printed here"
+                "group {group} has {others}; they will not get the records printed here"
             ));
             return arguments.change.confirm(&format!("Join {group}?"));
         }

@@ -122,10 +122,8 @@ async fn delete(
     } else {
         let offsets: Offsets = affected.iter().map(|(name, it)| ((*name).clone(), it.offset)).collect();
         estimate = notes::preview(&mut cluster, arguments.change, Removal::Records(&offsets)).await;
-        let records: i64 = affected.iter().map(|(_, it)| it.length()).sum();
-        arguments
-            .change
-            .confirm(&format!("Delete up to {records} records of {}?", summary(offsets.keys())))?;
+        let records = output::count(affected.iter().map(|(_, it)| it.length()).sum::<i64>(), "record");
+        arguments.change.confirm(&format!("Delete up to {records} of {}?", summary(offsets.keys())))?;
     }
     if arguments.change.dry_run {
         return report(&deletions, estimate.as_ref(), arguments);
@@ -174,8 +172,7 @@ fn report(deletions: &Deletions, estimate: Option<&Estimate>, arguments: &Argume
         let rows = deletions.iter().map(|(name, it)| {
             let new_start =
                 it.error.map_or_else(|| it.new_start().to_string(), |code| code.name().to_owned());
-            let start = it.start.map_or_else(|| "-".to_owned(), |start| start.to_string());
-            vec![name.to_string(), start, new_start, it.end.to_string()]
+            vec![name.to_string(), output::or_dash(it.start), new_start, it.end.to_string()]
         });
         output::table(&["PARTITION", "START", "NEW-START", "END"], rows.collect())?;
     }

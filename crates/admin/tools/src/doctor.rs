@@ -46,7 +46,7 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, |cluster| Box::pin(examine(cluster, arguments)))
+    run_with_client(&arguments.target, |cluster| examine(cluster, arguments))
 }
 
 async fn examine(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
@@ -100,16 +100,13 @@ fn print_report(cluster: &ClusterObservation, report: &HealthReport, ignored: us
             if nodes.is_empty() { String::new() } else { format!(" on node {}", output::list(nodes)) };
         print_line(format_args!("not checked: {}{place}: {reason}", checks.join(", ")))?;
     }
-    let plural = |count: usize| if count == 1 { "" } else { "s" };
-    let (problems, nodes) = (report.problems.len(), cluster.nodes.len());
-    let found = if problems == 0 {
-        "no problems".to_owned()
-    } else {
-        format!("{problems} problem{}", plural(problems))
+    let found = match report.problems.len() {
+        0 => "no problems".to_owned(),
+        count => output::count(count, "problem"),
     };
     let incomplete =
         Check::ALL.iter().filter(|(check, _)| report.skipped.iter().any(|it| it.check == *check)).count();
-    let mut summary = format!("{found} found on {nodes} node{}", plural(nodes));
+    let mut summary = format!("{found} found on {}", output::count(cluster.nodes.len(), "node"));
     if ignored > 0 {
         summary += &format!("; {ignored} ignored");
     }

@@ -5,6 +5,7 @@ mod partition;
 
 use clap::Subcommand;
 
+use crate::connection::run_with_client;
 use crate::failure::CommandResult;
 
 #[derive(Subcommand)]
@@ -17,7 +18,7 @@ pub enum Command {
 
 pub fn run(command: &Command) -> CommandResult {
     match command {
-        Command::Partition(arguments) => partition::run(arguments),
-        Command::Group(arguments) => group::run(arguments),
+        Command::Partition(it) => run_with_client(&it.target, |cluster| partition::run(cluster, it)),
+        Command::Group(it) => run_with_client(&it.target, |cluster| group::run(cluster, it)),
     }
 }

@@ -4,6 +4,7 @@ mod levels;
 mod update;
 
 use clap::{Args, Subcommand};
+use client::ClusterClient;
 use client::features::{FeatureLevels, level_name};
 use client::nodes::ClusterNodes;
 use record_schemas::metadata::MetadataVersion;
@@ -51,7 +52,7 @@ pub struct MappingArguments {
 
 pub fn run(command: Command) -> CommandResult {
     match command {
-        Command::Describe(arguments) => describe(&arguments),
+        Command::Describe(it) => run_with_client(&it.target, |cluster| describe(cluster, &it)),
         Command::Upgrade(arguments) => update::run(Direction::Upgrade, &arguments),
         Command::Downgrade(arguments) => update::run(Direction::Downgrade, &arguments),
         Command::Disable(arguments) => update::run_disable(&arguments),
@@ -59,29 +60,27 @@ pub fn run(command: Command) -> CommandResult {
     }
 }
 
-fn describe(arguments: &DescribeArguments) -> CommandResult {
-    run_with_client(&arguments.target, async |mut cluster| {
-        if let Some(id) = arguments.node_id {
-            cluster = ClusterNodes::fetch(&mut cluster).await?.client(&cluster, id)?;
-        }
-        let levels = FeatureLevels::fetch(&mut cluster).await?;
-        if arguments.target.json {
-            let features = levels.supported.iter().map(|(name, &(min, max))| {
+async fn describe(mut cluster: ClusterClient, arguments: &DescribeArguments) -> CommandResult {
+    if let Some(id) = arguments.node_id {
+        cluster = ClusterNodes::fetch(&mut cluster).await?.client(&cluster, id)?;
+    }
+    let levels = FeatureLevels::fetch(&mut cluster).await?;
+    if arguments.target.json {
+        let features = levels.supported.iter().map(|(name, &(min, max))| {
                 let level = levels.finalized(name);
                 json!({ "name": name, "finalized": level, "finalizedName": level_name(name, level), "min": min, "max": max })
             });
-            return output::json(&json!({ "epoch": levels.epoch, "features": features.collect::<Value>() }));
-        }
-        if levels.supported.is_empty() {
-            print_note("this cluster has no features: it runs on ZooKeeper");
-            return Ok(());
-        }
-        let rows = levels.supported.iter().map(|(name, &(min, max))| {
-            let cells = [levels.finalized(name), min, max].map(|level| level_name(name, level));
-            [name.clone()].into_iter().chain(cells).collect()
-        });
-        output::table(&["FEATURE", "FINALIZED", "MIN", "MAX"], rows.collect())
-    })
+        return output::json(&json!({ "epoch": levels.epoch, "features": features.collect::<Value>() }));
+    }
+    if levels.supported.is_empty() {
+        print_note("this cluster has no features: it runs on ZooKeeper");
+        return Ok(());
+    }
+    let rows = levels.supported.iter().map(|(name, &(min, max))| {
+        let cells = [levels.finalized(name), min, max].map(|level| level_name(name, level));
+        [name.clone()].into_iter().chain(cells).collect()
+    });
+    output::table(&["FEATURE", "FINALIZED", "MIN", "MAX"], rows.collect())
 }
 
 fn print_mapping(arguments: &MappingArguments) -> CommandResult {

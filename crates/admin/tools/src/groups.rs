@@ -5,7 +5,7 @@
 
 mod delete;
 mod delete_offsets;
-mod describe;
+pub(crate) mod describe;
 mod lag;
 mod list;
 mod members;
@@ -15,6 +15,7 @@ pub(crate) mod selection;
 
 use clap::Subcommand;
 
+use crate::connection::run_with_client;
 use crate::failure::CommandResult;
 
 #[derive(Subcommand)]
@@ -37,12 +38,14 @@ pub enum Command {
 
 pub fn run(command: Command) -> CommandResult {
     match command {
-        Command::List(arguments) => list::run(&arguments),
-        Command::Describe(arguments) => describe::run(&arguments),
-        Command::Members(arguments) => members::run(&arguments),
-        Command::Lag(arguments) => lag::run(&arguments),
-        Command::ResetOffsets(arguments) => reset::run(&arguments),
-        Command::Delete(arguments) => delete::run(&arguments),
-        Command::DeleteOffsets(arguments) => delete_offsets::run(&arguments),
+        Command::List(it) => list::run(&it),
+        Command::Describe(it) => run_with_client(&it.target, |cluster| describe::run(cluster, &it)),
+        Command::Members(it) => run_with_client(&it.target, |cluster| members::run(cluster, &it)),
+        Command::Lag(it) => run_with_client(&it.target, |cluster| lag::run(cluster, &it)),
+        Command::ResetOffsets(it) => reset::run(&it),
+        Command::Delete(it) => run_with_client(&it.target, |cluster| delete::run(cluster, &it)),
+        Command::DeleteOffsets(it) => {
+            run_with_client(&it.target, |cluster| delete_offsets::run(cluster, &it))
+        }
     }
 }

@@ -6,6 +6,7 @@ mod show;
 
 use clap::Subcommand;
 
+use crate::connection::run_with_client;
 use crate::failure::CommandResult;
 
 #[derive(Subcommand)]
@@ -20,8 +21,8 @@ pub enum Command {
 
 pub fn run(command: Command) -> CommandResult {
     match command {
-        Command::List(arguments) => show::list(&arguments),
-        Command::Describe(arguments) => show::describe(&arguments),
-        Command::Move(arguments) => moves::run(&arguments),
+        Command::List(it) => run_with_client(&it.target, |cluster| show::list(cluster, &it)),
+        Command::Describe(it) => run_with_client(&it.brokers.target, |cluster| show::describe(cluster, &it)),
+        Command::Move(it) => run_with_client(&it.target, |cluster| moves::run(cluster, &it)),
     }
 }

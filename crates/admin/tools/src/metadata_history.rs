@@ -4,7 +4,7 @@
 
 pub(crate) mod format;
 pub(crate) mod log;
-pub(crate) mod selection;
+mod selection;
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;

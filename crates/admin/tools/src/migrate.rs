@@ -26,7 +26,8 @@ use client::{Address, ClusterClient};
 use config::{ClientSecurity, NodeConfig};
 use migrate::StepError;
 
-pub use self::live::check_removed_dirs;
+use self::live::is_zookeeper_mode;
+pub use self::live::zookeeper::check_removed_dirs;
 use crate::change::ChangeArguments;
 use crate::client_config::ClientConfig;
 use crate::connection::parse_addresses;
@@ -160,7 +161,7 @@ struct FormatArguments {
 }
 
 /// Replacements for the addresses and credentials in a node's file.
-#[derive(Args)]
+#[derive(Args, Default)]
 struct ConnectionOverrides {
     /// Comma-separated brokers of the running cluster. By default, it is reached as the node itself reaches it.
     #[arg(long, short = 'b', value_name = "HOST:PORT")]
@@ -257,18 +258,12 @@ struct FinalizeArguments {
 }
 
 #[derive(Args)]
-struct FileArguments {
+struct ImportArguments {
     /// Output file. It contains credentials, so only its owner can read it.
     #[arg(long, value_name = "FILE")]
     to: PathBuf,
     #[command(flatten)]
     cluster: ClusterArguments,
-}
-
-#[derive(Args)]
-struct ImportArguments {
-    #[command(flatten)]
-    file: FileArguments,
     /// Run the checks without writing the file.
     #[arg(long)]
     dry_run: bool,
@@ -335,19 +330,22 @@ pub fn run(arguments: &Arguments) -> CommandResult {
     shutdown::wait(arguments);
     match &arguments.step {
         Some(Step::Preflight(arguments)) => {
-            let result =
-                if arguments.live { live::preflight(arguments) } else { preflight::preflight(arguments) };
+            let result = match arguments.live {
+                true => live::preflight(arguments),
+                false => preflight::inspect(&arguments.cluster, Some(arguments)),
+            };
             result.map_err(|failure| effective::explain(failure, &arguments.cluster.nodes.configs))
         }
-        Some(Step::Join(arguments)) => live::join(arguments),
-        Some(Step::Leave(arguments)) => live::leave(arguments),
-        Some(Step::Switch(arguments)) => live::switch(arguments),
-        Some(Step::Format(arguments)) => live::format(arguments),
-        Some(Step::Voters(arguments)) => live::voters(arguments),
-        Some(Step::Plan(cluster)) => preflight::plan(cluster),
-        Some(Step::Export(arguments)) => {
-            export::run(&arguments.file.cluster, &arguments.file.to, arguments.dry_run)
-        }
+        Some(Step::Join(it)) if is_zookeeper_mode(&it.live.nodes)? => live::zookeeper::join(it),
+        Some(Step::Join(arguments)) => live::kraft::join(arguments),
+        Some(Step::Leave(it)) if is_zookeeper_mode(&it.step.live.nodes)? => live::zookeeper::leave(it),
+        Some(Step::Leave(arguments)) => live::kraft::leave(arguments),
+        Some(Step::Switch(it)) if is_zookeeper_mode(&it.live.nodes)? => live::zookeeper::switch(it),
+        Some(Step::Switch(arguments)) => live::kraft::switch(arguments),
+        Some(Step::Format(arguments)) => live::zookeeper::format(arguments),
+        Some(Step::Voters(arguments)) => live::zookeeper::voters(arguments),
+        Some(Step::Plan(cluster)) => preflight::inspect(cluster, None),
+        Some(Step::Export(arguments)) => export::run(arguments),
         Some(Step::Fence(arguments)) => zookeeper::set_fence(arguments),
         Some(Step::Import(arguments)) => execute::import(arguments),
         Some(Step::Adopt(arguments)) => execute::adopt(arguments),
@@ -373,7 +371,7 @@ fn refuse_trial_files(arguments: &Arguments) -> CommandResult {
         Some(Step::Finalize(it)) => &it.step.nodes,
         Some(Step::Join(it)) => &it.live.nodes,
         Some(Step::Leave(it)) => &it.step.live.nodes,
-        Some(Step::Import(it)) => &it.file.cluster.nodes,
+        Some(Step::Import(it)) => &it.cluster.nodes,
         Some(_) => return Ok(()),
     };
     let is_trial =

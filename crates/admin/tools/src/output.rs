@@ -1,5 +1,7 @@
 //! Prints command results as tables or as JSON.
 
+use std::fmt::Display;
+
 use comfy_table::Table;
 use model::escape_controls;
 use serde_json::Value;
@@ -51,19 +53,37 @@ pub fn json(value: &Value) -> CommandResult {
     print_line(value)
 }
 
+/// Prints `items` as a JSON array, or as a table with a row for each.
+pub fn json_or_table<T>(
+    as_json: bool,
+    items: impl IntoIterator<Item = T>,
+    to_json: impl Fn(T) -> Value,
+    header: &[&str],
+    row: impl Fn(T) -> Vec<String>,
+) -> CommandResult {
+    let items = items.into_iter();
+    if as_json { json(&items.map(to_json).collect()) } else { table(header, items.map(row).collect()) }
+}
+
+/// Formats a table cell whose value may be absent.
+pub fn or_dash(value: Option<impl Display>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
 /// Joins items with commas: `1,2,3`.
-pub fn list<T: std::fmt::Display>(items: impl IntoIterator<Item = T>) -> String {
+pub fn list<T: Display>(items: impl IntoIterator<Item = T>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(",")
 }
 
 /// Formats a number with its noun: `1 record`, `2 records`.
-pub fn count(number: u64, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+pub fn count(number: impl Display, noun: &str) -> String {
+    let number = number.to_string();
+    format!("{number} {noun}{}", if number == "1" { "" } else { "s" })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{list, render};
+    use super::{count, list, or_dash, render};
 
     #[test]
     fn table_columns_are_aligned() {
@@ -74,5 +94,11 @@ mod tests {
         assert_eq!(list([1, 2]), "1,2");
         let rows = [["注文", "1", ""], ["a\n", "", "x"]].map(|row| row.map(str::to_owned).into());
         assert_eq!(render(&["A", "B", "C"], rows.into()), " A     B  C\n 注文  1\n a\\n      x");
+    }
+
+    #[test]
+    fn formats_counts_and_absent_values() {
+        assert_eq!([0, 1, 11].map(|number| count(number, "record")), ["0 records", "1 record", "11 records"]);
+        assert_eq!([Some(0), None].map(or_dash), ["0", "-"]);
     }
 }

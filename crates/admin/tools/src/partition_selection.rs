@@ -7,6 +7,7 @@ pub mod file;
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
+use client::ClusterClient;
 use model::{PartitionIndex, TopicName, TopicPartition};
 
 use crate::failure::{CommandResult, Failure};
@@ -39,6 +40,15 @@ impl PartitionArguments {
     pub fn topic_names(&self) -> Vec<String> {
         let names: BTreeSet<&String> = self.topics.iter().map(|it| &it.topic).collect();
         names.into_iter().cloned().collect()
+    }
+
+    /// Returns the selected partitions of the cluster. `action` completes "cannot ..." in errors.
+    pub async fn fetch(
+        &self,
+        cluster: &mut ClusterClient,
+        action: &str,
+    ) -> CommandResult<BTreeSet<TopicPartition>> {
+        self.resolve(&client::partitions::describe(cluster, Some(&self.topic_names())).await?, action)
     }
 
     /// Returns the selected partitions among the `existing` ones. `action` completes "cannot ..." in errors.

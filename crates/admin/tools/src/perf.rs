@@ -11,6 +11,7 @@ mod topic;
 
 use clap::Subcommand;
 
+use crate::connection::run_with_client;
 use crate::failure::CommandResult;
 
 #[derive(Subcommand)]
@@ -25,8 +26,8 @@ pub enum Command {
 
 pub fn run(command: Command) -> CommandResult {
     match command {
-        Command::Produce(arguments) => produce::run(&arguments),
-        Command::Consume(arguments) => consume::run(&arguments),
-        Command::Latency(arguments) => latency::run(&arguments),
+        Command::Produce(it) => produce::run(&it),
+        Command::Consume(it) => run_with_client(&it.target, |cluster| consume::run(cluster, &it)),
+        Command::Latency(it) => latency::run(&it),
     }
 }

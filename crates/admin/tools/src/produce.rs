@@ -27,12 +27,12 @@ use tokio::time::Instant;
 
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
-use crate::failure::{CommandResult, Failure, print_line, print_note};
-use crate::output;
+use crate::failure::{CommandResult, Failure, print_note};
 use crate::produce::input::{InputFormat, InputRecord, LineParser};
 use crate::produce::lines::{InputLine, LineReader};
 use crate::produce::options::SenderArguments;
 use crate::progress::Progress;
+use crate::{output, units};
 
 /// The size at which a batch is sent. It is well below the usual limit of 1 MiB, and large enough to make the
 /// batch overhead negligible.
@@ -93,14 +93,14 @@ pub fn run(arguments: &Arguments) -> CommandResult {
     });
     let headers = headers.collect::<CommandResult<Vec<_>>>()?;
     let lines = LineReader::open(arguments.file.as_deref())?;
-    run_with_client(&arguments.target, |cluster| Box::pin(produce(cluster, arguments, headers, lines)))
+    run_with_client(&arguments.target, |cluster| produce(cluster, arguments, headers, lines))
 }
 
 fn parse_timestamp(text: &str) -> Result<i64, String> {
     match text.parse() {
         // A record may have no timestamp, or one before 1970.
         Ok(number @ ..0) => Ok(number),
-        _ if text == "now" => Ok(SystemClock::new().wall().get()),
+        _ if text == "now" => Ok(units::now_ms()),
         _ => time::timestamp(text),
     }
 }
@@ -117,9 +117,9 @@ async fn produce(
         arguments.partition.filter(|it| !partitions.is_empty() && !partitions.contains(it))
     {
         return Err(Failure::rejected(format!(
-            "cannot write to partition {partition} of {}: the topic has {} partitions, numbered from 0",
+            "cannot write to partition {partition} of {}: the topic has {}, numbered from 0",
             arguments.topic,
-            partitions.len()
+            output::count(partitions.len(), "partition")
         )));
     }
     let sender = match arguments.change.dry_run {
@@ -233,15 +233,12 @@ impl Producer<'_> {
     /// Writes the lines before an invalid one, so that the user can resume there, and returns the error message.
     async fn stop_at_line(&mut self, cause: &str) -> CommandResult<String> {
         self.flush().await?;
-        let (number, count) = (self.lines_queued + 1, self.produced);
+        let (number, written) = (self.lines_queued + 1, written(self.produced, "earlier record"));
         Ok(match &mut self.sender {
             None => format!("cannot read line {number}: {cause}; fix it (this dry run wrote nothing)"),
             Some(sender) => {
                 options::finish(sender).await?;
-                format!(
-                    "cannot read line {number}: {cause}; fix it and resume from there ({count} earlier records were \
-                     written)"
-                )
+                format!("cannot read line {number}: {cause}; fix it and resume from there ({written})")
             }
         })
     }
@@ -253,17 +250,9 @@ impl Producer<'_> {
         }
         let Arguments { change, sender, target, .. } = self.arguments;
         let status = if sender.options().acks == Acks::None { "sent" } else { "acknowledged" };
-        if target.json {
-            output::json(&change.mark(json!({status: self.produced})))?;
-        } else {
-            print_line(format_args!(
-                "{} records {}",
-                self.produced,
-                change.verb(status, "would be written")
-            ))?;
-        }
-        change.note_dry_run();
-        Ok(())
+        let line =
+            format!("{} {}", output::count(self.produced, "record"), change.verb(status, "would be written"));
+        change.print_result(&line, target.json.then(|| json!({status: self.produced})))
     }
 
     fn parse(&self, line: InputLine) -> Result<Option<InputRecord>, String> {
@@ -282,8 +271,8 @@ impl Producer<'_> {
                 if !self.partitions.is_empty() && self.partitions.binary_search(&partition).is_err() =>
             {
                 Err(format!(
-                    "it is for partition {partition}, but {topic} has {} partitions (add partitions, or use --repartition)",
-                    self.partitions.len()
+                    "it is for partition {partition}, but {topic} has {} (add partitions, or use --repartition)",
+                    output::count(self.partitions.len(), "partition")
                 ))
             }
             _ => Ok(Some(record)),
@@ -336,13 +325,16 @@ impl Producer<'_> {
         };
         let outcome = outcome.await;
         self.produced += sender.take_acknowledged().iter().map(|batch| batch.count).sum::<u64>();
-        let (count, next) = (self.produced, self.lines_written + 1);
+        let (written, next) = (written(self.produced, "record"), self.lines_written + 1);
         self.lines_written = self.lines_queued;
         outcome.map_err(Failure::from).map_err(|failure| match next {
-            1 => failure.with_hint(&format!("{count} records were written")),
-            _ => {
-                failure.with_hint(&format!("{count} records were written, including all before line {next}"))
-            }
+            1 => failure.with_hint(&written),
+            _ => failure.with_hint(&format!("{written}, including all before line {next}")),
         })
     }
+}
+
+/// Formats a number of written records: `1 record was written`.
+fn written(count: u64, noun: &str) -> String {
+    format!("{} {} written", output::count(count, noun), if count == 1 { "was" } else { "were" })
 }

@@ -11,6 +11,7 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::client_config::read_bounded;
@@ -20,7 +21,8 @@ use crate::failure::{CommandResult, Failure};
 pub type Profile = BTreeMap<String, String>;
 
 /// The content of the file.
-#[derive(Default)]
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct ProfileFile {
     /// The profile that applies if a command names no cluster.
     pub current: Option<String>,
@@ -95,30 +97,14 @@ impl ProfileFile {
     }
 
     fn parse(bytes: &[u8]) -> Result<Self, String> {
-        let mut content = Self::default();
         if bytes.trim_ascii().is_empty() {
-            return Ok(content);
+            return Ok(Self::default());
         }
-        let root = serde_json::from_slice(bytes)
+        let root: Value = serde_json::from_slice(bytes)
             .map_err(|error| format!("invalid JSON at line {}, column {}", error.line(), error.column()))?;
-        let invalid = || r#"expected {"current": NAME, "profiles": {NAME: {KEY: TEXT}}}"#.to_owned();
-        let Value::Object(root) = root else { return Err(invalid()) };
-        for (field, value) in root {
-            match (field.as_str(), value) {
-                ("current", Value::Null) => {}
-                ("current", Value::String(name)) => content.current = Some(name),
-                ("profiles", Value::Object(profiles)) => {
-                    for (name, profile) in profiles {
-                        let entries = profile.as_object().ok_or_else(invalid)?.iter();
-                        let entries =
-                            entries.map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())));
-                        content.profiles.insert(name, entries.collect::<Option<_>>().ok_or_else(invalid)?);
-                    }
-                }
-                _ => return Err(invalid()),
-            }
-        }
-        Ok(content)
+        // serde would also read an array as the fields, and its errors quote the content.
+        let content = Self::deserialize(&root).ok().filter(|_| root.is_object());
+        content.ok_or_else(|| r#"expected {"current": NAME, "profiles": {NAME: {KEY: TEXT}}}"#.to_owned())
     }
 
     fn write(&self, path: &Path) -> io::Result<()> {
@@ -156,4 +142,20 @@ fn lock_dir(path: &Path) -> io::Result<File> {
     // NFS cannot lock a directory. A change is still atomic there.
     let _ = dir.lock();
     Ok(dir)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ProfileFile;
+
+    #[test]
+    fn accepts_only_the_documented_shape() {
+        for text in ["", "{}", r#"{"current":null}"#, r#"{"current":"a","profiles":{"a":{"k":"v"}}}"#] {
+            assert!(ProfileFile::parse(text.as_bytes()).is_ok(), "{text}");
+        }
+        for text in ["[]", r#"{"secret":1}"#, r#"{"profiles":null}"#, r#"{"profiles":{"a":"secret"}}"#] {
+            let error = ProfileFile::parse(text.as_bytes()).err().expect(text);
+            assert!(!error.contains("secret"), "{error}");
+        }
+    }
 }

@@ -1,7 +1,6 @@
 //! `kastle quorum describe`: shows the metadata quorum's leader and the replication state of each voter and
 //! observer.
 
-use clap::Args;
 use client::quorum::Quorum;
 use client::{ClusterClient, REQUEST_TIMEOUT};
 use diagnosis::health::QuorumHealth;
@@ -13,14 +12,8 @@ use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::output;
 
-#[derive(Args)]
-pub struct Arguments {
-    #[command(flatten)]
-    target: ConnectionArguments,
-}
-
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, |cluster| describe(cluster, arguments.target.json))
+pub fn run(target: &ConnectionArguments) -> CommandResult {
+    run_with_client(target, |cluster| describe(cluster, target.json))
 }
 
 async fn describe(mut cluster: ClusterClient, as_json: bool) -> CommandResult {

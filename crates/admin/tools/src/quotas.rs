@@ -7,6 +7,7 @@ mod set;
 use clap::{Args, Subcommand};
 use client::quotas::Entity;
 
+use crate::connection::run_with_client;
 use crate::failure::{CommandResult, Failure};
 
 #[derive(Subcommand)]
@@ -21,9 +22,9 @@ pub enum Command {
 
 pub fn run(command: Command) -> CommandResult {
     match command {
-        Command::List(arguments) => list::run(&arguments),
-        Command::Set(arguments) => set::run(&arguments),
-        Command::Remove(arguments) => remove::run(&arguments),
+        Command::List(it) => run_with_client(&it.target, |cluster| list::run(cluster, &it)),
+        Command::Set(it) => set::run(&it),
+        Command::Remove(it) => remove::run(&it),
     }
 }
 

@@ -7,6 +7,7 @@ mod list;
 
 use clap::Subcommand;
 
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::CommandResult;
 
 #[derive(Subcommand)]
@@ -14,7 +15,7 @@ pub enum Command {
     /// Create a delegation token. Clients use its id and password (HMAC) as SCRAM credentials.
     Create(create::Arguments),
     /// List the tokens that you own or can renew, including their passwords.
-    List(list::Arguments),
+    List(ConnectionArguments),
     /// Extend a token's expiry time, up to its maximum lifetime.
     Renew(expiry::Arguments),
     /// Expire a token now or after a delay.
@@ -23,9 +24,9 @@ pub enum Command {
 
 pub fn run(command: Command) -> CommandResult {
     match command {
-        Command::Create(arguments) => create::run(&arguments),
-        Command::List(arguments) => list::run(&arguments),
-        Command::Renew(arguments) => expiry::renew(&arguments),
-        Command::Expire(arguments) => expiry::expire(&arguments),
+        Command::Create(it) => create::run(&it),
+        Command::List(it) => run_with_client(&it, |cluster| list::run(cluster, it.json)),
+        Command::Renew(it) => expiry::renew(&it),
+        Command::Expire(it) => expiry::expire(&it),
     }
 }

@@ -5,13 +5,14 @@ mod assignment;
 mod create;
 mod delete;
 mod describe;
-mod filter;
+pub(crate) mod filter;
 mod list;
 mod offsets;
 mod replicate;
 
 use clap::Subcommand;
 
+use crate::connection::run_with_client;
 use crate::failure::{CommandResult, Failure};
 use crate::{trash, units};
 
@@ -37,14 +38,16 @@ pub enum Command {
 
 pub fn run(command: Command) -> CommandResult {
     match command {
-        Command::Create(arguments) => create::run(&arguments),
-        Command::List(arguments) => list::run(&arguments),
-        Command::Describe(arguments) => describe::run(&arguments),
-        Command::Offsets(arguments) => offsets::run(&arguments),
-        Command::Alter(arguments) => alter::run(&arguments),
-        Command::Replicate(arguments) => replicate::run(&arguments),
-        Command::Delete(arguments) => delete::run(&arguments),
-        Command::Restore(arguments) => trash::restore::run_topic(&arguments),
+        Command::Create(it) => create::run(&it),
+        Command::List(it) => run_with_client(&it.target, |cluster| list::run(cluster, &it)),
+        Command::Describe(it) => run_with_client(&it.target, |cluster| describe::run(cluster, &it)),
+        Command::Offsets(it) => run_with_client(&it.target, |cluster| offsets::run(cluster, &it)),
+        Command::Alter(it) => alter::run(&it),
+        Command::Replicate(it) => replicate::run(&it),
+        Command::Delete(it) => run_with_client(&it.target, |cluster| delete::run(cluster, &it)),
+        Command::Restore(it) => {
+            run_with_client(&it.target, |cluster| trash::restore::run_topic(cluster, &it))
+        }
     }
 }
 

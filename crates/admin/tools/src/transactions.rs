@@ -7,6 +7,7 @@ mod list;
 
 use clap::Subcommand;
 
+use crate::connection::run_with_client;
 use crate::failure::CommandResult;
 
 #[derive(Subcommand)]
@@ -23,9 +24,9 @@ pub enum Command {
 
 pub fn run(command: Command) -> CommandResult {
     match command {
-        Command::List(arguments) => list::run(&arguments),
-        Command::Describe(arguments) => describe::run(&arguments),
-        Command::Abort(arguments) => abort::run(&arguments),
-        Command::FindHanging(arguments) => find_hanging::run(&arguments),
+        Command::List(it) => run_with_client(&it.target, |cluster| list::run(cluster, &it)),
+        Command::Describe(it) => run_with_client(&it.target, |cluster| describe::run(cluster, &it)),
+        Command::Abort(it) => run_with_client(&it.target, |cluster| abort::run(cluster, &it)),
+        Command::FindHanging(it) => run_with_client(&it.target, |cluster| find_hanging::run(cluster, &it)),
     }
 }

@@ -8,6 +8,7 @@ mod selection;
 
 use clap::Subcommand;
 
+use crate::connection::run_with_client;
 use crate::failure::CommandResult;
 
 #[derive(Subcommand)]
@@ -22,8 +23,8 @@ pub enum Command {
 
 pub fn run(command: Command) -> CommandResult {
     match command {
-        Command::List(arguments) => list::run(&arguments),
-        Command::Restore(arguments) => restore::run_records(&arguments),
-        Command::Purge(arguments) => purge::run(&arguments),
+        Command::List(it) => run_with_client(&it.target, |cluster| list::run(cluster, &it)),
+        Command::Restore(it) => run_with_client(&it.target, |cluster| restore::run_records(cluster, &it)),
+        Command::Purge(it) => run_with_client(&it.target, |cluster| purge::run(cluster, &it)),
     }
 }

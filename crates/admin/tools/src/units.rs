@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use config::units::{convert, parse_duration_ms};
 use net::{Clock, SystemClock};
+use record_formats::time;
 
 use crate::failure::{CommandResult, Failure, print_note};
 
@@ -40,6 +41,11 @@ pub fn time_or_age(text: &str, absolute: fn(&str) -> Result<i64, String>) -> Res
             absolute(text).map_err(|cause| format!("{cause}; a duration such as 2h counts back from now"))
         }
     }
+}
+
+/// Parses a time, or a duration before now, into milliseconds since 1970.
+pub fn parse_time(text: &str) -> Result<i64, String> {
+    time_or_age(text, time::cutoff)
 }
 
 /// Converts a duration or size in the value of a config or quota `key` to the number that Kafka expects, and

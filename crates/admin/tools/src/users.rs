@@ -6,12 +6,13 @@ mod set;
 
 use clap::Subcommand;
 
+use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::CommandResult;
 
 #[derive(Subcommand)]
 pub enum Command {
     /// List SCRAM users and their mechanisms.
-    List(list::Arguments),
+    List(ConnectionArguments),
     /// Create a SCRAM user or change its password. The password is read from stdin.
     Set(set::Arguments),
     /// Delete SCRAM users and close their connections.
@@ -20,8 +21,8 @@ pub enum Command {
 
 pub fn run(command: Command) -> CommandResult {
     match command {
-        Command::List(arguments) => list::run(&arguments),
-        Command::Set(arguments) => set::run(&arguments),
-        Command::Delete(arguments) => delete::run(&arguments),
+        Command::List(it) => run_with_client(&it, |cluster| list::run(cluster, it.json)),
+        Command::Set(it) => set::run(&it),
+        Command::Delete(it) => run_with_client(&it.target, |cluster| delete::run(cluster, &it)),
     }
 }

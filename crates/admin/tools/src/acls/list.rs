@@ -7,7 +7,7 @@ use client::acls::{self, ALL, ANY, MATCH, parse_principal};
 use serde_json::json;
 
 use super::resource::ResourceArguments;
-use crate::connection::{ConnectionArguments, run_with_client};
+use crate::connection::ConnectionArguments;
 use crate::failure::CommandResult;
 use crate::output;
 
@@ -19,26 +19,21 @@ pub struct Arguments {
     #[command(flatten)]
     resource: ResourceArguments,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, async |mut cluster| {
-        let principal = arguments.principal.as_deref().map(|user| parse_principal(user).to_string());
-        let resource = arguments.resource.selected();
-        let filter = Filter {
-            resource_type: resource.map_or(ANY, |(kind, _)| kind as i8),
-            name: resource.map(|(_, name)| name),
-            pattern: MATCH,
-            principal: principal.as_deref(),
-            ..ALL
-        };
-        let acls = matching(&mut cluster, filter).await?;
-        if arguments.target.json {
-            return output::json(&acls.iter().map(to_json).collect());
-        }
-        output::table(&super::HEADER, acls.iter().map(super::row).collect())
-    })
+pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+    let principal = arguments.principal.as_deref().map(|user| parse_principal(user).to_string());
+    let resource = arguments.resource.selected();
+    let filter = Filter {
+        resource_type: resource.map_or(ANY, |(kind, _)| kind as i8),
+        name: resource.map(|(_, name)| name),
+        pattern: MATCH,
+        principal: principal.as_deref(),
+        ..ALL
+    };
+    let acls = matching(&mut cluster, filter).await?;
+    output::json_or_table(arguments.target.json, &acls, to_json, &super::HEADER, super::row)
 }
 
 fn to_json(acl: &Acl) -> serde_json::Value {

@@ -7,9 +7,8 @@ use reassignment::PartitionMove;
 use serde_json::json;
 
 use crate::change::{ChangeArguments, describe_names};
-use crate::connection::{ConnectionArguments, run_with_client};
+use crate::connection::ConnectionArguments;
 use crate::failure::{CommandResult, print_line};
-use crate::output;
 use crate::reassign::print;
 
 #[derive(Args)]
@@ -20,16 +19,16 @@ pub struct Arguments {
     #[command(flatten)]
     change: ChangeArguments,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
+pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let as_json = arguments.target.json;
-    run_with_client(&arguments.target, async |mut cluster| match reassignments::list(&mut cluster).await? {
+    match reassignments::list(&mut cluster).await? {
         moves if moves.is_empty() && !as_json => print_line("no reassignments in progress"),
         moves if arguments.cancel => cancel(&mut cluster, &moves, arguments).await,
         moves => print::ongoing(&mut cluster, moves, as_json).await,
-    })
+    }
 }
 
 async fn cancel(
@@ -46,12 +45,7 @@ async fn cancel(
     if !change.dry_run {
         canceled = reassignments::cancel(cluster, moves).await?.iter().map(ToString::to_string).collect();
     }
-    if arguments.target.json {
-        output::json(&change.mark(json!({ "cancelled": canceled })))?;
-    } else {
-        let verb = change.verb("cancelled", "would cancel");
-        canceled.iter().try_for_each(|name| print_line(format_args!("{verb} {name}")))?;
-    }
-    change.note_dry_run();
-    Ok(())
+    let verb = change.verb("cancelled", "would cancel");
+    let json = arguments.target.json.then(|| json!({ "cancelled": canceled }));
+    change.print_results(canceled.iter().map(|name| format!("{verb} {name}")), json)
 }

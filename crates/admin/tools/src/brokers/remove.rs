@@ -1,14 +1,14 @@
 //! `kastle brokers remove NODE`: unregisters a broker. A stale registration would block feature upgrades.
 
 use clap::Args;
-use client::nodes;
 use client::reassignments::{cordons, layout};
+use client::{ClusterClient, nodes};
 use model::NodeId;
 use reassignment::{BrokerAvailability, ClusterLayout};
 use serde_json::json;
 
 use crate::change::ChangeArguments;
-use crate::connection::{ConnectionArguments, run_with_client};
+use crate::connection::ConnectionArguments;
 use crate::failure::{CommandResult, Failure, print_note};
 
 #[derive(Args)]
@@ -18,28 +18,26 @@ pub struct Arguments {
     #[command(flatten)]
     change: ChangeArguments,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
+pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let (node, change) = (NodeId::new(arguments.node), arguments.change);
-    run_with_client(&arguments.target, async |mut cluster| {
-        if let Some(reason) = removal_blocker(&layout::read(&mut cluster).await?, node) {
-            return Err(Failure::rejected(format!("cannot remove broker {node}: {reason}")));
+    if let Some(reason) = removal_blocker(&layout::read(&mut cluster).await?, node) {
+        return Err(Failure::rejected(format!("cannot remove broker {node}: {reason}")));
+    }
+    change.confirm(&format!("Unregister broker {node}?"))?;
+    if !change.dry_run {
+        // A future broker with this id must not inherit the cordon.
+        if let Err(error) = cordons::set(&mut cluster, node, false).await {
+            print_note(Failure::from(error));
+            print_note("a future broker with this id may need `kastle brokers uncordon`");
         }
-        change.confirm(&format!("Unregister broker {node}?"))?;
-        if !change.dry_run {
-            // A future broker with this id must not inherit the cordon.
-            if let Err(error) = cordons::set(&mut cluster, node, false).await {
-                print_note(Failure::from(error));
-                print_note("a future broker with this id may need `kastle brokers uncordon`");
-            }
-            nodes::unregister_broker(&mut cluster, node).await?;
-            nodes::await_unregistered(&mut cluster, node).await?;
-        }
-        let json = arguments.target.json.then(|| json!({ "removed": node.get() }));
-        change.print_result(&format!("{} broker {node}", change.verb("removed", "would remove")), json)
-    })
+        nodes::unregister_broker(&mut cluster, node).await?;
+        nodes::await_unregistered(&mut cluster, node).await?;
+    }
+    let json = arguments.target.json.then(|| json!({ "removed": node.get() }));
+    change.print_result(&format!("{} broker {node}", change.verb("removed", "would remove")), json)
 }
 
 fn removal_blocker(layout: &ClusterLayout, node: NodeId) -> Option<String> {

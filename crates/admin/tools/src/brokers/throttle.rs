@@ -5,11 +5,12 @@
 //! it is left in place it only slows later reassignments.
 
 use clap::Args;
+use client::ClusterClient;
 use client::reassignments::throttles;
 use serde_json::json;
 
 use crate::change::ChangeArguments;
-use crate::connection::{ConnectionArguments, run_with_client};
+use crate::connection::ConnectionArguments;
 use crate::failure::CommandResult;
 use crate::{output, size};
 
@@ -22,35 +23,33 @@ pub struct Arguments {
     #[command(flatten)]
     change: ChangeArguments,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
 /// Bytes per second, or `None` for unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Rate(Option<u64>);
 
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, async |mut cluster| {
-        let planned = arguments.rate.filter(|_| arguments.change.dry_run);
-        if let Some(rate) = arguments.rate.filter(|_| planned.is_none()) {
-            throttles::set_move_rate(&mut cluster, rate.0).await?;
-        }
-        let rates = throttles::move_rates(&mut cluster)
-            .await?
-            .into_iter()
-            .map(|(node, rate)| (node, planned.unwrap_or(Rate(rate))));
-        arguments.change.note_dry_run();
-        if arguments.target.json {
-            return output::json(
-                &rates.map(|(node, rate)| json!({ "node": node.get(), "bytesPerSecond": rate.0 })).collect(),
-            );
-        }
-        let text = |rate: Rate| rate.0.map_or_else(|| "none".to_owned(), |bytes| size::text(bytes) + "/s");
-        output::table(
-            &["NODE", "THROTTLE"],
-            rates.map(|(node, rate)| vec![node.to_string(), text(rate)]).collect(),
-        )
-    })
+pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+    let planned = arguments.rate.filter(|_| arguments.change.dry_run);
+    if let Some(rate) = arguments.rate.filter(|_| planned.is_none()) {
+        throttles::set_move_rate(&mut cluster, rate.0).await?;
+    }
+    let rates = throttles::move_rates(&mut cluster)
+        .await?
+        .into_iter()
+        .map(|(node, rate)| (node, planned.unwrap_or(Rate(rate))));
+    arguments.change.note_dry_run();
+    if arguments.target.json {
+        return output::json(
+            &rates.map(|(node, rate)| json!({ "node": node.get(), "bytesPerSecond": rate.0 })).collect(),
+        );
+    }
+    let text = |rate: Rate| rate.0.map_or_else(|| "none".to_owned(), |bytes| size::text(bytes) + "/s");
+    output::table(
+        &["NODE", "THROTTLE"],
+        rates.map(|(node, rate)| vec![node.to_string(), text(rate)]).collect(),
+    )
 }
 
 fn parse_rate(text: &str) -> Result<Rate, &'static str> {

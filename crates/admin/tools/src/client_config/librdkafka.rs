@@ -2,11 +2,11 @@
 //!
 //! If a setting has both names, the Java name wins. No message quotes a value that may be a secret.
 
-use std::io;
 use std::path::Path;
 
 use config::{Entry, Properties};
 
+use super::read_bounded;
 use crate::failure::print_note;
 
 /// librdkafka's other name for `bootstrap.servers`.
@@ -43,9 +43,6 @@ const JAAS: &str = "sasl.jaas.config";
 const MECHANISM: &str = "sasl.mechanism";
 const TRUSTED_CERTIFICATES: &str = "ssl.truststore.certificates";
 const VERIFICATION: &str = "enable.ssl.certificate.verification";
-
-/// Reads a file up to a size limit.
-type ReadFile = fn(&Path) -> io::Result<Vec<u8>>;
 
 /// Whether settings with these keys are written for librdkafka, and not for Java.
 pub fn is_dialect<'a>(keys: impl Iterator<Item = &'a str>) -> bool {
@@ -84,7 +81,7 @@ pub fn with_default_ports(list: &str) -> String {
 }
 
 /// Adds the Java equivalent of each librdkafka setting. An error is the cause.
-pub fn translate(properties: &mut Properties, is_dialect: bool, read: ReadFile) -> Result<(), String> {
+pub fn translate(properties: &mut Properties, is_dialect: bool) -> Result<(), String> {
     for (name, java_name) in RENAMED {
         if let Some(entry) = get(properties, name).filter(|_| properties.get(java_name).is_none()) {
             properties.add(java_name, &entry.value, entry.location);
@@ -108,8 +105,8 @@ pub fn translate(properties: &mut Properties, is_dialect: bool, read: ReadFile) 
         warn_unused("sasl.username", "sasl_ssl or sasl_plaintext");
     }
     if has_tls {
-        translate_trust(properties, read)?;
-        translate_identity(properties, read)?;
+        translate_trust(properties)?;
+        translate_identity(properties)?;
         translate_tls_options(properties, is_dialect);
     }
     if has_sasl && properties.get(JAAS).is_none() {
@@ -123,7 +120,7 @@ fn get(properties: &Properties, key: &str) -> Option<Entry> {
     properties.get(key).filter(|entry| !entry.value.is_empty()).cloned()
 }
 
-fn translate_trust(properties: &mut Properties, read: ReadFile) -> Result<(), String> {
+fn translate_trust(properties: &mut Properties) -> Result<(), String> {
     let has_truststore = ["ssl.truststore.location", TRUSTED_CERTIFICATES].map(|key| get(properties, key));
     // `probe` selects the system's CAs, which are the default.
     let entry = get(properties, "ssl.ca.location").filter(|entry| entry.value.trim() != "probe");
@@ -131,10 +128,10 @@ fn translate_trust(properties: &mut Properties, read: ReadFile) -> Result<(), St
     let text = match std::fs::read_dir(entry.value.trim()) {
         Ok(files) => {
             let files = files.flatten().map(|file| file.path()).filter(|path| path.is_file());
-            let texts = files.filter_map(|path| String::from_utf8(read(&path).ok()?).ok());
+            let texts = files.filter_map(|path| String::from_utf8(read_bounded(&path).ok()?).ok());
             texts.filter(|text| text.contains("-BEGIN CERTIFICATE-")).collect::<Vec<_>>().join("\n")
         }
-        Err(_) => read_text(&entry, read)?,
+        Err(_) => read_text(&entry)?,
     };
     // An empty truststore would select the system's CAs.
     if !text.contains("CERTIFICATE-") {
@@ -144,7 +141,7 @@ fn translate_trust(properties: &mut Properties, read: ReadFile) -> Result<(), St
     Ok(())
 }
 
-fn translate_identity(properties: &mut Properties, read: ReadFile) -> Result<(), String> {
+fn translate_identity(properties: &mut Properties) -> Result<(), String> {
     if ["ssl.keystore.location", "ssl.keystore.key"].iter().any(|key| get(properties, key).is_some()) {
         return Ok(());
     }
@@ -162,7 +159,7 @@ fn translate_identity(properties: &mut Properties, read: ReadFile) -> Result<(),
         }
     };
     for (entry, java_name) in [(certificate, "ssl.keystore.certificate.chain"), (key, "ssl.keystore.key")] {
-        let text = if entry.key.ends_with(".pem") { entry.value.clone() } else { read_text(&entry, read)? };
+        let text = if entry.key.ends_with(".pem") { entry.value.clone() } else { read_text(&entry)? };
         if !text.contains("-BEGIN ") {
             return Err(format!("{}: {} has no PEM text", entry.location, entry.key));
         }
@@ -171,12 +168,12 @@ fn translate_identity(properties: &mut Properties, read: ReadFile) -> Result<(),
     Ok(())
 }
 
-fn read_text(entry: &Entry, read: ReadFile) -> Result<String, String> {
+fn read_text(entry: &Entry) -> Result<String, String> {
     let (path, Entry { key, location, .. }) = (entry.value.trim(), entry);
     if path.contains("-BEGIN ") {
         return Err(format!("{location}: {key} is PEM text, but must be the path of a file"));
     }
-    match read(Path::new(path)) {
+    match read_bounded(Path::new(path)) {
         Ok(bytes) => Ok(String::from_utf8_lossy(&config::without_byte_order_mark(&bytes)).into_owned()),
         Err(error) => Err(format!("{location}: cannot read {key} {}: {error}", entry.written().trim())),
     }

@@ -11,7 +11,7 @@ use diagnosis::health::{AddressObservation, QuorumObservation};
 use serde_json::{Value, json};
 
 use crate::cluster::problems;
-use crate::connection::{ConnectionArguments, run_with_client};
+use crate::connection::ConnectionArguments;
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::output;
 
@@ -21,14 +21,10 @@ pub struct Arguments {
     #[arg(long, alias = "timeout", value_name = "MS", default_value = "2000", value_parser = crate::units::parse_duration)]
     timeout_ms: Duration,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, |cluster| check(cluster, arguments))
-}
-
-async fn check(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let Availability { cluster, is_on_zookeeper, quorum, security_errors } =
         availability(&mut cluster, arguments.timeout_ms).await?;
     for (id, error) in security_errors {

@@ -5,25 +5,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use clap::Args;
 use client::features::FeatureLevels;
 use client::nodes::{ClusterNodes, address_of};
 use client::{ClusterClient, format_address};
 use quorum::VoterHealth;
 use serde_json::{Value, json};
 
-use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, print_line, print_note};
 use crate::{output, quorum_describe};
 
 /// The time after which the quorum counts as unavailable.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(15);
-
-#[derive(Args)]
-pub struct Arguments {
-    #[command(flatten)]
-    target: ConnectionArguments,
-}
 
 /// A node in one of its roles.
 struct NodeRow {
@@ -34,11 +26,7 @@ struct NodeRow {
 
 type Rows = BTreeMap<i32, NodeRow>;
 
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, |cluster| describe(cluster, arguments.target.json))
-}
-
-async fn describe(mut cluster: ClusterClient, as_json: bool) -> CommandResult {
+pub async fn run(mut cluster: ClusterClient, as_json: bool) -> CommandResult {
     let ClusterNodes { cluster_id, are_controllers, nodes } = ClusterNodes::fetch(&mut cluster).await?;
     let metadata_version = FeatureLevels::fetch(&mut cluster).await?.metadata_version();
     let listed = nodes.into_iter().map(|it| {
@@ -92,7 +80,7 @@ async fn describe(mut cluster: ClusterClient, as_json: bool) -> CommandResult {
     }
     let rows = [("broker", brokers), ("controller", controllers)].into_iter().flat_map(|(role, nodes)| {
         nodes.into_iter().map(move |(id, it)| {
-            let [address, rack] = [it.address, it.rack].map(|cell| cell.unwrap_or_else(|| "-".to_owned()));
+            let [address, rack] = [it.address, it.rack].map(output::or_dash);
             vec![id.to_string(), role.to_owned(), address, rack, it.state.to_owned()]
         })
     });

@@ -9,7 +9,6 @@ use std::time::Duration;
 use client::consumer::Consumer;
 use client::fetch::for_each_record;
 use client::offsets::{NamedPartition, Offsets};
-use net::{Clock, SystemClock};
 use tokio::time::Instant;
 use wire::messages::fetch_response::PartitionData;
 
@@ -18,6 +17,7 @@ use crate::consume::printer::Printer;
 use crate::failure::{CommandResult, Failure, print_note};
 use crate::interrupt::Interrupt;
 use crate::progress::Progress;
+use crate::units;
 
 /// The time for which a member without partitions stays despite `--exit-at-end`. An incremental rebalance assigns
 /// partitions only after their owners have given them up.
@@ -86,7 +86,7 @@ impl ConsumeLoop<'_> {
     /// Drops the finished partitions, and returns whether the command is done.
     async fn is_finished(&mut self) -> CommandResult<bool> {
         let Arguments { exit_at_end, until, timeout, .. } = self.arguments;
-        let has_end = *exit_at_end || until.is_some_and(|until| SystemClock::new().wall().get() >= until);
+        let has_end = *exit_at_end || until.is_some_and(|until| units::now_ms() >= until);
         if has_end {
             self.consumer.stop_at_end().await?;
         }

@@ -5,21 +5,21 @@
 
 use clap::Args;
 use client::ClusterClient;
-use client::groups::description::{self, GroupSummary};
+use client::groups::description;
 use diagnosis::history::{Action, Event};
 use diagnosis::rebalances::RebalanceReason;
+use model::OFFSETS_TOPIC;
 use private_rpc::rebalances::Rebalance;
 use record_formats::time;
 use serde_json::{Value, json};
 
-use crate::connection::{ConnectionArguments, run_with_client};
+use crate::connection::ConnectionArguments;
 use crate::explain::partition::{self, BOOTSTRAP_TIMEOUT, RecentChanges};
 use crate::failure::{CommandResult, print_line};
+use crate::groups::describe;
 use crate::metadata_history::format;
-use crate::metadata_history::selection::parse_time;
-use crate::output;
+use crate::{output, units};
 
-const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// The number of coordinator changes that are shown, which is that of the rebalances that a coordinator keeps.
 const CHANGES_MAX: usize = 16;
 
@@ -28,17 +28,13 @@ pub struct Arguments {
     /// Group to explain.
     group: String,
     /// Start at this time (2026-01-31T08:30, in UTC without a zone) or this long ago (2h).
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = units::parse_time)]
     since: Option<i64>,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, |cluster| Box::pin(explain(cluster, arguments)))
-}
-
-async fn explain(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     cluster.find_responsive(BOOTSTRAP_TIMEOUT).await?;
     let group = description::describe(&mut cluster, &arguments.group).await?;
     let is_recent = |at: i64| arguments.since.is_none_or(|since| at >= since);
@@ -63,11 +59,7 @@ async fn explain(mut cluster: ClusterClient, arguments: &Arguments) -> CommandRe
             "coordinatorChanges": moves.iter().map(format::event_json).collect::<Value>(), "notes": notes,
         }));
     }
-    let GroupSummary { id, kind, state, coordinator, members, .. } = &group;
-    print_line(format_args!(
-        "{id}  type {kind}  state {state}  members {}  coordinator {coordinator}",
-        members.len()
-    ))?;
+    print_line(describe::headline(&group))?;
     let mut entries: Vec<(i64, Vec<String>)> =
         rebalances.iter().map(|it| (it.at, rebalance_lines(it))).collect();
     entries.extend(moves.iter().map(|event| (event.time, move_lines(event))));
@@ -117,8 +109,7 @@ fn move_lines(event: &Event) -> Vec<String> {
 }
 
 fn rebalance_json(rebalance: &Rebalance) -> Value {
-    json!({
-        "at": rebalance.at, "epoch": rebalance.epoch, "member": rebalance.member, "client": rebalance.client_id,
-        "host": rebalance.client_host, "reason": rebalance.reason, "fix": RebalanceReason::parse(&rebalance.reason).advice(),
-    })
+    let mut object = describe::rebalance_json(rebalance);
+    object["fix"] = json!(RebalanceReason::parse(&rebalance.reason).advice());
+    object
 }

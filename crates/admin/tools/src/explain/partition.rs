@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use clap::Args;
+use client::topics::leader;
 use client::{ClusterClient, Error, Resource};
 use diagnosis::history::{Event, ResourceFilter, ResourceKind};
 use model::ErrorCode;
@@ -13,12 +14,11 @@ use serde_json::{Value, json};
 use wire::messages::BrokerId;
 use wire::messages::metadata_response::MetadataResponsePartition;
 
-use crate::connection::{ConnectionArguments, run_with_client};
+use crate::connection::ConnectionArguments;
 use crate::failure::{CommandResult, Failure, print_line};
 use crate::metadata_history::log::MetadataLog;
-use crate::metadata_history::selection::parse_time;
 use crate::metadata_history::{format, keep_last};
-use crate::output;
+use crate::{output, units};
 
 /// The time for which a bootstrap server may be unresponsive.
 pub(super) const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -34,13 +34,13 @@ pub struct Arguments {
     #[arg(long, hide = true, conflicts_with = "index")]
     partition: Option<i32>,
     /// Start at this time (2026-01-31T08:30, in UTC without a zone) or this long ago (2h).
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = units::parse_time)]
     since: Option<i64>,
     /// Show only the last COUNT changes.
     #[arg(long, value_name = "COUNT", default_value_t = 20)]
     limit: usize,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
 /// The most recent changes of some partitions.
@@ -51,11 +51,7 @@ pub(super) struct RecentChanges {
     pub(super) omitted: usize,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, |cluster| explain(cluster, arguments))
-}
-
-async fn explain(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     cluster.find_responsive(BOOTSTRAP_TIMEOUT).await?;
     let (topic, index, partitions) = resolve(&mut cluster, arguments).await?;
     if !arguments.target.json {
@@ -161,11 +157,7 @@ pub(super) async fn partitions(
 }
 
 fn state_line(topic: &str, partition: &MetadataResponsePartition) -> String {
-    let leader = if partition.leader_id.0 < 0 {
-        "none (offline)".to_owned()
-    } else {
-        partition.leader_id.0.to_string()
-    };
+    let leader = leader(partition).map_or_else(|| "none (offline)".to_owned(), |id| id.to_string());
     let mut isr = ids(&partition.isr_nodes);
     isr.sort_unstable();
     let isr = if isr.is_empty() { "none".to_owned() } else { output::list(isr) };
@@ -175,7 +167,7 @@ fn state_line(topic: &str, partition: &MetadataResponsePartition) -> String {
 
 fn state_json(partition: &MetadataResponsePartition) -> Value {
     json!({
-        "partition": partition.partition_index, "leader": Some(partition.leader_id.0).filter(|id| *id >= 0),
+        "partition": partition.partition_index, "leader": leader(partition),
         "isr": ids(&partition.isr_nodes), "replicas": ids(&partition.replica_nodes),
     })
 }

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
-use crate::failure::{CommandResult, Failure, print_line, print_note};
+use crate::failure::{CommandResult, Failure, print_note};
 use crate::features::levels::{parse_feature, parse_release, release_levels};
 use crate::output;
 
@@ -121,9 +121,7 @@ fn update(direction: Direction, goal: &Goal, options: &UpdateOptions) -> Command
                 }
             }
         }
-        report(direction, &steps, options)?;
-        options.change.note_dry_run();
-        Ok(())
+        report(direction, &steps, options)
     })
 }
 
@@ -167,21 +165,17 @@ fn update_failure(error: Error) -> Failure {
 }
 
 fn report(direction: Direction, steps: &[Step], options: &UpdateOptions) -> CommandResult {
-    if options.target.json {
-        let step = |it: &Step| json!({ "name": it.feature, "from": it.from, "to": it.to, "reversible": it.warning().is_none() });
-        return output::json(
-            &options.change.mark(json!({ "features": steps.iter().map(step).collect::<Value>() })),
-        );
-    }
+    let step = |it: &Step| json!({ "name": it.feature, "from": it.from, "to": it.to, "reversible": it.warning().is_none() });
+    let json = options.target.json.then(|| json!({ "features": steps.iter().map(step).collect::<Value>() }));
     if steps.is_empty() {
-        return print_line("the features are already at these levels");
+        return options.change.print_result("the features are already at these levels", json);
     }
     let (done, planned) = (format!("{}d", direction.verb()), format!("would {}", direction.verb()));
-    for Step { feature, from, to } in steps {
+    let lines = steps.iter().map(|Step { feature, from, to }| {
         let (from, to) = (level_name(feature, *from), level_name(feature, *to));
-        print_line(format_args!("{} {feature} from {from} to {to}", options.change.verb(&done, &planned)))?;
-    }
-    Ok(())
+        format!("{} {feature} from {from} to {to}", options.change.verb(&done, &planned))
+    });
+    options.change.print_results(lines, json)
 }
 
 impl Direction {

@@ -7,9 +7,8 @@ use model::ErrorCode;
 use serde_json::json;
 
 use crate::change::{ChangeArguments, describe_names};
-use crate::connection::{ConnectionArguments, run_with_client};
-use crate::failure::{CommandResult, Failure, print_line, record_failure};
-use crate::output;
+use crate::connection::ConnectionArguments;
+use crate::failure::{CommandResult, Failure, record_failure};
 use crate::progress::Progress;
 
 #[derive(Args)]
@@ -23,14 +22,10 @@ pub struct Arguments {
     #[command(flatten)]
     change: ChangeArguments,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, |cluster| delete(cluster, arguments))
-}
-
-async fn delete(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let change = arguments.change;
     if change.will_prompt() {
         // Fail before the question if the cluster is unreachable.
@@ -63,13 +58,7 @@ async fn delete(mut cluster: ClusterClient, arguments: &Arguments) -> CommandRes
         progress.advance(1);
     }
     drop(progress);
-    if arguments.target.json {
-        output::json(&change.mark(json!({"deleted": deleted})))?;
-    } else {
-        for name in deleted {
-            print_line(format_args!("{} {name}", change.verb("deleted", "would delete")))?;
-        }
-    }
-    change.note_dry_run();
+    let lines = deleted.iter().map(|name| format!("{} {name}", change.verb("deleted", "would delete")));
+    change.print_results(lines, arguments.target.json.then(|| json!({"deleted": deleted})))?;
     outcome
 }

@@ -11,10 +11,9 @@ use model::ErrorCode;
 use serde_json::json;
 
 use crate::change::{ChangeArguments, describe_names};
-use crate::connection::{ConnectionArguments, run_with_client};
-use crate::failure::{CommandResult, Failure, print_line, print_note, record_failure};
+use crate::connection::ConnectionArguments;
+use crate::failure::{CommandResult, Failure, print_note, record_failure};
 use crate::groups::selection::TopicSelection;
-use crate::output;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -26,14 +25,10 @@ pub struct Arguments {
     #[command(flatten)]
     change: ChangeArguments,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, |cluster| delete(cluster, arguments))
-}
-
-async fn delete(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let group = &arguments.group;
     let found = description::find(&mut cluster, group).await?.unwrap_or_default();
     if found.is_share() {
@@ -133,17 +128,11 @@ async fn delete_share_offsets(
 }
 
 fn print_deleted(arguments: &Arguments, deleted: &[NamedPartition]) -> CommandResult {
-    let change = arguments.change;
-    if arguments.target.json {
-        let one = |it: &NamedPartition| json!({"topic": it.topic, "partition": it.partition});
-        let deleted: Vec<_> = deleted.iter().map(one).collect();
-        output::json(&change.mark(json!({"group": arguments.group, "deleted": deleted})))?;
-    } else {
-        let verb = change.verb("deleted", "would delete");
-        deleted.iter().try_for_each(|it| print_line(format_args!("{verb} the offset for {it}")))?;
-    }
-    change.note_dry_run();
-    Ok(())
+    let objects = deleted.iter().map(|it| json!({"topic": it.topic, "partition": it.partition}));
+    let json = json!({"group": arguments.group, "deleted": objects.collect::<Vec<_>>()});
+    let verb = arguments.change.verb("deleted", "would delete");
+    let lines = deleted.iter().map(|it| format!("{verb} the offset for {it}"));
+    arguments.change.print_results(lines, arguments.target.json.then_some(json))
 }
 
 /// Returns the partitions to delete: those that are named, or all partitions of a topic that have a committed

@@ -12,7 +12,7 @@ use private_rpc::rebalances::Rebalance;
 use record_formats::time;
 use serde_json::{Value, json};
 
-use crate::connection::{ConnectionArguments, run_with_client};
+use crate::connection::ConnectionArguments;
 use crate::failure::{CommandResult, print_line};
 use crate::output;
 
@@ -22,14 +22,10 @@ pub struct Arguments {
     #[arg(required = true)]
     groups: Vec<String>,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, |cluster| describe(cluster, arguments))
-}
-
-async fn describe(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let mut documents = Vec::new();
     let mut described = description::find_all(&mut cluster, &arguments.groups).await?;
     let mut found: BTreeMap<String, Group> =
@@ -66,19 +62,21 @@ fn to_json(group: &GroupSummary, partitions: usize, lag: i64) -> Value {
     })
 }
 
-fn rebalance_json(rebalance: &Rebalance) -> Value {
+pub fn rebalance_json(rebalance: &Rebalance) -> Value {
     json!({
         "at": rebalance.at, "epoch": rebalance.epoch, "member": rebalance.member, "client": rebalance.client_id,
         "host": rebalance.client_host, "reason": rebalance.reason,
     })
 }
 
+/// Formats the first line of a group's description.
+pub fn headline(GroupSummary { id, kind, state, coordinator, members, .. }: &GroupSummary) -> String {
+    format!("{id}  type {kind}  state {state}  members {}  coordinator {coordinator}", members.len())
+}
+
 fn print_group(group: &GroupSummary, partitions: usize, lag: i64) -> CommandResult {
-    let GroupSummary { id, kind, state, assignor, coordinator, members, epochs, rebalances, .. } = group;
-    print_line(format_args!(
-        "{id}  type {kind}  state {state}  members {}  coordinator {coordinator}",
-        members.len()
-    ))?;
+    let GroupSummary { assignor, epochs, rebalances, .. } = group;
+    print_line(headline(group))?;
     if !assignor.is_empty() {
         print_line(format_args!("  assignor {assignor}"))?;
     }

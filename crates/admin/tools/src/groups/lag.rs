@@ -13,13 +13,13 @@ use client::groups::observe::{self, Group};
 use client::groups::{description, time_lag};
 use client::offsets::Topics;
 use client::{ClusterClient, FanOut};
-use net::{Clock, SystemClock};
 use serde_json::{Value, json};
 
-use crate::connection::{ConnectionArguments, run_with_client};
+use crate::connection::ConnectionArguments;
 use crate::failure::{CommandResult, Failure, print_line};
-use crate::output;
+use crate::output::{self, or_dash};
 use crate::progress::Progress;
+use crate::units;
 
 #[derive(Args)]
 pub struct Arguments {
@@ -32,14 +32,10 @@ pub struct Arguments {
     #[arg(long)]
     no_seconds: bool,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, |cluster| show(cluster, arguments))
-}
-
-async fn show(cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+pub async fn run(cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let progress = Progress::spinner("fetching offsets");
     let mut brokers = FanOut::sequential(cluster);
     let ids = match arguments.groups.is_empty() {
@@ -66,7 +62,7 @@ async fn show(cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     if !arguments.no_seconds {
         read_timestamps(&mut brokers, &topics, &mut groups).await?;
     }
-    let now_ms = (!arguments.no_seconds).then(|| SystemClock::new().wall().get());
+    let now_ms = (!arguments.no_seconds).then(units::now_ms);
     let shown = ids.iter().filter_map(|id| found.remove(id)).filter(|group| group.has_offsets);
     if arguments.target.json {
         // A tree of all groups would need ten times the memory of its text.
@@ -109,18 +105,17 @@ fn to_json(group: &Group, now_ms: Option<i64>) -> Value {
 }
 
 fn rows(group: &Group, now_ms: Option<i64>) -> Vec<Vec<String>> {
-    let number = |number: Option<i64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
     let row = |lag: &PartitionLag| {
         vec![
             group.id.clone(),
             lag.id.topic.clone(),
             lag.id.partition.to_string(),
-            number(lag.committed),
-            number(lag.end),
-            number(lag.records()),
-            number(lag.stable_records()),
-            seconds(lag, now_ms).map_or_else(|| "-".to_owned(), |seconds| format!("{seconds:.1}")),
-            group.owner(lag).map_or_else(|| "-".to_owned(), |member| member.id.clone()),
+            or_dash(lag.committed),
+            or_dash(lag.end),
+            or_dash(lag.records()),
+            or_dash(lag.stable_records()),
+            or_dash(seconds(lag, now_ms).map(|seconds| format!("{seconds:.1}"))),
+            or_dash(group.owner(lag).map(|member| &member.id)),
         ]
     };
     group.partitions.values().map(row).collect()

@@ -5,23 +5,19 @@ use client::ClusterClient;
 use client::groups::description::{self, MemberSummary, MemberTasks, PartitionsByTopic};
 use serde_json::{Value, json};
 
-use crate::connection::{ConnectionArguments, run_with_client};
+use crate::connection::ConnectionArguments;
 use crate::failure::CommandResult;
-use crate::output::{self, list};
+use crate::output::{self, list, or_dash};
 
 #[derive(Args)]
 pub struct Arguments {
     /// Group id.
     group: String,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, |cluster| show(cluster, arguments))
-}
-
-async fn show(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let group = description::describe(&mut cluster, &arguments.group).await?;
     if arguments.target.json {
         return output::json(&group.members.iter().map(to_json).collect());
@@ -48,20 +44,13 @@ fn to_json(member: &MemberSummary) -> Value {
 }
 
 /// Returns the columns that all group types share.
-fn common_columns(member: &MemberSummary) -> [String; 5] {
-    let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
-    [
-        member.id.clone(),
-        or_dash(member.instance.clone()),
-        member.client.clone(),
-        member.host.clone(),
-        or_dash(member.epoch.map(|epoch| epoch.to_string())),
-    ]
+fn common_columns(MemberSummary { id, instance, client, host, epoch, .. }: &MemberSummary) -> [String; 5] {
+    [id.clone(), or_dash(instance.as_ref()), client.clone(), host.clone(), or_dash(*epoch)]
 }
 
 /// Formats the target assignment, or `-` unless the member is still reconciling toward it.
 fn pending_target(target: Option<&PartitionsByTopic>, current: &PartitionsByTopic) -> String {
-    target.filter(|target| *target != current).map_or_else(|| "-".to_owned(), format_assignment)
+    or_dash(target.filter(|target| *target != current).map(format_assignment))
 }
 
 fn row(member: &MemberSummary) -> Vec<String> {

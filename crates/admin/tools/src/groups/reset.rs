@@ -148,9 +148,9 @@ async fn reset(mut cluster: ClusterClient, strategy: ResetStrategy, arguments: &
     };
     let exists = found.is_some();
     if let Some(found) = found.filter(|found| !found.is_inactive()) {
-        let (state, members) = (&found.state, found.members.len());
+        let (state, members) = (&found.state, output::count(found.members.len(), "member"));
         return Err(Failure::rejected(format!(
-            "cannot reset {group}: it is {state} with {members} members; stop them first"
+            "cannot reset {group}: it is {state} with {members}; stop them first"
         )));
     }
     let committed = reset::current_offsets(&mut cluster, group, is_share).await?;
@@ -261,7 +261,7 @@ fn show(arguments: &Arguments, changes: &[OffsetChange]) -> CommandResult {
         return changes.iter().try_for_each(line);
     }
     let row = |it: &OffsetChange| {
-        let old = it.old.map_or_else(|| "-".to_owned(), |old| old.to_string());
+        let old = output::or_dash(it.old);
         vec![it.partition_id.topic.clone(), it.partition_id.partition.to_string(), old, it.new.to_string()]
     };
     output::table(&["TOPIC", "PARTITION", "OLD", "NEW"], changes.iter().map(row).collect())?;

@@ -1,14 +1,14 @@
 //! `kastle log-dirs move`: moves replicas between the log directories of one broker, or cancels such moves.
 
 use clap::{ArgGroup, Args};
+use client::ClusterClient;
 use client::log_dirs::BrokerDirs;
 use client::reassignments::dir_moves::{self, DirMove};
-use client::{ClusterClient, partitions};
 use model::{NodeId, TopicPartition};
 use serde_json::{Value, json};
 
 use crate::change::ChangeArguments;
-use crate::connection::{ConnectionArguments, run_with_client};
+use crate::connection::ConnectionArguments;
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::partition_selection::{PartitionArguments, summary};
 use crate::reassign::dirs::{await_dir_moves, check_dirs, find_dir};
@@ -41,48 +41,45 @@ pub struct Arguments {
     #[command(flatten)]
     change: ChangeArguments,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
+pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let node = NodeId::new(arguments.broker);
-    run_with_client(&arguments.target, async |mut cluster| {
-        if !cluster.unfenced_brokers().await?.contains(&node) {
-            return Err(Failure::rejected(format!(
-                "cannot move replicas on broker {node}: it is unknown or down; see `kastle brokers list`"
-            )));
-        }
-        let dirs = BrokerDirs::read(&mut cluster, node).await?;
-        let to = arguments.to.as_deref().map(|path| find_dir(&dirs, path)).transpose()?;
-        let mut moves = Vec::new();
-        for name in select(&mut cluster, &dirs, arguments).await? {
-            let current = dirs.replicas[&name].current.as_ref().map(|(dir, _)| dir);
-            moves.extend(to.as_ref().or(current).map(|to| DirMove { node, partition: name, to: to.clone() }));
-        }
-        moves.retain(|it| !it.is_done(&dirs));
-        check_dirs(&mut cluster, &dirs, &moves).await?;
-        print_moves(&moves, &dirs, arguments)?;
-        if arguments.change.dry_run {
-            arguments.change.note_dry_run();
-            return Ok(());
-        }
-        if let Some(rate) = arguments.throttle {
-            dir_moves::set_throttle(&mut cluster, &moves, rate).await?;
-        }
-        dir_moves::start(&mut cluster, &moves).await?;
-        if arguments.no_wait && !moves.is_empty() {
-            let throttle = arguments
-                .throttle
-                .map_or("", |_| "; afterward, run this command again to remove the throttle");
-            print_note(format_args!("started; see `kastle log-dirs describe` for the progress{throttle}"));
-            return Ok(());
-        }
-        await_dir_moves(&mut cluster, &moves).await?;
-        if arguments.throttle.is_some() || (arguments.cancel && !moves.is_empty()) {
-            dir_moves::clear_throttle(&mut cluster, [node].into()).await?;
-        }
-        Ok(())
-    })
+    if !cluster.unfenced_brokers().await?.contains(&node) {
+        return Err(Failure::rejected(format!(
+            "cannot move replicas on broker {node}: it is unknown or down; see `kastle brokers list`"
+        )));
+    }
+    let dirs = BrokerDirs::read(&mut cluster, node).await?;
+    let to = arguments.to.as_deref().map(|path| find_dir(&dirs, path)).transpose()?;
+    let mut moves = Vec::new();
+    for name in select(&mut cluster, &dirs, arguments).await? {
+        let current = dirs.replicas[&name].current.as_ref().map(|(dir, _)| dir);
+        moves.extend(to.as_ref().or(current).map(|to| DirMove { node, partition: name, to: to.clone() }));
+    }
+    moves.retain(|it| !it.is_done(&dirs));
+    check_dirs(&mut cluster, &dirs, &moves).await?;
+    print_moves(&moves, &dirs, arguments)?;
+    if arguments.change.dry_run {
+        arguments.change.note_dry_run();
+        return Ok(());
+    }
+    if let Some(rate) = arguments.throttle {
+        dir_moves::set_throttle(&mut cluster, &moves, rate).await?;
+    }
+    dir_moves::start(&mut cluster, &moves).await?;
+    if arguments.no_wait && !moves.is_empty() {
+        let throttle =
+            arguments.throttle.map_or("", |_| "; afterward, run this command again to remove the throttle");
+        print_note(format_args!("started; see `kastle log-dirs describe` for the progress{throttle}"));
+        return Ok(());
+    }
+    await_dir_moves(&mut cluster, &moves).await?;
+    if arguments.throttle.is_some() || (arguments.cancel && !moves.is_empty()) {
+        dir_moves::clear_throttle(&mut cluster, [node].into()).await?;
+    }
+    Ok(())
 }
 
 /// Returns the selected replicas of the broker. A topic selects those of its partitions that the broker has.
@@ -95,8 +92,7 @@ async fn select(
     let mut names: Vec<TopicPartition> = dirs.replicas.keys().cloned().collect();
     if !arguments.partitions.is_empty() {
         let action = format!("move replicas on broker {}", arguments.broker);
-        let existing = partitions::describe(cluster, Some(&arguments.partitions.topic_names())).await?;
-        let selected = arguments.partitions.resolve(&existing, &action)?;
+        let selected = arguments.partitions.fetch(cluster, &action).await?;
         names.retain(|name| selected.contains(name));
         let absent = summary(selected.iter().filter(|name| !dirs.replicas.contains_key(name)));
         if names.is_empty() {

@@ -11,8 +11,8 @@ use model::{ErrorCode, NodeId};
 use serde_json::{Value, json};
 use wire::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult};
 
-use crate::connection::{ConnectionArguments, run_with_client};
-use crate::failure::{CommandResult, print_note};
+use crate::connection::ConnectionArguments;
+use crate::failure::{CommandResult, print_note, record_failure};
 use crate::partition_selection::PartitionArguments;
 use crate::{output, size};
 
@@ -22,7 +22,7 @@ pub struct ListArguments {
     #[arg(long, aliases = ["brokers", "broker-list"], value_name = "NODES", value_delimiter = ',')]
     broker: Vec<i32>,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
 #[derive(Args)]
@@ -36,7 +36,7 @@ pub struct DescribeArguments {
     #[arg(long, value_name = "ORDER", default_value = "broker")]
     sort: Order,
     #[command(flatten)]
-    brokers: ListArguments,
+    pub brokers: ListArguments,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -49,70 +49,65 @@ enum Order {
 /// The directories of each broker that responded, and the failure of the last one that did not.
 type Described = (Vec<(i32, Vec<DescribeLogDirsResult>)>, CommandResult);
 
-pub fn list(arguments: &ListArguments) -> CommandResult {
-    run_with_client(&arguments.target, async |mut cluster| {
-        let (brokers, outcome) = fetch(&mut cluster, &arguments.broker).await?;
-        let dirs = brokers.iter().flat_map(|(node, dirs)| dirs.iter().map(move |dir| (node, dir)));
-        let totals = dirs.map(|(node, dir)| {
-            let state = if dir.error_code == 0 { "online" } else { "offline" };
-            let space = [dir.usable_bytes, dir.total_bytes].map(|it| u64::try_from(it).ok());
-            (
-                node,
-                dir.log_dir.as_str(),
-                state,
-                logs(dir).count(),
-                logs(dir).map(|(_, log)| bytes(log)).sum::<u64>(),
-                space,
-            )
+pub async fn list(mut cluster: ClusterClient, arguments: &ListArguments) -> CommandResult {
+    let (brokers, outcome) = fetch(&mut cluster, &arguments.broker).await?;
+    let dirs = brokers.iter().flat_map(|(node, dirs)| dirs.iter().map(move |dir| (node, dir)));
+    let totals = dirs.map(|(node, dir)| {
+        let state = if dir.error_code == 0 { "online" } else { "offline" };
+        let space = [dir.usable_bytes, dir.total_bytes].map(|it| u64::try_from(it).ok());
+        (
+            node,
+            dir.log_dir.as_str(),
+            state,
+            logs(dir).count(),
+            logs(dir).map(|(_, log)| bytes(log)).sum::<u64>(),
+            space,
+        )
+    });
+    if arguments.target.json {
+        let objects = totals.map(|(node, dir, state, replicas, bytes, [free, total])| {
+            json!({
+                "broker": node, "logDir": dir, "state": state, "replicas": replicas, "bytes": bytes,
+                "freeBytes": free, "totalBytes": total,
+            })
         });
-        if arguments.target.json {
-            let objects = totals.map(|(node, dir, state, replicas, bytes, [free, total])| {
-                json!({
-                    "broker": node, "logDir": dir, "state": state, "replicas": replicas, "bytes": bytes,
-                    "freeBytes": free, "totalBytes": total,
-                })
-            });
-            return output::json(&objects.collect()).and(outcome);
-        }
-        let rows = totals.map(|(node, dir, state, replicas, bytes, space)| {
-            let [free, total] = space.map(|it| it.map_or_else(|| "-".to_owned(), size::text));
-            vec![
-                node.to_string(),
-                dir.to_owned(),
-                state.to_owned(),
-                replicas.to_string(),
-                size::text(bytes),
-                free,
-                total,
-            ]
-        });
-        output::table(&["NODE", "DIRECTORY", "STATE", "REPLICAS", "SIZE", "FREE", "TOTAL"], rows.collect())
-            .and(outcome)
-    })
+        return output::json(&objects.collect()).and(outcome);
+    }
+    let rows = totals.map(|(node, dir, state, replicas, bytes, space)| {
+        let [free, total] = space.map(|it| output::or_dash(it.map(size::text)));
+        vec![
+            node.to_string(),
+            dir.to_owned(),
+            state.to_owned(),
+            replicas.to_string(),
+            size::text(bytes),
+            free,
+            total,
+        ]
+    });
+    output::table(&["NODE", "DIRECTORY", "STATE", "REPLICAS", "SIZE", "FREE", "TOTAL"], rows.collect())
+        .and(outcome)
 }
 
-pub fn describe(arguments: &DescribeArguments) -> CommandResult {
-    run_with_client(&arguments.brokers.target, async |mut cluster| {
-        let (mut brokers, outcome) = fetch(&mut cluster, &arguments.brokers.broker).await?;
-        let partitions = arguments.partitions.with_topics(&arguments.topic_list);
-        if !partitions.is_empty() {
-            let existing = partitions::describe(&mut cluster, Some(&partitions.topic_names())).await?;
-            let selected = partitions.resolve(&existing, "describe the log directories")?;
-            for topic in brokers.iter_mut().flat_map(|(_, dirs)| dirs).flat_map(|dir| &mut dir.topics) {
-                let name = &topic.name;
-                topic.partitions.retain(|log| {
-                    partitions::name(name, log.partition_index).is_ok_and(|it| selected.contains(&it))
-                });
-            }
-        }
-        if arguments.brokers.target.json {
-            let brokers = brokers.iter().map(|(node, dirs)| {
-                object(json!({ "broker": node }), "logDirs", dirs.iter().map(to_json).collect())
+pub async fn describe(mut cluster: ClusterClient, arguments: &DescribeArguments) -> CommandResult {
+    let (mut brokers, outcome) = fetch(&mut cluster, &arguments.brokers.broker).await?;
+    let partitions = arguments.partitions.with_topics(&arguments.topic_list);
+    if !partitions.is_empty() {
+        let selected = partitions.fetch(&mut cluster, "describe the log directories").await?;
+        for topic in brokers.iter_mut().flat_map(|(_, dirs)| dirs).flat_map(|dir| &mut dir.topics) {
+            let name = &topic.name;
+            topic.partitions.retain(|log| {
+                partitions::name(name, log.partition_index).is_ok_and(|it| selected.contains(&it))
             });
-            return output::json(&object(json!({ "version": 1 }), "brokers", brokers.collect())).and(outcome);
         }
-        print_table(&brokers, arguments.sort).and(outcome)
-    })
+    }
+    if arguments.brokers.target.json {
+        let brokers = brokers.iter().map(|(node, dirs)| {
+            object(json!({ "broker": node }), "logDirs", dirs.iter().map(to_json).collect())
+        });
+        return output::json(&object(json!({ "version": 1 }), "brokers", brokers.collect())).and(outcome);
+    }
+    print_table(&brokers, arguments.sort).and(outcome)
 }
 
 async fn fetch(cluster: &mut ClusterClient, requested: &[i32]) -> CommandResult<Described> {
@@ -129,7 +124,7 @@ async fn fetch(cluster: &mut ClusterClient, requested: &[i32]) -> CommandResult<
         }
         match fetch_one(&nodes, cluster, id).await {
             Ok(dirs) => brokers.push((id, dirs)),
-            Err(failure) => std::mem::replace(&mut outcome, Err(failure)).unwrap_or_else(print_note),
+            Err(failure) => record_failure(&mut outcome, failure),
         }
     }
     Ok((brokers, outcome))

@@ -17,10 +17,10 @@ const CONFIG: &str = "config";
 #[derive(Args)]
 pub struct Selection {
     /// Start at this time (2026-01-31T08:30, in UTC without a zone) or this long ago (2h).
-    #[arg(long, visible_alias = "from", value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, visible_alias = "from", value_name = "TIME", value_parser = units::parse_time)]
     since: Option<i64>,
     /// End at this time or this long ago.
-    #[arg(long, visible_alias = "to", value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, visible_alias = "to", value_name = "TIME", value_parser = units::parse_time)]
     until: Option<i64>,
     /// Start with the record at this offset of the metadata log.
     #[arg(long, value_name = "OFFSET")]
@@ -107,11 +107,6 @@ impl Selection {
         let is_offset_retained = self.from_offset.unwrap_or(0) >= log.start_offset;
         !is_time_retained && !is_offset_retained
     }
-}
-
-/// Parses a time, or a duration before now, into milliseconds since 1970.
-pub(crate) fn parse_time(text: &str) -> Result<i64, String> {
-    units::time_or_age(text, time::cutoff)
 }
 
 fn type_names() -> PossibleValuesParser {

@@ -1,14 +1,14 @@
 //! Reports the deletions that a broker will make or holds, and runs `kastle migrate confirm-deletions`.
 
 use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use disk::RealDisk;
 use log::deletion_hold::{DeletionHold, DeletionKind, DeletionRule};
 use metadata::Image;
 use migrate::startup::PlannedNode;
 use migrate::{DeletionSurvey, DueDeletion, Finding, KafkaNode};
-use model::{NodeId, Timestamp};
+use model::NodeId;
+use net::{Clock, SystemClock};
 use serde_json::{Value, json};
 
 use super::NodeArguments;
@@ -43,7 +43,7 @@ pub fn predict(nodes: &[PlannedNode<'_>], image: Option<&Image>) -> Vec<Finding>
         let subject = format!("node {id}");
         match DeletionSurvey::read(&RealDisk, id, &old.with_changes(changes), image) {
             Ok(survey) => {
-                let due = survey.predict(&survey.plan_hold(), now());
+                let due = survey.predict(&survey.plan_hold(), SystemClock::new().wall());
                 if due.iter().all(|it| it.records == 0) {
                     findings.push(Finding::info(
                         subject,
@@ -170,7 +170,7 @@ impl MigratedBrokers {
 
     /// Returns `None` if the metadata or the logs cannot be read.
     fn held_deletions(&self, broker: &MigratedBroker) -> Option<Vec<DueDeletion>> {
-        let due = self.survey(broker)?.predict(broker.hold.as_ref()?, now());
+        let due = self.survey(broker)?.predict(broker.hold.as_ref()?, SystemClock::new().wall());
         Some(due.into_iter().filter(|it| it.is_held).collect())
     }
 
@@ -236,9 +236,4 @@ fn hold_json(broker: &MigratedBroker, due: Option<&[DueDeletion]>) -> Value {
 
 fn command(file: &Path) -> String {
     format!("kastle migrate confirm-deletions --config {}", file.display())
-}
-
-fn now() -> Timestamp {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Timestamp::new(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }

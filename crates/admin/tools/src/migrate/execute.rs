@@ -6,6 +6,7 @@ use disk::RealDisk;
 use migrate::ownership;
 use migrate::running::location::ZooKeeperLocation;
 use migrate::{ClusterImport, DeadBrokers, OfflineMigration, OfflineMigrationError};
+use node_setup::config_file::host_name;
 use node_setup::format::random_id;
 use serde_json::json;
 
@@ -46,7 +47,7 @@ fn prepare_zookeeper(
     let locked = migrate::read_nodes(&RealDisk, files, &mut random_id).map_err(migration_error)?;
     let tree = location.read()?;
     let mut migration =
-        OfflineMigration::prepare_zookeeper(locked, &zookeeper::snapshot(&tree, location).as_source())
+        OfflineMigration::prepare_zookeeper(locked, &zookeeper::source(&tree, location, &host_name()))
             .map_err(migration_error)?;
     if location.files.is_some() {
         // Only files need this check. On a live server, remaining sessions belong to killed brokers, because
@@ -65,12 +66,11 @@ fn import_zookeeper(
 ) -> CommandResult<ClusterImport> {
     let tree = location.read()?;
     let survey =
-        migrate::import_zookeeper(&RealDisk, &zookeeper::snapshot(&tree, location).as_source(), files);
+        migrate::import_zookeeper(&RealDisk, &zookeeper::source(&tree, location, &host_name()), files);
     let mut survey = survey.map_err(migration_error)?;
     review::dead_sessions(&mut survey.findings, &tree, location, dead);
     review::zookeeper_survey(&mut survey, dead)?;
-    report::print_findings(&survey.findings);
-    report::check_findings(&survey.findings)?;
+    report::print_and_check(&survey.findings)?;
     effective::add_to_import(&mut survey.import, &survey.nodes);
     Ok(survey.import)
 }
@@ -112,8 +112,7 @@ pub fn run_trial(cluster: &ClusterArguments) -> CommandResult {
     let configs = migrate::prepare_trial(files, &mut |step| print_note(step)).map_err(migration_error)?;
     ownership::restore_for_trial(files, &configs)?;
     let migration = prepare(&source, &configs, &review::dead_brokers(cluster))?;
-    report::print_findings(&migration.findings);
-    report::check_findings(&migration.findings)?;
+    report::print_and_check(&migration.findings)?;
     migration.execute(&RealDisk, &mut |step| print_note(step)).map_err(migration_error)?;
     ownership::restore_after_migration(&migration)?;
     if *json {
@@ -122,14 +121,12 @@ pub fn run_trial(cluster: &ClusterArguments) -> CommandResult {
     print_line(
         "The trial is ready. It uses Kafka's ports, so Kafka must not run at the same time. Start the nodes:",
     )?;
-    for node in &migration.nodes {
-        print_line(format_args!("  kastle start {}", node.old.new_file().display()))?;
-    }
+    report::print_start_commands(&migration)?;
     print_line("To end the trial, stop them and run `kastle migrate end-trial` with the same --config.")
 }
 
 pub fn import(arguments: &ImportArguments) -> CommandResult {
-    let (cluster, to) = (&arguments.file.cluster, &arguments.file.to);
+    let ImportArguments { cluster, to, .. } = arguments;
     let (files, dead) = (&cluster.nodes.configs, review::dead_brokers(cluster));
     let import = match MetadataSource::detect(cluster)? {
         MetadataSource::ZooKeeper(location) => import_zookeeper(&location, files, &dead)?,
@@ -185,7 +182,7 @@ fn execute(
         print_note("Nothing was changed. To migrate the nodes, run the command again with --yes.");
         return Ok(());
     }
-    view.print_findings();
+    report::print_findings(&migration.findings);
     migration.execute(&RealDisk, &mut |step| print_note(step)).map_err(|failure| interrupted(&failure))?;
     ownership::restore_after_migration(migration)?;
     fence()?;
@@ -193,9 +190,7 @@ fn execute(
         return output::json(&view.to_json());
     }
     print_line("Migration complete. Start the nodes:")?;
-    for node in &migration.nodes {
-        print_line(format_args!("  kastle start {}", node.old.new_file().display()))?;
-    }
+    report::print_start_commands(migration)?;
     print_line("To return to Kafka, stop them and run `kastle migrate rollback` with the same --config.")
 }
 

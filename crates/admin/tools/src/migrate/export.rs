@@ -7,11 +7,11 @@ use std::path::Path;
 use serde_json::json;
 
 use super::source::MetadataSource;
-use super::{ClusterArguments, migration_error};
+use super::{ImportArguments, migration_error};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::output;
 
-pub fn run(cluster: &ClusterArguments, to: &Path, dry_run: bool) -> CommandResult {
+pub fn run(&ImportArguments { ref to, ref cluster, dry_run }: &ImportArguments) -> CommandResult {
     let MetadataSource::ZooKeeper(location) = MetadataSource::detect(cluster)? else {
         return Err(Failure::usage(
             "cannot export: the cluster runs in KRaft mode; `kastle migrate import` writes its metadata to a file",

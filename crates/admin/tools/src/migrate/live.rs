@@ -1,20 +1,18 @@
-//! The steps of a live migration. Each one is passed to the module for the mode in which Kafka runs.
+//! The steps of a live migration, with a module for each mode in which Kafka runs.
 
-mod kraft;
+pub mod kraft;
 mod status;
-mod zookeeper;
+pub mod zookeeper;
 
 use disk::RealDisk;
 use migrate::live::Phase;
 use migrate::{KafkaNode, NodeMigrationState, NodeMigrationStatus};
 
-pub use self::zookeeper::check_removed_dirs;
-pub use self::zookeeper::{format, voters};
 use super::deletions::MigratedBrokers;
 use super::rollback::RollbackArguments;
 use super::{
-    ConnectionOverrides, FinalizeArguments, JoinArguments, LeaveArguments, LiveArguments, LiveStepArguments,
-    NodeArguments, PreflightArguments, StatusArguments, migration_error, steps,
+    ConnectionOverrides, FinalizeArguments, LiveArguments, NodeArguments, PreflightArguments,
+    StatusArguments, migration_error, steps,
 };
 use crate::failure::CommandResult;
 use status::{Observation, Observer};
@@ -25,33 +23,6 @@ pub fn preflight(arguments: &PreflightArguments) -> CommandResult {
         zookeeper::preflight(arguments)
     } else {
         kraft::preflight(arguments)
-    }
-}
-
-/// Runs `kastle migrate join`.
-pub fn join(arguments: &JoinArguments) -> CommandResult {
-    if is_zookeeper_mode(&arguments.live.nodes)? {
-        zookeeper::join(arguments)
-    } else {
-        kraft::join(arguments)
-    }
-}
-
-/// Runs `kastle migrate leave`.
-pub fn leave(arguments: &LeaveArguments) -> CommandResult {
-    if is_zookeeper_mode(&arguments.step.live.nodes)? {
-        zookeeper::leave(arguments)
-    } else {
-        kraft::leave(arguments)
-    }
-}
-
-/// Runs `kastle migrate switch`.
-pub fn switch(arguments: &LiveStepArguments) -> CommandResult {
-    if is_zookeeper_mode(&arguments.live.nodes)? {
-        zookeeper::switch(arguments)
-    } else {
-        kraft::switch(arguments)
     }
 }
 
@@ -139,7 +110,7 @@ fn observer<'a>(
 }
 
 /// Whether Kafka ran in ZooKeeper mode on the first node.
-fn is_zookeeper_mode(nodes: &NodeArguments) -> CommandResult<bool> {
+pub fn is_zookeeper_mode(nodes: &NodeArguments) -> CommandResult<bool> {
     let first = nodes.configs.first().ok_or_else(|| migration_error("no --config was given"))?;
     Ok(match migrate::read_journal(&RealDisk, first) {
         Ok(Some(journal)) => journal.origin != migrate::SourceMode::Kraft,

@@ -2,29 +2,20 @@
 
 use disk::RealDisk;
 use migrate::{ClusterImport, KafkaNode, running_brokers};
+use node_setup::config_file::host_name;
 
 use super::report::MigrationReport;
 use super::source::MetadataSource;
 use super::{ClusterArguments, PreflightArguments, effective, execute, migration_error, review, zookeeper};
 use crate::failure::{CommandResult, print_note};
 
-/// Runs `kastle migrate preflight`. Fails if a finding blocks the migration.
-pub fn preflight(arguments: &PreflightArguments) -> CommandResult {
-    inspect(&arguments.cluster, Some(arguments), |view, json| view.preflight(json))
-}
-
-/// Runs `kastle migrate plan`.
-pub fn plan(cluster: &ClusterArguments) -> CommandResult {
-    inspect(cluster, None, |view, json| view.plan(json))
-}
-
-/// Inspects the cluster and calls `show`. The logs are read only if all nodes are stopped and on this machine.
-fn inspect(
-    cluster: &ClusterArguments,
-    preflight: Option<&PreflightArguments>,
-    show: impl FnOnce(&MigrationReport<'_>, bool) -> CommandResult,
-) -> CommandResult {
+/// Runs `kastle migrate plan`, or with its arguments `preflight`, which fails if a finding blocks the migration.
+///
+/// The logs are read only if all nodes are stopped and on this machine.
+pub fn inspect(cluster: &ClusterArguments, preflight: Option<&PreflightArguments>) -> CommandResult {
     let (files, json) = (&cluster.nodes.configs, cluster.nodes.json);
+    let show =
+        |view: MigrationReport<'_>| if preflight.is_some() { view.preflight(json) } else { view.plan(json) };
     let nodes = files.iter().map(|file| KafkaNode::read(&RealDisk, file).map_err(migration_error));
     let nodes = nodes.collect::<CommandResult<Vec<_>>>()?;
     let is_local = |node: &KafkaNode| {
@@ -50,25 +41,23 @@ fn inspect(
             let tree = location.read()?;
             is_running |= running_brokers(&tree).any(|id| dead.ids.iter().all(|dead| dead.to_string() != id));
             if !is_running && !is_spread {
-                return show(&MigrationReport::from(&prepare_stopped()?), json);
+                return show(MigrationReport::from(&prepare_stopped()?));
             }
-            let source = zookeeper::snapshot(&tree, &location);
-            let mut survey =
-                migrate::survey_zookeeper(&RealDisk, &source.as_source(), files).map_err(migration_error)?;
+            let hostname = host_name();
+            let source = zookeeper::source(&tree, &location, &hostname);
+            let mut survey = migrate::survey_zookeeper(&RealDisk, &source, files).map_err(migration_error)?;
             review::dead_sessions(&mut survey.findings, &tree, &location, &dead);
             survey.findings.extend(record(&survey.nodes, Some(&survey.import), is_running)?);
             review::zookeeper_survey(&mut survey, &dead)?;
-            show(&MigrationReport::from(&survey), json)?;
+            show(MigrationReport::from(&survey))?;
         }
         MetadataSource::Kraft if is_running || is_spread => {
             let mut survey = migrate::survey_kraft(&RealDisk, files).map_err(migration_error)?;
             survey.findings.extend(record(&survey.nodes, survey.import.as_ref(), is_running)?);
             review::kraft_survey(&mut survey, &dead);
-            show(&MigrationReport::from(&survey), json)?;
+            show(MigrationReport::from(&survey))?;
         }
-        MetadataSource::Kraft => {
-            return show(&MigrationReport::from(&prepare_stopped()?), json);
-        }
+        MetadataSource::Kraft => return show(MigrationReport::from(&prepare_stopped()?)),
     }
     print_note(match is_running {
         true => "Brokers are running, so their logs were not checked. Run this again after stopping them.",

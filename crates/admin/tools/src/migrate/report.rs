@@ -1,5 +1,7 @@
 //! Prints the result of inspecting a cluster, as text or JSON.
 
+use std::fmt::Display;
+
 use migrate::{
     ClusterImport, Finding, KafkaNode, KraftSurvey, OfflineMigration, PropertyChange, Severity,
     ZooKeeperSurvey,
@@ -7,7 +9,7 @@ use migrate::{
 use model::NodeId;
 use serde_json::{Value, json};
 
-use super::review::planned;
+use super::review::{migrating, planned};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::output;
 
@@ -21,6 +23,12 @@ pub fn check_findings(findings: &[Finding]) -> CommandResult {
     }
 }
 
+/// Prints the findings, and fails if any of them blocks the migration.
+pub fn print_and_check(findings: &[Finding]) -> CommandResult {
+    print_findings(findings);
+    check_findings(findings)
+}
+
 /// The metadata, nodes and findings of an inspected cluster.
 pub struct MigrationReport<'a> {
     /// `None` if no copy of a KRaft cluster's metadata is on this machine.
@@ -31,8 +39,8 @@ pub struct MigrationReport<'a> {
 
 impl<'a> From<&'a OfflineMigration> for MigrationReport<'a> {
     fn from(migration: &'a OfflineMigration) -> Self {
-        let nodes = migration.nodes.iter().map(|node| (node.directories.node, &node.old, &node.changes[..]));
-        Self { import: Some(&migration.import), nodes: nodes.collect(), findings: &migration.findings }
+        let nodes = migrating(&migration.nodes);
+        Self { import: Some(&migration.import), nodes, findings: &migration.findings }
     }
 }
 
@@ -57,7 +65,7 @@ impl MigrationReport<'_> {
             output::json(&self.to_json())?;
         } else {
             print_line(self.summary())?;
-            self.print_findings();
+            print_findings(self.findings);
         }
         check_findings(self.findings)
     }
@@ -78,7 +86,7 @@ impl MigrationReport<'_> {
                 }
             }
         }
-        self.print_findings();
+        print_findings(self.findings);
         Ok(())
     }
 
@@ -102,11 +110,6 @@ impl MigrationReport<'_> {
             image.topic_count(),
             image.partition_count()
         )
-    }
-
-    /// Prints the findings on stderr.
-    pub fn print_findings(&self) {
-        print_findings(self.findings);
     }
 
     /// Converts the report to JSON.
@@ -153,4 +156,15 @@ pub fn findings_json(findings: &[Finding]) -> Value {
         })
     };
     findings.iter().map(finding).collect()
+}
+
+/// Prints the command that starts each converted node.
+pub fn print_start_commands(migration: &OfflineMigration) -> CommandResult {
+    let mut files = migration.nodes.iter().map(|node| node.old.new_file());
+    files.try_for_each(|file| print_line(format_args!("  kastle start {}", file.display())))
+}
+
+/// Prints the result of a dry run that would apply `action` to `nodes`.
+pub fn print_dry_run(action: &str, nodes: &[impl Display]) -> CommandResult {
+    print_line(format_args!("Would {action}: nodes {}. Nothing was changed.", output::list(nodes)))
 }

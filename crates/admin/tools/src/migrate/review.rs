@@ -8,8 +8,8 @@ use migrate::running::location::ZooKeeperLocation;
 pub use migrate::startup::planned;
 use migrate::startup::{self, KafkaState, PlannedNode};
 use migrate::{
-    ClusterImport, DeadBrokers, Finding, KafkaNode, KraftSurvey, OfflineMigration, SourceRelease,
-    ZooKeeperSurvey, check_behavior, running_brokers,
+    ClusterImport, DeadBrokers, Finding, KafkaNode, KraftSurvey, MigratingNode, OfflineMigration,
+    SourceRelease, ZooKeeperSurvey, check_behavior, running_brokers,
 };
 use model::NodeId;
 
@@ -22,18 +22,21 @@ pub fn dead_brokers(cluster: &ClusterArguments) -> DeadBrokers {
     DeadBrokers { ids, accepts_data_loss: cluster.accept_data_loss }
 }
 
+/// Pairs each node of a migration with the changes to its file.
+pub fn migrating(nodes: &[MigratingNode]) -> Vec<PlannedNode<'_>> {
+    nodes.iter().map(|node| (node.directories.node, &node.old, &node.changes[..])).collect()
+}
+
 /// Reviews stopped nodes. `dead` is `None` if they are only a part of the cluster.
 pub fn stopped(migration: &mut OfflineMigration, dead: Option<&DeadBrokers>) -> CommandResult {
-    let nodes = migration.nodes.iter().map(|node| (node.directories.node, &node.old, &node.changes[..]));
-    let nodes: Vec<PlannedNode<'_>> = nodes.collect();
+    let nodes = migrating(&migration.nodes);
     add(&mut migration.findings, &nodes, Some(&migration.import), dead, KafkaState::Stopped);
     dead.map_or(Ok(()), |dead| dead.exclude(&mut migration.import, &migration.nodes)).map_err(migration_error)
 }
 
 /// Reviews stopped nodes of a running cluster.
 pub fn joining(migration: &mut OfflineMigration) {
-    let nodes = migration.nodes.iter().map(|node| (node.directories.node, &node.old, &node.changes[..]));
-    let nodes: Vec<PlannedNode<'_>> = nodes.collect();
+    let nodes = migrating(&migration.nodes);
     // When `join` is repeated, the controller of a split node may already hold its port.
     let is_split =
         nodes.iter().any(|(_, node, _)| migrate::live::is_split(&disk::RealDisk, &node.metadata_dir));

@@ -13,7 +13,7 @@ use migrate::{KafkaRelease, Rollback, RollbackExport, RollbackOptions, RollbackP
 use model::NodeId;
 use serde_json::json;
 
-use super::{NodeArguments, StepArguments, report};
+use super::{StepArguments, report};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::output;
 
@@ -52,8 +52,7 @@ pub fn run(arguments: &RollbackArguments) -> CommandResult {
     let planner = Planner::new(arguments, &rollback)?;
     let zookeeper = match rollback.zookeeper() {
         Some((connect, file)) => {
-            let broker = NodeArguments { configs: vec![file], jaas: nodes.jaas.clone(), json: nodes.json };
-            let location = crate::migrate::source::location_of(&connect, &broker)?;
+            let location = super::source::location_of(&connect, &file, nodes.jaas.as_deref())?;
             Some((location.read()?, location))
         }
         None => None,
@@ -214,7 +213,7 @@ fn print_result(
     if nodes.is_empty() {
         print_line("Nothing to do: none of the nodes is being migrated.")
     } else if step.dry_run {
-        print_line(format_args!("Would roll back: nodes {}. Nothing was changed.", output::list(nodes)))
+        report::print_dry_run("roll back", nodes)
     } else if pending.is_empty() {
         print_line("Rolled back. Start Kafka with the nodes' original properties files.")
     } else {

@@ -42,7 +42,7 @@ pub fn wait(arguments: &Arguments) {
     }
     let cluster = match &arguments.step {
         None if !arguments.trial => &arguments.cluster,
-        Some(Step::Import(it)) => &it.file.cluster,
+        Some(Step::Import(it)) => &it.cluster,
         Some(Step::Fence(it)) if !it.undo => &it.cluster,
         _ => return,
     };
@@ -68,7 +68,7 @@ fn locked_dirs(arguments: &Arguments) -> Vec<PathBuf> {
     };
     let nodes = match &arguments.step {
         None => processes(&arguments.cluster.nodes.configs),
-        Some(Step::Import(it)) => processes(&it.file.cluster.nodes.configs),
+        Some(Step::Import(it)) => processes(&it.cluster.nodes.configs),
         Some(Step::Adopt(it)) => processes(&it.nodes.configs),
         Some(Step::Join(it)) => matching(&it.live.nodes.configs, &|node| node.is_broker),
         Some(Step::Switch(it)) if !it.dry_run => {

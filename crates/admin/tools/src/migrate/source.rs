@@ -6,7 +6,7 @@ use ::zookeeper::ClientOptions;
 use config::Properties;
 use migrate::running::location::ZooKeeperLocation;
 
-use super::{ClusterArguments, NodeArguments, migration_error};
+use super::{ClusterArguments, migration_error};
 use crate::failure::{CommandResult, Failure};
 
 /// The metadata source of a Kafka cluster.
@@ -20,7 +20,8 @@ pub enum MetadataSource {
 impl MetadataSource {
     /// Determines the source from the arguments, or else from the first node's properties file.
     pub fn detect(cluster: &ClusterArguments) -> CommandResult<Self> {
-        let (file, properties) = first_file(&cluster.nodes)?;
+        let file = cluster.nodes.configs.first().ok_or_else(|| migration_error("no --config was given"))?;
+        let properties = properties(file)?;
         let value = |key: &str| {
             let entry = properties.get(key).map(|entry| entry.value.trim().to_owned());
             entry.filter(|value| !value.is_empty())
@@ -42,23 +43,18 @@ impl MetadataSource {
             // ZooKeeper's files do not identify the cluster's chroot, so take it from `zookeeper.connect`.
             _ => configured?,
         };
-        let options = options(&cluster.nodes, &properties)?;
+        let jaas = cluster.nodes.jaas.as_deref();
+        let options = ClientOptions::from_properties(&properties, jaas).map_err(migration_error)?;
         Ok(Self::ZooKeeper(Box::new(ZooKeeperLocation { connect, files, options })))
     }
 }
 
-/// Returns the location for nodes that were migrated from `connect`.
-pub fn location_of(connect: &str, nodes: &NodeArguments) -> CommandResult<ZooKeeperLocation> {
-    let options = options(nodes, &first_file(nodes)?.1)?;
+/// Returns the location of the running ZooKeeper at `connect`, with the client settings in a broker's `file`.
+pub fn location_of(connect: &str, file: &Path, jaas: Option<&Path>) -> CommandResult<ZooKeeperLocation> {
+    let options = ClientOptions::from_properties(&properties(file)?, jaas).map_err(migration_error)?;
     Ok(ZooKeeperLocation { connect: connect.to_owned(), files: None, options })
 }
 
-/// Builds the ZooKeeper client options from the first broker's properties.
-fn options(nodes: &NodeArguments, properties: &Properties) -> CommandResult<ClientOptions> {
-    ClientOptions::from_properties(properties, nodes.jaas.as_deref()).map_err(migration_error)
-}
-
-fn first_file(nodes: &NodeArguments) -> CommandResult<(&Path, Properties)> {
-    let first = nodes.configs.first().ok_or_else(|| migration_error("no --config was given"))?;
-    Ok((first, migrate::KafkaNode::read(&disk::RealDisk, first).map_err(migration_error)?.properties))
+fn properties(file: &Path) -> CommandResult<Properties> {
+    Ok(migrate::KafkaNode::read(&disk::RealDisk, file).map_err(migration_error)?.properties)
 }

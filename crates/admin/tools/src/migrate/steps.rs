@@ -4,7 +4,6 @@ use disk::RealDisk;
 use migrate::Finalization;
 use migrate::NodeMigrationState;
 use migrate::ownership;
-use model::NodeId;
 use serde_json::{Value, json};
 
 use super::deletions::MigratedBrokers;
@@ -29,7 +28,7 @@ pub fn print_statuses(
     migrated: &MigratedBrokers,
 ) -> CommandResult {
     let row = |node: &migrate::NodeMigrationStatus| {
-        let id = node.node.map_or_else(|| "-".to_owned(), |id| id.to_string());
+        let id = output::or_dash(node.node);
         let running = if node.is_running { "yes" } else { "no" };
         vec![id, node.migration_state.name().to_owned(), running.to_owned(), node.next.clone()]
     };
@@ -59,27 +58,6 @@ pub fn status_json(node: &migrate::NodeMigrationStatus, migrated: &MigratedBroke
     })
 }
 
-/// Prints the result of a step or of its dry run.
-pub fn print_result(
-    arguments: &StepArguments,
-    key: &str,
-    nodes: &[NodeId],
-    verb: &str,
-    message: &str,
-) -> CommandResult {
-    if arguments.nodes.json {
-        let ids: Vec<i32> = nodes.iter().map(|id| id.get()).collect();
-        return output::json(&json!({"dry_run": arguments.dry_run, key: ids}));
-    }
-    match (nodes.is_empty(), arguments.dry_run) {
-        (true, _) => print_line("Nothing to do: none of the nodes is being migrated."),
-        (_, true) => {
-            print_line(format_args!("Would {verb}: nodes {}. Nothing was changed.", output::list(nodes)))
-        }
-        (_, false) => print_line(message),
-    }
-}
-
 /// Runs `kastle migrate finalize`.
 pub fn finalize(arguments: &StepArguments) -> CommandResult {
     let failure = |error| Failure::rejected(format!("cannot finalize the migration: {error}"));
@@ -98,13 +76,11 @@ pub fn finalize(arguments: &StepArguments) -> CommandResult {
         return output::json(&json!({"dry_run": arguments.dry_run, "final": ids, "deleted": deleted}));
     }
     verify::print_set_aside(if arguments.dry_run { "would delete" } else { "deleted" }, &set_aside);
-    print_result(
-        arguments,
-        "final",
-        &ids,
-        "finalize",
-        "The migration is final. It can no longer be rolled back.",
-    )
+    match (ids.is_empty(), arguments.dry_run) {
+        (true, _) => print_line("Nothing to do: none of the nodes is being migrated."),
+        (_, true) => report::print_dry_run("finalize", &ids),
+        (_, false) => print_line("The migration is final. It can no longer be rolled back."),
+    }
 }
 
 /// Runs `kastle migrate end-trial`.

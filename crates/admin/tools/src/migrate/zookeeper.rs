@@ -3,9 +3,7 @@
 use ::zookeeper::{FenceOutcome, ZnodeTree, check_fence, fence, unfence};
 use migrate::ZooKeeperSource;
 use migrate::running::location::{ZooKeeperLocation, block_on};
-use model::Timestamp;
 use net::{Clock, SystemClock};
-use node_setup::config_file::host_name;
 use serde_json::json;
 
 use super::FenceArguments;
@@ -13,27 +11,13 @@ use super::source::MetadataSource;
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::output;
 
-/// A snapshot of the znodes, with the time and the machine on which it was read.
-pub struct ZooKeeperSnapshot<'a> {
+/// Returns the input of an import: the znodes, with the time and the machine on which they were read.
+pub fn source<'a>(
     tree: &'a ZnodeTree,
-    connect: &'a str,
-    machine: String,
-    now: Timestamp,
-}
-
-pub fn snapshot<'a>(tree: &'a ZnodeTree, location: &'a ZooKeeperLocation) -> ZooKeeperSnapshot<'a> {
-    ZooKeeperSnapshot {
-        tree,
-        connect: &location.connect,
-        machine: host_name(),
-        now: SystemClock::new().wall(),
-    }
-}
-
-impl ZooKeeperSnapshot<'_> {
-    pub fn as_source(&self) -> ZooKeeperSource<'_> {
-        ZooKeeperSource { tree: self.tree, connect: self.connect, hostname: &self.machine, now: self.now }
-    }
+    location: &'a ZooKeeperLocation,
+    hostname: &'a str,
+) -> ZooKeeperSource<'a> {
+    ZooKeeperSource { tree, connect: &location.connect, hostname, now: SystemClock::new().wall() }
 }
 
 /// Fails if the fence would be refused after the nodes are converted.

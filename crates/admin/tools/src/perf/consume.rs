@@ -6,7 +6,7 @@ use client::fetch::Fetcher;
 use client::offsets::{self, EARLIEST, LATEST, Offsets};
 use tokio::time::Instant;
 
-use crate::connection::{ConnectionArguments, run_with_client};
+use crate::connection::ConnectionArguments;
 use crate::failure::{CommandResult, Failure, print_note};
 use crate::interrupt::Interrupt;
 use crate::perf::report::{self, LimitArguments, LiveDisplay, Measurements};
@@ -19,14 +19,10 @@ pub struct Arguments {
     #[command(flatten)]
     limits: LimitArguments,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, |cluster| Box::pin(measure(cluster, arguments)))
-}
-
-async fn measure(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let Arguments { topic, limits, target } = arguments;
     cluster.partitions(topic, false).await?;
     let mut fetcher = Fetcher::for_topic(&mut cluster, topic, EARLIEST).await?;

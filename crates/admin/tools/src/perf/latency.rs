@@ -15,7 +15,7 @@ use crate::failure::{CommandResult, Failure};
 use crate::interrupt::Interrupt;
 use crate::perf::load::{self, Load, Marker, Producers};
 use crate::perf::report::{self, DISPLAY_INTERVAL, LimitArguments, LiveDisplay, Measurements};
-use crate::perf::topic::{TestTopic, TopicArguments};
+use crate::perf::topic::{TopicArguments, with_topic};
 use crate::produce::options::SenderArguments;
 
 /// The number of records without `--records` and `--duration`.
@@ -60,15 +60,12 @@ pub fn run(arguments: &Arguments) -> CommandResult {
         sender: arguments.sender.options(),
         marker: Some(marker),
     };
-    run_with_client(&arguments.target, |mut cluster| {
-        Box::pin(async move {
-            let is_json = arguments.target.json;
-            let prepared =
-                TestTopic::prepare(&mut cluster, &arguments.topic, &load.describe(), is_json).await?;
-            let Some(topic) = prepared else { return Ok(()) };
-            let outcome = measure(&mut cluster, &topic.name, (load, marker), is_json).await;
-            topic.clean_up(&mut cluster, outcome).await
-        })
+    run_with_client(&arguments.target, async |mut cluster| {
+        let is_json = arguments.target.json;
+        let measure = async |cluster: &mut ClusterClient, topic: &str| {
+            measure(cluster, topic, (load, marker), is_json).await
+        };
+        with_topic(&mut cluster, &arguments.topic, &load.describe(), is_json, measure).await
     })
 }
 

@@ -177,12 +177,10 @@ impl Producers {
             let (cluster, name, leaders, shared) =
                 (cluster.fork(), topic.0.to_owned(), topic.1.clone(), shared.clone());
             tokio::task::spawn_blocking(move || {
-                let outcome = run_with_existing_client(cluster, |cluster| {
-                    Box::pin(async {
-                        let partitions = leaders.leaders.keys().copied().collect();
-                        let sender = Sender::start(cluster, &name, leaders, load.sender).await?;
-                        Generator::new(load.share(index, count), partitions, index).run(sender, &shared).await
-                    })
+                let outcome = run_with_existing_client(cluster, async |cluster| {
+                    let partitions = leaders.leaders.keys().copied().collect();
+                    let sender = Sender::start(cluster, &name, leaders, load.sender).await?;
+                    Generator::new(load.share(index, count), partitions, index).run(sender, &shared).await
                 });
                 shared.must_stop.fetch_or(outcome.is_err(), Ordering::Relaxed);
                 outcome

@@ -8,7 +8,7 @@ use crate::failure::CommandResult;
 use crate::interrupt::Interrupt;
 use crate::perf::load::{self, Load, Producers};
 use crate::perf::report::{self, DISPLAY_INTERVAL, LimitArguments, LiveDisplay};
-use crate::perf::topic::{TestTopic, TopicArguments};
+use crate::perf::topic::{TopicArguments, with_topic};
 use crate::produce::options::SenderArguments;
 
 /// The amount of data and the number of records that limit a run without `--records` and `--duration`.
@@ -57,15 +57,10 @@ pub fn run(arguments: &Arguments) -> CommandResult {
         sender: arguments.sender.options(),
         marker: None,
     };
-    run_with_client(&arguments.target, |mut cluster| {
-        Box::pin(async move {
-            let prepared =
-                TestTopic::prepare(&mut cluster, &arguments.topic, &load.describe(), arguments.target.json)
-                    .await?;
-            let Some(topic) = prepared else { return Ok(()) };
-            let outcome = measure(&mut cluster, &topic.name, load, arguments).await;
-            topic.clean_up(&mut cluster, outcome).await
-        })
+    run_with_client(&arguments.target, async |mut cluster| {
+        let measure =
+            async |cluster: &mut ClusterClient, topic: &str| measure(cluster, topic, load, arguments).await;
+        with_topic(&mut cluster, &arguments.topic, &load.describe(), arguments.target.json, measure).await
     })
 }
 

@@ -135,8 +135,8 @@ pub fn print(topic: &str, is_json: bool, rows: &[(&str, &str, &Measurements)]) -
         }
         return output::json(&document);
     }
-    let (records, bytes) = (main.records, size::text(main.bytes));
-    print_line(format_args!("{records} records ({bytes}) in {seconds:.2} s: {}", main.throughput()))?;
+    let (records, bytes) = (output::count(main.records, "record"), size::text(main.bytes));
+    print_line(format_args!("{records} ({bytes}) in {seconds:.2} s: {}", main.throughput()))?;
     let row = |(name, _, measured): &(&str, &str, &Measurements)| {
         let cell = |quantile| measured.quantile_ms(quantile).map_or("-".to_owned(), |ms| format!("{ms:.2}"));
         std::iter::once((*name).to_owned())

@@ -13,8 +13,7 @@ use serde_json::json;
 use wire::messages::to_wire_uuid;
 
 use crate::change::ChangeArguments;
-use crate::failure::{CommandResult, Failure, print_line, print_note};
-use crate::output;
+use crate::failure::{CommandResult, Failure, print_note};
 
 /// The retention of a temporary topic, which frees its disk space if the command is killed.
 const TEMPORARY_RETENTION_MS: &str = "3600000";
@@ -34,77 +33,68 @@ pub struct TopicArguments {
     change: ChangeArguments,
 }
 
-/// A topic that is ready for a run.
-pub struct TestTopic {
-    pub name: String,
-    is_temporary: bool,
+/// Runs `measure` on the topic, and then deletes the topic if it is temporary. A dry run prints the plan instead.
+pub async fn with_topic(
+    cluster: &mut ClusterClient,
+    arguments: &TopicArguments,
+    amount: &str,
+    is_json: bool,
+    measure: impl AsyncFnOnce(&mut ClusterClient, &str) -> CommandResult,
+) -> CommandResult {
+    let random_name = format!("kastle-perf-{}", hex::encode(&random_id().as_bytes()[..6]));
+    let name = arguments.topic.clone().unwrap_or(random_name);
+    prepare(cluster, &name, arguments, amount).await?;
+    if arguments.change.dry_run {
+        let line =
+            format!("would write {amount} to {}", arguments.topic.as_deref().unwrap_or("a temporary topic"));
+        let json = is_json.then(|| json!({"topic": arguments.topic, "plan": amount}));
+        return arguments.change.print_result(&line, json);
+    }
+    let outcome = measure(cluster, &name).await;
+    if arguments.topic.is_none()
+        && let Err(error) =
+            topics::delete(cluster, std::slice::from_ref(&name)).await.and_then(Outcomes::single)
+    {
+        let advice = format!("delete the temporary topic with `kastle topics delete {name}`");
+        return Err(outcome.err().unwrap_or(Failure::from(error)).with_hint(&advice));
+    }
+    outcome
 }
 
-impl TestTopic {
-    /// Creates the topic, or asks before `amount` is written to an existing one. A dry run prints the plan and returns
-    /// `None`.
-    pub async fn prepare(
-        cluster: &mut ClusterClient,
-        arguments: &TopicArguments,
-        amount: &str,
-        is_json: bool,
-    ) -> CommandResult<Option<Self>> {
-        let (change, is_temporary) = (arguments.change, arguments.topic.is_none());
-        let random_name = format!("kastle-perf-{}", hex::encode(&random_id().as_bytes()[..6]));
-        let name = arguments.topic.clone().unwrap_or(random_name);
-        let metadata = cluster.metadata(Some(std::slice::from_ref(&name)), false).await?;
-        let is_unknown =
-            metadata.topics.iter().any(|it| it.error_code == ErrorCode::UnknownTopicOrPartition.code());
-        if is_temporary || is_unknown {
-            let partitions = arguments.partitions.unwrap_or(metadata.brokers.len() as i32);
-            create(cluster, &name, partitions, arguments).await?;
-            if !is_temporary {
-                let verb = change.verb("created it", "it would be created");
-                print_note(format_args!(
-                    "topic {name} did not exist; {verb}, and `kastle topics delete` removes it"
-                ));
-            }
-        } else {
-            metadata
-                .topics
-                .iter()
-                .try_for_each(|it| Resource::topic(&name).check("write to", it.error_code, None))?;
-            if arguments.partitions.is_some() || arguments.replication_factor.is_some() {
-                print_note(format_args!(
-                    "--partitions and --replication-factor have no effect: {name} exists"
-                ));
-            }
+/// Creates the topic, or asks before `amount` is written to an existing one.
+async fn prepare(
+    cluster: &mut ClusterClient,
+    name: &str,
+    arguments: &TopicArguments,
+    amount: &str,
+) -> CommandResult {
+    let (change, is_temporary) = (arguments.change, arguments.topic.is_none());
+    let metadata = cluster.metadata(Some(&[name.to_owned()]), false).await?;
+    let is_unknown =
+        metadata.topics.iter().any(|it| it.error_code == ErrorCode::UnknownTopicOrPartition.code());
+    if is_temporary || is_unknown {
+        let partitions = arguments.partitions.unwrap_or(metadata.brokers.len() as i32);
+        create(cluster, name, partitions, arguments).await?;
+        if !is_temporary {
+            let verb = change.verb("created it", "it would be created");
             print_note(format_args!(
-                "topic {name} exists: the generated records stay in it, and reach its consumers"
+                "topic {name} did not exist; {verb}, and `kastle topics delete` removes it"
             ));
-            change.confirm(&format!("Write {amount} to {name}?"))?;
         }
-        if !change.dry_run {
-            return Ok(Some(Self { name, is_temporary }));
+    } else {
+        metadata
+            .topics
+            .iter()
+            .try_for_each(|it| Resource::topic(name).check("write to", it.error_code, None))?;
+        if arguments.partitions.is_some() || arguments.replication_factor.is_some() {
+            print_note(format_args!("--partitions and --replication-factor have no effect: {name} exists"));
         }
-        if is_json {
-            output::json(&change.mark(json!({"topic": arguments.topic, "plan": amount})))?;
-        } else {
-            print_line(format_args!(
-                "would write {amount} to {}",
-                arguments.topic.as_deref().unwrap_or("a temporary topic")
-            ))?;
-        }
-        change.note_dry_run();
-        Ok(None)
+        print_note(format_args!(
+            "topic {name} exists: the generated records stay in it, and reach its consumers"
+        ));
+        change.confirm(&format!("Write {amount} to {name}?"))?;
     }
-
-    /// Deletes the topic if it is temporary. Returns the outcome of the run, or else that of the deletion.
-    pub async fn clean_up(&self, cluster: &mut ClusterClient, outcome: CommandResult) -> CommandResult {
-        if self.is_temporary
-            && let Err(error) =
-                topics::delete(cluster, std::slice::from_ref(&self.name)).await.and_then(Outcomes::single)
-        {
-            let advice = format!("delete the temporary topic with `kastle topics delete {}`", self.name);
-            return Err(outcome.err().unwrap_or(Failure::from(error)).with_hint(&advice));
-        }
-        outcome
-    }
+    Ok(())
 }
 
 async fn create(

@@ -1,5 +1,6 @@
 //! The options that configure the producer of `produce` and `perf`.
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use client::Error;
 use client::produce::{Acks, Sender, SenderOptions};
@@ -17,8 +18,8 @@ pub struct SenderArguments {
     #[arg(long)]
     no_idempotence: bool,
     /// Compression codec.
-    #[arg(long, short = 'z', alias = "compression-codec", value_enum, default_value = "none")]
-    compression: Compression,
+    #[arg(long, short = 'z', alias = "compression-codec", value_parser = codec_names(), default_value = "none")]
+    compression: Codec,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -34,13 +35,9 @@ enum AcksArgument {
     All,
 }
 
-#[derive(Clone, Copy, ValueEnum)]
-enum Compression {
-    None,
-    Gzip,
-    Snappy,
-    Lz4,
-    Zstd,
+fn codec_names() -> impl TypedValueParser<Value = Codec> {
+    PossibleValuesParser::new(Codec::ALL.map(Codec::name))
+        .map(|name| Codec::from_name(&name).expect("it is the name of a codec"))
 }
 
 impl SenderArguments {
@@ -50,14 +47,8 @@ impl SenderArguments {
             AcksArgument::Leader => Acks::Leader,
             AcksArgument::All => Acks::All,
         };
-        let codec = match self.compression {
-            Compression::None => Codec::None,
-            Compression::Gzip => Codec::Gzip,
-            Compression::Snappy => Codec::Snappy,
-            Compression::Lz4 => Codec::Lz4,
-            Compression::Zstd => Codec::Zstd,
-        };
-        SenderOptions { acks, is_idempotent: !self.no_idempotence, codec }
+
+        SenderOptions { acks, is_idempotent: !self.no_idempotence, codec: self.compression }
     }
 }
 

@@ -1,11 +1,12 @@
 //! `kastle quotas list`.
 
 use clap::Args;
+use client::ClusterClient;
 use client::quotas::{self, Quota};
 use serde_json::{Map, json};
 
 use super::EntityArguments;
-use crate::connection::{ConnectionArguments, run_with_client};
+use crate::connection::ConnectionArguments;
 use crate::failure::CommandResult;
 use crate::output;
 
@@ -14,17 +15,15 @@ pub struct Arguments {
     #[command(flatten)]
     entity: EntityArguments,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, async |mut cluster| {
-        let entries = quotas::describe(&mut cluster, &arguments.entity.components(), false).await?;
-        if arguments.target.json {
-            return output::json(&entries.iter().map(to_json).collect());
-        }
-        output::table(&["USER", "CLIENT ID", "IP", "QUOTA", "VALUE"], entries.iter().flat_map(rows).collect())
-    })
+pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+    let entries = quotas::describe(&mut cluster, &arguments.entity.components(), false).await?;
+    if arguments.target.json {
+        return output::json(&entries.iter().map(to_json).collect());
+    }
+    output::table(&["USER", "CLIENT ID", "IP", "QUOTA", "VALUE"], entries.iter().flat_map(rows).collect())
 }
 
 /// Returns one row per quota. The default entity is shown as `<default>`, as by Kafka's tools.

@@ -7,7 +7,7 @@ mod start;
 mod targets;
 mod verify;
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use client::reassignments;
 
 use crate::connection::{ConnectionArguments, run_with_client};
@@ -25,15 +25,9 @@ pub enum Command {
     Verify(verify::Arguments),
     /// List the reassignments in progress.
     #[command(alias = "status")]
-    List(ListArguments),
+    List(ConnectionArguments),
     /// Cancel reassignments, restore the original replicas, and remove the throttles.
     Cancel(cancel::Arguments),
-}
-
-#[derive(Args)]
-pub struct ListArguments {
-    #[command(flatten)]
-    target: ConnectionArguments,
 }
 
 pub fn run(command: Command) -> CommandResult {
@@ -41,9 +35,9 @@ pub fn run(command: Command) -> CommandResult {
         Command::Plan(arguments) => plan::run(&arguments),
         Command::Execute(arguments) => start::run(&arguments),
         Command::Verify(arguments) => verify::run(&arguments),
-        Command::List(arguments) => run_with_client(&arguments.target, async |mut cluster| {
+        Command::List(target) => run_with_client(&target, async |mut cluster| {
             let moves = reassignments::list(&mut cluster).await?;
-            print::ongoing(&mut cluster, moves, arguments.target.json).await
+            print::ongoing(&mut cluster, moves, target.json).await
         }),
         Command::Cancel(arguments) => cancel::run(&arguments),
     }

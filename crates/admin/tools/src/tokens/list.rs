@@ -2,32 +2,20 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use clap::Args;
+use client::ClusterClient;
 use client::tokens::{Token, describe_all};
 use record_formats::time;
 use serde_json::json;
 
-use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::CommandResult;
 use crate::output;
 
-#[derive(Args)]
-pub struct Arguments {
-    #[command(flatten)]
-    target: ConnectionArguments,
-}
-
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, async |mut cluster| {
-        let tokens = describe_all(&mut cluster).await?;
-        show(&tokens, arguments.target.json)
-    })
+pub async fn run(mut cluster: ClusterClient, as_json: bool) -> CommandResult {
+    let tokens = describe_all(&mut cluster).await?;
+    show(&tokens, as_json)
 }
 
 pub(super) fn show(tokens: &[Token], as_json: bool) -> CommandResult {
-    if as_json {
-        return output::json(&tokens.iter().map(to_json).collect());
-    }
     let row = |token: &Token| {
         vec![
             token.token_id.to_string(),
@@ -39,7 +27,7 @@ pub(super) fn show(tokens: &[Token], as_json: bool) -> CommandResult {
         ]
     };
     let header = ["TOKEN", "OWNER", "RENEWERS", "EXPIRES", "MAX-EXPIRY", "PASSWORD"];
-    output::table(&header, tokens.iter().map(row).collect())
+    output::json_or_table(as_json, tokens, to_json, &header, row)
 }
 
 fn renewers(token: &Token) -> impl Iterator<Item = &str> {

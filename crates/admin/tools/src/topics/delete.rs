@@ -9,9 +9,8 @@ use private_rpc::diagnosis::TrashQuery;
 use serde_json::json;
 
 use crate::change::{ChangeArguments, describe_names};
-use crate::connection::{ConnectionArguments, run_with_client};
-use crate::failure::{CommandResult, Failure, print_line, print_note, record_failure};
-use crate::output;
+use crate::connection::ConnectionArguments;
+use crate::failure::{CommandResult, Failure, print_note, record_failure};
 use crate::trash::notes;
 
 /// The internal topics, and the state that is lost with each.
@@ -35,14 +34,10 @@ pub struct Arguments {
     #[command(flatten)]
     change: ChangeArguments,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, |cluster| delete(cluster, arguments))
-}
-
-async fn delete(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let (names, change) = (&arguments.names, arguments.change);
     // Fail before the prompt if the cluster is unreachable.
     cluster.controller().await?;
@@ -76,17 +71,13 @@ async fn delete(mut cluster: ClusterClient, arguments: &Arguments) -> CommandRes
             Err(error) => record_failure(&mut outcome, error.into()),
         }
     }
-    if arguments.target.json {
-        output::json(&change.mark(notes::with_estimate(json!({"deleted": deleted}), estimate.as_ref())))?;
-    } else {
-        for name in &deleted {
-            print_line(format_args!("{} {name}", change.verb("deleted", "would delete")))?;
-        }
-    }
+    let json =
+        arguments.target.json.then(|| notes::with_estimate(json!({"deleted": deleted}), estimate.as_ref()));
+    let verb = change.verb("deleted", "would delete");
+    change.print_results(deleted.iter().map(|name| format!("{verb} {name}")), json)?;
     if !change.dry_run && !arguments.purge {
         notes::print_undo(&mut cluster, "kastle topics restore", &deleted).await;
     }
-    change.note_dry_run();
     outcome
 }
 

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use client::configs::{self, Configs, DescribeOptions, EntityType, TOPIC_SOURCE};
+use client::topics::leader;
 use client::{ClusterClient, Resource};
 use serde_json::{Value, json};
 use wire::messages::from_wire_uuid;
 use wire::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 
-use crate::connection::{ConnectionArguments, run_with_client};
+use crate::connection::ConnectionArguments;
 use crate::failure::{CommandResult, print_line};
 use crate::output::{self, list};
 use crate::topics::filter::{SelectedTopic, TopicFilter};
@@ -24,14 +25,10 @@ pub struct Arguments {
     #[command(flatten)]
     filter: TopicFilter,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, |cluster| describe(cluster, arguments))
-}
-
-async fn describe(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let names = (!arguments.names.is_empty()).then_some(arguments.names.as_slice());
     let metadata = cluster.metadata(names, false).await?;
     let (mut topics, mut outcome) = (BTreeMap::new(), Ok(()));
@@ -91,11 +88,9 @@ fn show(topic: &SelectedTopic, configs: &[(&str, &str)]) -> CommandResult {
     }
     let nodes = |nodes: &[wire::messages::BrokerId]| list(nodes.iter().map(|node| node.0));
     let row = |partition: &MetadataResponsePartition| {
-        let leader =
-            if partition.leader_id.0 < 0 { "none".to_owned() } else { partition.leader_id.0.to_string() };
         vec![
             partition.partition_index.to_string(),
-            leader,
+            leader(partition).map_or_else(|| "none".to_owned(), |id| id.to_string()),
             partition.leader_epoch.to_string(),
             nodes(&partition.replica_nodes),
             nodes(&partition.isr_nodes),

@@ -110,6 +110,7 @@ pub struct SelectedTopic {
     pub metadata: MetadataResponseTopic,
 }
 
+/// Parses a pattern that must match a whole topic name, as in Kafka.
 pub fn parse_pattern(text: &str) -> Result<Regex, String> {
     let anchored = Regex::new(text).and_then(|_| Regex::new(&format!("^(?:{text})$")));
     anchored.map_err(|error| {

@@ -5,7 +5,7 @@ use client::ClusterClient;
 use regex::Regex;
 use serde_json::json;
 
-use crate::connection::{ConnectionArguments, run_with_client};
+use crate::connection::ConnectionArguments;
 use crate::failure::{CommandResult, print_line};
 use crate::output;
 use crate::topics::filter::{TopicFilter, parse_pattern};
@@ -18,14 +18,10 @@ pub struct Arguments {
     #[arg(long, hide = true, value_parser = parse_pattern, conflicts_with = "pattern")]
     topic: Option<Regex>,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, |cluster| list(cluster, arguments))
-}
-
-async fn list(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let mut filter = arguments.filter.clone();
     filter.pattern = filter.pattern.or_else(|| arguments.topic.clone());
     let metadata = cluster.metadata(None, false).await?;

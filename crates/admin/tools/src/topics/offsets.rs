@@ -4,9 +4,9 @@
 use clap::Args;
 use client::ClusterClient;
 use client::topics::logs::tier_offsets;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::connection::{ConnectionArguments, run_with_client};
+use crate::connection::ConnectionArguments;
 use crate::failure::CommandResult;
 use crate::output;
 
@@ -15,26 +15,18 @@ pub struct Arguments {
     /// Topic name.
     name: String,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, |cluster| show(cluster, arguments))
-}
-
-async fn show(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let offsets = tier_offsets(&mut cluster, &arguments.name).await?;
     let rows = offsets
         .into_iter()
         .map(|(partition, it)| (partition, [it.start, it.local_start, it.remote_end, it.end]));
-    if arguments.target.json {
-        let objects = rows.map(|(partition, [start, local, copied, end])| {
-            json!({ "partition": partition, "start": start, "local": local, "copied": copied, "end": end })
-        });
-        return output::json(&Value::Array(objects.collect()));
-    }
+    let to_json = |(partition, [start, local, copied, end]): (i32, [i64; 4])| json!({ "partition": partition, "start": start, "local": local, "copied": copied, "end": end });
     let line = |(partition, offsets): (i32, [i64; 4])| {
         std::iter::once(partition.to_string()).chain(offsets.map(|offset| offset.to_string())).collect()
     };
-    output::table(&["PARTITION", "START", "LOCAL", "COPIED", "END"], rows.map(line).collect())
+    let header = ["PARTITION", "START", "LOCAL", "COPIED", "END"];
+    output::json_or_table(arguments.target.json, rows, to_json, &header, line)
 }

@@ -12,7 +12,7 @@ use model::ErrorCode;
 use serde_json::json;
 
 use crate::change::ChangeArguments;
-use crate::connection::{ConnectionArguments, run_with_client};
+use crate::connection::ConnectionArguments;
 use crate::failure::{CommandResult, Failure};
 
 #[derive(Args)]
@@ -29,14 +29,10 @@ pub struct Arguments {
     #[command(flatten)]
     change: ChangeArguments,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, |cluster| abort(cluster, arguments))
-}
-
-async fn abort(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let Arguments { topic: name, partition, start_offset, change, target } = arguments;
     let action = format!("abort the transaction at offset {start_offset} of");
     let partition_id = NamedPartition::new(name, *partition);

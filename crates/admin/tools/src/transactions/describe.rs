@@ -6,7 +6,7 @@ use client::transactions::coordinators;
 use serde_json::{Value, json};
 use wire::messages::describe_transactions_response::TransactionState;
 
-use crate::connection::{ConnectionArguments, run_with_client};
+use crate::connection::ConnectionArguments;
 use crate::failure::{CommandResult, Failure, print_line};
 use crate::output;
 use crate::units::now_ms;
@@ -17,14 +17,10 @@ pub struct Arguments {
     #[arg(required = true)]
     ids: Vec<String>,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, |cluster| describe(cluster, arguments))
-}
-
-async fn describe(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let (mut described, mut outcome) = (Vec::new(), Ok(()));
     for id in &arguments.ids {
         let Some((node, state)) = coordinators::describe(&mut cluster, id).await? else {

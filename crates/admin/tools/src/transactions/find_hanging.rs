@@ -11,7 +11,7 @@ use client::transactions::producers::{self, OpenTransaction};
 use client::{ClusterClient, FanOut, Resource};
 use serde_json::{Value, json};
 
-use crate::connection::{ConnectionArguments, run_with_client};
+use crate::connection::ConnectionArguments;
 use crate::failure::{CommandResult, Failure, print_line, record_failure};
 use crate::output;
 use crate::units::now_ms;
@@ -32,14 +32,10 @@ pub struct Arguments {
     #[arg(long, value_name = "MS", default_value = "900000", value_parser = crate::units::parse_duration)]
     max_timeout: Duration,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, |cluster| find(cluster, arguments))
-}
-
-async fn find(cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+pub async fn run(cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let mut brokers = FanOut::sequential(cluster);
     let candidates = find_candidates(&mut brokers, arguments).await?;
     let unclaimed = hanging::unclaimed(&mut brokers, candidates).await?;

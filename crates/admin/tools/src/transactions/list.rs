@@ -1,13 +1,13 @@
 //! `kastle transactions list`.
 
 use clap::Args;
-use client::FanOut;
 use client::transactions::coordinators;
+use client::{ClusterClient, FanOut};
 use serde_json::{Value, json};
 use wire::messages::list_transactions_response::TransactionState;
 use wire::messages::{ListTransactionsRequest, ProducerId, text};
 
-use crate::connection::{ConnectionArguments, run_with_client};
+use crate::connection::ConnectionArguments;
 use crate::failure::CommandResult;
 use crate::output;
 
@@ -26,25 +26,18 @@ pub struct Arguments {
     #[arg(long, value_name = "REGEX")]
     id_pattern: Option<String>,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
+pub async fn run(cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let request = ListTransactionsRequest::default()
         .with_state_filters(arguments.state.iter().map(|state| text(state)).collect())
         .with_producer_id_filters(arguments.producer_id.iter().copied().map(ProducerId).collect())
         .with_duration_filter(arguments.running_longer_than.unwrap_or(-1))
         .with_transactional_id_pattern(arguments.id_pattern.as_deref().map(text));
-    run_with_client(&arguments.target, |cluster| async move {
-        let listed = coordinators::list(&mut FanOut::sequential(cluster), request).await?.transactions;
-        match arguments.target.json {
-            true => output::json(&Value::Array(listed.values().map(to_json).collect())),
-            false => output::table(
-                &["TRANSACTIONAL-ID", "COORDINATOR", "PRODUCER-ID", "STATE"],
-                listed.values().map(row).collect(),
-            ),
-        }
-    })
+    let listed = coordinators::list(&mut FanOut::sequential(cluster), request).await?.transactions;
+    let header = ["TRANSACTIONAL-ID", "COORDINATOR", "PRODUCER-ID", "STATE"];
+    output::json_or_table(arguments.target.json, listed.values(), to_json, &header, row)
 }
 
 fn to_json((node, state): &(i32, TransactionState)) -> Value {

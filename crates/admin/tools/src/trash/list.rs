@@ -1,12 +1,13 @@
 //! `kastle trash list [TOPIC]`: shows one row per topic and cause, or each entry.
 
 use clap::Args;
+use client::ClusterClient;
 use client::trash::{self, TrashGroup, summarize};
 use private_rpc::diagnosis::{TrashEntry, TrashListing};
 use record_formats::time;
 use serde_json::{Value, json};
 
-use crate::connection::{ConnectionArguments, run_with_client};
+use crate::connection::ConnectionArguments;
 use crate::failure::{CommandResult, print_note};
 use crate::trash::notes;
 use crate::trash::selection::{EntryFilter, parse_name};
@@ -23,38 +24,34 @@ pub struct Arguments {
     #[command(flatten)]
     filter: EntryFilter,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, async |mut cluster| {
-        let query = arguments.filter.query(arguments.topic.as_deref().unwrap_or_default());
-        let mut listing = trash::list(&mut cluster, query).await.map_err(notes::failure)?;
-        listing
-            .entries
-            .sort_by_cached_key(|it| (it.topic.clone(), it.partition, it.start_offset, it.broker_id));
-        let groups = summarize(&listing);
-        if arguments.target.json {
-            let mut result = to_json(&listing, &groups);
-            if arguments.entries {
-                result["entries"] = listing.entries.iter().map(entry_json).collect();
-            }
-            output::json(&result)?;
-        } else if groups.is_empty() {
-            print_note("no entries in the trash");
-        } else if arguments.entries {
-            print_entries(&listing.entries)?;
-        } else {
-            print_groups(&groups)?;
+pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+    let query = arguments.filter.query(arguments.topic.as_deref().unwrap_or_default());
+    let mut listing = trash::list(&mut cluster, query).await.map_err(notes::failure)?;
+    listing.entries.sort_by_cached_key(|it| (it.topic.clone(), it.partition, it.start_offset, it.broker_id));
+    let groups = summarize(&listing);
+    if arguments.target.json {
+        let mut result = to_json(&listing, &groups);
+        if arguments.entries {
+            result["entries"] = listing.entries.iter().map(entry_json).collect();
         }
-        for id in &listing.unreachable {
-            print_note(format_args!("broker {id} is unreachable, so its entries are not shown"));
-        }
-        for id in &listing.outdated {
-            print_note(format_args!("broker {id} runs Kafka or an earlier release, which has no trash"));
-        }
-        Ok(())
-    })
+        output::json(&result)?;
+    } else if groups.is_empty() {
+        print_note("no entries in the trash");
+    } else if arguments.entries {
+        print_entries(&listing.entries)?;
+    } else {
+        print_groups(&groups)?;
+    }
+    for id in &listing.unreachable {
+        print_note(format_args!("broker {id} is unreachable, so its entries are not shown"));
+    }
+    for id in &listing.outdated {
+        print_note(format_args!("broker {id} runs Kafka or an earlier release, which has no trash"));
+    }
+    Ok(())
 }
 
 pub(super) fn to_json(listing: &TrashListing, groups: &[TrashGroup]) -> Value {

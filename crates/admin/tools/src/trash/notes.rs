@@ -3,14 +3,13 @@
 use client::trash::{Estimate, Removal, TrashRetention, estimate, retention};
 use client::{ClusterClient, Error};
 use model::ErrorCode;
-use net::{Clock, SystemClock};
 use private_rpc::diagnosis::TrashListing;
 use record_formats::time;
 use serde_json::{Value, json};
 
 use crate::change::ChangeArguments;
 use crate::failure::{Failure, print_note};
-use crate::{output, size};
+use crate::{output, size, units};
 
 /// Prints and returns the estimate in a dry run or before a prompt. Other runs do not wait for one.
 pub async fn preview(
@@ -82,10 +81,8 @@ pub async fn print_undo(cluster: &mut ClusterClient, command: &str, topics: &[St
     };
     match retention(cluster).await {
         TrashRetention::For(duration) => {
-            let until = SystemClock::new()
-                .wall()
-                .get()
-                .saturating_add(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX));
+            let until =
+                units::now_ms().saturating_add(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX));
             print_note(format_args!(
                 "to undo this, run `{command} {name}` before {}",
                 time::seconds_text(until)

@@ -7,7 +7,7 @@ use model::TopicId;
 use private_rpc::diagnosis::TrashQuery;
 
 use crate::change::ChangeArguments;
-use crate::connection::{ConnectionArguments, run_with_client};
+use crate::connection::ConnectionArguments;
 use crate::failure::{CommandResult, print_line, print_note};
 use crate::trash::selection::{parse_name, parse_topic_id};
 use crate::trash::{list, notes};
@@ -27,14 +27,10 @@ pub struct Arguments {
     #[command(flatten)]
     change: ChangeArguments,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, |cluster| purge(cluster, arguments))
-}
-
-async fn purge(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let change = arguments.change;
     let mut send = async |is_dry_run| {
         let (topic, topic_id) =

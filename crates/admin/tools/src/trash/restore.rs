@@ -10,7 +10,7 @@ use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashQuery};
 use serde_json::{Value, json};
 
 use crate::change::ChangeArguments;
-use crate::connection::{ConnectionArguments, run_with_client};
+use crate::connection::ConnectionArguments;
 use crate::failure::{CommandResult, print_note};
 use crate::progress::Progress;
 use crate::trash::notes;
@@ -34,7 +34,7 @@ pub struct TopicArguments {
     #[command(flatten)]
     change: ChangeArguments,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
 #[derive(Args)]
@@ -50,10 +50,10 @@ pub struct RecordsArguments {
     #[command(flatten)]
     change: ChangeArguments,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run_topic(arguments: &TopicArguments) -> CommandResult {
+pub async fn run_topic(mut cluster: ClusterClient, arguments: &TopicArguments) -> CommandResult {
     let query = TrashQuery {
         topic: arguments.name.clone(),
         topic_id: arguments.topic_id.unwrap_or_default(),
@@ -62,22 +62,18 @@ pub fn run_topic(arguments: &TopicArguments) -> CommandResult {
         is_dry_run: arguments.change.dry_run,
         ..TrashQuery::default()
     };
-    run_with_client(&arguments.target, async |mut cluster| {
-        let plan = trash::restore_topic(&mut cluster, query).await.map_err(notes::failure)?;
-        report(&mut cluster, &plan, arguments.change, arguments.target.json).await
-    })
+    let plan = trash::restore_topic(&mut cluster, query).await.map_err(notes::failure)?;
+    report(&mut cluster, &plan, arguments.change, arguments.target.json).await
 }
 
-pub fn run_records(arguments: &RecordsArguments) -> CommandResult {
+pub async fn run_records(mut cluster: ClusterClient, arguments: &RecordsArguments) -> CommandResult {
     let query = TrashQuery {
         target: arguments.new_name.clone().unwrap_or_default(),
         is_dry_run: arguments.change.dry_run,
         ..arguments.filter.query(&arguments.topic)
     };
-    run_with_client(&arguments.target, async |mut cluster| {
-        let plan = trash::restore_records(&mut cluster, query).await.map_err(notes::failure)?;
-        report(&mut cluster, &plan, arguments.change, arguments.target.json).await
-    })
+    let plan = trash::restore_records(&mut cluster, query).await.map_err(notes::failure)?;
+    report(&mut cluster, &plan, arguments.change, arguments.target.json).await
 }
 
 async fn report(

@@ -6,7 +6,6 @@ use clap::Args;
 use clap::builder::PossibleValuesParser;
 use model::{TopicId, TrashCause};
 use private_rpc::diagnosis::TrashQuery;
-use record_formats::time;
 
 use crate::units;
 
@@ -22,7 +21,7 @@ pub struct EntryFilter {
     #[arg(long, value_name = "ID", value_parser = parse_name)]
     entry: Option<String>,
     /// Select only the entries from this time (2026-01-31T08:30, in UTC without a zone) or this long ago (2h).
-    #[arg(long, value_name = "TIME", value_parser = |text: &str| units::time_or_age(text, time::cutoff))]
+    #[arg(long, value_name = "TIME", value_parser = units::parse_time)]
     since: Option<i64>,
 }
 

@@ -5,8 +5,8 @@ use clap::Args;
 use client::{ClusterClient, users};
 
 use crate::change::{ChangeArguments, describe_names};
-use crate::connection::{ConnectionArguments, run_with_client};
-use crate::failure::{CommandResult, Failure, print_line};
+use crate::connection::ConnectionArguments;
+use crate::failure::{CommandResult, Failure};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -16,17 +16,12 @@ pub struct Arguments {
     #[command(flatten)]
     change: ChangeArguments,
     #[command(flatten)]
-    target: ConnectionArguments,
+    pub target: ConnectionArguments,
 }
 
-pub fn run(arguments: &Arguments) -> CommandResult {
-    run_with_client(&arguments.target, async |mut cluster| {
-        delete(&mut cluster, &arguments.names, arguments.change).await
-    })
-}
-
-async fn delete(cluster: &mut ClusterClient, names: &[String], change: ChangeArguments) -> CommandResult {
-    let mut existing = users::describe_all(cluster).await?;
+pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+    let (names, change) = (&arguments.names, arguments.change);
+    let mut existing = users::describe_all(&mut cluster).await?;
     existing.retain(|user| names.iter().any(|name| *name == user.user.as_str()));
     if let Some(unknown) = names.iter().find(|name| !existing.iter().any(|user| user.user.as_str() == **name))
     {
@@ -35,10 +30,8 @@ async fn delete(cluster: &mut ClusterClient, names: &[String], change: ChangeArg
     }
     change.confirm(&format!("Delete {}?", describe_names("user", names)))?;
     if !change.dry_run {
-        users::delete(cluster, &existing, &Scram::ALL).await?;
+        users::delete(&mut cluster, &existing, &Scram::ALL).await?;
     }
     let verb = change.verb("deleted", "would delete");
-    names.iter().try_for_each(|name| print_line(format_args!("{verb} {name}")))?;
-    change.note_dry_run();
-    Ok(())
+    change.print_results(names.iter().map(|name| format!("{verb} {name}")), None)
 }

@@ -70,14 +70,9 @@ pub fn join(arguments: &JoinArguments) -> CommandResult {
     let mut migration =
         live::prepare_join(observer.import(), locked, &cluster).map_err(|error| failure(&error))?;
     migration.findings.extend(observer.check_broker_connection(&cluster));
-    let planned: Vec<_> =
-        migration.nodes.iter().map(|it| (it.directories.node, &it.old, &it.changes[..])).collect();
-    migration.findings.extend(effective::check_peers(
-        &planned,
-        &cluster.image,
-        &[],
-        &arguments.live.connection,
-    )?);
+    let planned = review::migrating(&migration.nodes);
+    let differences = effective::check_peers(&planned, &cluster.image, &[], &arguments.live.connection)?;
+    migration.findings.extend(differences);
     review::joining(&mut migration);
     if !arguments.yes || arguments.dry_run {
         MigrationReport::from(&migration).preflight(given.json)?;
@@ -159,8 +154,7 @@ fn check_before_switch(
         let reasons = cluster.status(&[]).waiting_for;
         findings.extend(reasons.into_iter().map(|reason| Finding::blocker("the cluster", reason, remedy)));
     }
-    report::print_findings(&findings);
-    report::check_findings(&findings)?;
+    report::print_and_check(&findings)?;
     if arguments.live.nodes.json {
         return output::json(&json!({"dry_run": true, "switched": []}));
     }
@@ -170,8 +164,8 @@ fn check_before_switch(
 }
 
 fn print_switched(migrations: &[OfflineMigration], arguments: &LiveStepArguments) -> CommandResult {
-    let nodes = || migrations.iter().flat_map(|migration| &migration.nodes);
-    let ids: Vec<i32> = nodes().map(|node| node.directories.node.get()).collect();
+    let nodes = migrations.iter().flat_map(|migration| &migration.nodes);
+    let ids: Vec<i32> = nodes.map(|node| node.directories.node.get()).collect();
     if arguments.live.nodes.json {
         return output::json(&json!({"dry_run": arguments.dry_run, "switched": ids}));
     }
@@ -179,11 +173,10 @@ fn print_switched(migrations: &[OfflineMigration], arguments: &LiveStepArguments
         return print_line("Nothing to do: the controllers already run Kastle.");
     }
     if arguments.dry_run {
-        return print_line(format_args!("Would switch: nodes {}. Nothing was changed.", output::list(ids)));
+        return report::print_dry_run("switch", &ids);
     }
     print_line("Switched. Start the controller:")?;
-    nodes()
-        .try_for_each(|node| print_line(format_args!("  kastle start {}", node.old.new_file().display())))?;
+    migrations.iter().try_for_each(report::print_start_commands)?;
     print_line("The controllers elect a leader once all of them run Kastle.")
 }
 
@@ -270,8 +263,7 @@ fn print_distinct(all: Vec<Finding>) -> CommandResult {
             findings.push(finding);
         }
     }
-    report::print_findings(&findings);
-    report::check_findings(&findings)
+    report::print_and_check(&findings)
 }
 
 fn processes(given: &NodeArguments) -> CommandResult<Vec<KafkaNode>> {

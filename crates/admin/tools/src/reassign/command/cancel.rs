@@ -11,8 +11,7 @@ use serde_json::json;
 
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
-use crate::failure::{CommandResult, print_line};
-use crate::output;
+use crate::failure::CommandResult;
 use crate::partition_selection::{PartitionArguments, summary};
 use crate::reassign::command::targets::{self, Targets};
 use crate::reassign::dirs::await_dir_moves;
@@ -52,11 +51,7 @@ async fn cancel(
         Some(targets) => targets.keys().cloned().collect(),
         // A running plan has also throttled the partitions that it has not started yet.
         None if arguments.all => partitions::describe(&mut cluster, None).await?.into_keys().collect(),
-        None => {
-            let existing =
-                partitions::describe(&mut cluster, Some(&arguments.partitions.topic_names())).await?;
-            arguments.partitions.resolve(&existing, "cancel reassignments")?
-        }
+        None => arguments.partitions.fetch(&mut cluster, "cancel reassignments").await?,
     };
     let mut moves = reassignments::list(&mut cluster).await?;
     moves.retain(|it| arguments.all || selected.contains(&it.partition));
@@ -76,19 +71,17 @@ async fn cancel(
         canceled.extend(reassignments::cancel(&mut cluster, &moves).await?);
     }
     let names: Vec<String> = canceled.iter().map(ToString::to_string).collect();
-    if arguments.target.json {
-        output::json(&arguments.change.mark(json!({ "cancelled": names })))?;
-    } else if names.is_empty() {
-        print_line("no such reassignments are in progress")?;
+    let json = arguments.target.json.then(|| json!({ "cancelled": names }));
+    if names.is_empty() {
+        arguments.change.print_result("no such reassignments are in progress", json)?;
     } else {
         let verb = arguments.change.verb("cancelled", "would cancel");
-        names.iter().try_for_each(|name| print_line(format_args!("{verb} {name}")))?;
+        arguments.change.print_results(names.iter().map(|name| format!("{verb} {name}")), json)?;
     }
     if !arguments.preserve_throttles && !arguments.change.dry_run {
         dir_moves::clear_throttle(&mut cluster, dir_moves::nodes(&named)).await?;
         throttles::clear(&mut cluster, &selected.iter().collect::<Vec<_>>()).await?;
     }
-    arguments.change.note_dry_run();
     Ok(())
 }
 

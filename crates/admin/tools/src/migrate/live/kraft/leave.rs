@@ -13,7 +13,7 @@ use super::cluster::ClusterObserver;
 use super::{files, is_split, live_stage, print_distinct, processes, step_error};
 use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::migrate::rollback::RollbackArguments;
-use crate::migrate::{ConnectionOverrides, LeaveArguments, NodeArguments, StepArguments};
+use crate::migrate::{ConnectionOverrides, LeaveArguments, NodeArguments, StepArguments, report};
 use crate::output;
 
 const ACTION: &str = "return the node to Kafka";
@@ -52,7 +52,7 @@ pub fn roll_back(arguments: &RollbackArguments) -> CommandResult {
     let has_journal = |node: &&KafkaNode| matches!(migrate::read_journal(&RealDisk, &node.file), Ok(Some(_)));
     let mut leaving: Vec<&KafkaNode> = nodes.iter().filter(has_journal).collect();
     leaving.sort_by_key(|node| node.is_broker);
-    let connection = &ConnectionOverrides { bootstrap_server: None, command_config: None };
+    let connection = &ConnectionOverrides::default();
     return_nodes(
         &nodes,
         &leaving,
@@ -152,10 +152,7 @@ fn print_result(
         return print_line("Nothing to do: none of the nodes is being migrated.");
     }
     if dry_run {
-        return print_line(format_args!(
-            "Would return to Kafka: nodes {}. Nothing was changed.",
-            output::list(ids)
-        ));
+        return report::print_dry_run("return to Kafka", ids);
     }
     print_line("Returned to Kafka. Start it:")?;
     started

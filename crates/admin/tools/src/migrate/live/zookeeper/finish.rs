@@ -63,8 +63,7 @@ pub fn leave(LeaveArguments { step: arguments, kafka_version }: &LeaveArguments)
             kafka_version.unwrap_or(node.oldest_release().max(protocol.unwrap_or(KafkaRelease::OLDEST)));
         findings.extend(node.check(&RealDisk, release).map_err(|error| refusal(&error))?);
     }
-    report::print_findings(&findings);
-    report::check_findings(&findings)
+    report::print_and_check(&findings)
         .map_err(|_| refusal(&"the findings must be fixed first; nothing was changed"))?;
     if !arguments.dry_run {
         let topic_ids = migrate::running::topic_ids::restore(&location, &[])?;
@@ -128,10 +127,7 @@ fn print_left(machine: &Machine, findings: &[Finding], dry_run: bool) -> Command
     }
     match (left.is_empty(), dry_run) {
         (true, _) => print_line("Nothing to do: none of the nodes has joined."),
-        (_, true) => print_line(format_args!(
-            "Would return to Kafka: nodes {}. Nothing was changed.",
-            output::list(left)
-        )),
+        (_, true) => report::print_dry_run("return to Kafka", &left),
         (_, false) => print_line(
             "Start Kafka, and wait with `kastle migrate status --wait` before you stop another broker.",
         ),

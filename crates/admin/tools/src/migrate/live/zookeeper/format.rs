@@ -43,8 +43,7 @@ pub fn format(arguments: &FormatArguments) -> CommandResult {
             None => format!("kastle migrate join --config {file} --yes"),
         });
     }
-    report::print_findings(&findings);
-    report::check_findings(&findings)?;
+    report::print_and_check(&findings)?;
     let dirs: Vec<_> = all.iter().flat_map(|new| &new.dirs).collect();
     if !dry_run {
         all.iter().try_for_each(|new| new.format(&RealDisk)).map_err(migration_error)?;

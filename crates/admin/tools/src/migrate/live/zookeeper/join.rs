@@ -22,14 +22,16 @@ use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::migrate::report::{self, MigrationReport};
 use crate::migrate::{
     ConnectionOverrides, JoinArguments, PreflightArguments, VoterArguments, deletions, effective,
-    migration_error, review,
+    migration_error, review, source,
 };
 use crate::output;
 
 pub fn preflight(arguments: &PreflightArguments) -> CommandResult {
     let machine = Machine::read(&arguments.cluster.nodes)?;
     let location = match &arguments.cluster.zookeeper {
-        Some(connect) => crate::migrate::source::location_of(connect, &machine.arguments)?,
+        Some(connect) => {
+            source::location_of(connect, &machine.nodes[0].file, machine.arguments.jaas.as_deref())?
+        }
         None => machine.location()?,
     };
     let mut survey =
@@ -65,8 +67,7 @@ pub fn join(arguments: &JoinArguments) -> CommandResult {
         print_note("Nothing was changed. To replace the broker, run the command again with --yes.");
         return Ok(());
     }
-    view.print_findings();
-    report::check_findings(&migration.findings)
+    report::print_and_check(&migration.findings)
         .map_err(|failure| failure.with_hint("Nothing was changed, so Kafka can be started again."))?;
     znodes::with_session(&location, async |client| znodes::add_nodes(client, &plan, &ids).await)?;
     migrate::running::topic_ids::record(&location, &ids, &migration.import.image)?;
@@ -83,9 +84,7 @@ pub fn join(arguments: &JoinArguments) -> CommandResult {
     print_line(
         "Joined. Start Kastle, and wait with `kastle migrate status --wait` before you stop another broker:",
     )?;
-    for node in &migration.nodes {
-        print_line(format_args!("  kastle start {}", node.old.new_file().display()))?;
-    }
+    report::print_start_commands(&migration)?;
     print_line("To return to Kafka, stop Kastle and run `kastle migrate leave` with the same --config.")
 }
 

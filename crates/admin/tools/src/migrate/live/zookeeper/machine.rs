@@ -10,7 +10,7 @@ use migrate::{KafkaNode, MigrationJournal, SourceMode};
 use rustix::fs::{Access, access};
 
 use crate::failure::{CommandResult, Failure};
-use crate::migrate::{NodeArguments, migration_error};
+use crate::migrate::{NodeArguments, migration_error, source};
 
 pub struct Machine {
     /// Each broker's file under Kafka, also if its file under Kastle was given.
@@ -107,12 +107,7 @@ impl Machine {
                 node.file.display()
             ))
         })?;
-        let arguments = NodeArguments {
-            configs: vec![node.file.clone()],
-            jaas: self.arguments.jaas.clone(),
-            json: false,
-        };
-        crate::migrate::source::location_of(connect, &arguments)
+        source::location_of(connect, &node.file, self.arguments.jaas.as_deref())
     }
 
     /// Reads the cluster from ZooKeeper.

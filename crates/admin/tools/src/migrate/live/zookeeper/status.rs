@@ -28,7 +28,7 @@ pub fn status(nodes: &NodeArguments, overrides: &ConnectionOverrides) -> Command
 pub fn on_quorum(machine: &Machine, overrides: &ConnectionOverrides) -> CommandResult<ClusterStatus> {
     let mut client = quorum_client(machine, overrides)?;
     let node = machine.kastle_node(&machine.nodes[0])?;
-    let own_credentials = ConnectionOverrides { bootstrap_server: None, command_config: None };
+    let own_credentials = ConnectionOverrides::default();
     let cluster = ClusterObserver::open(node.as_slice(), &own_credentials)?.observe_active()?;
     let voters = cluster.controllers.iter().map(|node| (node.id, node.is_in_sync)).collect();
     Ok(switched_status(&block_on(brokers::on_quorum(&mut client))?, &voters, &cluster.image))

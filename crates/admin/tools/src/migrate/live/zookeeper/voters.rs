@@ -44,8 +44,7 @@ pub fn voters(arguments: &VotersArguments) -> CommandResult {
         updates.extend(machine.kastle_node(node)?.map(|kastle| VoterUpdate::new(kastle, &plan)));
     }
     findings.extend(updates.iter().filter_map(check_port));
-    report::print_findings(&findings);
-    report::check_findings(&findings)?;
+    report::print_and_check(&findings)?;
     machine.check_writable()?;
     if is_changed {
         let version = cluster.kastle.plan_version;
