@@ -9,9 +9,10 @@ use super::source::MetadataSource;
 use super::{ClusterArguments, PreflightArguments, effective, execute, migration_error, review, zookeeper};
 use crate::failure::{CommandResult, print_note};
 
-/// Runs `kastle migrate plan`, or with its arguments `preflight`, which fails if a finding blocks the migration.
+/// Runs `kastle migrate preflight` if its arguments are given, and otherwise `kastle migrate plan`.
 ///
-/// The logs are read only if all nodes are stopped and on this machine.
+/// Only `preflight` fails if a finding blocks the migration. The logs are read only if all nodes are stopped and
+/// on this machine.
 pub fn inspect(cluster: &ClusterArguments, preflight: Option<&PreflightArguments>) -> CommandResult {
     let (files, json) = (&cluster.nodes.configs, cluster.nodes.json);
     let show =

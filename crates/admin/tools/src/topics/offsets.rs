@@ -23,7 +23,11 @@ pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandRe
     let rows = offsets
         .into_iter()
         .map(|(partition, it)| (partition, [it.start, it.local_start, it.remote_end, it.end]));
-    let to_json = |(partition, [start, local, copied, end]): (i32, [i64; 4])| json!({ "partition": partition, "start": start, "local": local, "copied": copied, "end": end });
+    let to_json = |(partition, [start, local, copied, end]): (i32, [i64; 4])| {
+        json!({
+            "partition": partition, "start": start, "local": local, "copied": copied, "end": end,
+        })
+    };
     let line = |(partition, offsets): (i32, [i64; 4])| {
         std::iter::once(partition.to_string()).chain(offsets.map(|offset| offset.to_string())).collect()
     };
