@@ -191,7 +191,7 @@ impl FanOut {
 
     /// Notes an error if a partition of a coordinator's internal topic has no leader. No broker lists the groups or
     /// transactions of that partition then, and none reports an error.
-    pub(crate) async fn note_missing_coordinators(&mut self, noun: &str, internal_topic: &str) {
+    pub async fn note_missing_coordinators(&mut self, noun: &str, internal_topic: &str) {
         if self.client.registered_brokers().await.is_ok_and(|all| all.iter().all(|it| !it.is_fenced)) {
             return;
         }

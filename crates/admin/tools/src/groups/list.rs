@@ -53,26 +53,24 @@ async fn list(cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let matches = |filter: &[String], value: &str| {
         filter.is_empty() || filter.iter().any(|it| it.eq_ignore_ascii_case(value))
     };
-    let mut groups = observe::listing(&mut FanOut::sequential(cluster)).await?;
+    let mut brokers = FanOut::sequential(cluster);
+    let mut groups = observe::listing(&mut brokers).await?;
     groups.retain(|_, (_, group)| {
         matches(&arguments.state, &group.group_state) && matches(&arguments.kind, &group.group_type)
     });
-    if arguments.target.json {
-        let one = |(name, (node, group)): (&String, &(i32, ListedGroup))| {
-            json!({
-                "group": name, "type": group.group_type.as_str(), "state": group.group_state.as_str(),
-                "protocol": group.protocol_type.as_str(), "coordinator": node,
-            })
-        };
-        return output::json(&groups.iter().map(one).collect());
-    }
-    let row = |(name, (node, group)): (String, (i32, ListedGroup))| {
-        let protocol =
-            if group.protocol_type.is_empty() { "-".to_owned() } else { group.protocol_type.to_string() };
-        vec![name, group.group_type.to_string(), group.group_state.to_string(), protocol, node.to_string()]
+    let to_json = |(name, (node, group)): (&String, &(i32, ListedGroup))| {
+        json!({
+            "group": name, "type": group.group_type.as_str(), "state": group.group_state.as_str(),
+            "protocol": group.protocol_type.as_str(), "coordinator": node,
+        })
     };
-    output::table(
-        &["GROUP", "TYPE", "STATE", "PROTOCOL", "COORDINATOR"],
-        groups.into_iter().map(row).collect(),
-    )
+    let row = |(name, (node, group)): (&String, &(i32, ListedGroup))| {
+        let protocol = if group.protocol_type.is_empty() { "-" } else { group.protocol_type.as_str() };
+        [name.as_str(), &*group.group_type, &*group.group_state, protocol, &node.to_string()]
+            .map(str::to_owned)
+            .into()
+    };
+    let header = ["GROUP", "TYPE", "STATE", "PROTOCOL", "COORDINATOR"];
+    output::json_or_table(arguments.target.json, groups.iter(), to_json, &header, row)?;
+    Ok(brokers.check()?)
 }

@@ -92,7 +92,7 @@ async fn risks(cluster: &mut ClusterClient, changes: &[Edit], arguments: &Argume
     let (mut risks, mut is_estimated) = (Vec::new(), false);
     for change in changes {
         let (key, old, new) = (&change.key, configs::value(&old, &change.key), change.result(None));
-        if may_delete_records(key, old, new.as_deref()) {
+        if configs::can_delete_records(key, old, new.as_deref()) {
             let (old, new) = (old.unwrap_or("its value"), new.as_deref().unwrap_or("the default"));
             risks.push(format!("Changing {key} from {old} to {new} can delete records"));
             is_estimated |= trash::is_estimated(key);
@@ -102,18 +102,6 @@ async fn risks(cluster: &mut ClusterClient, changes: &[Edit], arguments: &Argume
         risks.push("New partitions change the partition of each key, and cannot be removed".to_owned());
     }
     (risks, is_estimated)
-}
-
-/// `new` is `None` for a return to the default.
-fn may_delete_records(key: &str, old: Option<&str>, new: Option<&str>) -> bool {
-    // A negative limit is none.
-    let limit = |value: Option<&str>| value?.trim().parse::<i64>().ok().map(i64::cast_unsigned);
-    match key {
-        "retention.ms" | "retention.bytes" => limit(new).unwrap_or(0) < limit(old).unwrap_or(u64::MAX),
-        "cleanup.policy" => old != new,
-        "remote.storage.enable" => old != Some("false") && new != Some("true"),
-        _ => false,
-    }
 }
 
 async fn send(
@@ -138,17 +126,4 @@ async fn send(
         .await?
         .single()
         .map_err(|error| error.with_action("alter"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::may_delete_records;
-
-    #[test]
-    fn only_a_shorter_retention_is_a_risk() {
-        let changes = [("9", "5"), ("-1", "5"), ("5", "9"), ("5", "-1"), ("5", "5")];
-        let risks = changes.map(|(old, new)| may_delete_records("retention.ms", Some(old), Some(new)));
-        assert_eq!(risks, [true, true, false, false, false]);
-        assert!(may_delete_records("retention.bytes", Some("-1"), None));
-    }
 }

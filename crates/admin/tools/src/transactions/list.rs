@@ -35,9 +35,12 @@ pub async fn run(cluster: ClusterClient, arguments: &Arguments) -> CommandResult
         .with_producer_id_filters(arguments.producer_id.iter().copied().map(ProducerId).collect())
         .with_duration_filter(arguments.running_longer_than.unwrap_or(-1))
         .with_transactional_id_pattern(arguments.id_pattern.as_deref().map(text));
-    let listed = coordinators::list(&mut FanOut::sequential(cluster), request).await?.transactions;
+    let mut brokers = FanOut::sequential(cluster);
+    let listed = coordinators::list(&mut brokers, request).await?.transactions;
+    brokers.note_missing_coordinators("transactions", model::TRANSACTIONS_TOPIC).await;
     let header = ["TRANSACTIONAL-ID", "COORDINATOR", "PRODUCER-ID", "STATE"];
-    output::json_or_table(arguments.target.json, listed.values(), to_json, &header, row)
+    output::json_or_table(arguments.target.json, listed.values(), to_json, &header, row)?;
+    Ok(brokers.check()?)
 }
 
 fn to_json((node, state): &(i32, TransactionState)) -> Value {
