@@ -62,6 +62,7 @@ public final class Member {
         try (var consumer = new KafkaConsumer<>(settings, read, read)) {
             consumer.subscribe(List.of(topic));
             TreeSet<Integer> reported = null;
+            boolean mustCommit = false;
             while (!ended.get()) {
                 var records = consumer.poll(Duration.ofMillis(200));
                 var owned = consumer.assignment().stream().map(it -> it.partition()).collect(Collectors.toCollection(TreeSet::new));
@@ -76,21 +77,25 @@ public final class Member {
                     ends.put(record.partition(), record.offset() + 1);
                 }
                 System.out.flush();
-                if (!ends.isEmpty()) {
-                    commit(consumer, ends);
+                // A cooperative member keeps its partitions after a failed commit, and may get no further record.
+                if (mustCommit || !ends.isEmpty()) {
+                    mustCommit = !commit(consumer, ends);
                 }
             }
         }
     }
 
-    private static void commit(KafkaConsumer<String, String> consumer, Map<Integer, Long> ends) {
+    private static boolean commit(KafkaConsumer<String, String> consumer, Map<Integer, Long> ends) {
         try {
             consumer.commitSync();
             ends.forEach((partition, end) -> report("committed " + partition + " " + end));
+            return true;
         } catch (CommitFailedException | RebalanceInProgressException error) {
             report("late " + error.getClass().getSimpleName());
+            return false;
+        } finally {
+            System.out.flush();
         }
-        System.out.flush();
     }
 
     private static AtomicBoolean inputEnded() {
