@@ -117,7 +117,7 @@ impl KafkaCluster {
 
     /// Starts ZooKeeper, with the same port and data each time.
     pub fn start_zookeeper(&mut self) -> Result<()> {
-        let (data, port, spec) = (self.dir.join("zookeeper"), self.zookeeper_port, &self.spec);
+        let (data, port, spec) = (self.dir.join("zoo"), self.zookeeper_port, &self.spec);
         let lines =
             [format!("clientPortAddress=127.0.0.1\nclientPort={port}\n{}", spec.zookeeper_properties)];
         let flag = spec.zookeeper_flag.as_deref();
