@@ -44,11 +44,7 @@ fn check_outcome(node: &NodeObservation, address: &AddressObservation, report: &
         AddressOutcome::Failed(cause) => {
             let message = format!("{advertised}, which is unreachable from {origin}: {cause}");
             let start = if node.is_running { "" } else { "start the node if it is down. Otherwise " };
-            // The result of a probe, as released in version 0.3, has its cause only as text.
-            let fix = match cause.contains("certificate") {
-                true => format!("correct the keystore of node {id}, or the host in its advertised.listeners"),
-                false => format!("{start}{correct}, or the DNS entry or firewall on the way"),
-            };
+            let fix = format!("{start}{correct}, or the DNS entry, firewall or certificate on the way");
             // Such a listener may be meant for clients in a third network.
             match address.is_from_observer && address.from_broker.is_some() {
                 true => report.warn((Check::Addresses, "address-unreachable"), &[id], message, &fix),
