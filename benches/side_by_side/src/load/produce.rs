@@ -1,13 +1,14 @@
 //! Closed-loop produce load: each connection keeps a fixed number of requests in flight until the work is
 //! done.
 
+use std::collections::VecDeque;
 use std::io::{IoSlice, Write};
 use std::ops::{AddAssign, Range};
 use std::sync::Barrier;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use records::batch::BatchProducer;
 
 use crate::load::frames::ProduceFrame;
@@ -50,7 +51,7 @@ pub enum Pipelining {
 }
 
 /// The totals of a run.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 pub struct RunTotals {
     /// Completed requests.
     pub requests: u64,
@@ -62,6 +63,8 @@ pub struct RunTotals {
     pub seconds: f64,
     /// Server CPU time during the run.
     pub cpu_seconds: f64,
+    /// For each Produce request, the time from the start of its write until its response.
+    pub latencies: Vec<Duration>,
 }
 
 /// State shared by all connections.
@@ -89,6 +92,19 @@ impl RunBounds {
 }
 
 impl RunTotals {
+    /// Adds a completed Produce request.
+    pub fn count(&mut self, frame: &ProduceFrame, latency: Duration) {
+        self.requests += 1;
+        self.records += frame.records;
+        self.bytes += frame.batch_bytes;
+        self.latencies.push(latency);
+    }
+
+    /// Returns the records per second.
+    pub fn records_per_second(&self) -> f64 {
+        self.records as f64 / self.seconds
+    }
+
     /// Returns the completed requests per second.
     pub fn requests_per_second(&self) -> f64 {
         self.requests as f64 / self.seconds
@@ -112,6 +128,7 @@ impl AddAssign for RunTotals {
         self.bytes += other.bytes;
         self.seconds += other.seconds;
         self.cpu_seconds += other.cpu_seconds;
+        self.latencies.extend(other.latencies);
     }
 }
 
@@ -160,7 +177,7 @@ pub fn drive_with(
 
 fn run(mut writer: RequestWriter<'_>, shared: &ProduceProgress) -> Result<RunTotals> {
     let (mut responses, mut totals) = (ResponseBuffer::new(), RunTotals::default());
-    let (mut sent, mut acknowledged) = (0, 0);
+    let (mut sent, mut acknowledged, mut send_times) = (0, 0, VecDeque::new());
     shared.barrier.wait();
     let start_time = Instant::now();
     loop {
@@ -169,21 +186,22 @@ fn run(mut writer: RequestWriter<'_>, shared: &ProduceProgress) -> Result<RunTot
             Pipelining::Bursts(size) if sent == acknowledged => size,
             Pipelining::Bursts(_) => 0,
         };
-        let claimed = shared.claim_requests(free, start_time.elapsed());
+        let send_time = start_time.elapsed();
+        let claimed = shared.claim_requests(free, send_time);
+        send_times.extend(std::iter::repeat_n(send_time, claimed));
         writer.write(sent..sent + claimed)?;
         sent += claimed;
         if sent == acknowledged {
             return Ok(totals);
         }
         responses.fill(&mut writer.stream)?;
+        let receive_time = start_time.elapsed();
         while let Some(response) = responses.pop() {
-            ensure!(acknowledged < sent, "a response without a request");
+            let send_time = send_times.pop_front().context("a response without a request")?;
             let frame = &writer.frames[acknowledged % writer.frames.len()];
             frame.check(response)?;
             acknowledged += 1;
-            totals.requests += 1;
-            totals.records += frame.records;
-            totals.bytes += frame.batch_bytes;
+            totals.count(frame, receive_time - send_time);
         }
     }
 }

@@ -6,20 +6,21 @@ use crate::report::spread::Spread;
 use crate::report::table::markdown_table;
 use crate::server::ServerKind;
 
-use Bound::{AtLeast, AtMost};
+use Bound::{AlwaysAtMost, AtLeast, AtMost};
 use Divisor::{Floor, Included, Scenario};
 
 const HEADER: [&str; 6] = ["Scenario", "Ratio", "Kastle", "Baseline", "Target", "Met"];
 
-const TARGETS: [Target; 14] = [
+const TARGETS: &[Target] = &[
     Target::new("produce-1", "requests/s", Floor, AtLeast(0.9)),
     Target::new("produce-1-all", "requests/s", Floor, AtLeast(0.9)),
     Target::new("produce-100p-1", "records/s", Floor, AtLeast(0.9)),
     Target::new("produce-64k", "CPU-s per GB", Floor, AtMost(1.1)),
-    Target::new("fetch-hot", "CPU-s per GB", Floor, AtMost(1.2)),
-    Target::new("fetch-cold", "CPU-s per GB", Floor, AtMost(1.2)),
-    Target::new("three-1-all", "CPU µs per request", Scenario("produce-1-all"), AtMost(2.5)),
-    Target::new("three-half-load", "p99.9 / p50", Included, AtMost(5.0)),
+    Target::new("fetch-hot", "CPU-s per GB", Floor, AtMost(1.15)),
+    Target::new("fetch-cold", "CPU-s per GB", Floor, AtMost(1.15)),
+    Target::new("three-1-all", "CPU µs per request", Scenario("produce-1-all"), AtMost(3.5)),
+    Target::new("three-full-load", "p99.9 / p50", Included, AlwaysAtMost(8.0)),
+    Target::new("three-half-load", "p99.9 / p50", Included, AtMost(4.0)),
     Target::new("beside-cold-reader", "p99 beside / alone", Included, AtMost(2.0)),
     Target::new("beside-compaction", "p99 beside / alone", Included, AtMost(2.0)),
     Target::new("beside-upload", "p99 beside / alone", Included, AtMost(2.0)),
@@ -50,6 +51,8 @@ enum Divisor {
 enum Bound {
     AtLeast(f64),
     AtMost(f64),
+    /// A bound on every round instead of the median.
+    AlwaysAtMost(f64),
 }
 
 impl BenchReport {
@@ -75,6 +78,10 @@ impl Target {
         let (bound, is_met) = match self.bound {
             AtLeast(min) => (format!("{} or more", round_number(min)), ratio.median >= min),
             AtMost(max) => (format!("{} or less", round_number(max)), ratio.median <= max),
+            AlwaysAtMost(max) => (
+                format!("{} or less in every round", round_number(max)),
+                ratio.range.map_or(ratio.median, |[_, highest]| highest) <= max,
+            ),
         };
         let verdict = if is_met { "yes" } else { "no" }.to_owned();
         Some(vec![
@@ -111,15 +118,22 @@ mod tests {
             .with("produce-1", "requests/s", Kastle, &[95.0])
             .with("produce-1", "requests/s", Floor, &[100.0])
             .with("produce-1-all", "CPU µs per request", Kastle, &[10.0])
-            .with("three-1-all", "CPU µs per request", Kastle, &[30.0])
+            .with("three-1-all", "CPU µs per request", Kastle, &[40.0])
             .with("three-half-load", "p99.9 / p50", Kastle, &[4.0]);
         let expected = "\
 | Scenario        | Ratio                                         | Kastle |      Target | Met |
 |-----------------|-----------------------------------------------|-------:|------------:|----:|
 | produce-1       | requests/s, relative to the floor             |   0.95 | 0.9 or more | yes |
-| three-1-all     | CPU µs per request, relative to produce-1-all |   3.00 | 2.5 or less |  no |
-| three-half-load | p99.9 / p50                                   |   4.00 |   5 or less | yes |";
+| three-1-all     | CPU µs per request, relative to produce-1-all |   4.00 | 3.5 or less |  no |
+| three-half-load | p99.9 / p50                                   |   4.00 |   4 or less | yes |";
         assert_eq!(report.targets_table().as_deref(), Some(expected));
+    }
+
+    #[test]
+    fn one_round_can_miss_a_bound_on_every_round() {
+        let report = BenchReport::default().with("three-full-load", "p99.9 / p50", Kastle, &[4.0, 9.0, 5.0]);
+        let table = report.targets_table().expect("a table");
+        assert!(table.ends_with("| 8 or less in every round |  no |"), "{table}");
     }
 
     #[test]

@@ -4,6 +4,7 @@
 use anyhow::Result;
 
 use crate::load::frames::BatchSize;
+use crate::load::latencies::Latencies;
 use crate::load::produce::RunTotals;
 use crate::report::Measurement;
 use crate::scenario::workload::{ProduceWorkload, WorkloadTopic};
@@ -16,6 +17,8 @@ const SINGLE_ALL: ProduceWorkload = ProduceWorkload::SINGLE_ALL;
 const TEN_PER_PARTITION: ProduceWorkload =
     ProduceWorkload { size: BatchSize::Records(10), ..ProduceWorkload::single_per_partition(100) };
 const TWELVE_PARTITIONS: ProduceWorkload = ProduceWorkload { partitions: 12, connections: 1, ..BATCHES };
+const FULL_LOAD: ProduceWorkload =
+    ProduceWorkload { size: BatchSize::Records(100), acks: -1, ..TWELVE_PARTITIONS };
 
 /// The units of the reported throughput and CPU time.
 #[derive(Clone, Copy)]
@@ -28,6 +31,8 @@ enum RateUnit {
     Records,
     /// Records/s, and CPU time per request.
     RecordsAndRequests,
+    /// Records/s, CPU time per request, and the percentiles of the latency.
+    RecordsAndLatency,
 }
 
 /// The parameters of one produce scenario.
@@ -105,6 +110,14 @@ const ONE_NODE: &[ProduceParams] = &[
         unit: RateUnit::Requests,
     },
     ProduceParams {
+        name: "one-full-load",
+        description: "one node, 12 partitions round-robin, 100-record batches, acks=all, with the latency",
+        // As many requests in flight as with three leaders.
+        workload: ProduceWorkload { connections: 3, ..FULL_LOAD },
+        requests: 400_000,
+        unit: RateUnit::RecordsAndLatency,
+    },
+    ProduceParams {
         name: "produce-64k-flush",
         description: "one node, one partition, 64 KiB batches, acks=1, flush.messages=1",
         workload: ProduceWorkload { flush: true, ..BATCHES },
@@ -124,9 +137,16 @@ const THREE_NODES: &[ProduceParams] = &[
     ProduceParams {
         name: "three-12p",
         description: "three nodes, 12 partitions round-robin, 100-record batches, acks=all",
-        workload: ProduceWorkload { size: BatchSize::Records(100), acks: -1, ..TWELVE_PARTITIONS },
+        workload: FULL_LOAD,
         requests: 40_000,
         unit: RateUnit::Records,
+    },
+    ProduceParams {
+        name: "three-full-load",
+        description: "the same for longer, with the latency of each request",
+        workload: FULL_LOAD,
+        requests: 200_000,
+        unit: RateUnit::RecordsAndLatency,
     },
     ProduceParams {
         name: "three-64k",
@@ -190,13 +210,13 @@ impl ProduceParams {
         topic.warm_up(cluster, scale)?;
         let totals = topic.measure(cluster, scale.bounds(self.requests))?;
         topic.delete(cluster)?;
-        Ok(self.metrics(&totals))
+        Ok(self.metrics(totals))
     }
 
-    fn metrics(&self, totals: &RunTotals) -> Vec<Measurement> {
+    fn metrics(&self, totals: RunTotals) -> Vec<Measurement> {
         let megabytes = Measurement::new("MB/s", totals.bytes as f64 / 1e6 / totals.seconds);
         let requests = Measurement::new("requests/s", totals.requests_per_second());
-        let records = Measurement::new("records/s", totals.records as f64 / totals.seconds);
+        let records = Measurement::new("records/s", totals.records_per_second());
         let per_gigabyte = Measurement::new("CPU-s per GB", totals.cpu_seconds_per_gigabyte());
         let per_request = Measurement::new("CPU µs per request", totals.cpu_micros_per_request());
         match self.unit {
@@ -204,6 +224,20 @@ impl ProduceParams {
             RateUnit::Requests => vec![requests, per_request],
             RateUnit::Records => vec![records, per_gigabyte],
             RateUnit::RecordsAndRequests => vec![records, per_request],
+            RateUnit::RecordsAndLatency => {
+                let latencies = Latencies::new(totals.latencies);
+                let [p50, p99, p999, max] =
+                    [0.5, 0.99, 0.999, 1.0].map(|share| latencies.percentile_ms(share));
+                vec![
+                    records,
+                    per_request,
+                    Measurement::new("p50 ms", p50),
+                    Measurement::new("p99 ms", p99),
+                    Measurement::new("p99.9 ms", p999),
+                    Measurement::new("max ms", max),
+                    Measurement::note("p99.9 / p50", p999 / p50),
+                ]
+            }
         }
     }
 }

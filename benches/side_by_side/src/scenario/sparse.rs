@@ -63,11 +63,13 @@ fn run(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>
         among += reference.while_paused(|| topic.run(cluster, bounds))?;
     }
     send_request(&mut idle).context("the server closed an idle connection")?;
-    let rate = |totals: RunTotals| totals.records as f64 / totals.seconds;
     Ok(vec![
-        Measurement::new("records/s alone", rate(alone)),
-        Measurement::new("records/s among the idle ones", rate(among)),
-        Measurement::note("throughput among / alone", rate(among) / rate(alone)),
+        Measurement::new("records/s alone", alone.records_per_second()),
+        Measurement::new("records/s among the idle ones", among.records_per_second()),
+        Measurement::note(
+            "throughput among / alone",
+            among.records_per_second() / alone.records_per_second(),
+        ),
         Measurement::note(
             "CPU per record among / alone",
             among.cpu_micros_per_request() / alone.cpu_micros_per_request(),

@@ -80,7 +80,7 @@ fn alternate(
         }
         Ok(totals.requests_per_second())
     })?;
-    let mut totals = [RunTotals::default(); 2];
+    let mut totals = <[RunTotals; 2]>::default();
     for uses_tls in ALTERNATION {
         topic.uses_tls = uses_tls;
         totals[usize::from(uses_tls)] +=
