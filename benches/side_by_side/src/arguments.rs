@@ -28,6 +28,9 @@ pub struct Arguments {
     /// Time limit of each warm-up. Defaults to 120, or 3 with --short.
     #[arg(long, value_name = "SECONDS")]
     warm_up_max: Option<u64>,
+    /// Free memory to touch before the runs, or 0 for none. Defaults to 10, or 3 with --short.
+    #[arg(long, value_name = "GIB")]
+    touch_gib: Option<u16>,
     /// Servers to measure.
     #[arg(long, value_delimiter = ',', default_value = "kafka,kastle,floor")]
     servers: Vec<ServerKind>,
@@ -85,6 +88,11 @@ impl Arguments {
     pub fn scale(&self) -> Scale {
         let warm_up_max = Duration::from_secs(self.warm_up_max.unwrap_or(if self.short { 3 } else { 120 }));
         Scale { short: self.short, value_bytes: self.value_bytes, warm_up_max }
+    }
+
+    /// Returns the size of the memory to touch. The default covers three JVMs and the largest topic.
+    pub fn touched_bytes(&self) -> u64 {
+        u64::from(self.touch_gib.unwrap_or(if self.short { 3 } else { 10 })) << 30
     }
 
     /// Returns the number of rounds.

@@ -12,6 +12,7 @@
 mod arguments;
 mod floor;
 mod load;
+mod memory;
 mod os;
 mod report;
 mod rounds;
@@ -53,6 +54,8 @@ fn measure(arguments: &Arguments, scenarios: &[Scenario]) -> Result<BenchReport>
     let kinds = arguments.kinds();
     let software = Software::find(&kinds, arguments.baseline.as_deref())?;
     let dir = arguments.data_dir()?;
+    let _touched = memory::touch(arguments.touched_bytes())
+        .context("cannot touch the free memory; skip that with --touch-gib 0")?;
     let (scale, rounds) = (arguments.scale(), arguments.rounds());
     let plan = rounds::BenchPlan { software: &software, kinds: &kinds, scale, dir: dir.path(), rounds };
     rounds::run(&plan, scenarios, |report| save(arguments, report))

@@ -41,6 +41,19 @@ pub fn evict(file: &File) -> io::Result<()> {
     on_linux!(rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed))
 }
 
+/// Creates a file that is stored only in memory.
+pub fn memory_file() -> io::Result<File> {
+    on_linux!(rustix::fs::memfd_create("side-by-side", rustix::fs::MemfdFlags::CLOEXEC).map(File::from))
+}
+
+/// Frees a range of a file.
+pub fn punch_hole(file: &File, at: u64, len: u64) -> io::Result<()> {
+    on_linux!({
+        use rustix::fs::FallocateFlags as Flags;
+        rustix::fs::fallocate(file, Flags::PUNCH_HOLE | Flags::KEEP_SIZE, at, len)
+    })
+}
+
 /// Returns the CPU time of a process.
 pub fn cpu_seconds(pid: libc::pid_t) -> io::Result<f64> {
     on_linux!({
