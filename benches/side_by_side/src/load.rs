@@ -16,3 +16,4 @@ pub mod raw;
 pub mod responses;
 pub mod schedule;
 pub mod stream;
+pub mod transactional;

@@ -14,6 +14,7 @@ mod latency;
 mod memory;
 mod offsets;
 mod produce;
+mod quotas;
 mod restart;
 mod security;
 mod shutdown;
@@ -142,6 +143,7 @@ impl Scenario {
 pub fn select(names: &[String], huge: bool) -> Vec<Scenario> {
     // Scenarios that can share a cluster are adjacent, so that they also share its JVM's compiled code.
     let mut all = produce::scenarios();
+    all.extend(quotas::scenarios());
     all.extend(fetch::scenarios());
     all.extend(clients::scenarios());
     all.extend(transactions::scenarios());

@@ -9,7 +9,7 @@ use records::batch::{BatchBuilder, NewRecord};
 use wire::api::ApiKey;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use wire::messages::{BrokerId, FetchRequest, ProduceRequest, RequestKind, text, topic};
+use wire::messages::{BrokerId, FetchRequest, ProduceRequest, RequestKind, TransactionalId, text, topic};
 
 /// The Produce version of all measurements, and the only one that the floor supports.
 pub const PRODUCE: i16 = 12;
@@ -113,6 +113,8 @@ pub struct ProduceFrame {
     pub batches: Vec<Range<usize>>,
     /// Whether closed-loop load sends it with a producer ID and sequence numbers.
     pub is_idempotent: bool,
+    /// The transactional ID in the request. Closed-loop load begins and commits the transaction.
+    pub transactional_id: Option<String>,
     /// Position of the first partition's result in the response.
     first_result: usize,
 }
@@ -120,12 +122,26 @@ pub struct ProduceFrame {
 impl ProduceFrame {
     /// Encodes a request with one batch for each of `partitions` of `name`.
     pub fn new(name: &str, partitions: &[i32], batch: &EncodedBatch, acks: i16) -> Result<Self> {
+        Self::transactional(None, name, partitions, batch, acks)
+    }
+
+    /// Encodes the same with a transactional ID, if there is one.
+    pub fn transactional(
+        transactional_id: Option<String>,
+        name: &str,
+        partitions: &[i32],
+        batch: &EncodedBatch,
+        acks: i16,
+    ) -> Result<Self> {
         let data = partitions.iter().map(|&index| {
             PartitionProduceData::default().with_index(index).with_records(Some(batch.bytes.clone().into()))
         });
         let data = TopicProduceData::default().with_name(topic(name)).with_partition_data(data.collect());
-        let request =
-            ProduceRequest::default().with_acks(acks).with_timeout_ms(TIMEOUT_MS).with_topic_data(vec![data]);
+        let request = ProduceRequest::default()
+            .with_transactional_id(transactional_id.as_deref().map(|id| TransactionalId(text(id))))
+            .with_acks(acks)
+            .with_timeout_ms(TIMEOUT_MS)
+            .with_topic_data(vec![data]);
         let count = partitions.len();
         let counts = varint_bytes(2) + varint_bytes(name.len() + 1) + varint_bytes(count + 1);
         let bytes = encode(ApiKey::Produce, PRODUCE, &request.into())?;
@@ -133,6 +149,7 @@ impl ProduceFrame {
             batches: find_batches(&bytes, &batch.bytes, count)
                 .context("a batch is missing in the request")?,
             is_idempotent: false,
+            transactional_id,
             bytes,
             records: batch.records * count as u64,
             batch_bytes: (batch.bytes.len() * count) as u64,

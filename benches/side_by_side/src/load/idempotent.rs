@@ -8,9 +8,11 @@ use crate::load::frames::ProduceFrame;
 // Positions in a record batch. The CRC covers everything after it.
 const CRC_AT: usize = 17;
 const CRC_END: usize = 21;
+const ATTRIBUTES_LOW_AT: usize = 22;
 const PRODUCER_ID_AT: usize = 43;
 const PRODUCER_EPOCH_AT: usize = 51;
 const BASE_SEQUENCE_AT: usize = 53;
+const TRANSACTIONAL: u8 = 0x10;
 
 /// Appends `frame` to `out` as `producer` sends it after sending it `repetition` times.
 ///
@@ -23,6 +25,9 @@ pub fn append_sequenced(frame: &ProduceFrame, producer: BatchProducer, repetitio
     let sequence = (repetition * records_per_batch % (1 << 31)) as i32;
     for range in &frame.batches {
         let batch = &mut out[start..][range.clone()];
+        if frame.transactional_id.is_some() {
+            batch[ATTRIBUTES_LOW_AT] |= TRANSACTIONAL;
+        }
         batch[PRODUCER_ID_AT..][..8].copy_from_slice(&producer.id.get().to_be_bytes());
         batch[PRODUCER_EPOCH_AT..][..2].copy_from_slice(&producer.epoch.get().to_be_bytes());
         batch[BASE_SEQUENCE_AT..][..4].copy_from_slice(&sequence.to_be_bytes());

@@ -15,6 +15,7 @@ use crate::load::frames::ProduceFrame;
 use crate::load::idempotent::append_sequenced;
 use crate::load::responses::ResponseBuffer;
 use crate::load::stream::LoadStream;
+use crate::load::transactional::{NEWER, TxnConnection};
 use crate::server::BenchCluster;
 
 /// The Java producer's default `max.in.flight.requests.per.connection`.
@@ -82,6 +83,8 @@ struct RequestWriter<'a> {
     /// Set if the frames are idempotent. Each run has new producers, whose sequence numbers start at 0.
     producer: Option<BatchProducer>,
     sequenced: Vec<u8>,
+    /// Set if the frames are transactional.
+    transaction: Option<TxnConnection>,
 }
 
 impl RunBounds {
@@ -192,6 +195,9 @@ fn run(mut writer: RequestWriter<'_>, shared: &ProduceProgress) -> Result<RunTot
         writer.write(sent..sent + claimed)?;
         sent += claimed;
         if sent == acknowledged {
+            if let Some(transaction) = writer.transaction.as_mut().filter(|_| sent > 0) {
+                transaction.commit()?;
+            }
             return Ok(totals);
         }
         responses.fill(&mut writer.stream)?;
@@ -219,13 +225,14 @@ impl ProduceProgress {
 
 impl<'a> RequestWriter<'a> {
     fn connect(cluster: &BenchCluster<'_>, connection: &'a ProduceConnection) -> Result<Self> {
-        let is_idempotent = connection.frames.iter().any(|frame| frame.is_idempotent);
-        Ok(Self {
-            stream: cluster.dial(connection.port)?,
-            frames: &connection.frames,
-            producer: is_idempotent.then(|| cluster.new_producer()).transpose()?,
-            sequenced: Vec::new(),
-        })
+        let (port, frames) = (connection.port, &connection.frames);
+        let id = frames[0].transactional_id.as_deref();
+        let transaction = id.map(|id| TxnConnection::begin(port, id, NEWER)).transpose()?;
+        let producer = match &transaction {
+            Some(transaction) => Some(transaction.producer),
+            None => frames[0].is_idempotent.then(|| cluster.new_producer()).transpose()?,
+        };
+        Ok(Self { stream: cluster.dial(port)?, frames, producer, sequenced: Vec::new(), transaction })
     }
 
     /// Sends the requests with these numbers, with one write if the socket accepts it.

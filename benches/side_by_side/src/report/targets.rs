@@ -6,7 +6,7 @@ use crate::report::spread::Spread;
 use crate::report::table::markdown_table;
 use crate::server::ServerKind;
 
-use Bound::{AlwaysAtMost, AtLeast, AtMost};
+use Bound::{AlwaysAtMost, AtLeast, AtMost, Unbounded};
 use Divisor::{Floor, Included, Scenario};
 
 const HEADER: [&str; 6] = ["Scenario", "Ratio", "Kastle", "Baseline", "Target", "Met"];
@@ -14,6 +14,8 @@ const HEADER: [&str; 6] = ["Scenario", "Ratio", "Kastle", "Baseline", "Target", 
 const TARGETS: &[Target] = &[
     Target::new("produce-1", "requests/s", Floor, AtLeast(0.9)),
     Target::new("produce-1-all", "requests/s", Floor, AtLeast(0.9)),
+    Target::new("produce-1-txn", "requests/s", Scenario("produce-1-idempotent"), Unbounded),
+    Target::new("quota-unused", "throughput with / without", Included, AtLeast(0.95)),
     Target::new("produce-100p-1", "records/s", Floor, AtLeast(0.9)),
     Target::new("produce-64k", "CPU-s per GB", Floor, AtMost(1.1)),
     Target::new("fetch-hot", "CPU-s per GB", Floor, AtMost(1.15)),
@@ -53,6 +55,8 @@ enum Bound {
     AtMost(f64),
     /// A bound on every round instead of the median.
     AlwaysAtMost(f64),
+    /// None. The ratio is only reported.
+    Unbounded,
 }
 
 impl BenchReport {
@@ -82,8 +86,16 @@ impl Target {
                 format!("{} or less in every round", round_number(max)),
                 ratio.range.map_or(ratio.median, |[_, highest]| highest) <= max,
             ),
+            Unbounded => (String::new(), true),
         };
-        let verdict = if is_met { "yes" } else { "no" }.to_owned();
+        let verdict = if bound.is_empty() {
+            ""
+        } else if is_met {
+            "yes"
+        } else {
+            "no"
+        }
+        .to_owned();
         Some(vec![
             self.scenario.to_owned(),
             name,

@@ -48,7 +48,7 @@ pub fn scenarios() -> Vec<Scenario> {
         scenario(
             "count-produce-1-idempotent",
             "the same for produce-1-idempotent",
-            pipelined(ProduceWorkload { is_idempotent: true, ..ProduceWorkload::SINGLE_ALL }),
+            pipelined(ProduceWorkload::SINGLE_IDEMPOTENT),
         ),
         scenario(
             "count-produce-100p-1",

@@ -7,7 +7,7 @@ use crate::load::frames::BatchSize;
 use crate::load::latencies::Latencies;
 use crate::load::produce::RunTotals;
 use crate::report::Measurement;
-use crate::scenario::workload::{ProduceWorkload, WorkloadTopic};
+use crate::scenario::workload::{ProduceWorkload, ProducerKind, WorkloadTopic};
 use crate::scenario::{Scale, Scenario};
 use crate::server::BenchCluster;
 
@@ -105,7 +105,14 @@ const ONE_NODE: &[ProduceParams] = &[
     ProduceParams {
         name: "produce-1-idempotent",
         description: "the same with a producer ID and sequence numbers for each connection",
-        workload: ProduceWorkload { is_idempotent: true, ..SINGLE_ALL },
+        workload: ProduceWorkload::SINGLE_IDEMPOTENT,
+        requests: 200_000,
+        unit: RateUnit::Requests,
+    },
+    ProduceParams {
+        name: "produce-1-txn",
+        description: "the same in one transaction for each connection",
+        workload: ProduceWorkload { producer: ProducerKind::Transactional, ..SINGLE_ALL },
         requests: 200_000,
         unit: RateUnit::Requests,
     },
@@ -197,7 +204,9 @@ pub fn three_node_scenarios() -> Vec<Scenario> {
 
 fn scenario(params: ProduceParams, nodes: i32) -> Scenario {
     Scenario {
-        has_floor: nodes == 1 && !params.workload.flush,
+        has_floor: nodes == 1
+            && !params.workload.flush
+            && params.workload.producer != ProducerKind::Transactional,
         ..Scenario::shared(params.name, params.description, nodes, move |cluster, scale| {
             params.run(cluster, scale)
         })

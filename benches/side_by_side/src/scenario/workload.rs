@@ -19,6 +19,8 @@ const STORED_BYTES_MAX: u64 = 1 << 30;
 const SYNCED_BYTES_MAX: u64 = 256 << 20;
 /// Time limit for the first requests to a new topic.
 const FIRST_REQUESTS_TIMEOUT: Duration = Duration::from_secs(30);
+/// Whether each run of a comparison has the feature. In this order, a drift of the machine affects both alike.
+const ALTERNATION: [bool; 8] = [false, true, true, false, true, false, false, true];
 
 /// The shape of the requests and of the topic.
 #[derive(Clone, Copy)]
@@ -33,10 +35,21 @@ pub struct ProduceWorkload {
     pub acks: i16,
     /// Whether the topic has `flush.messages=1`.
     pub flush: bool,
-    /// Whether the batches have a producer ID and sequence numbers. Only for closed-loop load.
-    pub is_idempotent: bool,
+    /// The guarantees of the producers. Only closed-loop load supports others than the plain ones.
+    pub producer: ProducerKind,
     /// Connections to each leader.
     pub connections: usize,
+}
+
+/// The guarantees of a producer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ProducerKind {
+    /// None.
+    Plain,
+    /// Its batches have a producer ID and sequence numbers.
+    Idempotent,
+    /// Each run is also one transaction (KIP-890). Only for one node.
+    Transactional,
 }
 
 /// An existing topic, and the connections that write the workload to it.
@@ -58,13 +71,15 @@ impl ProduceWorkload {
         size: BatchSize::Bytes(64 << 10),
         acks: 1,
         flush: false,
-        is_idempotent: false,
+        producer: ProducerKind::Plain,
         connections: 2,
     };
     /// One record per request to one partition with `acks=1`.
     pub const SINGLE: Self = Self { size: BatchSize::Records(1), connections: 4, ..Self::BATCHES };
     /// The same with `acks=all`.
     pub const SINGLE_ALL: Self = Self { acks: -1, ..Self::SINGLE };
+    /// The same with idempotence.
+    pub const SINGLE_IDEMPOTENT: Self = Self { producer: ProducerKind::Idempotent, ..Self::SINGLE_ALL };
 
     /// Returns a request with one record for each of `partitions`.
     pub const fn single_per_partition(partitions: i32) -> Self {
@@ -111,6 +126,34 @@ impl WorkloadTopic {
         self.run(cluster, bounds)
     }
 
+    /// Warms up, measures alternately without and with a feature, and deletes the topic. Returns the totals in
+    /// that order. `switch` turns the feature on or off, and its last call turns it off.
+    pub fn alternate(
+        mut self,
+        cluster: &mut BenchCluster<'_>,
+        scale: &Scale,
+        switch: impl Fn(&BenchCluster<'_>, &mut Self, bool) -> Result<()>,
+    ) -> Result<[RunTotals; 2]> {
+        // Each window has both, because a JVM discards code that it compiled for only one of them.
+        warm_up::until_steady(cluster, scale, |cluster, window| {
+            let mut totals = RunTotals::default();
+            for is_on in [false, true] {
+                switch(cluster, &mut self, is_on)?;
+                totals += self.run(cluster, RunBounds::lasting(window / 2))?;
+            }
+            Ok(totals.requests_per_second())
+        })?;
+        let mut totals = <[RunTotals; 2]>::default();
+        for is_on in ALTERNATION {
+            switch(cluster, &mut self, is_on)?;
+            totals[usize::from(is_on)] +=
+                self.measure(cluster, RunBounds::lasting(scale.min_duration() / 3))?;
+        }
+        switch(cluster, &mut self, false)?;
+        self.delete(cluster)?;
+        Ok(totals)
+    }
+
     /// Recreates or syncs the topic, so that no writeback of earlier runs slows down the next one.
     pub fn clear_dirty_pages(&mut self, cluster: &mut BenchCluster<'_>) -> Result<()> {
         self.recreate_above(cluster, SYNCED_BYTES_MAX)?;
@@ -154,25 +197,35 @@ impl WorkloadTopic {
         self.connections.clear();
         self.stored_bytes = 0;
         for (port, partitions) in led {
-            let frames = partitions.chunks(self.workload.per_request).map(|indexes| self.frame(indexes));
-            let mut connection = ProduceConnection { port, frames: frames.collect::<Result<_>>()? };
-            // The first write to a partition opens its files and waits for its followers to start fetching.
-            let requests = connection.frames.len() as u64;
-            let bounds = RunBounds { requests, limit: FIRST_REQUESTS_TIMEOUT, ..RunBounds::default() };
-            drive(cluster, std::slice::from_ref(&connection), bounds)?;
-            for _ in 0..self.workload.connections {
-                self.connections.push(connection.clone());
+            for number in 0..self.workload.connections {
+                let mut connection = self.connection(port, &partitions)?;
+                if number == 0 {
+                    // The first write to a partition opens its files and waits for its followers to start
+                    // fetching.
+                    let requests = connection.frames.len() as u64;
+                    let bounds =
+                        RunBounds { requests, limit: FIRST_REQUESTS_TIMEOUT, ..RunBounds::default() };
+                    drive(cluster, std::slice::from_ref(&connection), bounds)?;
+                }
                 // Each connection starts with other partitions.
-                let step = connection.frames.len() / self.workload.connections;
-                connection.frames.rotate_left(step);
+                let count = connection.frames.len();
+                connection.frames.rotate_left(number * count / self.workload.connections);
+                self.connections.push(connection);
             }
         }
         Ok(())
     }
 
-    fn frame(&self, partitions: &[i32]) -> Result<ProduceFrame> {
-        let mut frame = ProduceFrame::new(self.name, partitions, &self.batch, self.workload.acks)?;
-        frame.is_idempotent = self.workload.is_idempotent;
-        Ok(frame)
+    /// Encodes the requests of the next connection.
+    fn connection(&self, port: u16, partitions: &[i32]) -> Result<ProduceConnection> {
+        let ProduceWorkload { per_request, acks, producer, .. } = self.workload;
+        let id = (producer == ProducerKind::Transactional)
+            .then(|| format!("{}-{}", self.name, self.connections.len()));
+        let frames = partitions.chunks(per_request).map(|indexes| {
+            let mut frame = ProduceFrame::transactional(id.clone(), self.name, indexes, &self.batch, acks)?;
+            frame.is_idempotent = producer != ProducerKind::Plain;
+            Ok(frame)
+        });
+        Ok(ProduceConnection { port, frames: frames.collect::<Result<_>>()? })
     }
 }

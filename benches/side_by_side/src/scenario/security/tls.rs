@@ -4,7 +4,7 @@ use anyhow::Result;
 use wire::messages::ApiVersionsRequest;
 
 use crate::load::churn::{self, ChurnResult};
-use crate::load::produce::{RunBounds, RunTotals};
+use crate::load::produce::RunTotals;
 use crate::load::raw::RawConnection;
 use crate::report::Measurement;
 use crate::scenario::workload::{ProduceWorkload, WorkloadTopic};
@@ -13,8 +13,6 @@ use crate::server::BenchCluster;
 
 const TOPIC: &str = "secured";
 const REQUESTS: u64 = 24_000;
-/// Whether each run of the comparison uses TLS. In this order, a drift of the machine affects both alike.
-const ALTERNATION: [bool; 8] = [false, true, true, false, true, false, false, true];
 
 pub fn produce_batches(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>> {
     let mut topic = WorkloadTopic::create(cluster, TOPIC, ProduceWorkload::BATCHES, scale)?;
@@ -70,22 +68,8 @@ fn alternate(
     workload: ProduceWorkload,
     scale: &Scale,
 ) -> Result<[RunTotals; 2]> {
-    let mut topic = WorkloadTopic::create(cluster, TOPIC, workload, scale)?;
-    // Each window has both, because a JVM discards code that it compiled for only one of them.
-    warm_up::until_steady(cluster, scale, |cluster, window| {
-        let mut totals = RunTotals::default();
-        for uses_tls in [false, true] {
-            topic.uses_tls = uses_tls;
-            totals += topic.run(cluster, RunBounds::lasting(window / 2))?;
-        }
-        Ok(totals.requests_per_second())
-    })?;
-    let mut totals = <[RunTotals; 2]>::default();
-    for uses_tls in ALTERNATION {
+    WorkloadTopic::create(cluster, TOPIC, workload, scale)?.alternate(cluster, scale, |_, topic, uses_tls| {
         topic.uses_tls = uses_tls;
-        totals[usize::from(uses_tls)] +=
-            topic.measure(cluster, RunBounds::lasting(scale.min_duration() / 3))?;
-    }
-    topic.delete(cluster)?;
-    Ok(totals)
+        Ok(())
+    })
 }
