@@ -16,6 +16,7 @@ mod offsets;
 mod produce;
 mod quotas;
 mod restart;
+mod scattered;
 mod security;
 mod shutdown;
 mod sparse;
@@ -152,6 +153,7 @@ pub fn select(names: &[String], huge: bool) -> Vec<Scenario> {
     all.extend(fixed_rate::scenarios());
     all.extend(latency::scenarios());
     all.extend(interference::scenarios());
+    all.extend(scattered::scenarios());
     all.extend(sparse::scenarios(huge));
     all.extend(catch_up::scenarios());
     all.extend(memory::scenarios());

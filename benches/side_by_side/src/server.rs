@@ -2,6 +2,7 @@
 
 mod admin;
 mod build;
+mod cgroup;
 mod cluster;
 mod cpu;
 pub mod files;

@@ -1,38 +1,43 @@
 //! Fetch load that repeatedly reads previously produced data. The records are discarded in the kernel.
 
 use std::io::{Read, Write};
+use std::ops::Range;
 use std::sync::Barrier;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use records::batch::Batches;
 
-use crate::load::frames::{FetchFrame, read_fetch_head};
+use crate::load::frames::{FETCH_PARTITION_HEAD, FetchFrame, fetched_bytes};
 use crate::load::produce::RunTotals;
 use crate::load::stream::LoadStream;
 use crate::server::BenchCluster;
 
-/// One connection, which reads one partition from start to end in a loop.
+/// One connection, which reads its partitions from start to end in a loop, or at random offsets.
 #[derive(Clone, Debug)]
 pub struct FetchConnection {
     /// The leader's port.
     pub port: u16,
     /// The topic.
     pub name: String,
-    /// The partition.
-    pub index: i32,
+    /// The partitions of each request.
+    pub indexes: Range<i32>,
+    /// `max.partition.fetch.bytes`.
+    pub partition_bytes: i32,
+    /// Whether each request is for random offsets.
+    pub is_random: bool,
     /// Size of each stored batch.
     pub batch_bytes: u64,
     /// Records per stored batch.
     pub batch_records: u64,
-    /// Number of stored batches.
+    /// Number of stored batches in each partition.
     pub batches: u64,
 }
 
 impl FetchConnection {
-    /// Returns the size of the partition.
+    /// Returns the size of its partitions.
     pub fn stored_bytes(&self) -> u64 {
-        self.batches * self.batch_bytes
+        self.indexes.len() as u64 * self.batches * self.batch_bytes
     }
 }
 
@@ -75,58 +80,56 @@ fn run(
     limit: Duration,
 ) -> Result<RunTotals> {
     let start_time = Instant::now();
-    let mut frame = FetchFrame::new(&connection.name, connection.index, 500)?;
-    let mut head = vec![0; 4 + frame.response_head];
+    let mut frame =
+        FetchFrame::new(&connection.name, connection.indexes.clone(), connection.partition_bytes)?;
+    let mut head = vec![0; frame.response_head];
     let mut scratch = vec![0; 1 << 20];
     let mut totals = RunTotals::default();
-    let mut batch = 0;
+    let mut random = fastrand::Rng::with_seed(u64::try_from(connection.indexes.start)?);
+    let mut next_batches = vec![0; connection.indexes.len()];
     while totals.bytes < bytes && start_time.elapsed() < limit {
-        frame.set_offset(i64::try_from(batch * connection.batch_records)?);
+        for (position, batch) in next_batches.iter_mut().enumerate() {
+            if connection.is_random {
+                *batch = random.u64(..connection.batches);
+            }
+            frame.set_offset(position, i64::try_from(*batch * connection.batch_records)?);
+        }
         stream.write_all(&frame.bytes)?;
-        stream.read_exact(&mut head).context("no response")?;
-        let (error, partition_error, records) =
-            read_fetch_head(&head, connection.name.len()).context("truncated Fetch response header")?;
-        ensure!(
-            (error, partition_error) == (0, 0),
-            "Fetch failed with error {error} and partition error {partition_error}"
-        );
-        let records = u64::try_from(records)?;
-        if totals.requests == 0 {
-            verify(&mut stream, records)?;
-        } else {
-            discard(&mut stream, records, &mut scratch)?;
+        let (records_before, mut head) = (totals.records, head.as_mut_slice());
+        for (index, batch) in connection.indexes.clone().zip(&mut next_batches) {
+            stream.read_exact(head).context("no response")?;
+            let size = fetched_bytes(head, index)?;
+            head = &mut head[..FETCH_PARTITION_HEAD];
+            if totals.bytes == 0 && size > 0 {
+                verify(&mut stream, size)?;
+            } else {
+                discard(&mut stream, size, &mut scratch)?;
+            }
+            let complete_batches = size as u64 / connection.batch_bytes;
+            totals.bytes += size as u64;
+            totals.records += complete_batches * connection.batch_records;
+            *batch = (*batch + complete_batches) % connection.batches;
         }
-        let complete_batches = records / connection.batch_bytes;
-        ensure!(
-            complete_batches > 0,
-            "a response of {records} bytes has no complete batch of {} bytes",
-            connection.batch_bytes
-        );
+        ensure!(totals.records > records_before, "a Fetch response has no complete batch");
         totals.requests += 1;
-        totals.bytes += records;
-        totals.records += complete_batches * connection.batch_records;
-        batch += complete_batches;
-        if batch >= connection.batches {
-            batch = 0;
-        }
     }
     Ok(totals)
 }
 
 /// Discards the next `count` bytes.
-fn discard(stream: &mut LoadStream, mut count: u64, scratch: &mut [u8]) -> Result<()> {
+fn discard(stream: &mut LoadStream, mut count: usize, scratch: &mut [u8]) -> Result<()> {
     while count > 0 {
-        let max = scratch.len().min(usize::try_from(count)?);
+        let max = scratch.len().min(count);
         let dropped = stream.discard(&mut scratch[..max])?;
         ensure!(dropped > 0, "the server closed a connection");
-        count -= dropped as u64;
+        count -= dropped;
     }
     Ok(())
 }
 
-/// Reads and validates the first response, so that a server cannot be fast by returning wrong data.
-fn verify(stream: &mut LoadStream, count: u64) -> Result<()> {
-    let mut records = vec![0; usize::try_from(count)?];
+/// Reads and validates the first records, so that a server cannot be fast by returning wrong data.
+fn verify(stream: &mut LoadStream, count: usize) -> Result<()> {
+    let mut records = vec![0; count];
     stream.read_exact(&mut records)?;
     let mut batches = 0;
     for batch in Batches::new(&records) {

@@ -16,7 +16,7 @@ pub const PRODUCE: i16 = 12;
 /// The Fetch version. It is not flexible, so response fields have fixed positions.
 pub const FETCH: i16 = 11;
 /// The Java consumer's default `max.partition.fetch.bytes`.
-const FETCH_BYTES: i32 = 1 << 20;
+pub const FETCH_BYTES: i32 = 1 << 20;
 const TIMEOUT_MS: i32 = 30_000;
 /// Placeholder by which the fetch offset is located in the encoded request.
 const OFFSET_PLACEHOLDER: i64 = 0x5a5a_1234_5a5a_4321;
@@ -27,6 +27,14 @@ const RESPONSE_HEAD: usize = 4 + 4 + 1;
 const PARTITION_RESULT: usize = 4 + 2 + 8 + 8 + 8 + 1 + 1 + 1;
 /// Size of the topic's tags, the throttle time and the final tags.
 const RESPONSE_TAIL: usize = 1 + 4 + 1;
+/// Size of a partition in a Fetch request: index, leader epoch, fetch offset, log start offset and limit.
+const FETCH_PARTITION: usize = 4 + 4 + 8 + 8 + 4;
+/// Size of a Fetch response's length, correlation ID, throttle time, error, session ID, topic count, name length
+/// and partition count.
+const FETCH_TOPIC_HEAD: usize = 4 + 4 + 4 + 2 + 4 + 4 + 2 + 4;
+/// Size of a fetched partition's index, error, three offsets, empty aborted transactions, preferred replica, and
+/// the records' length.
+pub const FETCH_PARTITION_HEAD: usize = 4 + 2 + 24 + 4 + 4 + 4;
 
 /// The size of each batch.
 #[derive(Clone, Copy, Debug)]
@@ -197,60 +205,69 @@ fn varint_bytes(value: usize) -> usize {
     if value < 0x80 { 1 } else { 2 }
 }
 
-/// An encoded sessionless Fetch request for one partition.
+/// An encoded sessionless Fetch request for partitions of one topic.
 #[derive(Clone, Debug)]
 pub struct FetchFrame {
     /// The frame, including its length prefix.
     pub bytes: Vec<u8>,
-    offset_at: usize,
-    /// Size of the response before the records, without the length prefix.
+    /// Size of the response up to the records of the first partition, including the length prefix.
     pub response_head: usize,
+    first_offset_at: usize,
 }
 
 impl FetchFrame {
-    /// Encodes a request for partition `index` of `name` that waits up to `wait_ms`.
-    pub fn new(name: &str, index: i32, wait_ms: i32) -> Result<Self> {
-        let partition = FetchPartition::default()
-            .with_partition(index)
-            .with_current_leader_epoch(-1)
-            .with_fetch_offset(OFFSET_PLACEHOLDER)
-            .with_log_start_offset(-1)
-            .with_partition_max_bytes(FETCH_BYTES);
-        let item = FetchTopic::default().with_topic(topic(name)).with_partitions(vec![partition]);
+    /// Encodes a request for up to `partition_bytes` of each of the partitions `indexes` of `name`.
+    pub fn new(name: &str, indexes: Range<i32>, partition_bytes: i32) -> Result<Self> {
+        let partition = |index| {
+            FetchPartition::default()
+                .with_partition(index)
+                .with_current_leader_epoch(-1)
+                .with_fetch_offset(OFFSET_PLACEHOLDER)
+                .with_log_start_offset(-1)
+                .with_partition_max_bytes(partition_bytes)
+        };
+        let item =
+            FetchTopic::default().with_topic(topic(name)).with_partitions(indexes.map(partition).collect());
         let request = FetchRequest::default()
             .with_replica_id(BrokerId(-1))
-            .with_max_wait_ms(wait_ms)
+            .with_max_wait_ms(500)
             .with_min_bytes(1)
             .with_max_bytes(50 << 20)
             .with_session_epoch(-1)
             .with_topics(vec![item]);
         let bytes = encode(ApiKey::Fetch, FETCH, &request.into())?;
         let placeholder = OFFSET_PLACEHOLDER.to_be_bytes();
-        let offset_at = bytes
+        let first_offset_at = bytes
             .windows(8)
             .position(|part| part == placeholder)
             .context("the offset placeholder is missing")?;
-        Ok(Self { bytes, offset_at, response_head: fetch_head(name) })
+        Ok(Self {
+            bytes,
+            response_head: FETCH_TOPIC_HEAD + name.len() + FETCH_PARTITION_HEAD,
+            first_offset_at,
+        })
     }
 
-    /// Sets the fetch offset.
-    pub fn set_offset(&mut self, offset: i64) {
-        self.bytes[self.offset_at..self.offset_at + 8].copy_from_slice(&offset.to_be_bytes());
+    /// Sets the fetch offset of the partition at `position` in the request.
+    pub fn set_offset(&mut self, position: usize, offset: i64) {
+        self.bytes[self.first_offset_at + position * FETCH_PARTITION..][..8]
+            .copy_from_slice(&offset.to_be_bytes());
     }
 }
 
-/// Returns the size of: correlation ID, throttle time, error, session ID, topic count, name, partition count,
-/// index, error, three offsets, empty aborted transactions, preferred replica, and the records' length.
-fn fetch_head(name: &str) -> usize {
-    4 + 4 + 2 + 4 + 4 + 2 + name.len() + 4 + 4 + 2 + 24 + 4 + 4 + 4
-}
-
-/// Returns both error codes of a Fetch response, and the length of the records that follow.
-pub fn read_fetch_head(head: &[u8], name_bytes: usize) -> Option<(i16, i16, i32)> {
-    let i16_at = |at: usize| head.get(at..)?.first_chunk().map(|&bytes| i16::from_be_bytes(bytes));
-    let partition = 4 + 4 + 2 + 4 + 4 + 2 + name_bytes + 4 + 4;
-    let records = head.last_chunk().map(|&bytes| i32::from_be_bytes(bytes))?;
-    Some((i16_at(8)?, i16_at(partition)?, records))
+/// Checks the part of a Fetch response that precedes the records of partition `index`, and returns their size.
+///
+/// A response with an error of its own has no partitions, so it fails before this check.
+pub fn fetched_bytes(head: &[u8], index: i32) -> Result<usize> {
+    let head: &[u8; FETCH_PARTITION_HEAD] = head.last_chunk().context("truncated Fetch response header")?;
+    let [i0, i1, i2, i3, e0, e1, .., r0, r1, r2, r3] = *head;
+    let (found, error) = (i32::from_be_bytes([i0, i1, i2, i3]), i16::from_be_bytes([e0, e1]));
+    ensure!(
+        (found, error) == (index, 0),
+        "Fetch of partition {index} returned partition {found} with error {error}"
+    );
+    // Absent records have the length -1.
+    Ok(usize::try_from(i32::from_be_bytes([r0, r1, r2, r3])).unwrap_or(0))
 }
 
 fn encode(api: ApiKey, version: i16, request: &RequestKind) -> Result<Vec<u8>> {

@@ -7,10 +7,10 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use records::batch::Batches;
 
-use crate::load::frames::{FetchFrame, ProduceFrame, read_fetch_head};
+use crate::load::frames::{FETCH_BYTES, FetchFrame, ProduceFrame, fetched_bytes};
 use crate::load::latencies::Latencies;
 use crate::load::produce::ProduceConnection;
 use crate::load::responses::ResponseBuffer;
@@ -88,21 +88,15 @@ fn consume(
     start_time: Instant,
     schedule: Schedule,
 ) -> Result<Vec<Duration>> {
-    let mut fetch = FetchFrame::new(name, 0, 500)?;
+    let mut fetch = FetchFrame::new(name, 0..1, FETCH_BYTES)?;
     let mut latencies = Vec::with_capacity(schedule.requests());
-    let mut head = vec![0; 4 + fetch.response_head];
+    let mut head = vec![0; fetch.response_head];
     let mut records = Vec::new();
     while latencies.len() < schedule.requests() {
-        fetch.set_offset(first_offset + i64::try_from(latencies.len())?);
+        fetch.set_offset(0, first_offset + i64::try_from(latencies.len())?);
         stream.write_all(&fetch.bytes)?;
         stream.read_exact(&mut head).context("no response")?;
-        let (error, partition_error, length) =
-            read_fetch_head(&head, name.len()).context("truncated Fetch response header")?;
-        ensure!(
-            (error, partition_error) == (0, 0),
-            "Fetch failed with error {error} and partition error {partition_error}"
-        );
-        records.resize(usize::try_from(length)?, 0);
+        records.resize(fetched_bytes(&head, 0)?, 0);
         stream.read_exact(&mut records)?;
         let elapsed = start_time.elapsed();
         for batch in Batches::new(&records) {

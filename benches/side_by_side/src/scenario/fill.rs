@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 
 use crate::load::fetch::FetchConnection;
-use crate::load::frames::{BatchSize, EncodedBatch, ProduceFrame};
+use crate::load::frames::{BatchSize, EncodedBatch, FETCH_BYTES, ProduceFrame};
 use crate::load::produce::{ProduceConnection, RunBounds, drive};
 use crate::scenario::Scale;
 use crate::server::BenchCluster;
@@ -25,7 +25,16 @@ pub fn topic(
     let (batch_bytes, batch_records) = (batch.bytes.len() as u64, batch.records);
     let fill_partition = |(index, port)| {
         append(cluster, port, vec![ProduceFrame::new(name, &[index], &batch, 1)?], batches)?;
-        Ok(FetchConnection { port, name: name.to_owned(), index, batch_bytes, batch_records, batches })
+        Ok(FetchConnection {
+            port,
+            name: name.to_owned(),
+            indexes: index..index + 1,
+            partition_bytes: FETCH_BYTES,
+            is_random: false,
+            batch_bytes,
+            batch_records,
+            batches,
+        })
     };
     (0..).zip(cluster.create_topic(name, partitions, configs)?).map(fill_partition).collect()
 }

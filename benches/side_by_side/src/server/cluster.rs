@@ -20,6 +20,7 @@ use rustix::process::Signal;
 
 use crate::load::stream::{LoadStream, dial};
 use crate::server::admin::{client_for, total_end_offset};
+use crate::server::cgroup::MemoryCgroup;
 use crate::server::process::ServerProcess;
 use crate::server::security::{BenchSecurity, SecurePorts};
 use crate::server::{ServerKind, Software, Tracer};
@@ -76,6 +77,8 @@ pub struct BenchCluster<'a> {
     pub warm_ups: Vec<WarmUpOutcome>,
     profile: ClusterProfile,
     security: Option<BenchSecurity>,
+    /// Dropped after `nodes`, because a cgroup with processes cannot be removed.
+    cgroup: Option<MemoryCgroup>,
     software: &'a Software,
     dir: tempfile::TempDir,
 }
@@ -125,7 +128,8 @@ impl<'a> BenchCluster<'a> {
         let security =
             (profile == ClusterProfile::Secure).then(|| BenchSecurity::new(dir.path())).transpose()?;
         let nodes = (1..=nodes).map(|id| BenchNode::new(id, dir.path())).collect::<Result<Vec<_>>>()?;
-        let mut cluster = Self { kind, nodes, warm_ups: Vec::new(), profile, security, software, dir };
+        let mut cluster =
+            Self { kind, nodes, warm_ups: Vec::new(), profile, security, cgroup: None, software, dir };
         fs::create_dir(cluster.remote_dir())?;
         for node in &cluster.nodes {
             fs::create_dir_all(&node.data)?;
@@ -237,6 +241,16 @@ impl<'a> BenchCluster<'a> {
         let pid = node.process.insert(ServerProcess::spawn(command, node.log.clone())?).id();
         self.await_serving()?;
         Ok(pid)
+    }
+
+    /// Restarts a node with a limit on its memory, which includes the page cache that it fills from then on.
+    pub fn restart_limited(&mut self, id: i32, limit_bytes: u64) -> Result<()> {
+        self.node(id)?.stop()?;
+        let cgroup = MemoryCgroup::create(limit_bytes)?;
+        self.spawn(id)?;
+        let pid = self.node(id)?.process()?.id();
+        self.cgroup.insert(cgroup).add(pid)?;
+        self.await_serving()
     }
 
     /// Runs `action` while all nodes are paused with SIGSTOP.

@@ -7,11 +7,16 @@ use anyhow::Result;
 
 /// Returns the segments of a topic in a log directory. The floor has one file per partition instead.
 pub fn segments(data: &Path, topic: &str) -> Vec<PathBuf> {
+    let files = topic_files(data, topic).into_iter();
+    files.filter(|file| file.extension().is_some_and(|extension| extension == "log")).collect()
+}
+
+/// Returns all files of a topic in a log directory, including the indexes.
+pub fn topic_files(data: &Path, topic: &str) -> Vec<PathBuf> {
     let prefix = format!("{topic}-");
     let entries = fs::read_dir(data).into_iter().flatten().flatten();
     let partitions = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix));
-    let files = partitions.flat_map(|partition| files_under(&partition.path()));
-    files.filter(|file| file.extension().is_some_and(|extension| extension == "log")).collect()
+    partitions.flat_map(|partition| files_under(&partition.path())).collect()
 }
 
 /// Returns `path` if it is a file, or else all files under it.
