@@ -15,5 +15,7 @@ pub mod produce;
 pub mod raw;
 pub mod responses;
 pub mod schedule;
+pub mod serial;
 pub mod stream;
+pub mod tasks;
 pub mod transactional;

@@ -171,13 +171,18 @@ impl ProduceFrame {
         Ok(())
     }
 
+    /// Returns the size of a successful response.
+    pub fn response_bytes(&self) -> usize {
+        self.first_result + self.batches.len() * PARTITION_RESULT + RESPONSE_TAIL
+    }
+
     fn is_acked(&self, response: &[u8]) -> bool {
-        let end = self.first_result + self.batches.len() * PARTITION_RESULT + RESPONSE_TAIL;
         let code = |index: usize| {
             let at = self.first_result + index * PARTITION_RESULT + 4;
             response.get(at..at + 2)
         };
-        response.len() == end && (0..self.batches.len()).all(|index| code(index) == Some(&[0, 0]))
+        response.len() == self.response_bytes()
+            && (0..self.batches.len()).all(|index| code(index) == Some(&[0, 0]))
     }
 
     /// Decodes `response` for an error message.

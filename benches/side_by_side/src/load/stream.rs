@@ -8,7 +8,7 @@ use anyhow::Context;
 use rustls::{ClientConnection, Stream, StreamOwned};
 
 /// A server that does not respond for this long has failed.
-const READ_TIMEOUT: Duration = Duration::from_secs(60);
+pub const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// One connection to a server.
 pub enum LoadStream {

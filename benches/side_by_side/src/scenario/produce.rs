@@ -125,6 +125,13 @@ const ONE_NODE: &[ProduceParams] = &[
         unit: RateUnit::RecordsAndLatency,
     },
     ProduceParams {
+        name: "connections-1000",
+        description: "one node, 12 partitions, 1,000 connections with one record in flight each, acks=all",
+        workload: ProduceWorkload { partitions: 12, connections: 1_000, is_pipelined: false, ..SINGLE_ALL },
+        requests: 0,
+        unit: RateUnit::RecordsAndLatency,
+    },
+    ProduceParams {
         name: "produce-64k-flush",
         description: "one node, one partition, 64 KiB batches, acks=1, flush.messages=1",
         workload: ProduceWorkload { flush: true, ..BATCHES },

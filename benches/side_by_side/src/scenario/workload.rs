@@ -10,6 +10,7 @@ use anyhow::Result;
 
 use crate::load::frames::{BatchSize, EncodedBatch, ProduceFrame};
 use crate::load::produce::{ProduceConnection, RunBounds, RunTotals, drive};
+use crate::load::serial;
 use crate::scenario::{Scale, warm_up};
 use crate::server::BenchCluster;
 
@@ -39,6 +40,9 @@ pub struct ProduceWorkload {
     pub producer: ProducerKind,
     /// Connections to each leader.
     pub connections: usize,
+    /// Whether closed-loop load has several requests in flight on each connection. Only such load supports TLS
+    /// and idempotence.
+    pub is_pipelined: bool,
 }
 
 /// The guarantees of a producer.
@@ -73,6 +77,7 @@ impl ProduceWorkload {
         flush: false,
         producer: ProducerKind::Plain,
         connections: 2,
+        is_pipelined: true,
     };
     /// One record per request to one partition with `acks=1`.
     pub const SINGLE: Self = Self { size: BatchSize::Records(1), connections: 4, ..Self::BATCHES };
@@ -170,7 +175,11 @@ impl WorkloadTopic {
                 connection.port = cluster.tls_port(connection.port)?;
             }
         }
-        let totals = drive(cluster, &connections, bounds)?;
+        let totals = if self.workload.is_pipelined {
+            drive(cluster, &connections, bounds)?
+        } else {
+            serial::drive(cluster, &connections, bounds.min_duration)?
+        };
         self.stored_bytes += totals.bytes * cluster.nodes.len() as u64;
         Ok(totals)
     }

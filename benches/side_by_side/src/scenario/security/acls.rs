@@ -50,7 +50,7 @@ fn measure(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<AclResults> 
     let mut topic = WorkloadTopic::create(cluster, TOPIC, ProduceWorkload::SINGLE, scale)?;
     topic.warm_up(cluster, scale)?;
     let totals = topic.measure(cluster, scale.bounds(REQUESTS))?;
-    let paced = latency::end_to_end(cluster, &topic, 2 * scale.min_duration(), scale)?;
+    let paced = latency::end_to_end(cluster, &topic, latency::ONE_CONSUMER, 2 * scale.min_duration(), scale)?;
     topic.delete(cluster)?;
     Ok(AclResults {
         per_second: totals.requests_per_second(),
