@@ -15,6 +15,7 @@ pub use admin::{await_coordinator, client_for, total_end_offset};
 pub use cluster::{BenchCluster, ClusterProfile, WarmUpOutcome};
 pub use cpu::own_cpu_seconds;
 pub use process::ServerProcess;
+pub use security::{ClientListener, PASSWORD, USER};
 pub use software::Software;
 pub use tracer::{EventCounts, Tracer, TracerTool};
 

@@ -6,6 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result, ensure};
 use model::{LeaderEpoch, Offset, Timestamp};
 use records::batch::{BatchBuilder, NewRecord};
+use records::codec::Codec;
 use wire::api::ApiKey;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -45,6 +46,15 @@ pub enum BatchSize {
     Bytes(usize),
 }
 
+/// The content of the records.
+#[derive(Clone, Copy, Debug)]
+pub enum RecordValues {
+    /// Random bytes, without compression.
+    Random,
+    /// JSON with fixed keys and random values, in a batch with this codec.
+    Json(Codec),
+}
+
 /// A record batch that is sent repeatedly.
 #[derive(Clone, Debug)]
 pub struct EncodedBatch {
@@ -57,12 +67,28 @@ pub struct EncodedBatch {
 impl EncodedBatch {
     /// Builds a batch of records with random values of `value_bytes`.
     pub fn new(size: BatchSize, value_bytes: usize) -> Result<Self> {
+        Self::with_values(size, RecordValues::Random, value_bytes)
+    }
+
+    /// Builds a batch of records with `values` of `value_bytes`. `size` applies before compression.
+    pub fn with_values(size: BatchSize, values: RecordValues, value_bytes: usize) -> Result<Self> {
         let timestamp = now()?;
         let mut random = fastrand::Rng::with_seed(5);
         let mut builder = BatchBuilder::new(Offset::ZERO, LeaderEpoch::new(-1));
         let mut value = vec![0; value_bytes];
+        if let RecordValues::Json(codec) = values {
+            builder = builder.codec(codec, None);
+        }
         loop {
-            random.fill(&mut value);
+            match values {
+                RecordValues::Random => random.fill(&mut value),
+                RecordValues::Json(_) => {
+                    value = std::iter::repeat_with(|| json_event(&mut random))
+                        .flat_map(String::into_bytes)
+                        .take(value_bytes)
+                        .collect();
+                }
+            }
             let mut extended = builder.clone();
             extended.push(&NewRecord { timestamp, value: Some(&value), ..NewRecord::default() });
             let is_full = match size {
@@ -102,6 +128,15 @@ impl EncodedBatch {
         builder.finish(&mut bytes)?;
         Ok(Self { bytes, records: u64::try_from(builder.count())? })
     }
+}
+
+/// Returns about 100 bytes.
+fn json_event(random: &mut fastrand::Rng) -> String {
+    let (order, customer, cents) = (random.u32(..), random.u32(..100_000), random.u32(..20_000));
+    let status = ["created", "paid", "shipped", "delivered"][random.usize(..4)];
+    format!(
+        r#"{{"order_id":"{order:08x}","customer_id":{customer},"status":"{status}","amount_cents":{cents},"currency":"EUR"}}"#
+    )
 }
 
 fn now() -> Result<Timestamp> {

@@ -33,6 +33,11 @@ impl RawConnection {
         Self { stream, next_id: 0 }
     }
 
+    /// Returns the connection.
+    pub fn into_stream(self) -> LoadStream {
+        self.stream
+    }
+
     /// Sends a request and waits for its response.
     pub fn call(&mut self, version: i16, request: impl Into<RequestKind>) -> Result<ResponseKind> {
         self.next_id += 1;

@@ -7,7 +7,7 @@ use crate::report::table::markdown_table;
 use crate::server::ServerKind;
 
 use Bound::{AlwaysAtMost, AtLeast, AtMost, Unbounded};
-use Divisor::{Floor, Included, Scenario};
+use Divisor::{Floor, Included, Kafka, Scenario};
 
 const HEADER: [&str; 6] = ["Scenario", "Ratio", "Kastle", "Baseline", "Target", "Met"];
 
@@ -32,6 +32,10 @@ const TARGETS: &[Target] = &[
     Target::new("beside-upload", "p99 beside / alone", Included, AtMost(2.0)),
     Target::new("tls-ratio", "64 KiB batches: TLS / plaintext", Included, AtLeast(0.85)),
     Target::new("tls-ratio", "single records: TLS / plaintext", Included, AtLeast(0.85)),
+    Target::new("production", "records/s", Kafka, AtLeast(3.0)),
+    Target::new("production", "records/s", Scenario("production-off"), Unbounded),
+    Target::new("production-zstd", "records/s", Kafka, AtLeast(3.0)),
+    Target::new("production-zstd", "records/s", Scenario("production-off"), Unbounded),
     Target::new("sparse", "throughput among / alone", Included, AtLeast(0.9)),
 ];
 
@@ -47,6 +51,8 @@ struct Target {
 enum Divisor {
     /// The same measurement of the floor.
     Floor,
+    /// The same measurement of Kafka.
+    Kafka,
     /// The same measurement in another scenario.
     Scenario(&'static str),
     /// None, because the measurement is a ratio.
@@ -80,6 +86,7 @@ impl Target {
         let baseline = self.ratio(report, ServerKind::Baseline).map(|ratio| ratio.format(""));
         let name = match self.divisor {
             Floor => format!("{}, relative to the floor", self.figure),
+            Kafka => format!("{}, relative to Kafka", self.figure),
             Scenario(other) => format!("{}, relative to {other}", self.figure),
             Included => self.figure.to_owned(),
         };
@@ -114,6 +121,7 @@ impl Target {
         let row = report.row(self.scenario, self.figure)?;
         match self.divisor {
             Floor => row.ratio(kind, ServerKind::Floor),
+            Kafka => row.ratio(kind, ServerKind::Kafka),
             Scenario(other) => {
                 Spread::of_ratios(row.values.get(&kind)?, report.row(other, self.figure)?.values.get(&kind)?)
             }

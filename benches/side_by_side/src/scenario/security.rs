@@ -1,10 +1,12 @@
-//! The cost of security features: TLS, SASL authentication, ACLs and many users.
+//! The cost of security features: TLS, SASL authentication, ACLs, many users, and a production setup.
 
 mod acls;
+mod production;
 mod tls;
 mod users;
 
 use anyhow::Result;
+use records::codec::Codec;
 
 use crate::report::Measurement;
 use crate::scenario::{Scale, Scenario};
@@ -14,6 +16,12 @@ use crate::server::{BenchCluster, ClusterProfile};
 pub fn scenarios() -> Vec<Scenario> {
     let scenario = |name, description, run: fn(&mut BenchCluster<'_>, &Scale) -> Result<Vec<Measurement>>| {
         Scenario { profile: ClusterProfile::Secure, ..Scenario::shared(name, description, 1, run) }
+    };
+    let production = |name, description, codec| Scenario {
+        profile: ClusterProfile::Secure,
+        ..Scenario::exclusive(name, description, 1, move |cluster, scale| {
+            production::with_setup(cluster, scale, codec)
+        })
     };
     vec![
         scenario("tls-produce-64k", "produce-64k with TLS", tls::produce_batches),
@@ -31,5 +39,17 @@ pub fn scenarios() -> Vec<Scenario> {
             is_exclusive: true,
             ..scenario("users-10000", "resident memory with 10,000 SCRAM users", users::many)
         },
+        production(
+            "production",
+            "12 partitions, 100-record batches: TLS, SCRAM, 10,000 ACLs, idempotence, lz4, audit log, scrapes",
+            Codec::Lz4,
+        ),
+        production("production-zstd", "the same with zstd", Codec::Zstd),
+        Scenario::exclusive(
+            "production-off",
+            "the same records with none of that",
+            1,
+            production::without_setup,
+        ),
     ]
 }

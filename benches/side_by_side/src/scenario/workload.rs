@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::load::frames::{BatchSize, EncodedBatch, ProduceFrame};
+use crate::load::frames::{BatchSize, EncodedBatch, ProduceFrame, RecordValues};
 use crate::load::produce::{ProduceConnection, RunBounds, RunTotals, drive};
 use crate::load::serial;
 use crate::scenario::{Scale, warm_up};
-use crate::server::BenchCluster;
+use crate::server::{BenchCluster, ClientListener};
 
 /// Size of all replicas above which the topic is recreated before the next run.
 const STORED_BYTES_MAX: u64 = 1 << 30;
@@ -32,6 +32,8 @@ pub struct ProduceWorkload {
     pub per_request: usize,
     /// Size of each batch.
     pub size: BatchSize,
+    /// The content of the records.
+    pub values: RecordValues,
     /// `acks`, where -1 is `all`.
     pub acks: i16,
     /// Whether the topic has `flush.messages=1`.
@@ -58,8 +60,8 @@ pub enum ProducerKind {
 
 /// An existing topic, and the connections that write the workload to it.
 pub struct WorkloadTopic {
-    /// Whether closed-loop runs use the TLS listener of a secure cluster.
-    pub uses_tls: bool,
+    /// The listener of closed-loop runs.
+    pub listener: ClientListener,
     name: &'static str,
     workload: ProduceWorkload,
     batch: EncodedBatch,
@@ -73,6 +75,7 @@ impl ProduceWorkload {
         partitions: 1,
         per_request: 1,
         size: BatchSize::Bytes(64 << 10),
+        values: RecordValues::Random,
         acks: 1,
         flush: false,
         producer: ProducerKind::Plain,
@@ -100,9 +103,15 @@ impl WorkloadTopic {
         workload: ProduceWorkload,
         scale: &Scale,
     ) -> Result<Self> {
-        let batch = EncodedBatch::new(workload.size, scale.value_bytes)?;
-        let mut topic =
-            Self { uses_tls: false, name, workload, batch, connections: Vec::new(), stored_bytes: 0 };
+        let batch = EncodedBatch::with_values(workload.size, workload.values, scale.value_bytes)?;
+        let mut topic = Self {
+            listener: ClientListener::Plaintext,
+            name,
+            workload,
+            batch,
+            connections: Vec::new(),
+            stored_bytes: 0,
+        };
         topic.create_empty(cluster)?;
         Ok(topic)
     }
@@ -170,10 +179,8 @@ impl WorkloadTopic {
     pub fn run(&mut self, cluster: &mut BenchCluster<'_>, bounds: RunBounds) -> Result<RunTotals> {
         self.recreate_above(cluster, STORED_BYTES_MAX)?;
         let mut connections = self.connections.clone();
-        if self.uses_tls {
-            for connection in &mut connections {
-                connection.port = cluster.tls_port(connection.port)?;
-            }
+        for connection in &mut connections {
+            connection.port = cluster.listener_port(connection.port, self.listener)?;
         }
         let totals = if self.workload.is_pipelined {
             drive(cluster, &connections, bounds)?

@@ -22,7 +22,7 @@ use crate::load::stream::{LoadStream, dial};
 use crate::server::admin::{client_for, total_end_offset};
 use crate::server::cgroup::MemoryCgroup;
 use crate::server::process::ServerProcess;
-use crate::server::security::{BenchSecurity, SecurePorts};
+use crate::server::security::{BenchSecurity, ClientListener};
 use crate::server::{ServerKind, Software, Tracer};
 
 /// Time limit for a start, including metadata replay and log recovery.
@@ -36,7 +36,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 pub enum ClusterProfile {
     /// None.
     Plain,
-    /// TLS, SASL and an authorizer.
+    /// TLS, SASL, an authorizer and the audit log.
     Secure,
     /// Compaction that starts without delay, and for Kastle the same with tiered storage in a directory.
     Maintenance,
@@ -57,10 +57,12 @@ pub struct BenchNode {
     pub id: i32,
     /// Port of the plaintext client listener.
     pub port: u16,
-    /// Ports of the additional listeners of a secure cluster.
-    pub secure_ports: SecurePorts,
+    /// Port of Kastle's metrics.
+    pub http_port: u16,
     /// Its log directory.
     pub data: PathBuf,
+    /// Ports of the additional listeners of a secure cluster.
+    secure_ports: Vec<(ClientListener, u16)>,
     controller_port: u16,
     config: PathBuf,
     log: PathBuf,
@@ -88,7 +90,11 @@ impl BenchNode {
         Ok(Self {
             id,
             port: free_port()?,
-            secure_ports: SecurePorts { tls: free_port()?, sasl: free_port()? },
+            secure_ports: ClientListener::SECURE
+                .into_iter()
+                .map(|listener| Ok((listener, free_port()?)))
+                .collect::<Result<_>>()?,
+            http_port: free_port()?,
             data: dir.join(format!("data{id}")),
             controller_port: free_port()?,
             config: dir.join(format!("node{id}.properties")),
@@ -154,15 +160,9 @@ impl<'a> BenchCluster<'a> {
         let replicas = self.nodes.len().min(3);
         let min_isr = replicas.div_ceil(2);
         let (id, port, controller, data) = (node.id, node.port, node.controller_port, node.data.display());
-        let secure_listeners = match &self.security {
-            Some(_) => {
-                format!(
-                    "TLS://127.0.0.1:{},LOGIN://127.0.0.1:{},",
-                    node.secure_ports.tls, node.secure_ports.sasl
-                )
-            }
-            None => String::new(),
-        };
+        let secure_ports = node.secure_ports.iter().filter(|_| self.security.is_some());
+        let secure_listeners: String =
+            secure_ports.map(|(listener, port)| format!("{}://127.0.0.1:{port},", listener.name())).collect();
         let mut lines = vec![
             "process.roles=broker,controller".to_owned(),
             format!("node.id={id}"),
@@ -171,6 +171,10 @@ impl<'a> BenchCluster<'a> {
                 "listeners=PLAINTEXT://127.0.0.1:{port},{secure_listeners}CONTROLLER://127.0.0.1:{controller}"
             ),
             "controller.listener.names=CONTROLLER".to_owned(),
+            "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,\
+             SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL"
+                .to_owned(),
+            format!("http.listener=127.0.0.1:{}", node.http_port),
             format!("log.dirs={data}"),
             format!("default.replication.factor={replicas}"),
             format!("min.insync.replicas={min_isr}"),
@@ -184,11 +188,7 @@ impl<'a> BenchCluster<'a> {
             "group.consumer.min.heartbeat.interval.ms=500".to_owned(),
             "group.consumer.heartbeat.interval.ms=500".to_owned(),
         ];
-        match &self.security {
-            Some(security) => lines.extend(security.properties()),
-            None => lines
-                .push("listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT".to_owned()),
-        }
+        lines.extend(self.security.iter().flat_map(|security| security.properties(id)));
         if self.profile == ClusterProfile::Maintenance {
             lines.extend(self.maintenance_properties());
         }
@@ -283,19 +283,20 @@ impl<'a> BenchCluster<'a> {
         Ok(())
     }
 
-    /// Opens a load connection, with TLS if `port` is a TLS listener.
+    /// Opens a load connection, with the TLS and the authentication that the listener at `port` needs.
     pub fn dial(&self, port: u16) -> Result<LoadStream> {
-        let is_for_tls = self.nodes.iter().any(|node| node.secure_ports.tls == port);
-        match &self.security {
-            Some(security) if is_for_tls => security.dial(port),
+        let mut secure_ports = self.nodes.iter().flat_map(|node| &node.secure_ports);
+        match (&self.security, secure_ports.find(|&&(_, secure)| secure == port)) {
+            (Some(security), Some(&(listener, _))) => security.dial(port, listener),
             _ => Ok(LoadStream::Plain(dial(port)?)),
         }
     }
 
-    /// Returns the TLS port of the node whose plaintext port is `port`.
-    pub fn tls_port(&self, port: u16) -> Result<u16> {
+    /// Returns the port of `listener` on the node whose plaintext port is `port`.
+    pub fn listener_port(&self, port: u16, listener: ClientListener) -> Result<u16> {
         let node = self.nodes.iter().find(|node| node.port == port);
-        Ok(node.with_context(|| format!("no node has port {port}"))?.secure_ports.tls)
+        let mut secure_ports = node.with_context(|| format!("no node has port {port}"))?.secure_ports.iter();
+        Ok(secure_ports.find(|&&(other, _)| other == listener).map_or(port, |&(_, secure)| secure))
     }
 
     /// Returns a new idempotent producer. The floor has no producer state, and accepts any ID.

@@ -19,6 +19,8 @@ const JVM: &[&str] = &[
     "-XX:MaxInlineLevel=15",
     "-Djava.awt.headless=true",
     "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
+    // The level of Kafka's own `log4j2.yaml`, at which it logs denied operations.
+    "-Dorg.slf4j.simpleLogger.log.kafka.authorizer.logger=info",
 ];
 const CLUSTER_ID: &str = "AAAAAAAAQACAAAAAAAAAAA";
 

@@ -11,7 +11,7 @@ use record_schemas::metadata::AccessControlEntryRecord;
 use crate::report::Measurement;
 use crate::scenario::workload::{ProduceWorkload, WorkloadTopic};
 use crate::scenario::{Scale, latency};
-use crate::server::BenchCluster;
+use crate::server::{BenchCluster, USER};
 
 const TOPIC: &str = "work";
 const ACLS: u64 = 10_000;
@@ -26,9 +26,7 @@ const ALLOW: i8 = 3;
 
 pub fn run(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>> {
     let without = measure(cluster, scale)?;
-    let acls: Vec<_> =
-        (0..ACLS).map(other_users_acl).chain([acl("User:ANONYMOUS", TOPIC, LITERAL)]).collect();
-    block_on(client::acls::create(&mut cluster.client()?, &acls))?.all()?;
+    create(cluster, TOPIC)?;
     let with = measure(cluster, scale)?;
     Ok(vec![
         Measurement::new("requests/s with none", without.per_second),
@@ -38,6 +36,14 @@ pub fn run(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurem
         Measurement::new("p99 ms with none", without.p99_ms),
         Measurement::new("p99 ms with 10,000", with.p99_ms),
     ])
+}
+
+/// Creates the ACLs of the other users, and allows the users of the load to access `topic`.
+pub fn create(cluster: &BenchCluster<'_>, topic: &str) -> Result<()> {
+    let own = ["ANONYMOUS", USER].map(|user| acl(&format!("User:{user}"), topic, LITERAL));
+    let acls: Vec<_> = own.into_iter().chain((0..ACLS).map(other_users_acl)).collect();
+    block_on(client::acls::create(&mut cluster.client()?, &acls))?.all()?;
+    Ok(())
 }
 
 struct AclResults {

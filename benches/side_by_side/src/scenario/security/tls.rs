@@ -9,14 +9,14 @@ use crate::load::raw::RawConnection;
 use crate::report::Measurement;
 use crate::scenario::workload::{ProduceWorkload, WorkloadTopic};
 use crate::scenario::{Scale, fetch, warm_up};
-use crate::server::BenchCluster;
+use crate::server::{BenchCluster, ClientListener};
 
 const TOPIC: &str = "secured";
 const REQUESTS: u64 = 24_000;
 
 pub fn produce_batches(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>> {
     let mut topic = WorkloadTopic::create(cluster, TOPIC, ProduceWorkload::BATCHES, scale)?;
-    topic.uses_tls = true;
+    topic.listener = ClientListener::Tls;
     topic.warm_up(cluster, scale)?;
     let totals = topic.measure(cluster, scale.bounds(REQUESTS))?;
     topic.delete(cluster)?;
@@ -41,14 +41,14 @@ pub fn ratio(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measur
 
 pub fn fetch_hot(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>> {
     let mut connections = fetch::fill_topic(cluster, scale)?;
-    let port = cluster.node(1)?.secure_ports.tls;
+    let port = cluster.listener_port(cluster.nodes[0].port, ClientListener::Tls)?;
     connections.iter_mut().for_each(|connection| connection.port = port);
     fetch::fetch_repeatedly(cluster, &connections, scale)
 }
 
 /// Measures new connections, each with a full handshake.
 pub fn connect(cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>> {
-    let port = cluster.node(1)?.secure_ports.tls;
+    let port = cluster.listener_port(cluster.nodes[0].port, ClientListener::Tls)?;
     let run_clients = |cluster: &BenchCluster<'_>, duration| {
         churn::drive(cluster, duration, || {
             RawConnection::from_stream(cluster.dial(port)?).call(0, ApiVersionsRequest::default()).map(drop)
@@ -69,7 +69,7 @@ fn alternate(
     scale: &Scale,
 ) -> Result<[RunTotals; 2]> {
     WorkloadTopic::create(cluster, TOPIC, workload, scale)?.alternate(cluster, scale, |_, topic, uses_tls| {
-        topic.uses_tls = uses_tls;
+        topic.listener = if uses_tls { ClientListener::Tls } else { ClientListener::Plaintext };
         Ok(())
     })
 }
