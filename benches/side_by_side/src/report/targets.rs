@@ -24,6 +24,7 @@ const TARGETS: &[Target] = &[
     Target::new("cold-scattered-64k", "bytes read from disk / sent", Included, AtMost(1.5)),
     Target::new("cold-random", "bytes read from disk / sent", Included, AtMost(1.5)),
     Target::new("cold-random-64k", "bytes read from disk / sent", Included, AtMost(1.5)),
+    Target::new("client-java-rate", "p99 ms", Kafka, AtMost(0.5)),
     Target::new("three-1-all", "CPU µs per request", Scenario("produce-1-all"), AtMost(3.5)),
     Target::new("three-full-load", "p99.9 / p50", Included, AlwaysAtMost(8.0)),
     Target::new("three-half-load", "p99.9 / p50", Included, AtMost(4.0)),

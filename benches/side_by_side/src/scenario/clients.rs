@@ -1,5 +1,5 @@
 //! Produce throughput of real clients: one idempotent producer with `acks=all` and otherwise default settings
-//! sends records without keys as fast as it can.
+//! sends records without keys as fast as it can, or at a fixed rate.
 //!
 //! The latency is the client's own, from the send call to the acknowledgement, so it includes the time in the
 //! client's buffer. The client shares the CPUs with the server, and often limits the throughput.
@@ -15,6 +15,8 @@ use crate::server::{BenchCluster, total_end_offset};
 
 const TOPIC: &str = "clients";
 const PARTITIONS: i32 = 12;
+/// A rate that both servers sustain, and at which a batch fills before the default `linger.ms` of 5 ms.
+const RECORDS_PER_SECOND: u32 = 100_000;
 
 /// The result of a client's run.
 struct ClientRun {
@@ -22,7 +24,7 @@ struct ClientRun {
     seconds: f64,
     /// Server CPU time for those records.
     cpu_seconds: f64,
-    p99_ms: f64,
+    latencies: Vec<Measurement>,
 }
 
 /// Warms up and measures a client that writes to `TOPIC` at the given port.
@@ -39,7 +41,12 @@ pub fn scenarios() -> Vec<Scenario> {
             "one node, 12 partitions, one librdkafka producer, idempotent, acks=all",
             librdkafka::measure,
         ),
-        scenario("client-java", "the same with Kafka's ProducerPerformance", java::measure),
+        scenario("client-java", "the same with Kafka's ProducerPerformance", |cluster, port, scale| {
+            java::measure(cluster, port, None, scale)
+        }),
+        scenario("client-java-rate", "the same at 100,000 records/s", |cluster, port, scale| {
+            java::measure(cluster, port, Some(RECORDS_PER_SECOND), scale)
+        }),
     ]
 }
 
@@ -47,11 +54,11 @@ fn run(cluster: &mut BenchCluster<'_>, scale: &Scale, measure: Measure) -> Resul
     let port = cluster.create_topic(TOPIC, PARTITIONS, &[])?[0];
     let run = measure(cluster, port, scale)?;
     cluster.delete_topic(TOPIC)?;
-    Ok(vec![
+    let costs = [
         Measurement::new("records/s", run.records as f64 / run.seconds),
         Measurement::new("CPU µs per record", run.cpu_seconds * 1e6 / run.records as f64),
-        Measurement::new("p99 ms", run.p99_ms),
-    ])
+    ];
+    Ok(costs.into_iter().chain(run.latencies).collect())
 }
 
 /// Returns the number of records that the server has stored.

@@ -9,6 +9,7 @@ use rdkafka::producer::{BaseRecord, DeliveryResult, Producer, ProducerContext, T
 use rdkafka::{ClientConfig, ClientContext};
 
 use crate::load::latencies::Latencies;
+use crate::report::Measurement;
 use crate::scenario::clients::{ClientRun, TOPIC, stored_records};
 use crate::scenario::{Scale, warm_up};
 use crate::server::BenchCluster;
@@ -76,7 +77,7 @@ fn produce(
         records: sent as u64,
         seconds: (reports.start_time.elapsed() - start).as_secs_f64(),
         cpu_seconds: cluster.cpu_seconds()? - cpu_before,
-        p99_ms: Latencies::new(latencies).percentile_ms(0.99),
+        latencies: vec![Measurement::new("p99 ms", Latencies::new(latencies).percentile_ms(0.99))],
     })
 }
 
