@@ -69,6 +69,6 @@ fn run(cluster: &mut BenchCluster<'_>, scale: &Scale, tailing: Tailing) -> Resul
         percentile("p50 ms", 0.5),
         percentile("p99 ms", 0.99),
         percentile("p99.9 ms", 0.999),
-        Measurement::new("CPU µs per delivered record", outcome.cpu_micros),
+        Measurement::new("CPU µs per record", outcome.cpu_micros),
     ])
 }
