@@ -2,7 +2,7 @@
 //!
 //! It reads a frame, validates each batch's CRC and record bounds, appends to a file in the page cache, and
 //! responds. It serves fetches with `sendfile`. Each connection has a thread and uses blocking calls. It
-//! supports only Produce v12 and Fetch v11, has no metadata, and trusts its client; any other request closes
+//! supports only Produce v11 and Fetch v11, has no metadata, and trusts its client; any other request closes
 //! the connection.
 
 mod parse;
@@ -101,7 +101,7 @@ impl FloorConnection {
     fn handle(&mut self, frame: &mut [u8]) -> Result<()> {
         let (header, body) = FloorHeader::parse(frame)?;
         match (header.api_key, header.version) {
-            (0, 12) => self.produce(header.correlation_id, body),
+            (0, 11) => self.produce(header.correlation_id, body),
             (1, 11) => self.fetch(header.correlation_id, &FloorFetch::parse(body)?),
             other => bail!("the floor does not support API and version {other:?}"),
         }

@@ -86,6 +86,8 @@ pub struct Scenario {
     pub has_kafka: bool,
     /// Whether the floor supports it.
     pub has_floor: bool,
+    /// Whether it runs on Nisshi.
+    pub has_nisshi: bool,
     /// Whether it needs a cluster of its own.
     pub is_exclusive: bool,
     /// Whether it runs only with `--huge`.
@@ -109,6 +111,7 @@ impl Scenario {
             profile: ClusterProfile::Plain,
             has_kafka: true,
             has_floor: false,
+            has_nisshi: false,
             is_exclusive: true,
             is_huge: false,
             run: Box::new(run),
@@ -130,6 +133,7 @@ impl Scenario {
         match kind {
             ServerKind::Kafka => self.has_kafka,
             ServerKind::Floor => self.has_floor,
+            ServerKind::Nisshi => self.has_nisshi,
             ServerKind::Kastle | ServerKind::Baseline => true,
         }
     }

@@ -34,6 +34,8 @@ pub enum ServerKind {
     Baseline,
     /// The minimal server, which shows the limit of the machine.
     Floor,
+    /// Nisshi, formerly Tansu, on SQLite: the binary in `NISSHI_BINARY`.
+    Nisshi,
 }
 
 impl ServerKind {
@@ -44,6 +46,7 @@ impl ServerKind {
             Self::Kastle => "Kastle",
             Self::Baseline => "baseline",
             Self::Floor => "floor",
+            Self::Nisshi => "Nisshi",
         }
     }
 }

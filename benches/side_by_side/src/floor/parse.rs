@@ -99,7 +99,7 @@ impl FloorHeader {
     }
 }
 
-/// A streaming parser of a Produce v12 request.
+/// A streaming parser of a Produce v11 request.
 pub struct ProduceParser<'a> {
     body: &'a mut [u8],
     at: usize,

@@ -12,8 +12,10 @@ use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::{BrokerId, FetchRequest, ProduceRequest, RequestKind, TransactionalId, text, topic};
 
-/// The Produce version of all measurements, and the only one that the floor supports.
-pub const PRODUCE: i16 = 12;
+/// The Produce version outside transactions: the only one that the floor supports, and the last that Nisshi does.
+pub const PRODUCE: i16 = 11;
+/// The next version has the same fields, and also adds the partition to the transaction (KIP-890).
+const PRODUCE_TRANSACTIONAL: i16 = 12;
 /// The Fetch version. It is not flexible, so response fields have fixed positions.
 pub const FETCH: i16 = 11;
 /// The Java consumer's default `max.partition.fetch.bytes`.
@@ -187,7 +189,8 @@ impl ProduceFrame {
             .with_topic_data(vec![data]);
         let count = partitions.len();
         let counts = varint_bytes(2) + varint_bytes(name.len() + 1) + varint_bytes(count + 1);
-        let bytes = encode(ApiKey::Produce, PRODUCE, &request.into())?;
+        let version = if transactional_id.is_some() { PRODUCE_TRANSACTIONAL } else { PRODUCE };
+        let bytes = encode(ApiKey::Produce, version, &request.into())?;
         Ok(Self {
             batches: find_batches(&bytes, &batch.bytes, count)
                 .context("a batch is missing in the request")?,

@@ -49,6 +49,8 @@ struct JsonFigure {
     kastle: JsonRuns,
     kafka: JsonRuns,
     floor: JsonRuns,
+    #[serde(default)]
+    nisshi: JsonRuns,
     baseline: JsonRuns,
     kastle_to_baseline: Option<f64>,
     kastle_to_kafka: Option<f64>,
@@ -58,7 +60,7 @@ struct JsonFigure {
     kastle_to_floor_range: Option<[f64; 2]>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 struct JsonRuns {
     median: Option<f64>,
     range: Option<[f64; 2]>,
@@ -125,6 +127,7 @@ impl JsonFigure {
             kastle: JsonRuns::new(row, ServerKind::Kastle),
             kafka: JsonRuns::new(row, ServerKind::Kafka),
             floor: JsonRuns::new(row, ServerKind::Floor),
+            nisshi: JsonRuns::new(row, ServerKind::Nisshi),
             baseline: JsonRuns::new(row, ServerKind::Baseline),
             kastle_to_baseline: median(ServerKind::Baseline),
             kastle_to_kafka: median(ServerKind::Kafka),
@@ -144,6 +147,7 @@ impl JsonFigure {
             (ServerKind::Kastle, &self.kastle),
             (ServerKind::Kafka, &self.kafka),
             (ServerKind::Floor, &self.floor),
+            (ServerKind::Nisshi, &self.nisshi),
             (ServerKind::Baseline, &self.baseline),
         ];
         for (kind, saved) in servers {

@@ -5,19 +5,21 @@ use std::collections::BTreeMap;
 use comfy_table::{CellAlignment, Table, presets};
 
 use crate::report::{BenchReport, ResultRow};
-use crate::server::ServerKind::{self, Baseline, Floor, Kafka, Kastle};
+use crate::server::ServerKind::{self, Baseline, Floor, Kafka, Kastle, Nisshi};
 
 /// Number of columns on the left, which hold text.
 const TEXT_COLUMNS: usize = 2;
-const HEADER: [&str; 9] = [
+const HEADER: [&str; 11] = [
     "Scenario",
     "Measure",
     "Kastle",
     "Kafka 4.4.0",
     "Floor",
+    "Nisshi",
     "Baseline",
     "Kastle / Kafka",
     "Kastle / floor",
+    "Kastle / Nisshi",
     "Kastle / baseline",
 ];
 
@@ -71,8 +73,8 @@ pub fn markdown_table(header: &[&str], rows: Vec<Vec<String>>) -> Option<String>
 }
 
 fn cells(row: &ResultRow) -> Vec<String> {
-    let values = [Kastle, Kafka, Floor, Baseline].map(|kind| Some(row.spread(kind)?.format("")));
-    let ratios = [Kafka, Floor, Baseline].map(|to| Some(row.ratio(Kastle, to)?.format("×")));
+    let values = [Kastle, Kafka, Floor, Nisshi, Baseline].map(|kind| Some(row.spread(kind)?.format("")));
+    let ratios = [Kafka, Floor, Nisshi, Baseline].map(|to| Some(row.ratio(Kastle, to)?.format("×")));
     let numbers = values.into_iter().chain(ratios).map(Option::unwrap_or_default);
     [row.scenario.clone(), row.figure.clone()].into_iter().chain(numbers).collect()
 }

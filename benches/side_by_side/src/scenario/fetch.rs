@@ -17,7 +17,7 @@ const BATCHES_EACH: u64 = 8_192;
 pub fn scenarios() -> Vec<Scenario> {
     let description = "one node, two consumers, 1 MiB per fetch, from the page cache";
     vec![
-        Scenario { has_floor: true, ..Scenario::shared("fetch-hot", description, 1, hot) },
+        Scenario { has_floor: true, has_nisshi: true, ..Scenario::shared("fetch-hot", description, 1, hot) },
         Scenario {
             has_floor: true,
             ..Scenario::shared("fetch-cold", "the same with an empty page cache", 1, cold)

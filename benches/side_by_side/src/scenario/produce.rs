@@ -210,10 +210,11 @@ pub fn three_node_scenarios() -> Vec<Scenario> {
 }
 
 fn scenario(params: ProduceParams, nodes: i32) -> Scenario {
+    let has_floor =
+        nodes == 1 && !params.workload.flush && params.workload.producer != ProducerKind::Transactional;
     Scenario {
-        has_floor: nodes == 1
-            && !params.workload.flush
-            && params.workload.producer != ProducerKind::Transactional,
+        has_floor,
+        has_nisshi: has_floor,
         ..Scenario::shared(params.name, params.description, nodes, move |cluster, scale| {
             params.run(cluster, scale)
         })

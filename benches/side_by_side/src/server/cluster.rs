@@ -336,6 +336,10 @@ impl<'a> BenchCluster<'a> {
         eventually(Wait::from(START_TIMEOUT).every_ms(5), || {
             total_end_offset(&mut client, name, partitions)
         })?;
+        if self.kind == ServerKind::Nisshi {
+            // Its node ID cannot be configured.
+            return Ok(vec![self.nodes[0].port; usize::try_from(partitions)?]);
+        }
         let port = |id| Ok(self.nodes.iter().find(|node| node.id == id).context("unknown leader")?.port);
         block_on(client.partitions(name, false))?.leaders.into_values().map(port).collect()
     }
@@ -348,8 +352,8 @@ impl<'a> BenchCluster<'a> {
 
     /// Deletes a topic, purges the trash, and waits until its files are removed.
     pub fn delete_topic(&mut self, name: &str) -> Result<()> {
-        if self.kind == ServerKind::Floor {
-            return self.reset_floor();
+        if matches!(self.kind, ServerKind::Floor | ServerKind::Nisshi) {
+            return self.restart_empty();
         }
         let mut client = self.client()?;
         block_on(topics::delete(&mut client, &[name.to_owned()]))?.single()?;
@@ -374,8 +378,9 @@ impl<'a> BenchCluster<'a> {
         Ok(())
     }
 
-    /// Restarts the floor with an empty directory, because it cannot delete topics.
-    fn reset_floor(&mut self) -> Result<()> {
+    /// Restarts the only node with an empty directory. The floor cannot delete topics, and Nisshi's database
+    /// does not shrink.
+    fn restart_empty(&mut self) -> Result<()> {
         self.node(1)?.kill()?;
         let data = self.node(1)?.data.clone();
         fs::remove_dir_all(&data)?;

@@ -1,4 +1,4 @@
-//! The programs to run: Kafka's jars with a JVM, Kastle binaries, and this program as the floor.
+//! The programs to run: Kafka's jars with a JVM, Kastle binaries, Nisshi, and this program as the floor.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -31,6 +31,7 @@ pub struct Software {
     kastle: PathBuf,
     baseline: PathBuf,
     floor: PathBuf,
+    nisshi: PathBuf,
 }
 
 impl Software {
@@ -44,6 +45,13 @@ impl Software {
         if kinds.contains(&ServerKind::Kafka) {
             check_java()?;
             software.libs = needs::jars::KAFKA.fetch()?;
+        }
+        if kinds.contains(&ServerKind::Nisshi) {
+            let binary = std::env::var_os("NISSHI_BINARY").context(
+                "cannot run Nisshi: NISSHI_BINARY is not set; install it with \
+                 cargo install nisshi --version 0.8.1 --locked --no-default-features --features libsql",
+            )?;
+            software.nisshi = std::path::absolute(binary)?;
         }
         if let Some(name) = baseline {
             software.baseline = build::baseline(name)?;
@@ -72,7 +80,7 @@ impl Software {
     /// Formats a node's storage.
     pub fn format(&self, kind: ServerKind, config: &Path) -> Result<()> {
         let mut command = match kind {
-            ServerKind::Floor => return Ok(()),
+            ServerKind::Floor | ServerKind::Nisshi => return Ok(()),
             ServerKind::Kafka => {
                 let mut java = self.java();
                 java.args(["kafka.tools.StorageTool", "format"]);
@@ -108,6 +116,13 @@ impl Software {
                 let mut floor = Command::new(&self.floor);
                 floor.args(["floor", "--port", &port.to_string(), "--dir"]).arg(data);
                 floor
+            }
+            ServerKind::Nisshi => {
+                let (mut nisshi, url) = (Command::new(&self.nisshi), format!("tcp://127.0.0.1:{port}"));
+                nisshi.args(["broker", "--listener-url", &url, "--advertised-listener-url", &url]);
+                // The path of the database is always relative to the working directory.
+                nisshi.args(["--storage-engine", "sqlite://nisshi.db"]).current_dir(data);
+                nisshi
             }
         }
     }
