@@ -55,8 +55,8 @@ pub struct Arguments {
     /// Measure nothing, and report the results in this JSON file. Can be repeated to add further rounds.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["scenarios", "list", "short", "rounds", "servers", "baseline"])]
     pub from: Vec<PathBuf>,
-    /// Write the plot of `latency-curve` to this SVG file.
-    #[arg(long, value_name = "FILE")]
+    /// Write the plots to this directory, as SVG files.
+    #[arg(long, value_name = "DIR")]
     pub plot: Option<PathBuf>,
     /// An internal subcommand.
     #[command(subcommand)]

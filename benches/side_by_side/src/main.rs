@@ -44,7 +44,7 @@ fn main() -> Result<()> {
         if arguments.from.is_empty() { measure(&arguments, &scenarios)? } else { load(&arguments.from)? };
     println!("{}", if arguments.json { report.json()? } else { report.markdown() });
     save(&arguments, &report)?;
-    arguments.plot.as_deref().map_or(Ok(()), |path| write(path, &report.plot()?))
+    arguments.plot.as_deref().map_or(Ok(()), |dir| plot(dir, &report))
 }
 
 fn measure(arguments: &Arguments, scenarios: &[Scenario]) -> Result<BenchReport> {
@@ -74,6 +74,11 @@ fn load(paths: &[PathBuf]) -> Result<BenchReport> {
 
 fn save(arguments: &Arguments, report: &BenchReport) -> Result<()> {
     arguments.save.as_deref().map_or(Ok(()), |path| write(path, &report.json()?))
+}
+
+fn plot(dir: &Path, report: &BenchReport) -> Result<()> {
+    fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    report.plots()?.iter().try_for_each(|(name, svg)| write(&dir.join(name), svg))
 }
 
 fn write(path: &Path, text: &str) -> Result<()> {

@@ -1,9 +1,10 @@
-//! The results of all runs, and their output as Markdown, JSON and a plot.
+//! The results of all runs, and their output as Markdown, JSON and plots.
 
 mod json;
 mod number;
 mod plot;
 mod spread;
+mod summary;
 mod table;
 mod targets;
 

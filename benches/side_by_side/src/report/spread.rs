@@ -41,6 +41,11 @@ impl Spread {
         })
     }
 
+    /// Returns the lowest and the highest value.
+    pub fn extremes(&self) -> [f64; 2] {
+        self.range.unwrap_or([self.median; 2])
+    }
+
     /// Formats the median with `unit`, and then the range.
     pub fn format(&self, unit: &str) -> String {
         let range = self.range.map(|[min, max]| format!(" ({}–{})", number(min), number(max)));

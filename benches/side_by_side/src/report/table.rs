@@ -1,4 +1,4 @@
-//! The Markdown output: the table of results, the table of targets, and notes.
+//! The Markdown output: the tables of the main results, all results and the targets, and notes.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,8 @@ impl BenchReport {
     /// Formats the results as Markdown.
     pub fn markdown(&self) -> String {
         let results = markdown_table(&HEADER, self.ordered().map(|(row, _)| cells(row)).collect());
-        let mut parts: Vec<String> = results.into_iter().chain(self.targets_table()).collect();
+        let mut parts: Vec<String> =
+            [self.summary_table(), results, self.targets_table()].into_iter().flatten().collect();
         if parts.iter().any(|table| table.contains('†')) {
             parts.push("† A ratio of medians, because no round has both values.".to_owned());
         }

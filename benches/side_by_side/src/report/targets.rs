@@ -94,10 +94,9 @@ impl Target {
         let (bound, is_met) = match self.bound {
             AtLeast(min) => (format!("{} or more", round_number(min)), ratio.median >= min),
             AtMost(max) => (format!("{} or less", round_number(max)), ratio.median <= max),
-            AlwaysAtMost(max) => (
-                format!("{} or less in every round", round_number(max)),
-                ratio.range.map_or(ratio.median, |[_, highest]| highest) <= max,
-            ),
+            AlwaysAtMost(max) => {
+                (format!("{} or less in every round", round_number(max)), ratio.extremes()[1] <= max)
+            }
             Unbounded => (String::new(), true),
         };
         let verdict = if bound.is_empty() {
