@@ -42,11 +42,14 @@ pub fn scenarios() -> Vec<Scenario> {
         ..Scenario::shared(name, description, 1, move |cluster, scale| run(cluster, scale, prepare))
     };
     vec![
-        scenario(
-            "beside-cold-reader",
-            "one node, 2,000 records/s, acks=all: p99 alone and while a consumer reads 3 GiB from disk",
-            background::cold_reader,
-        ),
+        Scenario {
+            has_floor: true,
+            ..scenario(
+                "beside-cold-reader",
+                "one node, 2,000 records/s, acks=all: p99 alone and while a consumer reads 3 GiB from disk",
+                background::cold_reader,
+            )
+        },
         scenario("beside-compaction", "the same while 1 GiB is compacted", background::compaction),
         Scenario {
             has_kafka: false,

@@ -29,6 +29,7 @@ use crate::server::{ServerKind, Software, Tracer};
 const START_TIMEOUT: Duration = Duration::from_secs(180);
 /// Time limit for a deleted topic's files to be removed.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(30);
+const PURGE_INTERVAL: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The features that a cluster has in addition to the defaults.
@@ -358,9 +359,12 @@ impl<'a> BenchCluster<'a> {
         let mut client = self.client()?;
         block_on(topics::delete(&mut client, &[name.to_owned()]))?.single()?;
         // Kafka has no trash.
-        let purged = block_on(trash::purge(&mut client, TrashQuery::default()));
-        purged.map(drop).or_else(|error| error.ignore(ErrorCode::UnsupportedVersion))?;
-        let start_time = Instant::now();
+        let mut purge = || {
+            let purged = block_on(trash::purge(&mut client, TrashQuery::default()));
+            purged.map(drop).or_else(|error| error.ignore(ErrorCode::UnsupportedVersion))
+        };
+        purge()?;
+        let (start_time, mut purged_at) = (Instant::now(), Instant::now());
         let belongs_to_topic =
             |file: &str| file.starts_with(&format!("{name}-")) || file.starts_with(&format!("{name}."));
         for node in &self.nodes {
@@ -373,6 +377,11 @@ impl<'a> BenchCluster<'a> {
                     "{name} is still on disk {DELETE_TIMEOUT:?} after it was deleted"
                 );
                 std::thread::sleep(POLL_INTERVAL);
+                // The compaction of another topic may have added entries since.
+                if purged_at.elapsed() > PURGE_INTERVAL {
+                    purge()?;
+                    purged_at = Instant::now();
+                }
             }
         }
         Ok(())
