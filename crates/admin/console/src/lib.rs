@@ -14,7 +14,6 @@ mod guards;
 mod int64;
 mod login;
 mod origin;
-mod os;
 mod paging;
 mod policy;
 mod schema_registry;

@@ -164,7 +164,7 @@ fn start_runtime() -> io::Result<Runtime> {
         .thread_name("console")
         .thread_stack_size(record_formats::STACK_BYTES)
         .enable_all();
-    crate::os::lower_priority(&mut builder);
+    builder.on_thread_start(net::lower_priority);
     builder.build()
 }
 

@@ -140,7 +140,7 @@ impl Endpoints {
         let lags = Box::pin(self.lag.measure(&self.node, &groups.committed)).await;
         let (requests, log_work) = (self.node.requests(), self.node.log_work());
         let recent = || self.recent.lock().unwrap_or_else(PoisonError::into_inner);
-        let busy = self.node.thread_usage();
+        let busy = self.node.threads().busy();
         recent().record(Instant::now(), &requests, &log_work.syncs, busy);
         let scrape = Scrape {
             requests,
@@ -148,6 +148,7 @@ impl Endpoints {
             connections: self.node.connections(),
             certificate_expiries: self.certificate_expiries(),
             busy,
+            blocked: self.node.threads().blocked(),
             traffic: self.node.traffic(),
             replication: self.node.replication(),
             log_work,

@@ -59,6 +59,8 @@ pub(crate) struct Scrape {
     pub(crate) certificate_expiries: BTreeMap<String, i64>,
     /// Busy time and total elapsed time of the network threads.
     pub(crate) busy: (Duration, Duration),
+    /// The time for which tasks blocked them, by cause.
+    pub(crate) blocked: Vec<(&'static str, net::BlockedTime)>,
     pub(crate) traffic: TrafficByTopic,
     pub(crate) replication: ReplicationInspection,
     pub(crate) log_work: LogMetricsInspection,
@@ -122,6 +124,7 @@ impl Scrape {
         }
         requests::requests(&self.requests, &recent, &mut writer)?;
         requests::connections(&self.connections, recent.idle(self.busy), &mut writer)?;
+        requests::blocked(&self.blocked, &mut writer)?;
         requests::certificates(&self.certificate_expiries, &mut writer)?;
         log_maintenance::syncs(&self.log_work.syncs, &self.metadata_syncs, &recent, &mut writer)?;
         dirs(&self.dirs, &mut writer)?;

@@ -77,12 +77,12 @@ impl Directory {
         path: &Path,
         work: impl FnOnce(&dyn Disk) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        self.step_within(STEP_TIMEOUT, action, path, work).await
+        self.step_within((self.blocking.clone(), STEP_TIMEOUT), action, path, work).await
     }
 
     async fn step_within<T: Send + 'static>(
         &self,
-        timeout: Duration,
+        (blocking, timeout): (Blocking, Duration),
         action: &'static str,
         path: &Path,
         work: impl FnOnce(&dyn Disk) -> io::Result<T> + Send + 'static,
@@ -95,7 +95,7 @@ impl Directory {
                 drop(permit);
                 result
             };
-            self.blocking.run(working).await
+            blocking.run(working).await
         };
         let result = match tokio::time::timeout(timeout, stepping).await {
             Ok(result) => result,
@@ -107,6 +107,10 @@ impl Directory {
         result.map_err(|error| {
             io::Error::new(error.kind(), format!("cannot {action} {}: {error}", path.display()))
         })
+    }
+
+    fn in_background(&self, timeout: Duration) -> (Blocking, Duration) {
+        (self.blocking.background(), timeout)
     }
 
     async fn create_temp(&self, to: PathBuf) -> io::Result<TempObject> {
@@ -136,7 +140,7 @@ impl Directory {
                 file.write_at(&piece, written.len)?;
                 Ok(written.append(&piece))
             };
-            let next = self.step("write", &object.to, copy).await?;
+            let next = self.step_within(self.in_background(STEP_TIMEOUT), "write", &object.to, copy).await?;
             if written.len / UNSYNCED_BYTES_MAX != next.len / UNSYNCED_BYTES_MAX {
                 self.sync(object, UNSYNCED_BYTES_MAX).await?;
             }
@@ -148,7 +152,7 @@ impl Directory {
     async fn sync(&self, object: &TempObject, unsynced_bytes: u64) -> io::Result<()> {
         let timeout = STEP_TIMEOUT + Duration::from_secs(unsynced_bytes / SYNC_BYTES_PER_SECOND_MIN);
         let file = object.file.clone();
-        self.step_within(timeout, "sync", &object.to, move |_| file.sync()).await
+        self.step_within(self.in_background(timeout), "sync", &object.to, move |_| file.sync()).await
     }
 
     /// Compares the synced file with the digest of the written bytes.
@@ -168,7 +172,7 @@ impl Directory {
                 }
                 Ok(next)
             };
-            actual = self.step("verify", &object.to, check).await?;
+            actual = self.step_within(self.in_background(STEP_TIMEOUT), "verify", &object.to, check).await?;
         }
         Ok(())
     }

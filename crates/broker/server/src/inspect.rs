@@ -9,7 +9,6 @@ mod groups;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use cluster_link::{RegistrationState, VersionedImage};
 use data_plane::{
@@ -141,9 +140,9 @@ impl Node {
         self.context().broker.as_ref().map(|broker| broker.data.traffic()).unwrap_or_default()
     }
 
-    /// Returns the busy time and the total time of the connection threads since startup.
-    pub fn thread_usage(&self) -> (Duration, Duration) {
-        self.server().thread_usage()
+    /// Returns the connection threads.
+    pub fn threads(&self) -> net::NetworkThreads {
+        self.server().threads().clone()
     }
 
     /// Returns the replication statistics since startup.

@@ -167,9 +167,9 @@ impl SocketServer {
         self.counts.open()
     }
 
-    /// Returns the busy time and the total time of the connection threads since startup.
-    pub fn thread_usage(&self) -> (Duration, Duration) {
-        self.threads.busy()
+    /// Returns the connection threads.
+    pub fn threads(&self) -> &NetworkThreads {
+        &self.threads
     }
 
     /// Returns the certificate expiry of each TLS listener, in seconds since the Unix epoch.

@@ -5,18 +5,28 @@
 //! In every mode, started work runs to completion even if the caller stops waiting.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 
-use crate::task;
+use crate::{os, task};
+
+/// The pool of [`Blocking::Background`]. A thread cannot regain its priority, so it cannot be shared with other work.
+static BACKGROUND: LazyLock<Runtime> = LazyLock::new(|| {
+    let mut builder = Builder::new_current_thread();
+    builder.thread_name("background").on_thread_start(os::lower_priority);
+    builder.build().expect("a runtime without drivers needs no resources")
+});
 
 /// The executor for blocking disk IO.
 #[derive(Clone)]
 pub enum Blocking {
     /// Runs work on tokio's blocking threads.
     Threads,
+    /// Runs work on threads that give way to all others.
+    Background,
     /// Runs work inline and instantly.
     Inline,
     /// Runs work inline, with the latency of a simulated disk.
@@ -42,7 +52,12 @@ pub struct WorkLatency {
 impl Blocking {
     /// Whether work runs on other threads.
     pub fn has_threads(&self) -> bool {
-        matches!(self, Self::Threads)
+        matches!(self, Self::Threads | Self::Background)
+    }
+
+    /// Returns the executor for long work that no request waits for. Such work must not hold a lock that requests need.
+    pub fn background(&self) -> Self {
+        if self.has_threads() { Self::Background } else { self.clone() }
     }
 
     /// Runs `work` to completion.
@@ -53,17 +68,39 @@ impl Blocking {
     {
         let this = self.clone();
         async move {
-            let latency = match this {
+            let latency = match &this {
                 Self::Inline => Some(WorkLatency::default()),
-                Self::Threads => None,
+                Self::Threads | Self::Background => None,
                 Self::Timed(time) => Some(time.next_latency()),
             };
             if latency == Some(WorkLatency::default()) {
                 return work();
             }
             let (sender, receiver) = oneshot::channel();
-            run_detached(latency, Box::new(move || drop(sender.send(work())))).await;
+            this.run_detached(latency, Box::new(move || drop(sender.send(work())))).await;
             receiver.await.expect("completed work has sent its result")
+        }
+    }
+
+    /// Runs work that continues if the caller is canceled: on a blocking thread, or in a task with the given
+    /// latency. The closure is boxed so that tokio's generic code is instantiated only once.
+    async fn run_detached(&self, latency: Option<WorkLatency>, work: Box<dyn FnOnce() + Send>) {
+        let running = match latency {
+            None if matches!(self, Self::Background) => BACKGROUND.spawn_blocking(work),
+            None => tokio::task::spawn_blocking(work),
+            Some(latency) => task::spawn(async move {
+                pause(latency.before).await;
+                work();
+                pause(latency.after).await;
+            }),
+        };
+        match running.await {
+            Ok(()) => {}
+            Err(failed) => match failed.try_into_panic() {
+                Ok(panic) => std::panic::resume_unwind(panic),
+                // The runtime is shutting down, so no caller needs the result.
+                Err(_) => std::future::pending().await,
+            },
         }
     }
 }
@@ -72,30 +109,10 @@ impl fmt::Debug for Blocking {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Threads => "Threads",
+            Self::Background => "Background",
             Self::Inline => "Inline",
             Self::Timed(_) => "Timed",
         })
-    }
-}
-
-/// Runs work that continues if the caller is canceled: on a blocking thread, or in a task with the given
-/// latency. The closure is boxed so that tokio's generic code is instantiated only once.
-async fn run_detached(latency: Option<WorkLatency>, work: Box<dyn FnOnce() + Send>) {
-    let running = match latency {
-        None => tokio::task::spawn_blocking(work),
-        Some(latency) => task::spawn(async move {
-            pause(latency.before).await;
-            work();
-            pause(latency.after).await;
-        }),
-    };
-    match running.await {
-        Ok(()) => {}
-        Err(failed) => match failed.try_into_panic() {
-            Ok(panic) => std::panic::resume_unwind(panic),
-            // The runtime is shutting down, so no caller needs the result.
-            Err(_) => std::future::pending().await,
-        },
     }
 }
 

@@ -1,10 +1,15 @@
-//! Socket calls that differ between operating systems.
+//! Socket and thread calls that differ between operating systems.
+
+mod threads;
 
 use std::io;
 use std::os::fd::BorrowedFd;
 
 use disk::os::is_portable;
 use rustix::net::{SendFlags, send};
+
+pub use self::threads::lower_priority;
+pub(crate) use self::threads::{ThreadProbe, WaitCause, prefer_short_time_slices, use_default_time_slices};
 
 /// Whether [`send_file`] is available.
 pub(crate) fn sends_files() -> bool {

@@ -85,6 +85,11 @@ pub async fn monitored<F: Future>(component: &'static str, work: F) -> F::Output
     .await
 }
 
+/// Returns the component that this thread polled last.
+pub(crate) fn last_component() -> &'static str {
+    COMPONENT.get()
+}
+
 /// Shows that the current runtime runs its tasks, until the future is dropped.
 pub async fn heartbeat() {
     let beats = Counter::register(1, "");

@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 use tokio_util::task::TaskTracker;
 
 use crate::faults::Faults;
-use crate::threads::ThreadPlacement;
+use crate::threads::{Executor, ThreadPlacement};
 
 thread_local! {
     static CONFINED: Cell<bool> = const { Cell::new(false) };
@@ -28,7 +28,7 @@ where
     Box::pin(future)
 }
 
-/// Spawns a task on the runtime or, inside [`Confined`], in the current `LocalSet`.
+/// Spawns a task on the current network thread or runtime or, inside [`Confined`], in the current `LocalSet`.
 pub fn spawn<F>(future: F) -> JoinHandle<F::Output>
 where
     F: Future<Output: Send + 'static> + Send + 'static,
@@ -40,7 +40,11 @@ fn spawn_boxed<F>(future: F) -> JoinHandle<F::Output>
 where
     F: Future<Output: Send + 'static> + Send + 'static,
 {
-    if CONFINED.get() { tokio::task::spawn_local(future) } else { tokio::spawn(future) }
+    match Executor::current() {
+        _ if CONFINED.get() => tokio::task::spawn_local(future),
+        Some(executor) => executor.spawn(future),
+        None => tokio::spawn(future),
+    }
 }
 
 /// A set of tasks that their owner can wait for. A panic in any of them fails the node.
@@ -74,7 +78,7 @@ impl Tasks {
     where
         F: Future<Output: Send + 'static> + Send + 'static,
     {
-        match placement.runtime() {
+        match placement.executor() {
             Some(thread) => thread.spawn(self.watched(component, boxed(future))),
             None => self.spawn(component, future),
         }

@@ -9,24 +9,30 @@
 //! they return when the load drops ([`ThreadPlacement::rebalance`]). More than 256 connections are spread from the
 //! start and stay spread, because a burst from all of them ends before the next load sample.
 //!
+//! A task that blocks does not delay the others, because a new thread takes over (`executor`, `watchdog`).
+//!
 //! Replica fetchers are pinned to threads by their number, and coordinators run on the first thread.
 //! Everything else, including connections to the controller, runs on the shared runtime, and the quorum has
 //! its own thread.
 
 mod balance;
+mod executor;
+mod watchdog;
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use locks::Mutex;
-use tokio::runtime::{Builder, Handle};
 use tokio::time::Instant;
-use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::network::{Halves, Stream};
 use crate::threads::balance::{ThreadLoad, ThreadMove};
+use crate::threads::executor::Driver;
+pub(crate) use crate::threads::executor::Executor;
+use crate::threads::watchdog::BlockedCounters;
+pub use crate::threads::watchdog::BlockedTime;
 
 /// The minimum interval between two load samples.
 const WINDOW: Duration = Duration::from_millis(20);
@@ -47,12 +53,13 @@ struct ThreadPool {
     planned_move: AtomicU64,
     started: Instant,
     last_sample: Mutex<LoadSample>,
-    _stop_on_drop: DropGuard,
+    blocked: Arc<BlockedCounters>,
+    _stop_on_drop: mpsc::Sender<()>,
 }
 
 #[derive(Debug)]
 struct Thread {
-    runtime: Handle,
+    executor: Arc<Executor>,
     /// The number of connections on this thread, active or not.
     assigned: AtomicUsize,
     /// The number of connections that were active on it in this window.
@@ -89,16 +96,14 @@ impl NetworkThreads {
 
     /// Starts `count` threads, at least one.
     pub fn start(count: usize) -> io::Result<Self> {
-        let stop = CancellationToken::new();
-        let start = |number| {
-            let runtime = Builder::new_current_thread().enable_all().build()?;
-            let (handle, stop) = (runtime.handle().clone(), stop.clone());
-            runtime.spawn(crate::stalls::heartbeat());
-            let thread = std::thread::Builder::new().name(format!("connections-{number}"));
-            thread.spawn(move || runtime.block_on(stop.cancelled()))?;
-            Ok(Thread { runtime: handle, assigned: AtomicUsize::new(0), active: AtomicUsize::new(0) })
+        let drivers = (0..count.max(1)).map(|_| Driver::new()).collect::<io::Result<Vec<_>>>()?;
+        let thread = |driver: &Driver| {
+            let executor = driver.executor().clone();
+            executor.spawn(crate::stalls::heartbeat());
+            Thread { executor, assigned: AtomicUsize::new(0), active: AtomicUsize::new(0) }
         };
-        let threads = (0..count.max(1)).map(start).collect::<io::Result<Vec<_>>>()?;
+        let threads: Vec<Thread> = drivers.iter().map(thread).collect();
+        let blocked = Arc::new(BlockedCounters::default());
         let started = Instant::now();
         let busy = vec![Duration::ZERO; threads.len()];
         Ok(Self(Some(Arc::new(ThreadPool {
@@ -108,7 +113,8 @@ impl NetworkThreads {
             planned_move: AtomicU64::new(0),
             started,
             last_sample: Mutex::new(LoadSample { at: started, busy }),
-            _stop_on_drop: stop.drop_guard(),
+            _stop_on_drop: watchdog::start(drivers, blocked.clone())?,
+            blocked,
         }))))
     }
 
@@ -120,8 +126,13 @@ impl NetworkThreads {
     /// Returns the threads' total busy time and total available time since they started.
     pub fn busy(&self) -> (Duration, Duration) {
         let Some(pool) = &self.0 else { return Default::default() };
-        let busy = pool.threads.iter().map(|it| it.runtime.metrics().worker_total_busy_duration(0));
+        let busy = pool.threads.iter().map(|it| it.executor.busy());
         (busy.sum(), pool.started.elapsed() * pool.threads.len() as u32)
+    }
+
+    /// Returns the time for which tasks have blocked a thread, by the name of its cause.
+    pub fn blocked(&self) -> Vec<(&'static str, BlockedTime)> {
+        self.0.as_ref().map_or_else(Vec::new, |pool| pool.blocked.totals())
     }
 
     /// Places a connection that can migrate: on the first thread or, with many connections, on the one with
@@ -157,7 +168,7 @@ impl Drop for ThreadSlot {
 impl ThreadPlacement {
     /// Splits `stream` for tasks on this thread.
     pub fn split(&self, stream: Box<dyn Stream>) -> io::Result<Halves> {
-        let _guard = self.runtime().map(Handle::enter);
+        let _guard = self.executor().map(|executor| executor.runtime().enter());
         stream.split()
     }
 
@@ -166,9 +177,9 @@ impl ThreadPlacement {
         self.slot.as_ref().map_or(0, |slot| slot.thread)
     }
 
-    /// The thread's runtime.
-    pub(crate) fn runtime(&self) -> Option<&Handle> {
-        self.slot.as_ref().map(|slot| &slot.pool.threads[slot.thread].runtime)
+    /// Returns the thread's executor.
+    pub(crate) fn executor(&self) -> Option<&Arc<Executor>> {
+        self.slot.as_ref().map(|slot| &slot.pool.threads[slot.thread].executor)
     }
 
     /// Records activity at `now`; call it for each unit of work. Returns a new placement if the owner should
@@ -205,7 +216,7 @@ impl ThreadPool {
         }
         let mut loads = Vec::with_capacity(self.threads.len());
         for (thread, before) in self.threads.iter().zip(&mut last.busy) {
-            let busy = thread.runtime.metrics().worker_total_busy_duration(0);
+            let busy = thread.executor.busy();
             let share = busy.saturating_sub(*before).as_secs_f64() / elapsed.as_secs_f64();
             loads.push(ThreadLoad { utilization: share, active: thread.active.swap(0, Ordering::Relaxed) });
             *before = busy;
@@ -236,78 +247,4 @@ impl ThreadPool {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-    use std::time::Duration;
-
-    use tokio::sync::mpsc;
-    use tokio::time::Instant;
-
-    use super::{NetworkThreads, ThreadPlacement};
-    use crate::faults::Faults;
-    use crate::task::Tasks;
-
-    /// Busy-loops on `placement`, follows migrations, and reports each thread that it runs on.
-    fn work(tasks: &Tasks, mut placement: ThreadPlacement, seen: mpsc::UnboundedSender<String>) {
-        let (tasks, runs_at) = (tasks.clone(), placement.clone());
-        tasks.clone().spawn_at("work", &runs_at, async move {
-            let here = std::thread::current().name().unwrap_or_default().to_owned();
-            if seen.send(here).is_err() {
-                return;
-            }
-            loop {
-                let until = Instant::now() + Duration::from_millis(1);
-                while Instant::now() < until {}
-                if let Some(next) = placement.rebalance(Instant::now()) {
-                    return work(&tasks, next, seen);
-                }
-                if seen.is_closed() {
-                    return;
-                }
-                tokio::task::yield_now().await;
-            }
-        });
-    }
-
-    #[tokio::test]
-    async fn two_busy_tasks_spread_and_a_single_one_stays() {
-        for count in [1, 2] {
-            let threads = NetworkThreads::start(2).expect("two threads");
-            let (tasks, (seen, mut receiver)) = (Tasks::new(Faults::default()), mpsc::unbounded_channel());
-            (0..count).for_each(|_| work(&tasks, threads.assign(), seen.clone()));
-            let mut thread_names = BTreeSet::new();
-            let all = async {
-                while thread_names.len() < 2 {
-                    let thread = receiver.recv().await.expect("a task is running");
-                    thread_names.insert(thread);
-                }
-            };
-            let timeout = Duration::from_secs(if count == 1 { 1 } else { 60 });
-            let spread = tokio::time::timeout(timeout, all).await;
-            assert_eq!(spread.is_ok(), count > 1, "{count} on {thread_names:?}");
-            drop(receiver);
-            tasks.join_all().await;
-        }
-    }
-
-    #[tokio::test]
-    async fn without_threads_a_task_stays_where_it_was_started() {
-        let here = std::thread::current().id();
-        let mut placement = NetworkThreads::none().assign();
-        assert!(placement.rebalance(Instant::now()).is_none());
-        let target =
-            Tasks::new(Faults::default()).spawn_at("it", &placement, async { std::thread::current().id() });
-        assert_eq!(target.await.expect("it does not panic"), here);
-    }
-
-    #[tokio::test]
-    async fn pinned_tasks_are_assigned_round_robin() {
-        let threads = NetworkThreads::start(2).expect("two threads");
-        let (tasks, mut names) = (Tasks::new(Faults::default()), Vec::new());
-        for number in [0, 1, 2] {
-            let name = async { std::thread::current().name().map(str::to_owned) };
-            names.push(tasks.spawn_at("it", &threads.pin(number), name).await.expect("no panic"));
-        }
-        assert!(names[0] == names[2] && names[0] != names[1], "{names:?}");
-    }
-}
+mod tests;

@@ -141,6 +141,7 @@ fn empty_scrape(roles: Roles) -> Scrape {
         connections: BTreeMap::new(),
         certificate_expiries: BTreeMap::new(),
         busy: Default::default(),
+        blocked: Vec::new(),
         traffic: Default::default(),
         replication: Default::default(),
         log_work: LogMetricsInspection { remote, ..Default::default() },

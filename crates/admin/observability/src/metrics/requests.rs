@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use metrics::HistogramSnapshot;
+use net::BlockedTime;
 use server::RequestInspection;
 
 use crate::metrics::recent::{SlidingWindow, quantiles};
+use crate::metrics::value::MetricKind;
 use crate::metrics::writer::{MetricWriter, saturating_i64};
 
 /// The stages of request handling, under Kafka's names.
@@ -75,6 +77,17 @@ pub(super) fn connections(
         writer.gauge(name, help, idle)?;
     }
     Ok(())
+}
+
+/// Writes how often and how long tasks have blocked a network thread.
+pub(super) fn blocked(causes: &[(&'static str, BlockedTime)], writer: &mut MetricWriter<'_>) -> fmt::Result {
+    let help = "Tasks that blocked a network thread for over 2 ms, so that a new thread took over. The cause is \
+                io, lock, cpu or other.";
+    let counts = causes.iter().map(|(cause, blocked)| ([(*cause).into()], blocked.count));
+    writer.counters("kastle_network_thread_blocked", help, ["cause"], counts)?;
+    let help = "Time for which those tasks were blocked, summed over their threads";
+    let times = causes.iter().map(|(cause, blocked)| ([(*cause).into()], blocked.total.as_secs_f64().into()));
+    writer.family(("kastle_network_thread_blocked_seconds", help, MetricKind::Counter), ["cause"], times)
 }
 
 pub(super) fn certificates(expiries: &BTreeMap<String, i64>, writer: &mut MetricWriter<'_>) -> fmt::Result {

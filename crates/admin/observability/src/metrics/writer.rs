@@ -122,7 +122,8 @@ impl<'a> MetricWriter<'a> {
         )
     }
 
-    fn family<'l, 't, const N: usize>(
+    /// Writes a family of any kind, with one series for each sample.
+    pub(super) fn family<'l, 't, const N: usize>(
         &mut self,
         descriptor: (&str, &str, MetricKind),
         keys: [&str; N],

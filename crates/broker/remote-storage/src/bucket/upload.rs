@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use net::Chunk;
+use net::{Blocking, Chunk};
 use object_store::multipart::PartId;
 use object_store::path::Path;
 use object_store::{MultipartId, PutOptions, PutPayload};
@@ -110,8 +110,7 @@ impl Upload {
         let bytes = u32::try_from(range.len()).expect("a request is at most SINGLE_BYTES_MAX");
         let memory =
             self.memory.clone().acquire_many_owned(bytes).await.expect("the semaphore is never closed");
-        let reading = tokio::task::spawn_blocking(move || Ok((read(&content, range)?, Some(memory))));
-        reading.await.map_err(io::Error::other)?
+        Blocking::Background.run(move || Ok((read(&content, range)?, Some(memory)))).await
     }
 }
 

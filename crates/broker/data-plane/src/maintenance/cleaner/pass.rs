@@ -71,6 +71,7 @@ async fn run_pass(
             return PassOutcome::OutOfResources;
         }
         let (returned, step) = blocking
+            .background()
             .run(move || {
                 let step = cleaning.step();
                 (cleaning, step)

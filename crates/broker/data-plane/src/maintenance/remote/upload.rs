@@ -40,7 +40,7 @@ pub async fn upload_segment(
 ) -> Result<RemoteSegment, TieringError> {
     let SegmentUpload { id, end, max_timestamp, extract } = range;
     let batches = extract.batches.clone();
-    let mut content = blocking.run(move || build_index(&batches, id.base)).await?;
+    let mut content = blocking.background().run(move || build_index(&batches, id.base)).await?;
     let aborted = extract.aborted.iter();
     content.aborted = aborted
         .map(|it| RemoteAbortedTxn { producer: it.producer, first: it.first_offset, last: it.last_offset })
