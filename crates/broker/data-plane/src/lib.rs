@@ -282,13 +282,14 @@ impl DataPlane {
         }
     }
 
-    /// Handles consecutive Produce requests of one connection with one write per partition. None of them may
-    /// have a transactional ID.
+    /// Handles consecutive Produce requests of one connection with one write per partition. It takes at least one of
+    /// `requests`, and returns the results of those that it took.
     pub async fn handle_pipelined(
         &self,
-        requests: Vec<(RequestContext, ProduceRequest)>,
+        contexts: &[RequestContext],
+        requests: &mut std::vec::IntoIter<ProduceRequest>,
     ) -> Vec<HandlerResult> {
-        requests::produce::handle_pipelined(&self.plane, requests).await
+        requests::produce::handle_pipelined(&self.plane, contexts, requests).await
     }
 
     /// Handles the fetch of a throttled consumer: returns no records, but keeps its fetch session valid.

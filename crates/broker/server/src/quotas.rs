@@ -1,7 +1,7 @@
 //! Enforces client quotas on this broker (KIP-13, KIP-124, KIP-219).
 //!
 //! `auth::quota` holds the quotas and does the accounting; this module supplies it with metadata and the
-//! time. While no quota is set, a request costs one atomic load. Requests between nodes are never throttled,
+//! time. A request of a client without a quota takes no lock. Requests between nodes are never throttled,
 //! because a follower that fetches more slowly than clients produce would fall out of the ISR.
 
 use std::net::IpAddr;
@@ -10,7 +10,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use auth::quota::{QuotaStatus, QuotaType, Quotas, Window};
-use auth::{ListenerSpec, Peer, RequestContext};
+use auth::{ListenerSpec, RequestContext};
 use cluster_link::PublishedMetadata;
 use config::NodeConfig;
 use locks::{Mutex, MutexGuard};
@@ -31,6 +31,19 @@ pub struct ClientQuotas {
     /// The dedicated inter-broker listener, if there is one.
     inter_broker_listener: Option<String>,
 }
+
+/// The quotas that a client has.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ApplicableQuotas {
+    /// Whether it has a quota of any type that limits requests.
+    pub has_any: bool,
+    /// Whether it has a `request_percentage`.
+    pub has_request_quota: bool,
+}
+
+/// The last result of [`ClientQuotas::applicable`] for a connection.
+#[derive(Default)]
+pub struct QuotaLookup(Option<Box<(u64, String, String, ApplicableQuotas)>>);
 
 impl ClientQuotas {
     /// Creates the quota manager, which follows the quotas in the metadata.
@@ -67,10 +80,25 @@ impl ClientQuotas {
         self.version.load(Ordering::Relaxed)
     }
 
-    /// Whether quotas may apply to the requests of `peer`. A user of the web console is a client on any listener.
-    pub fn applies_to_peer(&self, peer: &Peer) -> bool {
-        self.has_quotas.load(Ordering::Relaxed)
-            && (!self.is_internal(&peer.listener) || peer.connection.impersonator().is_some())
+    /// Returns the quotas of the client that sent a request. A user of the web console is a client on any listener.
+    pub fn applicable(&self, ctx: &RequestContext, last: &mut QuotaLookup) -> ApplicableQuotas {
+        let peer = &ctx.peer;
+        if !self.has_quotas.load(Ordering::Relaxed)
+            || (self.is_internal(&peer.listener) && peer.connection.impersonator().is_none())
+        {
+            return ApplicableQuotas::default();
+        }
+        let (user, client) = (peer.principal.name.as_str(), ctx.client_id.as_deref().unwrap_or_default());
+        let version = self.version();
+        if let Some(last) = last.0.as_deref().filter(|it| (it.0, &*it.1, &*it.2) == (version, user, client)) {
+            return last.3;
+        }
+        let quotas = self.lock();
+        let [produce, fetch, has_request_quota] = [QuotaType::Produce, QuotaType::Fetch, QuotaType::Request]
+            .map(|it| quotas.has_quota(it, user, client));
+        let found = ApplicableQuotas { has_any: produce || fetch || has_request_quota, has_request_quota };
+        last.0 = Some(Box::new((version, user.to_owned(), client.to_owned(), found)));
+        found
     }
 
     /// Whether quotas may apply to connections on `listener`.

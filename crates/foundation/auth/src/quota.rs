@@ -99,6 +99,11 @@ impl Quotas {
         self.limits.set(entity, values);
     }
 
+    /// Whether a client has a quota of this type.
+    pub fn has_quota(&self, quota_type: QuotaType, user: &str, client: &str) -> bool {
+        self.limits.for_client(quota_type, user, client).is_some()
+    }
+
     /// Records a client's usage and returns its new state, or `None` if it has no quota.
     pub fn record(
         &mut self,

@@ -7,6 +7,7 @@ use wire::messages::produce_request::PartitionProduceData;
 use wire::messages::{Bytes, ProduceRequest, ResponseKind, text};
 
 use crate::support::records::{batch, create, create_on, fetch, leader, offset_at, produce, produce_request};
+use crate::support::transactions::{TxnProducer, TxnProtocol, wait_for_values};
 use crate::support::{Client, Cluster, run};
 
 /// Returns requests for partitions 0 to 2 of `name`, of which about a third have some error.
@@ -93,6 +94,43 @@ fn requests_that_arrive_together_share_disk_writes() {
         assert_eq!(join_all((1..=50).map(send)).await, (1..=50).map(Ok).collect::<Vec<_>>());
         let writes = cluster.disk(1).operations() - before;
         assert!(writes <= 20, "{writes} disk operations for 50 requests");
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_transaction_shares_writes_and_still_verifies_each_partition() {
+    run(async {
+        let cluster = Cluster::start(3).await;
+        let client = cluster.client(1).await;
+        for name in ["added", "other"] {
+            create_on(&client, name, &[1], &[]).await;
+            leader(&client, name).await;
+        }
+        let mut producer = TxnProducer::not_coordinated_by(&cluster, 1, TxnProtocol::V1).await;
+        assert_eq!(producer.init(&cluster).await, ErrorCode::None);
+        assert_eq!(producer.add(&cluster, "added", 0).await, ErrorCode::None);
+        let mut requests: Vec<_> =
+            (0..100).map(|sequence| producer.request("added", 0, sequence, "a")).collect();
+        requests.insert(50, producer.request("other", 0, 0, "b"));
+        let before = cluster.disk(1).operations();
+        let mut responses = join_all(requests.into_iter().map(|it| results(&client, it))).await;
+        let operations = cluster.disk(1).operations() - before;
+        assert!(operations <= 50, "{operations} disk operations for 100 requests");
+        let rejected = responses.remove(50).remove(0);
+        assert!(
+            rejected.starts_with(&format!("0 {} ", ErrorCode::TransactionAbortable.code())),
+            "{rejected}"
+        );
+        assert_eq!(
+            responses.concat(),
+            (0..100).map(|offset| format!("0 0 {offset} None")).collect::<Vec<_>>()
+        );
+        assert_eq!(producer.end(&cluster, true).await, ErrorCode::None);
+        wait_for_values(&cluster, &[1], "added", &["a"; 100]).await;
+        let late = (100..105).map(|sequence| results(&client, producer.request("added", 0, sequence, "c")));
+        let late = join_all(late).await.concat();
+        assert!(late.iter().all(|it| !it.starts_with("0 0 ")), "the transaction has ended: {late:?}");
         cluster.stop_all().await;
     });
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use net::{ConnectOptions, Connection};
 use tokio::time::Instant;
 use wire::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
@@ -247,6 +248,35 @@ fn pipelined_requests_are_throttled_too() {
         let waited = i32::try_from(start.elapsed().as_millis()).expect("in range");
         assert!(waited >= throttle_ms, "the next response arrived after {waited} ms");
         drop(slow);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn requests_share_disk_writes_within_a_quota_and_are_throttled_beyond_it() {
+    run(async {
+        let cluster = Cluster::start(1).await;
+        let producer = client(&cluster, "producer").await;
+        create(&producer, "t", 1, 1, &[]).await;
+        leader(&producer, "t").await;
+        let burst = async |bytes| join_all((0..50).map(|_| write(&producer, "t", 1, bytes))).await;
+        burst(10).await;
+        for (name, key, value) in [
+            ("absent", "producer_byte_rate", 1.0),
+            ("*", "request_percentage", 50.0),
+            ("producer", "producer_byte_rate", 1_000.0),
+        ] {
+            set_quota(&producer, "client-id", name, key, value).await;
+            let before = cluster.disk(1).operations();
+            assert_eq!(burst(10).await, [0; 50]);
+            let operations = cluster.disk(1).operations() - before;
+            assert!(operations <= 20, "{operations} disk operations with a {key} for {name}");
+        }
+        let start = Instant::now();
+        let throttled = burst(1_000).await.into_iter().filter(|throttle_ms| *throttle_ms > 0).count();
+        assert!(throttled >= 45, "{throttled} of 50 requests were throttled");
+        assert!(start.elapsed() >= 50 * ONE_SECOND, "50 kB took {:?} at 1 kB/s", start.elapsed());
+        drop(producer);
         cluster.stop_all().await;
     });
 }

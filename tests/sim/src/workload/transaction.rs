@@ -16,6 +16,7 @@ use net::Clock;
 use records::batch::BatchProducer as ProducerTag;
 use records::codec::Codec;
 use tokio::time::{Instant, sleep};
+use wire::messages::Bytes;
 use zombie::ZombieSession;
 
 use crate::workload::client::{PartitionName, SimClient};
@@ -223,10 +224,18 @@ impl SimTxnProducer {
         {
             return false;
         }
-        for (key, batches) in batches {
-            for values in batches {
-                self.txn_client.recorder.transactions(|it, _| it.record_send(id, &partition(&key), &values));
-                if !self.produce(session, &key, &values, TIMEOUT).await {
+        let batches =
+            batches.iter().flat_map(|(key, batches)| batches.iter().map(move |values| (key, values)));
+        let in_flight = if self.txn_client.client.rng.bool() { BATCHES_MAX } else { 1 };
+        for together in batches.collect::<Vec<_>>().chunks(in_flight) {
+            let mut encoded = Vec::new();
+            for &(key, values) in together {
+                self.txn_client.recorder.transactions(|it, _| it.record_send(id, &partition(key), values));
+                encoded.push((key.clone(), self.next_batch(session, key, values)));
+            }
+            let are_acked = self.txn_client.produce_pipelined(session, &encoded).await;
+            for ((key, batch), is_acked) in encoded.into_iter().zip(are_acked) {
+                if !is_acked && self.txn_client.produce(session, &key, batch, TIMEOUT).await.is_none() {
                     return false;
                 }
                 self.send_zombie_requests(&key).await;
@@ -235,17 +244,15 @@ impl SimTxnProducer {
         self.txn_client.client.rng.bool() || self.commit_offset(session, id).await
     }
 
-    /// Writes one batch, with at least one attempt. Returns whether it was acknowledged within `timeout`.
-    async fn produce(
-        &mut self,
-        session: &mut TxnSession,
-        key: &PartitionName,
-        values: &[u64],
-        timeout: Duration,
-    ) -> bool {
+    /// Sends one batch, without a retry.
+    async fn produce_once(&mut self, session: &mut TxnSession, key: &PartitionName, values: &[u64]) {
+        let batch = self.next_batch(session, key, values);
+        self.txn_client.produce(session, key, batch, Duration::ZERO).await;
+    }
+
+    fn next_batch(&self, session: &mut TxnSession, key: &PartitionName, values: &[u64]) -> Bytes {
         let tag = session.next_tag(key, values.len());
-        let batch = encode(key, values, Codec::None, Some((tag, true)), self.txn_client.clock.wall());
-        self.txn_client.produce(session, key, batch, timeout).await.is_some()
+        encode(key, values, Codec::None, Some((tag, true)), self.txn_client.clock.wall())
     }
 
     fn draw_values(&mut self) -> Vec<u64> {
@@ -286,7 +293,7 @@ impl SimTxnProducer {
         if self.txn_client.client.rng.bool() {
             let (key, values) = ((TOPIC.to_owned(), 0), self.draw_values());
             self.txn_client.recorder.transactions(|it, _| it.record_send(id, &partition(&key), &values));
-            self.produce(&mut zombie, &key, &values, Duration::ZERO).await;
+            self.produce_once(&mut zombie, &key, &values).await;
         }
         if self.txn_client.client.rng.bool() {
             self.txn_client.recorder.transactions(|it, now| it.commit_began(now, id));

@@ -124,6 +124,16 @@ pub async fn verify_batches(
     Ok(verifications)
 }
 
+/// Whether all `batches` belong to one transaction that is open in their partitions, so that none needs verification.
+pub fn continue_a_transaction(plane: &PlaneState, batches: &[TxnBatch]) -> bool {
+    let session = |batch: &TxnBatch| batch.header.producer().map(|producer| (producer.id, producer.epoch));
+    let is_open = |batch: &TxnBatch| {
+        let (producer, partition) = (batch.header.producer()?, plane.partition(batch.key)?);
+        Some(partition.peek().log.as_ref()?.producers().has_open_transaction(&producer))
+    };
+    batches.iter().all(|batch| session(batch) == session(&batches[0]) && is_open(batch) == Some(true))
+}
+
 /// Sends the request to the coordinator. When adding partitions, retries briefly while the previous
 /// transaction's markers are still being written, because the producer would back off for longer.
 async fn verify_with_retries(

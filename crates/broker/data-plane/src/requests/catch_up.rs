@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use auth::RequestContext;
 use cluster_link::VersionedImage;
 use metadata::Image;
 use model::{PartitionIndex, TopicId};
@@ -97,9 +96,9 @@ impl NamesPartitions for ProduceRequest {
     }
 }
 
-impl NamesPartitions for Vec<(RequestContext, ProduceRequest)> {
+impl NamesPartitions for &[ProduceRequest] {
     fn collect(&self, keys: &mut RequestPartitions<'_>) {
-        self.iter().for_each(|(_, request)| request.collect(keys));
+        self.iter().for_each(|request| request.collect(keys));
     }
 }
 

@@ -54,38 +54,45 @@ impl Acks {
 
 /// Handles a request: appends at once, and waits in the second stage of the response.
 pub async fn handle(plane: &Arc<PlaneState>, ctx: &RequestContext, request: ProduceRequest) -> HandlerResult {
-    let mut queue = AppendQueue::new(plane, 1);
-    let versioned = plane.options.published.get();
-    let admitted = match check_request(ctx, &request) {
-        Ok(()) => {
-            plane.catch_up(&versioned, &request).await;
-            verify_transaction(plane, &versioned.image, ctx, &request).await
-        }
-        Err(code) => Err(code),
-    };
-    match admitted {
-        Ok(verifications) => enqueue(&mut queue, &versioned.image, ctx, request, &verifications),
-        Err(code) => return reject(ctx, request, code),
-    };
-    queue.append_all(&versioned.image).pop().expect("one request was queued").finish(plane, ctx)
+    let results = handle_pipelined(plane, std::slice::from_ref(ctx), &mut vec![request].into_iter()).await;
+    results.into_iter().next().expect("one request was taken")
 }
 
-/// Handles consecutive requests of one connection, none of which has a transactional ID. The results are those
-/// of calling [`handle`] for each in order, up to the first that closes the connection. Later requests have no effect.
+/// Handles consecutive requests of one connection. The results are those of calling [`handle`] for each in order.
+///
+/// It stops after a request that closes the connection, and before a later request that would wait for its transaction
+/// coordinator. The remaining requests stay in `requests`.
 pub async fn handle_pipelined(
     plane: &Arc<PlaneState>,
-    requests: Vec<(RequestContext, ProduceRequest)>,
+    contexts: &[RequestContext],
+    requests: &mut std::vec::IntoIter<ProduceRequest>,
 ) -> Vec<HandlerResult> {
     let mut queue = AppendQueue::new(plane, requests.len());
     let versioned = plane.options.published.get();
-    plane.catch_up(&versioned, &requests).await;
-    let (contexts, requests): (Vec<_>, Vec<_>) = requests.into_iter().unzip();
-    let (mut rejections, verifications) = (Vec::with_capacity(requests.len()), VerifiedPartitions::default());
-    for (ctx, request) in contexts.iter().zip(requests) {
-        assert!(request.transactional_id.is_none(), "a transactional request needs its own verification");
+    let image = &versioned.image;
+    plane.catch_up(&versioned, &requests.as_slice()).await;
+    let mut rejections = Vec::with_capacity(requests.len());
+    for ctx in contexts {
+        let request = requests.as_slice().first().expect("each context has a request");
+        let admitted = match check_request(ctx, request).map(|()| &request.transactional_id) {
+            Err(code) => Err(code),
+            Ok(None) => Ok(VerifiedPartitions::default()),
+            Ok(Some(id)) => {
+                let batches = transactional_batches(image, ctx, request);
+                if rejections.is_empty() {
+                    verify::verify_batches(plane, image, ctx.version, id.as_str(), batches, timeout(request))
+                        .await
+                } else if verify::continue_a_transaction(plane, &batches) {
+                    Ok(VerifiedPartitions::default())
+                } else {
+                    break;
+                }
+            }
+        };
+        let request = requests.next().expect("it was just inspected");
         let has_response = Acks::from_wire(request.acks) != Some(Acks::None);
-        let (is_queued, rejection) = match check_request(ctx, &request) {
-            Ok(()) => (enqueue(&mut queue, &versioned.image, ctx, request, &verifications), None),
+        let (is_queued, rejection) = match admitted {
+            Ok(verifications) => (enqueue(&mut queue, image, ctx, request, &verifications), None),
             Err(code) => (false, Some(reject(ctx, request, code))),
         };
         rejections.push(rejection);
@@ -93,8 +100,8 @@ pub async fn handle_pipelined(
             break;
         }
     }
-    let mut replies = queue.append_all(&versioned.image).into_iter();
-    let results = rejections.into_iter().zip(&contexts).map(|(rejection, ctx)| {
+    let mut replies = queue.append_all(image).into_iter();
+    let results = rejections.into_iter().zip(contexts).map(|(rejection, ctx)| {
         rejection.unwrap_or_else(|| replies.next().expect("the request was queued").finish(plane, ctx))
     });
     results.collect()
@@ -108,18 +115,6 @@ fn check_request(ctx: &RequestContext, request: &ProduceRequest) -> Result<(), E
     }
     let id = request.transactional_id.as_ref().ok_or(ErrorCode::TransactionalIdAuthorizationFailed)?;
     ctx.check(Operation::Write, Resource::transactional_id(id))
-}
-
-/// Verifies with the coordinator that the partitions of transactional batches are part of the transaction.
-async fn verify_transaction(
-    plane: &Arc<PlaneState>,
-    image: &Image,
-    ctx: &RequestContext,
-    request: &ProduceRequest,
-) -> Result<VerifiedPartitions, ErrorCode> {
-    let Some(id) = &request.transactional_id else { return Ok(VerifiedPartitions::default()) };
-    let batches = transactional_batches(image, ctx, request);
-    verify::verify_batches(plane, image, ctx.version, id.as_str(), batches, timeout(request)).await
 }
 
 fn timeout(request: &ProduceRequest) -> Duration {

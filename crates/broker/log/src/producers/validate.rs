@@ -172,8 +172,7 @@ impl ProducerStateManager {
         let Some(batch) = header.producer() else { return true };
         let base_sequence = next_sequence(previous.last_sequence());
         previous.producer().is_some_and(|previous| BatchProducer { base_sequence, ..previous } == batch)
-            && !previous.is_transactional()
-            && !header.is_transactional()
+            && previous.is_transactional() == header.is_transactional()
             && verifications.get(batch.id).is_none()
             && self.entries.get(&batch.id).is_none_or(|entry| entry.find_duplicate(header, &batch).is_none())
     }
@@ -225,7 +224,7 @@ impl ProducerStateManager {
     }
 
     /// Whether the producer has an open transaction in the batch's epoch.
-    fn has_open_transaction(&self, batch: &BatchProducer) -> bool {
+    pub fn has_open_transaction(&self, batch: &BatchProducer) -> bool {
         self.entries
             .get(&batch.id)
             .is_some_and(|entry| entry.transaction_start.is_some() && entry.epoch == batch.epoch)

@@ -38,6 +38,7 @@ use tokio_util::sync::CancellationToken;
 use wire::server::{Body, Request};
 
 use crate::context::NodeContext;
+use crate::quotas::QuotaLookup;
 use crate::server::ServerLimits;
 use crate::server::authenticators::Authenticators;
 use crate::server::connection::overlap::OverlapClass;
@@ -129,6 +130,7 @@ pub(super) struct ClientConnection {
     last_active: Instant,
     /// The throttling state.
     mute: Mute,
+    quota_lookup: QuotaLookup,
     /// The client's identity.
     peer: Arc<Peer>,
     auth: AuthState,
@@ -223,6 +225,7 @@ impl ClientConnection {
             deferred: None,
             last_active: Instant::now(),
             mute: Mute::default(),
+            quota_lookup: QuotaLookup::default(),
             peer,
             shared,
             admission,
@@ -361,11 +364,12 @@ impl ClientConnection {
         if let Some(field) = console_protocol::request_field(&body) {
             return Box::pin(self.handle_console_request(meta, ctx, field)).await;
         }
-        if self.shared.context.quotas.applies_to_peer(&self.peer) {
-            return Box::pin(self.handle_with_quotas(meta, ctx, body, bytes)).await;
-        }
+        let quotas = self.shared.context.quotas.applicable(&ctx, &mut self.quota_lookup);
         if self.starts_pipeline(&body) {
-            return Box::pin(self.handle_pipelined((meta, ctx, body), now)).await;
+            return Box::pin(self.handle_pipelined((meta, ctx, body), bytes, quotas, now)).await;
+        }
+        if quotas.has_any {
+            return Box::pin(self.handle_with_quotas((meta, ctx, body), bytes, quotas)).await;
         }
         self.handle_unthrottled(meta, ctx, body).await
     }

@@ -248,7 +248,7 @@ impl TxnProducer {
             return added;
         }
         let sequence = *self.sequences.get(&(name.to_owned(), index)).unwrap_or(&0);
-        let code = self.produce(cluster, name, index, self.batch(sequence, value)).await;
+        let code = self.produce(cluster, name, index, self.request(name, index, sequence, value)).await;
         if code == ErrorCode::None {
             self.sequences.insert((name.to_owned(), index), sequence + 1);
         }
@@ -266,7 +266,9 @@ impl TxnProducer {
         bytes.into()
     }
 
-    async fn produce(&self, cluster: &Cluster, name: &str, index: i32, records: Bytes) -> ErrorCode {
+    /// Returns the version and the request for one record with `sequence`.
+    pub fn request(&self, name: &str, index: i32, sequence: i32, value: &str) -> (i16, ProduceRequest) {
+        let records = self.batch(sequence, value);
         let data = PartitionProduceData::default().with_index(index).with_records(Some(records));
         let data = TopicProduceData::default().with_name(topic(name)).with_partition_data(vec![data]);
         let request = ProduceRequest::default()
@@ -274,7 +276,16 @@ impl TxnProducer {
             .with_acks(-1)
             .with_timeout_ms(5_000)
             .with_topic_data(vec![data]);
-        let version = if self.kind == TxnProtocol::V2 { 12 } else { 11 };
+        (if self.kind == TxnProtocol::V2 { 12 } else { 11 }, request)
+    }
+
+    async fn produce(
+        &self,
+        cluster: &Cluster,
+        name: &str,
+        index: i32,
+        (version, request): (i16, ProduceRequest),
+    ) -> ErrorCode {
         for _ in 0..TRIES {
             if let Some(node) = leader(cluster, &self.nodes, name, index).await
                 && let Some(client) = cluster.try_client(node).await

@@ -18,7 +18,9 @@ use wire::messages::{
 };
 
 use super::{AckedBatch, AttemptResult, GROUP, StepResult, TxnClient, TxnSession, classify};
-use crate::workload::client::{PRODUCE_IDS_FROM, PartitionName, SimClient, await_response, start_request};
+use crate::workload::client::{
+    PRODUCE_IDS_FROM, PartitionName, PendingResponse, SimClient, await_response, start_request,
+};
 use crate::workload::coordinator::{CoordinatorKeyType, CoordinatorLookup};
 use crate::workload::group::requests::{OFFSETS_IDS_FROM, fetch_request, parse_offsets};
 use crate::workload::producer::{ProduceResult, classify_error};
@@ -252,7 +254,8 @@ impl TxnClient {
         let deadline = Instant::now() + timeout;
         let mut attempt = 0;
         loop {
-            match self.produce_once(session, key, batch.clone()).await {
+            let pending = self.start_produce(session, key, batch.clone()).await;
+            match self.await_produce(pending).await {
                 Some(ProduceResult::Acked { base }) => {
                     return Some(AckedBatch { base: base.map(Offset::new) });
                 }
@@ -269,12 +272,28 @@ impl TxnClient {
         }
     }
 
-    async fn produce_once(
+    /// Sends batches without waiting for the responses in between. Returns whether each was acknowledged.
+    pub(super) async fn produce_pipelined(
+        &mut self,
+        session: &TxnSession,
+        batches: &[(PartitionName, Bytes)],
+    ) -> Vec<bool> {
+        let (mut sent, mut are_acked) = (Vec::new(), Vec::new());
+        for (key, batch) in batches {
+            sent.push(self.start_produce(session, key, batch.clone()).await);
+        }
+        for pending in sent {
+            are_acked.push(matches!(self.await_produce(pending).await, Some(ProduceResult::Acked { .. })));
+        }
+        are_acked
+    }
+
+    async fn start_produce(
         &mut self,
         session: &TxnSession,
         key: &PartitionName,
         bytes: Bytes,
-    ) -> Option<ProduceResult> {
+    ) -> Option<PendingResponse> {
         let leader = self.client.leader(key)?;
         let link = self.client.link_to(leader.node).await.ok()?;
         let id = self.client.topic_id(&key.0);
@@ -292,9 +311,11 @@ impl TxnClient {
             .with_acks(-1)
             .with_timeout_ms(timeout_ms)
             .with_topic_data(vec![data]);
-        let response =
-            await_response(start_request(&link, version, request, self.client.request_timeout)).await;
-        let Ok(ResponseKind::Produce(response)) = response else { return None };
+        Some(start_request(&link, version, request, self.client.request_timeout))
+    }
+
+    async fn await_produce(&mut self, pending: Option<PendingResponse>) -> Option<ProduceResult> {
+        let Ok(ResponseKind::Produce(response)) = await_response(pending?).await else { return None };
         let result = response.responses.first().and_then(|topic| topic.partition_responses.first())?;
         let code = ErrorCode::from_code(result.error_code);
         self.recorder.count_if_error(code);

@@ -4,8 +4,6 @@
 //! Only the epoch distinguishes them from the successor's requests. The batch must not be appended, and the
 //! marker must not end the open transaction. The transaction checker detects either.
 
-use std::time::Duration;
-
 use checker::transactions::TransactionId;
 use model::ErrorCode;
 use wire::api::ApiKey;
@@ -37,7 +35,7 @@ impl SimTxnProducer {
             .recorder
             .transactions(|it, _| it.record_send(zombie.transaction, &partition(key), &values));
         zombie.session.next_sequence.clear();
-        self.produce(&mut zombie.session, key, &values, Duration::ZERO).await;
+        self.produce_once(&mut zombie.session, key, &values).await;
     }
 
     async fn abort_late(&mut self, session: &TxnSession, key: &PartitionName) {

@@ -1,20 +1,20 @@
 //! Tests that coalesced appends have the same results as appends one by one.
 
 use super::*;
-use crate::producers::{AppendOrigin, TxnVerification};
+use crate::producers::{AppendOrigin, TransactionEnd, TxnVerification};
 use crate::{LogAppendInfo, ValidatedBatch};
 
 const EPOCH: LeaderEpoch = LeaderEpoch::new(3);
 const NOW: Timestamp = Timestamp::new(500);
+const ORIGIN: AppendOrigin = AppendOrigin::Client(TxnVerification::Disabled);
 
 /// The base offset of a batch and whether it is a duplicate, or its error.
 type Outcome = Result<(i64, bool), String>;
 
 /// Appends `batches` with as few writes as possible. Returns their outcomes and the number of calls.
 fn append_together(log: &mut Log, batches: &[Vec<u8>], rules: &LeaderAppendRules) -> (Vec<Outcome>, usize) {
-    let origin = AppendOrigin::Client(TxnVerification::Required(None));
     let validate =
-        |bytes| ValidatedBatch::validate(origin, Vec::as_slice(bytes), &rules.batch).expect("valid");
+        |bytes| ValidatedBatch::validate(ORIGIN, Vec::as_slice(bytes), &rules.batch).expect("valid");
     let batches: Vec<_> = batches.iter().map(validate).collect();
     let (mut outcomes, mut calls) = (Vec::new(), 0);
     while outcomes.len() < batches.len() {
@@ -36,7 +36,7 @@ fn append_together(log: &mut Log, batches: &[Vec<u8>], rules: &LeaderAppendRules
 }
 
 fn append_one_by_one(log: &mut Log, batches: &[Vec<u8>], rules: &LeaderAppendRules) -> Vec<Outcome> {
-    let outcome = |bytes: &Vec<u8>| match log.append_as_leader(bytes, EPOCH, NOW, rules) {
+    let outcome = |bytes: &Vec<u8>| match log.append_from(ORIGIN, bytes, EPOCH, NOW, rules) {
         Ok(info) => Ok((info.first_offset.get(), info.is_duplicate)),
         Err(error) => Err(error.to_string()),
     };
@@ -57,6 +57,7 @@ fn producer(id: i64, epoch: i16, base_sequence: i32) -> Option<BatchProducer> {
 }
 
 /// Returns mostly consecutive batches of two producers, with retries, gaps, epoch changes and sequence wraps.
+/// The second producer is mostly transactional.
 fn random_batches(rng: &mut fastrand::Rng) -> Vec<Vec<u8>> {
     let mut producers = [(0, 0), (0, i32::MAX - 10)];
     let (mut batches, mut current) = (Vec::<Vec<u8>>::new(), 0);
@@ -64,7 +65,8 @@ fn random_batches(rng: &mut fastrand::Rng) -> Vec<Vec<u8>> {
         let count = rng.i32(1..4);
         let (epoch, sequence) = &mut producers[current];
         let (first, id) = (rng.i64(0..1_000), current as i64);
-        let encode = |producer| producer_batch(first, count.into(), producer);
+        let is_transactional = current == 1 && rng.u8(..16) > 0;
+        let encode = |producer| encode_batch(first, count.into(), producer, is_transactional);
         match rng.u8(..24) {
             0 => batches.push(encode(None)),
             1 => batches.push(encode(producer(id, *epoch, sequence.wrapping_add(1) & i32::MAX))),
@@ -97,6 +99,17 @@ fn results_and_files_equal_those_of_separate_appends() {
             let (outcomes, calls) = append_together(&mut together, batches, &rules);
             assert_eq!(outcomes, append_one_by_one(&mut separate, batches, &rules), "seed {seed}");
             assert_eq!(together.producers(), separate.producers(), "seed {seed}");
+            assert_eq!(
+                together.last_stable_offset(Offset::new(i64::MAX)),
+                separate.last_stable_offset(Offset::new(i64::MAX))
+            );
+            let (producer, epoch, commit) =
+                (ProducerId::new(1), ProducerEpoch::new(rng.i16(0..3)), rng.bool());
+            let end =
+                TransactionEnd { producer, epoch, commit, coordinator_epoch: 0, version: 1, attempt: None };
+            let [one, other] =
+                [&mut together, &mut separate].map(|log| log.append_marker(&end, EPOCH, NOW).ok());
+            assert_eq!(one, other, "seed {seed}");
             (batch_count, call_count) = (batch_count + batches.len(), call_count + calls);
         }
         together.close().expect("no fault");

@@ -1,17 +1,20 @@
 //! Passes Produce requests that arrived together to the data plane in one call, so that their batches share a
 //! write.
 //!
-//! Only requests that are already buffered are taken: none waits for more to arrive. A transactional request is
-//! handled alone, because it may have to wait for its coordinator.
+//! Only requests that are already buffered are taken: none waits for more to arrive. They must be of one client ID, and
+//! within what its quota still allows, so no request is handled that a throttle would have delayed.
 
 use std::pin::pin;
 
+use auth::quota::QuotaType;
 use tokio::time::Instant;
 use wire::api::ApiKey;
-use wire::messages::RequestKind;
+use wire::messages::{ProduceRequest, RequestKind};
 use wire::server::Body;
 
+use super::throttling::{QuotaUsage, timed};
 use super::{ClientConnection, CloseReason, DecodedRequest, run_first_stage};
+use crate::quotas::ApplicableQuotas;
 
 /// The default `max.in.flight.requests.per.connection` of the Java producer.
 const USUAL_MAX: usize = 5;
@@ -19,41 +22,65 @@ const USUAL_MAX: usize = 5;
 impl ClientConnection {
     /// Whether a request can be handled together with the next one.
     pub(super) fn starts_pipeline(&self, body: &Body) -> bool {
-        can_share_a_write(body) && self.frames.peek().is_some_and(is_produce)
+        matches!(body, Body::Message(message) if matches!(**message, RequestKind::Produce(_)))
+            && self.shared.context.broker.is_some()
+            && self.frames.peek().is_some_and(is_produce)
     }
 
-    /// Runs the first stage of `first` and of the Produce requests behind it, all of which were read at `now`.
+    /// Runs the first stage of a request of `bytes` bytes and of the Produce requests behind it, all of which were read at
+    /// `now`.
     pub(super) async fn handle_pipelined(
         &mut self,
-        first: DecodedRequest,
+        (meta, ctx, body): DecodedRequest,
+        mut bytes: usize,
+        applicable: ApplicableQuotas,
         now: Instant,
     ) -> Result<(), CloseReason> {
-        let Some(broker) = &self.shared.context.broker else {
-            return self.handle_unthrottled(first.0, first.1, first.2).await;
-        };
+        let quotas = applicable.has_any.then_some(&self.shared.context.quotas);
+        let status = quotas.and_then(|quotas| quotas.record(&ctx, QuotaType::Produce, 0.0));
+        // The cast from a float saturates.
+        let bytes_max = status.map_or(usize::MAX, |status| status.remaining as usize);
         let capacity = self.shared.limits.pipelined_max - self.pending.len();
-        let (mut metas, mut requests) = (Vec::with_capacity(USUAL_MAX), Vec::with_capacity(USUAL_MAX));
-        let mut next = Some(Ok(first));
-        while let Some(Ok((meta, ctx, Body::Message(message)))) =
-            next.take_if(|next| next.as_ref().is_ok_and(|(_, _, body)| can_share_a_write(body)))
-            && let RequestKind::Produce(request) = *message
-        {
+        let (mut metas, mut contexts) = (Vec::with_capacity(USUAL_MAX), Vec::with_capacity(USUAL_MAX));
+        let mut requests = Vec::with_capacity(USUAL_MAX);
+        let mut next = into_produce(body).map(|request| (meta, ctx, request));
+        while let Some((meta, ctx, request)) = next.take() {
             metas.push(meta);
-            requests.push((ctx, request));
-            let frame = self.frames.next_buffered_if(|frame| requests.len() < capacity && is_produce(frame));
-            next = frame.map(|frame| self.decode(frame, now));
+            contexts.push(ctx);
+            requests.push(request);
+            let fits = |frame: &[u8]| metas.len() < capacity && bytes + frame.len() <= bytes_max;
+            let Some(frame) = self.frames.next_buffered_if(|frame| is_produce(frame) && fits(frame)) else {
+                break;
+            };
+            let decoded =
+                self.decode(frame.clone(), now).ok().filter(|it| it.1.client_id == contexts[0].client_id);
+            next = decoded.and_then(|(meta, ctx, body)| Some((meta, ctx, into_produce(body)?)));
+            match next {
+                Some(_) => bytes += frame.len(),
+                None => self.deferred = Some(frame),
+            }
         }
-        let results = {
-            let handling = pin!(broker.data.handle_pipelined(requests));
-            run_first_stage(handling, &mut self.outgoing, self.write.as_mut()).await?
-        };
-        for (meta, result) in metas.into_iter().zip(results) {
-            self.enqueue(meta, result).await?;
+        let mut usage = QuotaUsage::new(applicable);
+        if status.is_some() {
+            usage.record_produced(&self.shared.context.quotas, &contexts[0], bytes);
         }
-        match next.transpose()? {
-            Some((meta, ctx, body)) => Box::pin(self.handle_unthrottled(meta, ctx, body)).await,
-            None => Ok(()),
+        let (mut requests, mut done) = (requests.into_iter(), 0);
+        while done < metas.len() {
+            let broker = self.shared.context.broker.as_ref().expect("only a broker starts a pipeline");
+            let (results, busy) = {
+                let handling = pin!(timed(broker.data.handle_pipelined(&contexts[done..], &mut requests)));
+                run_first_stage(handling, &mut self.outgoing, self.write.as_mut()).await?
+            };
+            usage.busy = busy / results.len() as u32;
+            for result in results {
+                match applicable.has_any {
+                    true => self.enqueue_with_quotas(metas[done], &contexts[done], usage, result).await?,
+                    false => self.enqueue(metas[done], result).await?,
+                }
+                done += 1;
+            }
         }
+        Ok(())
     }
 }
 
@@ -61,7 +88,8 @@ fn is_produce(frame: &[u8]) -> bool {
     frame.starts_with(&(ApiKey::Produce as i16).to_be_bytes())
 }
 
-fn can_share_a_write(body: &Body) -> bool {
-    let Body::Message(message) = body else { return false };
-    matches!(&**message, RequestKind::Produce(request) if request.transactional_id.is_none())
+fn into_produce(body: Body) -> Option<ProduceRequest> {
+    let Body::Message(message) = body else { return None };
+    let RequestKind::Produce(request) = *message else { return None };
+    Some(request)
 }

@@ -5,7 +5,7 @@
 //! (KIP-219). A throttled consumer gets an empty Fetch response, which keeps its fetch session valid.
 
 use std::future::{pending, poll_fn};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,10 +16,10 @@ use tokio::time::{Instant, Sleep};
 use wire::messages::{Bytes, RequestKind, ResponseKind};
 use wire::server::Body;
 
-use super::{ClientConnection, CloseReason, ResponseMeta, flush};
+use super::{ClientConnection, CloseReason, DecodedRequest, ResponseMeta, run_first_stage};
 use crate::context::NodeContext;
 use crate::dispatch;
-use crate::quotas::{ClientQuotas, is_inter_node_request};
+use crate::quotas::{ApplicableQuotas, ClientQuotas, is_inter_node_request};
 
 /// The muting state of a connection.
 #[derive(Default)]
@@ -46,11 +46,6 @@ impl Mute {
     /// Whether the connection is muted.
     pub(super) fn is_muted(&self) -> bool {
         self.is_muted
-    }
-
-    /// Mutes the connection while a throttled response is pending.
-    fn mute(&mut self) {
-        self.is_muted = true;
     }
 
     /// Starts the delay when the throttled response is sent.
@@ -83,22 +78,18 @@ impl ClientConnection {
     /// Runs the first stage of a request, and charges it to the client's quotas.
     pub(super) async fn handle_with_quotas(
         &mut self,
-        mut meta: ResponseMeta,
-        ctx: RequestContext,
-        body: Body,
+        (meta, ctx, body): DecodedRequest,
         bytes: usize,
+        applicable: ApplicableQuotas,
     ) -> Result<(), CloseReason> {
         let Body::Message(mut request) = body else { return self.handle_unthrottled(meta, ctx, body).await };
         if is_inter_node_request(&request) {
             return self.handle_unthrottled(meta, ctx, Body::Message(request)).await;
         }
-        let quotas = self.shared.context.quotas.clone();
-        let mut usage = QuotaUsage { throttle: Duration::ZERO, is_fetch: false, busy: Duration::ZERO };
+        let quotas = &self.shared.context.quotas;
+        let mut usage = QuotaUsage::new(applicable);
         match request.as_mut() {
-            RequestKind::Produce(_) => {
-                let status = quotas.record(&ctx, QuotaType::Produce, bytes as f64);
-                usage.throttle = status.map_or(Duration::ZERO, |status| status.throttle_time);
-            }
+            RequestKind::Produce(_) => usage.record_produced(quotas, &ctx, bytes),
             RequestKind::Fetch(fetch) => {
                 usage.is_fetch = true;
                 if let Some(status) = quotas.record(&ctx, QuotaType::Fetch, 0.0) {
@@ -108,22 +99,31 @@ impl ClientConnection {
             }
             _ => {}
         }
-        if !usage.throttle.is_zero() {
-            self.mute.mute();
-        }
-        // Flush earlier responses, so that they do not wait for a slow request.
-        flush(&mut self.outgoing, self.write.as_mut()).await?;
-        let context = self.shared.context.clone();
-        let dispatching = dispatch_or_throttle(&context, &ctx, meta.correlation_id, request, &usage);
-        let (response, busy) = timed(dispatching).await;
-        usage.busy = busy;
+        let (response, busy) = {
+            let dispatching =
+                dispatch_or_throttle(&self.shared.context, &ctx, meta.correlation_id, request, usage);
+            run_first_stage(pin!(timed(dispatching)), &mut self.outgoing, self.write.as_mut()).await?
+        };
+        self.enqueue_with_quotas(meta, &ctx, QuotaUsage { busy, ..usage }, response).await
+    }
+
+    /// Sends a response after all earlier ones, with the throttle time that results from `usage`.
+    pub(super) async fn enqueue_with_quotas(
+        &mut self,
+        mut meta: ResponseMeta,
+        ctx: &RequestContext,
+        mut usage: QuotaUsage,
+        response: HandlerResult,
+    ) -> Result<(), CloseReason> {
+        self.mute.is_muted |= !usage.throttle.is_zero();
         match response {
             HandlerResult::Now(reply) => {
-                let (meta, reply) = usage.finish(&quotas, &ctx, meta, reply);
+                let (meta, reply) = usage.finish(&self.shared.context.quotas, ctx, meta, reply);
                 self.enqueue(meta, HandlerResult::Now(reply)).await
             }
             HandlerResult::Later(later) => {
                 self.start_second_stage(&mut meta);
+                let (quotas, ctx) = (self.shared.context.quotas.clone(), ctx.clone());
                 self.pending.push_back(Box::pin(async move {
                     let (reply, busy) = timed(later).await;
                     usage.busy += busy;
@@ -141,7 +141,7 @@ async fn dispatch_or_throttle(
     ctx: &RequestContext,
     id: i32,
     request: Box<RequestKind>,
-    usage: &QuotaUsage,
+    usage: QuotaUsage,
 ) -> HandlerResult {
     match *request {
         RequestKind::Fetch(fetch) if !usage.throttle.is_zero() => {
@@ -152,15 +152,27 @@ async fn dispatch_or_throttle(
 }
 
 /// The quota usage of one request.
-struct QuotaUsage {
+#[derive(Clone, Copy)]
+pub(super) struct QuotaUsage {
     /// The throttle time that was known when the request arrived.
     throttle: Duration,
     is_fetch: bool,
     /// The thread time spent on the request.
-    busy: Duration,
+    pub(super) busy: Duration,
+    has_request_quota: bool,
 }
 
 impl QuotaUsage {
+    pub(super) fn new(ApplicableQuotas { has_request_quota, .. }: ApplicableQuotas) -> Self {
+        Self { throttle: Duration::ZERO, is_fetch: false, busy: Duration::ZERO, has_request_quota }
+    }
+
+    /// Charges the bytes of Produce requests to the client's quota.
+    pub(super) fn record_produced(&mut self, quotas: &ClientQuotas, ctx: &RequestContext, bytes: usize) {
+        let status = quotas.record(ctx, QuotaType::Produce, bytes as f64);
+        self.throttle = status.map_or(Duration::ZERO, |status| status.throttle_time);
+    }
+
     /// Records the usage of the response, and writes the throttle time into it.
     fn finish(
         self,
@@ -181,7 +193,8 @@ impl QuotaUsage {
         let share_fetched =
             share_fetched.and_then(|bytes| quotas.record(ctx, QuotaType::Fetch, bytes as f64));
         let share_fetched = share_fetched.map_or(Duration::ZERO, |status| status.throttle_time);
-        let busy = quotas.record(ctx, QuotaType::Request, self.busy.as_secs_f64() * 100.0);
+        let busy = self.has_request_quota.then(|| self.busy.as_secs_f64() * 100.0);
+        let busy = busy.and_then(|percent| quotas.record(ctx, QuotaType::Request, percent));
         let busy =
             busy.map_or(Duration::ZERO, |status| status.throttle_time.min(quotas.request_throttle_max()));
         let throttle = self.throttle.max(share_fetched).max(busy).as_micros().div_ceil(1000);
@@ -224,8 +237,8 @@ fn set_throttle_time(reply: &mut Reply, is_fetch: bool, millis: i32) -> u32 {
 }
 
 /// Returns a future's output and the time spent polling it.
-async fn timed<F: Future>(future: F) -> (F::Output, Duration) {
-    let mut future = std::pin::pin!(future);
+pub(super) async fn timed<F: Future>(future: F) -> (F::Output, Duration) {
+    let mut future = pin!(future);
     let mut busy = Duration::ZERO;
     let output = poll_fn(|cx| {
         let start = Instant::now();
