@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
 
 use auth::{Peer, RequestContext};
@@ -236,6 +236,24 @@ pub(super) fn run(test: impl Future<Output = ()>) {
     // With a paused clock, a hung test would advance time forever.
     let in_time = runtime.block_on(async { tokio::time::timeout(Duration::from_secs(600), test).await });
     in_time.expect("the test timed out");
+}
+
+/// Stalls IO on the files of the segment at offset 0 until the returned sender is used. Sending fails if the stall timed out, which means
+/// that it blocked the test's thread.
+pub(super) fn stall_first_segment(disk: &MemDisk) -> mpsc::Sender<()> {
+    let is_first = |path: &PathBuf| path.to_string_lossy().contains("/00000000000000000000.");
+    let paths: Vec<PathBuf> = disk.files().into_iter().map(|(path, _)| path).filter(is_first).collect();
+    assert!(paths.len() >= 3, "{paths:?}");
+    let (disk, (release, released)) = (disk.clone(), mpsc::channel());
+    let (begin, begun) = mpsc::channel();
+    std::thread::spawn(move || {
+        disk.stall(&paths, || {
+            begin.send(()).expect("the test waits for it");
+            let _ = released.recv_timeout(Duration::from_secs(10));
+        });
+    });
+    begun.recv().expect("it begins");
+    release
 }
 
 /// Returns a request context with the given API version.

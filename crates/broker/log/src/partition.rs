@@ -21,6 +21,7 @@ mod compacted_end;
 mod leader_epochs;
 mod lookup;
 mod open;
+mod preallocate;
 mod prefetch;
 mod read;
 mod restore;
@@ -51,6 +52,7 @@ use crate::trash::remove::{Clearance, Retired};
 pub use append::{LeaderAppendRules, LogAppendInfo, ValidatedBatch};
 pub use closed::{ClosedSegment, SegmentData};
 pub use open::{RecoveryParams, RecoveryReport};
+use preallocate::Preallocator;
 pub use prefetch::LogPrefetcher;
 pub use read::{FileSlice, TimestampAndOffset};
 pub use retention::RetentionLimits;
@@ -127,6 +129,7 @@ pub struct Log {
     epochs_verified: bool,
     producers: ProducerStateManager,
     verifications: PendingVerifications,
+    preallocator: Preallocator,
     poisoned: bool,
     /// Whether a file was created or removed since the last directory sync.
     dir_unsynced: bool,

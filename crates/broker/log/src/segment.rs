@@ -402,7 +402,7 @@ impl MaxByTimestamp for Option<TimeEntry> {
 }
 
 /// The size of the read buffer for scanning batch headers.
-const CURSOR_BUFFER_BYTES: usize = 8 << 10;
+pub const CURSOR_BUFFER_BYTES: usize = 8 << 10;
 
 /// Iterates over the batch headers in a file, skipping the records.
 pub struct BatchCursor {

@@ -20,9 +20,11 @@ mod mem_state;
 pub mod open_files;
 pub mod os;
 mod power_loss;
+mod preallocation;
 mod real;
 
 use std::io::{self, IoSlice};
+use std::ops::RangeInclusive;
 use std::os::fd::RawFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -37,6 +39,7 @@ pub use corruption::Corruption;
 pub use lent::LentFiles;
 pub use mem::{Crash, MemDisk};
 pub use power_loss::{PowerLossModel, PowerLossStats};
+pub use preallocation::Preallocation;
 pub use real::{RealDisk, has_marked_calls, mark_calls};
 
 /// The mode for opening a file.
@@ -111,6 +114,10 @@ pub trait Disk: Send + Sync + 'static {
     fn free_bytes(&self, path: &Path) -> io::Result<u64>;
     /// Returns the capacity of the file system that contains `path`.
     fn total_bytes(&self, path: &Path) -> io::Result<u64>;
+    /// Returns the bytes that one reader may load into the page cache before it uses them.
+    fn cache_budget(&self) -> u64 {
+        u64::MAX
+    }
     /// Returns the cache of open files, if this implementation has limited file descriptors.
     fn open_files(&self) -> Option<&OpenFileCache> {
         None
@@ -145,6 +152,15 @@ pub trait DiskFile: Send + Sync {
     /// Preallocates `len` bytes if the disk has plenty of free space, without changing the file's length or
     /// contents. Truncating to the current length releases the unused space.
     fn reserve(&self, _len: u64) {}
+    /// Preallocates a number of `bytes` from `position` on in the same way, if that keeps appends from stalling on this file
+    /// system. Appends to that space are also written back early.
+    fn reserve_ahead(&self, _position: u64, _bytes: RangeInclusive<u64>) -> Option<Preallocation> {
+        None
+    }
+    /// Whether space from [`DiskFile::reserve_ahead`] is unused, even if another process reserved it.
+    fn has_reserved_ahead(&self) -> bool {
+        false
+    }
     /// Sets the modification time. Used when the file replaces an older one.
     fn set_modified(&self, _time: Timestamp) -> io::Result<()> {
         Ok(())
@@ -155,8 +171,8 @@ pub trait DiskFile: Send + Sync {
     fn is_cached(&self, _position: u64, _len: usize) -> bool {
         true
     }
-    /// Blocks until the range is in the page cache, and starts readahead for the following bytes, since reads
-    /// of old records are sequential. Errors are ignored here and surface at the actual read.
+    /// Blocks until the range is in the page cache, and starts readahead if the file is read sequentially. Errors are
+    /// ignored here and surface at the actual read.
     fn load(&self, _position: u64, _len: usize) {}
     /// Returns the descriptor for `sendfile` and `mmap`, or `None` for an in-memory file.
     fn raw_fd(&self) -> Option<RawFd>;

@@ -4,6 +4,10 @@
 
 #[cfg(target_os = "linux")]
 mod page_cache;
+#[cfg(target_os = "linux")]
+mod readahead;
+#[cfg(target_os = "linux")]
+mod writeback;
 
 use std::ffi::CStr;
 use std::fs::File;
@@ -88,21 +92,47 @@ pub(crate) fn replace_descriptor(descriptor: &mut OwnedFd, file: &File) -> io::R
     Ok(fcntl_setfd(descriptor, FdFlags::CLOEXEC)?)
 }
 
-/// Tries to allocate the first `len` bytes without changing the file's length. Otherwise writes allocate them.
+/// Tries to allocate `len` bytes at `position` without changing the file's length. Otherwise writes allocate them.
 #[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "the fallback does nothing"))]
-pub(crate) fn preallocate(file: &File, len: u64) {
+pub(crate) fn preallocate(file: &File, position: u64, len: u64) {
     #[cfg(target_os = "linux")]
     if !is_portable() {
-        let _ = rustix::fs::fallocate(file, rustix::fs::FallocateFlags::KEEP_SIZE, 0, len);
+        let _ = rustix::fs::fallocate(file, rustix::fs::FallocateFlags::KEEP_SIZE, position, len);
     }
+}
+
+/// Starts writing the dirty pages before `end` to the disk, without waiting. Otherwise the kernel chooses the time.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "the fallback does nothing"))]
+pub(crate) fn start_writeback(file: &File, end: u64) {
+    #[cfg(target_os = "linux")]
+    writeback::start(file, end);
+}
+
+/// Returns the bytes that can be loaded without evicting each other before they are used.
+pub(crate) fn cache_budget() -> u64 {
+    #[cfg(target_os = "linux")]
+    if !is_portable() {
+        return readahead::budget();
+    }
+    u64::MAX
+}
+
+/// Whether a file is on ext4.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "only Linux has ext4"))]
+pub(crate) fn is_on_ext4(file: &File) -> bool {
+    #[cfg(target_os = "linux")]
+    if !is_portable() {
+        return rustix::fs::fstatfs(file).is_ok_and(|stat| stat.f_type == libc::EXT4_SUPER_MAGIC);
+    }
+    false
 }
 
 /// Whether a range is in the page cache. The fallback assumes that it is, so the read itself waits for the disk.
 #[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "the fallback does nothing"))]
-pub(crate) fn is_cached(file: &File, position: u64, len: usize) -> bool {
+pub(crate) fn is_cached(file: &File, position: u64, len: usize, expects_miss: bool) -> bool {
     #[cfg(target_os = "linux")]
     if !is_portable() {
-        return page_cache::contains(file, position, len);
+        return page_cache::contains(file, position, len, expects_miss);
     }
     true
 }

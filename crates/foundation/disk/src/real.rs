@@ -5,10 +5,11 @@ mod in_flight;
 
 use std::fs::{self, File};
 use std::io::{self, IoSlice};
+use std::ops::RangeInclusive;
 use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -20,7 +21,7 @@ use self::in_flight::Call;
 pub use self::in_flight::{has_marked_calls, mark_calls};
 use crate::descriptors;
 use crate::open_files::OpenFileCache;
-use crate::{DirEntry, DirLock, Disk, DiskFile, OpenMode, is_full, os};
+use crate::{DirEntry, DirLock, Disk, DiskFile, OpenMode, Preallocation, is_full, os};
 
 /// The number of retries after running out of file descriptors, and the backoff when no cached file can be
 /// evicted.
@@ -30,6 +31,10 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(10);
 /// One file may preallocate at most 1/32 of the free space. Otherwise thousands of partitions would fill the
 /// disk with empty segments.
 const PREALLOCATION_DIVISOR: u64 = 32;
+/// Early writeback proceeds in steps of this size. No page is larger, so it never includes the one that is appended to.
+const WRITEBACK_BYTES: u64 = 2 << 20;
+/// A file without preallocation occupies less than this beyond its length, for its last block and its extent tree.
+const EXCESS_BYTES_MAX: u64 = 256 << 10;
 
 /// The permission bits of users who are neither the owner nor in the group.
 const OTHERS: u32 = 0o007;
@@ -49,6 +54,10 @@ struct RealFile {
     sync_failed: AtomicBool,
     /// Present if the file was opened for writing while it had other hard links.
     shared: Option<SharedFile>,
+    /// The end of the space from [`DiskFile::reserve_ahead`].
+    reserved_end: AtomicU64,
+    /// The number of checks of the page cache that still expect a miss, because there was one.
+    careful_checks: AtomicU8,
 }
 
 struct RealLock {
@@ -209,6 +218,10 @@ impl Disk for RealDisk {
         Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
     }
 
+    fn cache_budget(&self) -> u64 {
+        os::cache_budget()
+    }
+
     fn open_files(&self) -> Option<&OpenFileCache> {
         Some(open_file_cache())
     }
@@ -267,6 +280,7 @@ impl DiskFile for RealFile {
         let _call = Call::begin();
         self.begin_change(u64::MAX)?;
         IoSlice::advance_slices(&mut parts, 0);
+        let start = position;
         // A nearly full disk does a short write and returns the error only when the rest is written.
         while !parts.is_empty() {
             match pwritev(&self.file, parts, position) {
@@ -278,6 +292,11 @@ impl DiskFile for RealFile {
                 Err(Errno::INTR) => {}
                 Err(error) => return Err(error.into()),
             }
+        }
+        // Outside of preallocated space, each writeback would make the next append wait for the allocator.
+        let complete = position - position % WRITEBACK_BYTES;
+        if start < complete && start < self.reserved_end.load(Ordering::Relaxed) {
+            os::start_writeback(&self.file, complete);
         }
         Ok(())
     }
@@ -311,11 +330,27 @@ impl DiskFile for RealFile {
         if self.unshare(u64::MAX).is_err() {
             return;
         }
-        let available =
-            rustix::fs::fstatvfs(&self.file).map_or(0, |stat| stat.f_bavail.saturating_mul(stat.f_frsize));
-        if available / PREALLOCATION_DIVISOR >= len {
-            os::preallocate(&self.file, len);
+        if self.free_bytes() / PREALLOCATION_DIVISOR >= len {
+            os::preallocate(&self.file, 0, len);
         }
+    }
+
+    fn reserve_ahead(&self, position: u64, bytes: RangeInclusive<u64>) -> Option<Preallocation> {
+        let _call = Call::begin();
+        if !os::is_on_ext4(&self.file) || self.unshare(u64::MAX).is_err() {
+            return None;
+        }
+        let granted = Preallocation::grant(*bytes.end(), *bytes.start(), self.free_bytes())?;
+        os::preallocate(&self.file, position, granted.bytes());
+        self.reserved_end.store(position + granted.bytes(), Ordering::Relaxed);
+        Some(granted)
+    }
+
+    fn has_reserved_ahead(&self) -> bool {
+        let _call = Call::begin();
+        let has_excess =
+            |it: fs::Metadata| it.nlink() == 1 && it.blocks() * 512 > it.len() + EXCESS_BYTES_MAX;
+        self.file.metadata().is_ok_and(has_excess) && os::is_on_ext4(&self.file)
     }
 
     fn set_modified(&self, time: Timestamp) -> io::Result<()> {
@@ -331,7 +366,12 @@ impl DiskFile for RealFile {
     }
 
     fn is_cached(&self, position: u64, len: usize) -> bool {
-        os::is_cached(&self.file, position, len)
+        let left = self.careful_checks.load(Ordering::Relaxed);
+        let is_cached = os::is_cached(&self.file, position, len, left > 0);
+        if !is_cached || left > 0 {
+            self.careful_checks.store(if is_cached { left - 1 } else { u8::MAX }, Ordering::Relaxed);
+        }
+        is_cached
     }
 
     fn load(&self, position: u64, len: usize) {
@@ -346,8 +386,8 @@ impl DiskFile for RealFile {
 
 impl RealFile {
     fn new(file: File, shared: Option<SharedFile>) -> Self {
-        let (changes, synced, sync_failed) = Default::default();
-        Self { file, changes, synced, sync_failed, shared }
+        let (changes, synced, sync_failed, reserved_end, careful_checks) = Default::default();
+        Self { file, changes, synced, sync_failed, shared, reserved_end, careful_checks }
     }
 
     /// Prepares a change after which at most `kept_bytes` of the present contents remain.
@@ -355,6 +395,10 @@ impl RealFile {
         self.unshare(kept_bytes)?;
         self.changes.fetch_add(1, Ordering::SeqCst);
         Ok(())
+    }
+
+    fn free_bytes(&self) -> u64 {
+        rustix::fs::fstatvfs(&self.file).map_or(0, |stat| stat.f_bavail.saturating_mul(stat.f_frsize))
     }
 
     fn unshare(&self, kept_bytes: u64) -> io::Result<()> {

@@ -210,7 +210,8 @@ fn apply_retention_to(plane: &PlaneState, partition: &Partition, wall: model::Ti
         apply_untiered_retention(&mut state, &change, wall, is_paused)
     };
     let Some(log) = &mut state.log else { return };
-    match retained.and_then(|segments| Ok(segments + log.delete_segments_below_start()?)) {
+    let deleted = retained.and_then(|segments| Ok(segments + log.delete_segments_below_start()?));
+    match deleted.and_then(|segments| log.release_stale_preallocation(wall).map(|()| segments)) {
         Ok(0) => {}
         Ok(segments) => {
             tracing::info!(partition = %partition.name, segments, start = %log.start_offset(), "retention")

@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::RequestContext;
+use futures_util::{StreamExt, stream};
 use log::FileSlice;
 use model::{ErrorCode, NodeId};
 use net::{Chunk, HandlerResult, Reply};
@@ -41,6 +42,8 @@ use crate::requests::hints;
 const WAIT_MAX: Duration = Duration::from_secs(3600);
 /// Ranges up to this size are copied into the response buffer, which saves a system call.
 const COPY_BYTES_MAX: usize = 16 << 10;
+/// The number of partitions of one request that are read from disk at the same time.
+const PREFETCHES_MAX: usize = 8;
 
 /// Handles a request: at once if there is enough data, otherwise in the second stage of the response.
 pub async fn handle(
@@ -66,7 +69,9 @@ pub async fn handle(
     HandlerResult::Later(Box::pin(async move {
         let is_current = cold.is_empty();
         if !is_current {
-            fetch.plane.options.blocking.run(move || cold.iter().for_each(ColdRead::prefetch)).await;
+            let blocking = &fetch.plane.options.blocking;
+            let prefetch = |read: ColdRead| blocking.run(move || read.prefetch());
+            Box::pin(stream::iter(cold).for_each_concurrent(PREFETCHES_MAX, prefetch)).await;
         }
         poll(fetch, is_current, deadline).await
     }))
@@ -217,11 +222,14 @@ impl FetchContext {
             available_bytes += read.available_bytes;
             let PartitionRead { out, at_end, cold, is_transient, .. } = read;
             self.reduce_quota(&mut quota, &self.partitions.entries[index], &out);
-            let fetched = &mut self.partitions.entries[index];
             bytes += out.records.as_ref().map_or(0, Chunk::len);
-            // Reserve its share of the response.
-            bytes += cold.as_ref().map_or(0, |cold| cold.at.bytes_max.max(1));
-            attempt.cold.extend(cold);
+            if let Some(cold) = cold {
+                // Reserve its share of the response.
+                bytes += cold.at.bytes_max.max(1);
+                attempt.cold.push(cold);
+                self.limit_to_cache(bytes);
+            }
+            let fetched = &mut self.partitions.entries[index];
             // A follower must learn at once that the log start offset has advanced (DeleteRecords).
             let follower_start = fetched.params.and_then(|index| index.log_start);
             let start_moved = follower_start.is_some() && out.log_start > follower_start;
@@ -240,6 +248,14 @@ impl FetchContext {
         // Cold partitions are read again after the prefetch.
         attempt.is_enough |= bytes.max(available_bytes) >= self.bytes_min;
         attempt
+    }
+
+    /// Ends the response at `bytes` if it is too large for the page cache. Its first records would otherwise be evicted
+    /// before the last are loaded.
+    fn limit_to_cache(&mut self, bytes: usize) {
+        if bytes as u64 >= self.plane.dirs.disk.cache_budget() {
+            (self.bytes_max, self.bytes_min) = (self.bytes_max.min(bytes), self.bytes_min.min(bytes));
+        }
     }
 
     fn read_partition(&mut self, index: usize, left: usize, is_empty: bool, first: bool) -> PartitionRead {
@@ -270,7 +286,9 @@ impl FetchContext {
         // A negative offset is always out of range.
         let Some(at) = fetched.params else { return failed(ErrorCode::OffsetOutOfRange) };
         let bytes_max = at.bytes_max.min(left);
-        let at = ReadParams { bytes_max, at_least_one: is_empty, may_block: !first, ..at };
+        // A partition that only fills the rest of the response may not have been prefetched.
+        let may_block = !first && (is_empty || bytes_max == at.bytes_max);
+        let at = ReadParams { bytes_max, at_least_one: is_empty, may_block, ..at };
         let now = self.plane.options.clock.now();
         let (read, version) = match self.reader {
             None => {

@@ -10,7 +10,7 @@
 //! [`SharePartition`]. State changes are persisted by at most one task at a time (`persist`), and records
 //! that the group gives up on go to its dead-letter queue, if it has one (`dlq`).
 //!
-//! There is no read-ahead, and no lock is held while waiting for the coordinator.
+//! No lock is held while waiting for the coordinator or for the disk.
 
 mod dlq;
 mod load;
@@ -63,8 +63,8 @@ pub enum AcquireOutcome {
     Acquired(AcquiredBatches),
     /// No records are available.
     Empty,
-    /// Retry on a thread that may block on disk IO.
-    Cold,
+    /// The records at this offset may not be in memory. Retry on a thread that may block on disk IO.
+    Cold(Offset),
     /// The share partition is closed, and must be loaded again.
     Closed,
     /// The share partition cannot be read.
@@ -276,10 +276,11 @@ impl SharePartitionRuntime {
         let mut phase = self.phase();
         let SharePhase::Serving(serving) = &mut *phase else { return 0 };
         let Some(at) = serving.records.next_fetch_offset(&settings.limits) else { return 0 };
-        let at = self.read_params(at, bytes_max, &settings, true);
+        let at = self.read_params(at, bytes_max, &settings, false);
         let read = self.partition.peek().read_as_consumer(self.plane.options.clock.now(), &at, false);
-        // On an error, report enough data, so that the acquisition runs and returns the error.
-        read.map_or(bytes_max, |result| result.records.map_or(0, |slice| slice.len))
+        // Report enough data if the acquisition must run, to load the records or to return the error.
+        let result = read.ok().filter(|result| !result.is_cold);
+        result.map_or(bytes_max, |result| result.records.map_or(0, |slice| slice.len))
     }
 
     fn read_params(
@@ -308,16 +309,20 @@ impl SharePartitionRuntime {
         settings: &ShareGroupSettings,
         may_block: bool,
     ) -> AcquireOutcome {
-        let outcome = {
-            let mut phase = self.phase();
-            match &mut *phase {
-                SharePhase::Loading => AcquireOutcome::Empty,
-                SharePhase::Serving(serving) if serving.is_closing => AcquireOutcome::Empty,
-                SharePhase::Serving(serving) => self.try_acquire(serving, params, settings, may_block),
-                SharePhase::Closed => AcquireOutcome::Closed,
-                SharePhase::Failed(code) => AcquireOutcome::Failed(*code),
-            }
+        let attempt = |prefetched| match &mut *self.phase() {
+            SharePhase::Loading => AcquireOutcome::Empty,
+            SharePhase::Serving(serving) if serving.is_closing => AcquireOutcome::Empty,
+            SharePhase::Serving(serving) => self.try_acquire(serving, params, settings, prefetched),
+            SharePhase::Closed => AcquireOutcome::Closed,
+            SharePhase::Failed(code) => AcquireOutcome::Failed(*code),
         };
+        let mut outcome = attempt(None);
+        for _ in (0..READS_MAX).take_while(|_| may_block) {
+            let AcquireOutcome::Cold(from) = outcome else { break };
+            let bytes_max = params.bytes_max.min(READ_BYTES_MAX);
+            self.partition.prefetch(|log| log.prefetch(from, bytes_max, settings.reads_committed));
+            outcome = attempt(Some(from));
+        }
         if let AcquireOutcome::Acquired(delivered) = &outcome {
             for AcquiredRange { range, delivery_count: deliveries } in &delivered.acquired {
                 let count = range.end.since(range.start);
@@ -330,19 +335,20 @@ impl SharePartitionRuntime {
         outcome
     }
 
+    /// Reads only what is in memory, and the records at the offset that was just `prefetched`.
     fn try_acquire(
         &self,
         serving: &mut ServingState,
         params: &AcquireParams,
         settings: &ShareGroupSettings,
-        may_block: bool,
+        prefetched: Option<Offset>,
     ) -> AcquireOutcome {
         let (now, limits) = (self.plane.options.clock.now(), &settings.limits);
         serving.records.expire(now, limits);
         let limit = params.bytes_max.min(READ_BYTES_MAX);
         for _ in 0..READS_MAX {
             let Some(from) = serving.records.next_fetch_offset(limits) else { return AcquireOutcome::Empty };
-            let bytes_max = serving.read_bytes.min(limit);
+            let (bytes_max, may_block) = (serving.read_bytes.min(limit), prefetched == Some(from));
             let at = self.read_params(from, bytes_max, settings, may_block);
             let (read, log_start) = {
                 let mut replica = self.partition.peek();
@@ -359,10 +365,10 @@ impl SharePartitionRuntime {
             };
             log_start.into_iter().for_each(|start| serving.records.update_log_start(start));
             let slice = match result.records {
-                _ if result.is_cold => return AcquireOutcome::Cold,
+                _ if result.is_cold => return AcquireOutcome::Cold(from),
                 None => return AcquireOutcome::Empty,
                 Some(slice) if !may_block && !slice.file.is_cached(slice.position, slice.len) => {
-                    return AcquireOutcome::Cold;
+                    return AcquireOutcome::Cold(from);
                 }
                 Some(slice) => slice,
             };

@@ -280,7 +280,7 @@ impl Log {
         if has_markers {
             self.load_txn_index(self.segments.len() - 1)?;
         }
-        self.write_bytes(parts)?;
+        self.write_bytes(parts, bytes, now)?;
         let (offset, segment) = (self.end_offset, self.active_segment_mut());
         segment.recent_writes.push(offset, segment.size);
         let interval = self.config.index_interval_bytes;
@@ -327,39 +327,35 @@ impl Log {
         Ok(())
     }
 
-    /// Releases the unused preallocated space of the active segment.
-    pub(super) fn release_preallocated(&mut self) -> Result<(), LogError> {
-        let size = u64::from(self.active_segment().size);
-        if !self.config.preallocates || size == 0 {
-            return Ok(());
-        }
-        self.poison_unless_temporary(
-            |log| log.active_segment().file(log.disk.as_ref(), &log.dir)?.truncate(size),
-            "release preallocated space in",
-        )
-    }
-
-    /// Appends bytes to the active segment. A failed write either leaves the file unchanged or poisons the
-    /// log.
-    fn write_bytes(&mut self, parts: &mut [IoSlice<'_>]) -> Result<(), LogError> {
-        let segment = self.active_segment();
+    /// Appends `parts`, which have `bytes` bytes, to the active segment. A failed write either leaves the file unchanged or
+    /// poisons the log.
+    fn write_bytes(
+        &mut self,
+        parts: &mut [IoSlice<'_>],
+        bytes: usize,
+        now: Timestamp,
+    ) -> Result<(), LogError> {
         // Build the path only on error: doing so for every append would cost two allocations.
-        let failed = |action, source| LogError::Io { action, path: segment.path(&self.dir), source };
-        let file = segment.file(self.disk.as_ref(), &self.dir).map_err(|source| failed("open", source))?;
+        let failed = |log: &Self, action, source| LogError::Io {
+            action,
+            path: log.active_segment().path(&log.dir),
+            source,
+        };
+        let segment = self.active_segment();
+        let file =
+            segment.file(self.disk.as_ref(), &self.dir).map_err(|source| failed(self, "open", source))?;
         if segment.size == 0 {
             segment
                 .create_index_file(self.disk.as_ref(), &self.dir)
-                .map_err(|source| failed("create the index of", source))?;
-            if self.config.preallocates {
-                file.reserve(u64::from(self.config.segment_bytes));
-            }
+                .map_err(|source| failed(self, "create the index of", source))?;
         }
         let position = u64::from(segment.size);
+        self.preallocate(file.as_ref(), bytes, now);
         let Err(source) = file.write_parts_at(parts, position) else { return Ok(()) };
         // A full disk is recoverable once the partial write is removed. After any other error the file cannot
         // be trusted.
         let restored = is_full(&source) && file.truncate(position).is_ok();
-        let error = failed("append to", source);
+        let error = failed(self, "append to", source);
         self.poisoned |= !restored;
         Err(error)
     }

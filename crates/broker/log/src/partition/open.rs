@@ -183,6 +183,7 @@ impl Log {
             epochs_verified: false,
             producers: ProducerStateManager::default(),
             verifications: PendingVerifications::default(),
+            preallocator: Default::default(),
             poisoned: false,
             dir_unsynced: true,
             topic_id_unwritten: false,

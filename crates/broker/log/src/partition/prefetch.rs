@@ -7,7 +7,7 @@
 use model::{Offset, Timestamp};
 
 use crate::partition::Log;
-use crate::partition::read::FileSlice;
+use crate::segment::CURSOR_BUFFER_BYTES;
 
 /// A read-only copy of a log's segment list, used for prefetching.
 pub struct LogPrefetcher(Log);
@@ -55,15 +55,16 @@ impl LogPrefetcher {
     /// the actual read.
     pub fn prefetch(&mut self, from: Offset, bytes_max: usize, read_committed: bool) {
         let Self(log) = self;
-        let result = match read_committed {
-            true => log
-                .read_committed(from, bytes_max, log.end_offset, true)
-                .map(|result| result.map(|(slice, _)| slice)),
-            false => log.read(from, bytes_max, log.end_offset, true),
-        };
-        if let Ok(Some(FileSlice { file, position, len, .. })) = result {
-            file.load(position, len);
+        // Load the range before looking for its end. Small reads in it would start the kernel's own readahead.
+        let index = log.segment_index(from);
+        if let Ok((Some(first), file)) = log.find_batch(index, from) {
+            let len = bytes_max.max(first.header.size_bytes).saturating_add(CURSOR_BUFFER_BYTES);
+            file.load(first.position.into(), len.min((log.segments[index].size - first.position) as usize));
         }
+        let _ = match read_committed {
+            true => log.read_committed(from, bytes_max, log.end_offset, true).map(drop),
+            false => log.read(from, bytes_max, log.end_offset, true).map(drop),
+        };
     }
 
     /// Prefetches for a timestamp lookup. `None` stands for the max timestamp.

@@ -22,6 +22,7 @@ mod no_timestamp;
 mod offsets;
 mod old_formats;
 mod overlap;
+mod preallocation;
 mod quorum_recovery;
 mod recovery;
 mod repair;
@@ -64,9 +65,13 @@ fn batch(first: i64, count: i64) -> Vec<u8> {
 }
 
 fn producer_batch(first: i64, count: i64, producer: Option<BatchProducer>) -> Vec<u8> {
+    encode_batch(first, count, producer, false)
+}
+
+fn encode_batch(first: i64, count: i64, producer: Option<BatchProducer>, is_transactional: bool) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Offset::ZERO, LeaderEpoch::new(0));
     if let Some(producer) = producer {
-        builder = builder.producer(producer, false);
+        builder = builder.producer(producer, is_transactional);
     }
     for number in first..first + count {
         let value = number.to_string();

@@ -8,47 +8,62 @@
 use std::fs::File;
 use std::io::{self, IoSliceMut};
 use std::num::NonZeroU64;
-use std::ptr;
+use std::os::fd::AsRawFd;
 
+use memmap2::MmapOptions;
 use rustix::fs::{Advice, fadvise};
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
-use rustix::mm::{self, MapFlags, ProtFlags};
+
+use super::readahead;
 
 /// The distance between samples when checking whether a range is in the page cache.
-const SAMPLE_STEP: usize = 256 << 10;
+const SAMPLE_STEP: usize = 1 << 20;
 /// The size of each readahead hint. For a larger range, the kernel reads one disk request's worth and ignores
 /// the rest.
-const HINT_STEP: usize = 256 << 10;
-/// The size of the hinted readahead, as a multiple of the requested length. A sequential reader waits for the disk
-/// once per this many reads.
-const READAHEAD_FACTOR: usize = 8;
+const HINT_STEP: usize = 128 << 10;
 /// The only page size with which blocks are used. With 64 KiB pages, one fault could read a gigabyte.
 const PAGE_BYTES: usize = 4 << 10;
 /// The size of a huge page with such pages.
 const BLOCK_BYTES: usize = 2 << 20;
-/// Shorter ranges are not worth the reading of whole blocks.
-const BLOCKWISE_BYTES_MIN: usize = 512 << 10;
+/// Blocks are used only for this much readahead, since a fault also loads the block after its own.
+const BLOCKWISE_AHEAD_MIN: u64 = 2 * BLOCK_BYTES as u64;
 
 /// Whether the range is in the page cache, estimated from a few samples.
-pub(super) fn contains(file: &File, position: u64, len: usize) -> bool {
-    // Only EAGAIN means "not cached". Other errors are no reason to take the slow path.
-    samples(position, len).all(|position| sample(file, position, ReadWriteFlags::NOWAIT) != Err(Errno::AGAIN))
+///
+/// The fastest check is a read that does not wait. If it misses, the kernel starts to read small pages there, which may be
+/// wasted and prevent a huge page. With `expects_miss`, a slower check without that effect comes first.
+pub(super) fn contains(file: &File, position: u64, len: usize, expects_miss: bool) -> bool {
+    samples(position, len).all(|position| {
+        let is_resident = || is_resident(file, position).unwrap_or(true);
+        if expects_miss && !is_resident() {
+            return false;
+        }
+        match sample(file, position, ReadWriteFlags::NOWAIT) {
+            Err(Errno::AGAIN) => false,
+            // As on OverlayFS, ZFS and FUSE, and before Linux 4.14.
+            Err(Errno::OPNOTSUPP | Errno::NOSYS) => expects_miss || is_resident(),
+            // Other errors are no reason to take the slow path.
+            _ => true,
+        }
+    })
 }
 
-/// Blocks until the range is in the page cache, and starts readahead for the following bytes. Errors are ignored.
+/// Blocks until the range is in the page cache, and starts readahead if the file is read sequentially. Errors are ignored.
 pub(super) fn load(file: &File, position: u64, len: usize) {
-    let uses_blocks = len >= BLOCKWISE_BYTES_MIN && rustix::param::page_size() == PAGE_BYTES;
-    if uses_blocks && load_blocks(file, position, len).is_ok() && contains(file, position, len) {
+    let ahead = readahead::plan(file.as_raw_fd(), position..position + len as u64);
+    let uses_blocks = ahead >= BLOCKWISE_AHEAD_MIN && rustix::param::page_size() == PAGE_BYTES;
+    if uses_blocks && load_blocks(file, position, len).is_ok() && contains(file, position, len, true) {
         // The kernel is already reading the next block.
         return;
     }
-    let end = position + (READAHEAD_FACTOR * len) as u64;
+    let end = position + len as u64 + ahead;
     for position in (position..end).step_by(HINT_STEP) {
-        // Only a hint. The samples below wait for the data in any case.
+        // Only a hint. The reads below wait for the data in any case.
         let len = NonZeroU64::new((end - position).min(HINT_STEP as u64));
         let _ = fadvise(file, position, len, Advice::WillNeed);
     }
-    for position in samples(position, len) {
+    // The disk may complete the requests in any order.
+    for position in (position..position + len as u64).step_by(HINT_STEP).chain(samples(position, len)) {
         let _ = sample(file, position, ReadWriteFlags::empty());
     }
 }
@@ -58,23 +73,27 @@ pub(super) fn load(file: &File, position: u64, len: usize) {
 fn load_blocks(file: &File, position: u64, len: usize) -> io::Result<()> {
     let block = BLOCK_BYTES as u64;
     let end = (position + len as u64).div_ceil(block).min(file.metadata()?.len() / block);
-    Ok((position / block..end).try_for_each(|number| load_block(file, number * block))?)
+    (position / block..end).try_for_each(|number| load_block(file, number * block))
 }
 
-/// Loads the block at `position` into one huge page, unless it is cached.
-fn load_block(file: &File, position: u64) -> Result<(), Errno> {
-    // SAFETY: the mapping is new and is removed before returning. It is never dereferenced, so a concurrent
-    // truncation or a read error fails `madvise` instead of raising SIGBUS.
-    #[expect(unsafe_code, reason = "memory mappings have no safe interface")]
-    unsafe {
-        let block =
-            mm::mmap(ptr::null_mut(), BLOCK_BYTES, ProtFlags::READ, MapFlags::SHARED, file, position)?;
-        // The last page, because an earlier, smaller readahead may have loaded the first.
-        let last = block.byte_add(BLOCK_BYTES - PAGE_BYTES);
-        let loaded = mm::madvise(block, BLOCK_BYTES, mm::Advice::LinuxHugepage)
-            .and_then(|()| mm::madvise(last, PAGE_BYTES, mm::Advice::LinuxPopulateRead));
-        mm::munmap(block, BLOCK_BYTES).and(loaded)
-    }
+/// Loads the block at `position` into one huge page, unless it is cached. The mapping is never dereferenced, so a
+/// concurrent truncation or a read error fails `madvise` instead of raising SIGBUS.
+fn load_block(file: &File, position: u64) -> io::Result<()> {
+    let block = MmapOptions::new().offset(position).len(BLOCK_BYTES).map_raw_read_only(file)?;
+    block.advise(memmap2::Advice::HugePage)?;
+    // The last page, because an earlier, smaller readahead may have loaded the first.
+    block.advise_range(memmap2::Advice::PopulateRead, BLOCK_BYTES - PAGE_BYTES, PAGE_BYTES)
+}
+
+/// Whether the page at `position` is in the page cache. It works on any file system, but takes three system calls.
+fn is_resident(file: &File, position: u64) -> io::Result<bool> {
+    let start = position - position % rustix::param::page_size() as u64;
+    let page = MmapOptions::new().offset(start).len(1).map_raw_read_only(file)?;
+    let mut state = 0;
+    // SAFETY: the range is one mapped page, for which the kernel writes one byte.
+    #[expect(unsafe_code, reason = "neither rustix nor memmap2 has mincore")]
+    let status = unsafe { libc::mincore(page.as_mut_ptr().cast(), 1, &raw mut state) };
+    if status == 0 { Ok(state & 1 == 1) } else { Err(io::Error::last_os_error()) }
 }
 
 /// Reads and discards the byte at `position`.
@@ -95,7 +114,7 @@ mod tests {
 
     use rustix::fs::{Advice, fadvise};
 
-    use super::{BLOCK_BYTES, contains, load, load_block, samples};
+    use super::{BLOCK_BYTES, contains, is_resident, load, load_block, samples};
 
     #[test]
     fn samples_cover_the_whole_range() {
@@ -103,7 +122,7 @@ mod tests {
         assert_eq!(at(10, 0), [10]);
         assert_eq!(at(10, 1), [10]);
         assert_eq!(at(10, 100), [10, 109]);
-        assert_eq!(at(0, 600 << 10), [0, 256 << 10, 512 << 10, (600 << 10) - 1]);
+        assert_eq!(at(0, 3 << 20), [0, 1 << 20, 2 << 20, (3 << 20) - 1]);
     }
 
     #[test]
@@ -114,12 +133,25 @@ mod tests {
         // A short range, whole blocks, the incomplete last block, and a range past the end of the file.
         for (position, len) in [(70, 100), (1_000, 3 << 20), (4_000_000, 1_000_000), (6 << 20, 1 << 20)] {
             fadvise(&file, 0, None, Advice::DontNeed).expect("a regular file");
+            // The second load continues the first, and so gets readahead.
+            load(&file, position, 1);
             load(&file, position, len);
-            assert!(contains(&file, position, len), "{len} bytes at {position}");
+            assert!(contains(&file, position, len, false), "{len} bytes at {position}");
         }
         let mut read = vec![0; bytes.len()];
         file.read_exact_at(&mut read, 0).expect("no fault");
         assert!(read == bytes);
+    }
+
+    #[test]
+    fn a_page_is_resident_once_it_is_written() {
+        let file = tempfile::tempfile().expect("a temporary file");
+        file.set_len(8 << 20).and_then(|()| file.write_all_at(b"a", 5_000)).expect("enough disk space");
+        let resident =
+            || [5_000, 7 << 20].map(|position| is_resident(&file, position).expect("a regular file"));
+        assert_eq!(resident(), [true, false]);
+        file.write_all_at(b"a", 7 << 20).expect("enough disk space");
+        assert_eq!(resident(), [true, true]);
     }
 
     #[test]

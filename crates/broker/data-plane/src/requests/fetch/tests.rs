@@ -1,8 +1,6 @@
 //! Long polling, and fetches that share a thread while the disk hangs.
 
-use std::path::PathBuf;
-use std::sync::{Arc, mpsc};
-use std::time::Duration;
+use std::sync::Arc;
 
 use disk::MemDisk;
 use log::LogConfig;
@@ -12,10 +10,9 @@ use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::{FetchRequest, topic as topic_name};
 
 use crate::partitions::partition::Partition;
-use crate::tests::{Harness, TOPIC, batch, disk, partition, request_context, run, topic};
-
-/// The longest time for which a stalled disk blocks a thread.
-const STALL_MAX: Duration = Duration::from_secs(10);
+use crate::tests::{
+    Harness, TOPIC, batch, disk, partition, request_context, run, stall_first_segment, topic,
+};
 
 /// Appends `value` as the leader.
 fn write(partition: &Partition, value: &str) {
@@ -69,21 +66,6 @@ fn contains(reply: Reply, value: &str) -> bool {
     })
 }
 
-/// Stalls IO on `paths` until the returned sender is used. Sending fails if the stall timed out, which means
-/// that it blocked the test's thread.
-fn stall(disk: &MemDisk, paths: Vec<PathBuf>) -> mpsc::Sender<()> {
-    let (disk, (release, released)) = (disk.clone(), mpsc::channel());
-    let (begin, begun) = mpsc::channel();
-    std::thread::spawn(move || {
-        disk.stall(&paths, || {
-            begin.send(()).expect("the test waits for it");
-            let _ = released.recv_timeout(STALL_MAX);
-        });
-    });
-    begun.recv().expect("it begins");
-    release
-}
-
 /// Opens a data plane that leads partition 0 of a topic, and returns both.
 async fn open_as_leader(disk: &MemDisk) -> (Harness, Arc<Partition>) {
     let mut harness = Harness::open_with(disk, true, Blocking::Threads).await;
@@ -102,13 +84,10 @@ fn a_cold_read_does_not_block_other_fetches() {
         (0..60).for_each(|number| write(&partition, &format!("old-{number:02}")));
         assert!(harness.data.stop().await);
         let (harness, partition) = open_as_leader(&disk).await;
-        let oldest = |(path, _): &(PathBuf, u64)| path.to_string_lossy().contains("/00000000000000000000.");
-        let files: Vec<PathBuf> = disk.files().into_iter().filter(oldest).map(|(path, _)| path).collect();
-        assert!(files.len() >= 3, "{files:?}");
 
         // The first round also loads the indexes; the second reads only batches.
         for (round, offset) in [(0, 0), (1, 3)] {
-            let release = stall(&disk, files.clone());
+            let release = stall_first_segment(&disk);
             let HandlerResult::Later(cold) = fetch(&harness, Offset::new(offset)).await else {
                 panic!("it did not wait")
             };

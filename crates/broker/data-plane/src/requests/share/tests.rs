@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use auth::{Peer, RequestContext};
 use futures_util::future::BoxFuture;
+use log::LogConfig;
 use model::{ErrorCode, LeaderEpoch, Offset, Timestamp};
-use net::HandlerResult;
+use net::{Blocking, HandlerResult};
 use record_schemas::metadata::{ConfigRecord, FeatureLevelRecord};
 use records::batch::{BatchBuilder, NewRecord};
 use tokio::task::JoinHandle;
@@ -24,7 +25,8 @@ use wire::messages::{
 };
 
 use crate::tests::{
-    Harness, TOPIC, change_leader, disk, partition, request_context, run, topic as topic_record,
+    Harness, TOPIC, change_leader, disk, partition, request_context, run, stall_first_segment,
+    topic as topic_record,
 };
 use crate::{DataPlane, ShareKey, ShareState, StateBatch, StatePersister};
 
@@ -145,7 +147,10 @@ async fn send_fetch(data: Arc<DataPlane>, peer: Arc<Peer>, request: ShareFetchRe
 
 impl Scenario {
     async fn new() -> Self {
-        let mut harness = Harness::open(&disk(), true).await;
+        Self::on(Harness::open(&disk(), true).await).await
+    }
+
+    async fn on(mut harness: Harness) -> Self {
         let (name, value) = ("share.auto.offset.reset".to_owned(), Some("earliest".to_owned()));
         harness
             .apply_records(vec![
@@ -522,4 +527,33 @@ fn the_next_leader_resumes_pending_dlq_writes() {
         coordinator has -> from 1: 1:2x1
         ",
     );
+}
+
+#[test]
+fn a_cold_read_holds_no_lock_that_producers_or_other_members_need() {
+    run(async {
+        let disk = disk();
+        let scenario = Scenario::on(Harness::open(&disk, true).await).await;
+        let small = LogConfig { segment_bytes: 1_000, ..LogConfig::default() };
+        scenario.harness.data.plane.partitions()[0].write().log.as_mut().expect("online").set_config(small);
+        for _ in 0..3 {
+            scenario.produce(2, 300).await;
+        }
+        assert!(scenario.harness.data.stop().await);
+        let mut scenario = Scenario::on(Harness::open_with(&disk, true, Blocking::Threads).await).await;
+        let release = stall_first_segment(&disk);
+        let (data, peer) = (scenario.harness.data.clone(), scenario.member("a").peer.clone());
+        let cold = tokio::spawn(send_fetch(data, peer, fetch_request("a", 0)));
+        scenario.member("a").epoch = 1;
+        for _ in 0..50 {
+            tokio::task::yield_now().await;
+            // Real time, in which the blocking thread reaches the disk.
+            std::thread::sleep(Duration::from_millis(1));
+            scenario.produce(1, 1).await;
+        }
+        assert_eq!(scenario.acknowledge("a", "accept 0-1").await, "INVALID_REQUEST");
+        assert!(!cold.is_finished());
+        release.send(()).expect("the cold read blocked the other requests");
+        assert_eq!(cold.await.expect("no panic"), "0-2x1");
+    });
 }

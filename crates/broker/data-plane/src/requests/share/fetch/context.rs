@@ -187,7 +187,7 @@ impl ShareFetchContext {
                 }
                 AcquireOutcome::Closed => self.resolve(key),
                 AcquireOutcome::Empty => self.pending.push((key, share_partition)),
-                AcquireOutcome::Cold => {
+                AcquireOutcome::Cold(_) => {
                     is_cold = true;
                     self.pending.push((key, share_partition));
                 }
