@@ -4,7 +4,7 @@ mod admin;
 mod build;
 mod cgroup;
 mod cluster;
-mod cpu;
+pub mod cpu;
 pub mod files;
 mod process;
 mod security;

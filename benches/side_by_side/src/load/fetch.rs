@@ -86,19 +86,22 @@ fn run(
     let mut scratch = vec![0; 1 << 20];
     let mut totals = RunTotals::default();
     let mut random = fastrand::Rng::with_seed(u64::try_from(connection.indexes.start)?);
-    let mut next_batches = vec![0; connection.indexes.len()];
+    let mut next_batches: Vec<(i32, u64)> = connection.indexes.clone().map(|index| (index, 0)).collect();
     while totals.bytes < bytes && start_time.elapsed() < limit {
-        for (position, batch) in next_batches.iter_mut().enumerate() {
+        for (position, (index, batch)) in next_batches.iter_mut().enumerate() {
             if connection.is_random {
                 *batch = random.u64(..connection.batches);
             }
+            frame.set_index(position, *index);
             frame.set_offset(position, i64::try_from(*batch * connection.batch_records)?);
         }
         stream.write_all(&frame.bytes)?;
         let (records_before, mut head) = (totals.records, head.as_mut_slice());
-        for (index, batch) in connection.indexes.clone().zip(&mut next_batches) {
+        let mut served = 0;
+        for (position, (index, batch)) in next_batches.iter_mut().enumerate() {
             stream.read_exact(head).context("no response")?;
-            let size = fetched_bytes(head, index)?;
+            let size = fetched_bytes(head, *index)?;
+            served = if size > 0 { position + 1 } else { served };
             head = &mut head[..FETCH_PARTITION_HEAD];
             if totals.bytes == 0 && size > 0 {
                 verify(&mut stream, size)?;
@@ -112,6 +115,8 @@ fn run(
         }
         ensure!(totals.records > records_before, "a Fetch response has no complete batch");
         totals.requests += 1;
+        // Like the Java consumer, start the next request with the partitions that got nothing.
+        next_batches.rotate_left(served);
     }
     Ok(totals)
 }

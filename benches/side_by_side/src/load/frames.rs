@@ -291,6 +291,13 @@ impl FetchFrame {
         })
     }
 
+    /// Sets the index of the partition at `position` in the request.
+    pub fn set_index(&mut self, position: usize, index: i32) {
+        // The leader epoch is between the index and the offset.
+        self.bytes[self.first_offset_at + position * FETCH_PARTITION - 8..][..4]
+            .copy_from_slice(&index.to_be_bytes());
+    }
+
     /// Sets the fetch offset of the partition at `position` in the request.
     pub fn set_offset(&mut self, position: usize, offset: i64) {
         self.bytes[self.first_offset_at + position * FETCH_PARTITION..][..8]

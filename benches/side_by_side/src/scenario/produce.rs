@@ -9,7 +9,7 @@ use crate::load::produce::RunTotals;
 use crate::report::Measurement;
 use crate::scenario::workload::{ProduceWorkload, ProducerKind, WorkloadTopic};
 use crate::scenario::{Scale, Scenario};
-use crate::server::BenchCluster;
+use crate::server::{BenchCluster, cpu};
 
 const BATCHES: ProduceWorkload = ProduceWorkload::BATCHES;
 const SINGLE: ProduceWorkload = ProduceWorkload::SINGLE;
@@ -225,12 +225,14 @@ impl ProduceParams {
     fn run(&self, cluster: &mut BenchCluster<'_>, scale: &Scale) -> Result<Vec<Measurement>> {
         let mut topic = WorkloadTopic::create(cluster, "work", self.workload, scale)?;
         topic.warm_up(cluster, scale)?;
+        let stolen_before = cpu::stolen_seconds()?;
         let totals = topic.measure(cluster, scale.bounds(self.requests))?;
+        let stolen = cpu::stolen_seconds()? - stolen_before;
         topic.delete(cluster)?;
-        Ok(self.metrics(totals))
+        Ok(self.metrics(totals, stolen))
     }
 
-    fn metrics(&self, totals: RunTotals) -> Vec<Measurement> {
+    fn metrics(&self, totals: RunTotals, stolen_seconds: f64) -> Vec<Measurement> {
         let megabytes = Measurement::new("MB/s", totals.bytes as f64 / 1e6 / totals.seconds);
         let requests = Measurement::new("requests/s", totals.requests_per_second());
         let records = Measurement::new("records/s", totals.records_per_second());
@@ -253,6 +255,10 @@ impl ProduceParams {
                     Measurement::new("p99.9 ms", p999),
                     Measurement::new("max ms", max),
                     Measurement::note("p99.9 / p50", p999 / p50),
+                    Measurement::note(
+                        "% of the time paused by the hypervisor",
+                        100.0 * stolen_seconds / totals.seconds,
+                    ),
                 ]
             }
         }

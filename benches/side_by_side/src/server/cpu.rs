@@ -27,6 +27,14 @@ pub fn own_cpu_seconds() -> Result<f64> {
     process_seconds(std::process::id())
 }
 
+/// Returns the time for which the hypervisor has withheld the CPUs, as the average of one CPU.
+pub fn stolen_seconds() -> Result<f64> {
+    let stat = fs::read_to_string("/proc/stat")?;
+    let ticks: f64 = stat.split_whitespace().nth(8).context("no steal time in /proc/stat")?.parse()?;
+    let cpus = stat.lines().skip(1).take_while(|line| line.starts_with("cpu")).count();
+    Ok(ticks / rustix::param::clock_ticks_per_second() as f64 / cpus as f64)
+}
+
 #[cfg(test)]
 mod tests {
     use super::{compiler_seconds, own_cpu_seconds, process_seconds};
