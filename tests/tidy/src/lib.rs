@@ -28,6 +28,7 @@ pub const MAP: &[(&str, Kind)] = &[
     ("reassignment", Kind::Pure),
     ("restore", Kind::Pure),
     ("record-formats", Kind::Pure),
+    ("schemas", Kind::Pure),
     ("diagnosis", Kind::Pure),
     ("coordinator", Kind::Pure),
     ("zk-mode", Kind::Pure),
