@@ -5,7 +5,8 @@
 pub enum Policy {
     #[default]
     Strict,
-    /// Also permits adding optional properties to an open object, and removing properties from a closed one.
+    /// Also permits adding optional properties to an open object, removing properties from a closed one, and closing an
+    /// object.
     Lenient,
 }
 
@@ -15,13 +16,13 @@ pub enum Policy {
 pub struct Incompatibility {
     /// The rule's stable name, such as `READER_FIELD_MISSING_DEFAULT_VALUE`.
     pub rule: &'static str,
-    /// The field or type, such as `Order.items[].price`, or `#/properties/price` in JSON Schema.
+    /// The field or type, such as `Order.items[].price`. In JSON Schema, the root is `$`.
     pub path: String,
     /// The difference and how to resolve it. It calls the schemas "the reader" and "the writer".
     pub message: String,
 }
 
-/// The steps that the checks of one request may still take. A step compares one pair of types, fields or values.
+/// The steps that the checks of one request may still take. A step is about one comparison of two names.
 #[derive(Clone, Debug)]
 pub struct Budget {
     steps: u64,
@@ -29,7 +30,9 @@ pub struct Budget {
 
 /// The error of a check that used up its [`Budget`]. The schemas may or may not be compatible.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the schemas are too complex to compare")]
+#[error(
+    "the schemas are too complex to compare; check fewer versions with a level that is not transitive, or use NONE"
+)]
 pub struct CheckTooComplex;
 
 impl Budget {
@@ -44,7 +47,8 @@ impl Budget {
 }
 
 impl Default for Budget {
+    /// Suffices for `FULL_TRANSITIVE` with 1,000 versions of 1,000 fields each.
     fn default() -> Self {
-        Self::new(20_000_000)
+        Self::new(100_000_000)
     }
 }

@@ -1,5 +1,9 @@
 //! The error for a schema that cannot be parsed or validated.
 
+use std::fmt::Display;
+
+use crate::limits::abbreviate;
+
 /// The reason why a schema is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidSchema {
@@ -9,4 +13,24 @@ pub enum InvalidSchema {
     /// The schema exceeds one of the [`limits`](crate::limits).
     #[error("the schema exceeds the limit of {limit} {unit}")]
     TooLarge { limit: usize, unit: &'static str },
+}
+
+pub(crate) type Result<T = ()> = std::result::Result<T, InvalidSchema>;
+
+impl InvalidSchema {
+    /// Prefixes the message with the part of the schema that it is about.
+    pub(crate) fn within(self, location: impl Display) -> Self {
+        match self {
+            Self::Malformed(message) => Self::Malformed(format!("{}: {message}", abbreviate(location))),
+            Self::TooLarge { .. } => self,
+        }
+    }
+}
+
+pub(crate) fn malformed<T>(message: impl Display) -> Result<T> {
+    Err(InvalidSchema::Malformed(abbreviate(message)))
+}
+
+pub(crate) fn check_limit(amount: usize, limit: usize, unit: &'static str) -> Result {
+    if amount <= limit { Ok(()) } else { Err(InvalidSchema::TooLarge { limit, unit }) }
 }
