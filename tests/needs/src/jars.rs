@@ -1,4 +1,4 @@
-//! Finds Kafka's jars in the directory that an environment variable names, or downloads them once.
+//! Finds Kafka's jars in the directory that an environment variable names, or downloads them once. Also has Avro's.
 //!
 //! Each `.artifacts` file lists the SHA-256 and the Maven Central path of every jar that the broker and the tools
 //! of a release need. Downloads are verified against it.
@@ -71,6 +71,10 @@ pub const FAST_STARTUP_FLAGS: &[&str] = &[
     "-Xshare:auto",
 ];
 
+/// The reference for the schema registry's Avro support, and its download directory.
+const AVRO: &str = include_str!("../avro.artifacts");
+const AVRO_DIR: &str = "target/avro-1.12.2";
+
 const CENTRAL: &str = "https://repo1.maven.org/maven2";
 /// Install commands for the jars and for Java.
 const INSTALL_JARS: &str = "cargo run -p kastle-needs";
@@ -133,14 +137,11 @@ impl Release {
             return Ok(libs);
         }
         let dir = self.download_dir();
-        fs::create_dir_all(&dir)?;
-        for artifact in self.list() {
-            let file = dir.join(artifact.file());
-            if !file.is_file() {
-                self.download(&artifact, &file)?;
-            }
-        }
-        Ok(dir)
+        let offline = format!(
+            "copy the jars of Kafka {} and slf4j-simple to a directory and set {} to it",
+            self.version, self.libs
+        );
+        download_missing(self.list, &dir, &offline).map(|()| dir)
     }
 
     /// Creates the class archive for the downloaded jars. Needs Java.
@@ -188,31 +189,54 @@ impl Release {
     }
 
     fn list(self) -> impl Iterator<Item = Artifact> {
-        let lines = self.list.lines().filter(|line| !line.starts_with('#'));
-        lines.filter_map(|line| line.split_once(' ')).map(|(sha256, path)| Artifact { sha256, path })
+        artifacts(self.list)
     }
+}
 
-    /// Downloads a jar under a temporary name, and renames it once its checksum matches.
-    fn download(self, artifact: &Artifact, file: &Path) -> Result<()> {
-        let url = format!("{CENTRAL}/{}", artifact.path);
-        eprintln!("fetching {url}");
-        let part = file.with_extension("part");
-        let mut curl = Command::new("curl");
-        curl.args(["--fail", "--silent", "--show-error", "--location", "--retry", "3", "--output"]);
-        let status = curl.arg(&part).arg(&url).status();
-        let how = format!(
-            "Downloading from Maven Central needs `curl` and network access. To work offline, \
-             copy the jars of Kafka {} and slf4j-simple to a directory and set {} to it",
-            self.version, self.libs
-        );
-        let fetched = status.as_ref().is_ok_and(|status| status.success());
-        ensure!(fetched, "cannot fetch {url} ({status:?}). {how}");
-        let content =
-            fs::read(&part).with_context(|| format!("cannot read the download {}", part.display()))?;
-        let sha256: String = Sha256::digest(&content).iter().map(|byte| format!("{byte:02x}")).collect();
-        ensure!(sha256 == artifact.sha256, "{url} has the SHA-256 {sha256}, not {}", artifact.sha256);
-        Ok(fs::rename(part, file)?)
+/// Returns the directory with the jars of Java's Avro library. Fails if they or Java are missing.
+pub fn find_avro() -> Result<PathBuf> {
+    crate::program(Path::new("java"), &["-version"], INSTALL_JAVA)?;
+    let dir = workspace().join(AVRO_DIR);
+    match artifacts(AVRO).all(|artifact| dir.join(artifact.file()).is_file()) {
+        true => Ok(dir),
+        false => crate::missing("Avro's jars are missing", &format!("{INSTALL_JARS} -- avro")),
     }
+}
+
+/// Downloads any missing jars of Java's Avro library and returns their directory.
+pub fn fetch_avro() -> Result<PathBuf> {
+    let dir = workspace().join(AVRO_DIR);
+    download_missing(AVRO, &dir, &format!("copy the jars of avro.artifacts to {AVRO_DIR}")).map(|()| dir)
+}
+
+fn artifacts(list: &'static str) -> impl Iterator<Item = Artifact> {
+    let lines = list.lines().filter(|line| !line.starts_with('#'));
+    lines.filter_map(|line| line.split_once(' ')).map(|(sha256, path)| Artifact { sha256, path })
+}
+
+/// `offline` says what to do instead without a network.
+fn download_missing(list: &'static str, dir: &Path, offline: &str) -> Result<()> {
+    fs::create_dir_all(dir)?;
+    let mut missing = artifacts(list).filter(|artifact| !dir.join(artifact.file()).is_file());
+    missing.try_for_each(|artifact| download(&artifact, &dir.join(artifact.file()), offline))
+}
+
+/// Downloads a jar under a temporary name, and renames it once its checksum matches.
+fn download(artifact: &Artifact, file: &Path, offline: &str) -> Result<()> {
+    let url = format!("{CENTRAL}/{}", artifact.path);
+    eprintln!("fetching {url}");
+    let part = file.with_extension("part");
+    let mut curl = Command::new("curl");
+    curl.args(["--fail", "--silent", "--show-error", "--location", "--retry", "3", "--output"]);
+    let status = curl.arg(&part).arg(&url).status();
+    let how =
+        format!("Downloading from Maven Central needs `curl` and network access. To work offline, {offline}");
+    let fetched = status.as_ref().is_ok_and(|status| status.success());
+    ensure!(fetched, "cannot fetch {url} ({status:?}). {how}");
+    let content = fs::read(&part).with_context(|| format!("cannot read the download {}", part.display()))?;
+    let sha256: String = Sha256::digest(&content).iter().map(|byte| format!("{byte:02x}")).collect();
+    ensure!(sha256 == artifact.sha256, "{url} has the SHA-256 {sha256}, not {}", artifact.sha256);
+    Ok(fs::rename(part, file)?)
 }
 
 fn workspace() -> PathBuf {
