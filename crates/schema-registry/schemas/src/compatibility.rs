@@ -36,6 +36,9 @@ pub struct Budget {
 pub struct CheckTooComplex;
 
 impl Budget {
+    /// Suffices for `FULL_TRANSITIVE` with 1,000 versions of 1,000 fields each.
+    pub const DEFAULT_STEPS: u64 = 100_000_000;
+
     pub fn new(steps: u64) -> Self {
         Self { steps }
     }
@@ -47,8 +50,7 @@ impl Budget {
 }
 
 impl Default for Budget {
-    /// Suffices for `FULL_TRANSITIVE` with 1,000 versions of 1,000 fields each.
     fn default() -> Self {
-        Self::new(100_000_000)
+        Self::new(Self::DEFAULT_STEPS)
     }
 }
