@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use crate::limits::abbreviate;
+use crate::limits::{MESSAGE_BYTES_MAX, abbreviate};
 
 /// The reason why a schema is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -18,11 +18,13 @@ pub enum InvalidSchema {
 pub(crate) type Result<T = ()> = std::result::Result<T, InvalidSchema>;
 
 impl InvalidSchema {
-    /// Prefixes the message with the part of the schema that it is about.
+    /// Prefixes the message with the part of the schema that it is about, unless the message is long already.
     pub(crate) fn within(self, location: impl Display) -> Self {
         match self {
-            Self::Malformed(message) => Self::Malformed(format!("{}: {message}", abbreviate(location))),
-            Self::TooLarge { .. } => self,
+            Self::Malformed(message) if message.len() < MESSAGE_BYTES_MAX => {
+                Self::Malformed(format!("{}: {message}", abbreviate(location)))
+            }
+            _ => self,
         }
     }
 }

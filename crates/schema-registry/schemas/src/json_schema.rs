@@ -6,6 +6,7 @@
 
 mod compare;
 mod compile;
+mod conditionals;
 mod draft;
 mod keywords;
 mod model;

@@ -2,13 +2,12 @@
 
 use std::fmt::{self, Display, Write};
 
-/// The longest text of one schema, as given and as printed. Confluent Cloud accepts 1 MB, and the JSON schema of FHIR,
-/// one of the largest public ones, has 3.5 MB.
+/// The longest text of one schema, as given and as printed. Confluent Cloud accepts 1 MB.
 pub const TEXT_BYTES_MAX: usize = 4 << 20;
 /// The most references of a schema, including indirect ones.
 pub const REFERENCES_MAX: usize = 1000;
 /// The longest text of a schema and all its references together.
-pub const TOTAL_BYTES_MAX: usize = 16 << 20;
+pub const TOTAL_BYTES_MAX: usize = 8 << 20;
 /// The deepest nesting of JSON objects and arrays. An Avro record in an optional field takes four levels.
 pub const JSON_DEPTH_MAX: usize = 400;
 /// The deepest nesting of Protobuf messages, and of option values. `protoc` accepts 31 nested messages.
@@ -23,7 +22,7 @@ pub const SUBSCHEMAS_MAX: usize = 200_000;
 pub const DEFAULT_STEPS_MAX: usize = 5_000_000;
 /// The most incompatibilities that one check returns.
 pub const INCOMPATIBILITIES_MAX: usize = 100;
-/// The longest message or path. They quote parts of the schema.
+/// The longest message, path or location of an error. They quote parts of the schema.
 pub const MESSAGE_BYTES_MAX: usize = 1000;
 
 /// Formats at most [`MESSAGE_BYTES_MAX`] bytes of `text`, and an ellipsis for the rest.

@@ -1,11 +1,11 @@
-//! The rules for the nodes that combine subschemas: `allOf`, `anyOf`, `oneOf`, `not`, `if` and `$ref`.
+//! The rules for the nodes that combine subschemas: `allOf`, `anyOf`, `oneOf`, `not` and `$ref`.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::keywords;
 use super::model::{ALL_TYPES, ANYTHING, Constraints, JsonSchema, Node, NodeId, Types};
 use super::pair::{Context, Pair};
+use super::{conditionals, keywords};
 use crate::comparison::{self, Checked};
 use crate::{Budget, Incompatibility, Policy};
 
@@ -42,6 +42,7 @@ fn compare_nodes<'a>(
             require_each_alternative(context, pair, reader, written)
         }
         (Node::Any(alternatives), _) => require_an_alternative(context, pair, alternatives, &writers),
+        (Node::Conditional(reader), _) => conditionals::compare(context, pair, reader, &writers),
         (reader, _) if writers.len() > 1 => require_a_conjunct(context, pair, reader, &writers),
         (Node::Constraints(reader), Node::Constraints(writer)) => {
             keywords::compare(context, reader, writer, pair.types)
@@ -52,16 +53,10 @@ fn compare_nodes<'a>(
             if possible_types(context.reader, &excluded) & pair.types == 0 {
                 return Ok(());
             }
-            let candidates = if let &Node::Not(writer) = writer {
-                vec![swapped(pair, reader, writer)]
-            } else {
-                Vec::new()
-            };
+            let candidates =
+                if let &Node::Not(writer) = writer { vec![pair.swapped(reader, writer)] } else { Vec::new() };
             let message = "the reader's `not` excludes values that the writer accepts; narrow or remove it";
             context.out.reject_unless("", candidates, "NOT_TYPE_EXTENDED", message)
-        }
-        (&Node::Conditional { condition, then, otherwise }, writer) => {
-            compare_conditional(context, pair, [condition, then, otherwise], writer)
         }
         (Node::Unresolved(reader), Node::Unresolved(writer)) if reader == writer => Ok(()),
         (Node::Unresolved(url), _) => {
@@ -146,25 +141,6 @@ fn require_a_conjunct(context: &mut Context, pair: Pair, reader: &Node, writers:
         ranked.retain(shares_properties);
     }
     context.out.require_any("", ranked.into_iter().map(|(_, writer)| Pair { writer, ..pair }).collect())
-}
-
-fn compare_conditional(context: &mut Context, pair: Pair, reader: [NodeId; 3], writer: &Node) -> Checked {
-    let message = "the reader has an `if` that the writer lacks; keep the writer's conditions";
-    let &Node::Conditional { condition, then, otherwise } = writer else {
-        return context.out.reject("", "CONDITION_CHANGED", message);
-    };
-    for conditions in
-        [Pair { reader: reader[0], writer: condition, ..pair }, swapped(pair, reader[0], condition)]
-    {
-        context.out.reject_unless("", vec![conditions], "CONDITION_CHANGED", message)?;
-    }
-    context.out.require("", Pair { reader: reader[1], writer: then, ..pair })?;
-    context.out.require("", Pair { reader: reader[2], writer: otherwise, ..pair })
-}
-
-/// Returns the claim that the writer's node accepts all values of the reader's.
-fn swapped(pair: Pair, reader: NodeId, writer: NodeId) -> Pair {
-    Pair { reader: writer, writer: reader, is_swapped: !pair.is_swapped, ..pair }
 }
 
 /// Returns a superset of the types that satisfy all conjuncts.

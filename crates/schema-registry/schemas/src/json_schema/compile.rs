@@ -8,15 +8,15 @@ use jsonschema::Draft;
 
 use super::draft::draft_at;
 use super::model::{
-    ALL_TYPES, ANYTHING, ARRAY, BOOLEAN, BOUNDS, Bound, Constraints, FRACTION, INTEGER, JsonSchema, NOTHING,
-    NULL, Node, NodeId, OBJECT, STRING, TYPE_NAMES, Types,
+    ALL_TYPES, ANYTHING, ARRAY, BOOLEAN, BOUNDS, Bound, Conditional, Constraints, FRACTION, INTEGER,
+    JsonSchema, NOTHING, NULL, Node, NodeId, OBJECT, STRING, TYPE_NAMES, Types,
 };
 use super::resolve::{Resolver, Scope};
 use crate::Reference;
 use crate::comparison::ByAddress;
 use crate::error::{Result, check_limit, malformed};
 use crate::json::Json;
-use crate::limits::{SUBSCHEMAS_MAX, abbreviate};
+use crate::limits::{SUBSCHEMAS_MAX, TOTAL_BYTES_MAX, abbreviate};
 
 /// The keywords of [`Constraints`], besides those of [`BOUNDS`].
 const CONSTRAINT_KEYWORDS: &str = "type enum const exclusiveMinimum exclusiveMaximum multipleOf pattern uniqueItems \
@@ -31,6 +31,8 @@ struct Compiler<'a> {
     pending: Vec<(NodeId, &'a Json, Scope<'a>)>,
     /// The scope of the subschema that is being compiled.
     scope: Scope<'a>,
+    /// The length of the `enum` and `const` values so far. A `$ref` into such a value makes it count again.
+    value_bytes: usize,
 }
 
 pub fn parse(text: &str, references: &[Reference]) -> Result<JsonSchema> {
@@ -41,12 +43,14 @@ pub fn parse(text: &str, references: &[Reference]) -> Result<JsonSchema> {
     let resolver = Resolver::new(&document, &references)?;
     let scope = resolver.scope(&document).expect("a document has a scope").clone();
     let nodes = vec![Node::All(Vec::new()), Node::Any(Vec::new())];
-    let mut compiler = Compiler { resolver, nodes, ids: BTreeMap::new(), pending: Vec::new(), scope };
+    let mut compiler =
+        Compiler { resolver, nodes, ids: BTreeMap::new(), pending: Vec::new(), scope, value_bytes: 0 };
     let root = compiler.id(Some(&document));
     while let Some((id, schema, scope)) = compiler.pending.pop() {
         compiler.scope = scope;
         compiler.nodes[id as usize] = compiler.node(schema)?;
         check_limit(compiler.nodes.len(), SUBSCHEMAS_MAX, "subschemas")?;
+        check_limit(compiler.value_bytes, TOTAL_BYTES_MAX, "bytes in enum and const values")?;
     }
     let nodes = compiler.nodes;
     Ok(JsonSchema { document, nodes, root })
@@ -119,10 +123,10 @@ impl<'a> Compiler<'a> {
         if schema.get("not").is_some() {
             parts.push(Node::Not(self.id(schema.get("not"))));
         }
-        if schema.get("if").is_some() {
+        if let Some(label) = schema.get("if").map(abbreviate) {
             let [condition, then, otherwise] =
                 ["if", "then", "else"].map(|keyword| self.id(schema.get(keyword)));
-            parts.push(Node::Conditional { condition, then, otherwise });
+            parts.push(Node::Conditional(Conditional { condition, then, otherwise, label }));
         }
         parts
     }
@@ -134,6 +138,7 @@ impl<'a> Compiler<'a> {
         let keywords = positions.map(|position| 1 << position).reduce(|all, bit| all | bit)?;
         let values = schema.get("const").map(std::slice::from_ref).or_else(|| schema.get("enum")?.as_array());
         let values: Option<BTreeMap<_, _>> = values.map(|values| values.iter().map(value_key).collect());
+        self.value_bytes += values.iter().flat_map(BTreeMap::keys).map(String::len).sum::<usize>();
         let value_types =
             values.as_ref().map_or(ALL_TYPES, |it| it.values().fold(0, |all, types| all | types));
         let tuple = ["prefixItems", "items"].iter().find_map(|keyword| schema.get(keyword)?.as_array());
@@ -248,7 +253,7 @@ fn steps(of: &Constraints) -> usize {
                 .into_iter()
                 .flat_map(BTreeMap::keys),
         )
-        .chain(of.dependent_required.values().flatten());
+        .chain(of.dependent_required.iter().flat_map(|(name, required)| required.iter().chain([name])));
     of.prefix_items.len() + texts.map(|text| 1 + text.len() / 64).sum::<usize>()
 }
 

@@ -62,13 +62,19 @@ pub enum Node {
     /// `anyOf` or `oneOf`. Each alternative has a label, by which its counterpart in another version is found first.
     Any(Vec<(String, NodeId)>),
     Not(NodeId),
-    Conditional {
-        condition: NodeId,
-        then: NodeId,
-        otherwise: NodeId,
-    },
+    Conditional(Conditional),
     /// A `$ref` whose target is unknown.
     Unresolved(String),
+}
+
+/// `if`, `then` and `else`.
+#[derive(Debug)]
+pub struct Conditional {
+    pub condition: NodeId,
+    pub then: NodeId,
+    pub otherwise: NodeId,
+    /// The condition's text, by which its counterpart in another version is found first.
+    pub label: String,
 }
 
 /// The keywords of one subschema that do not combine subschemas. An absent subschema is [`ANYTHING`].

@@ -34,6 +34,13 @@ pub struct Context<'a, 'o, 'b> {
     pub out: &'o mut Requirements<'b, Pair>,
 }
 
+impl Pair {
+    /// Returns the claim that the writer's node accepts all values of the reader's.
+    pub fn swapped(self, reader: NodeId, writer: NodeId) -> Self {
+        Self { reader: writer, writer: reader, is_swapped: !self.is_swapped, ..self }
+    }
+}
+
 impl<'a> Context<'a, '_, '_> {
     pub fn pair(&self, reader: NodeId, writer: NodeId, types: Types) -> Pair {
         Pair { reader, writer, types, is_swapped: self.is_swapped }

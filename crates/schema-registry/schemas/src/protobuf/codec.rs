@@ -16,6 +16,8 @@ use crate::limits::{PROTOBUF_DEPTH_MAX, TOTAL_BYTES_MAX};
 
 /// The levels of a descriptor that do not count as nesting in its text: the file, an enum, its value and the options.
 const DESCRIPTOR_DEPTH: usize = 4;
+/// The length that a decoded value counts for besides its text, so that empty messages are limited too.
+const VALUE_BYTES: usize = 8;
 
 pub struct Codec<'a> {
     symbols: &'a Symbols,
@@ -120,6 +122,7 @@ impl<'a> Codec<'a> {
     }
 
     fn value(&mut self, field: &LinkedField, raw: Raw, depth: usize) -> Result<Value> {
+        self.count(VALUE_BYTES)?;
         let word = match (&field.target, raw) {
             (Target::Message(name), Raw::Bytes(bytes)) => {
                 return self.decode(name, bytes, depth + 1).map(Value::Message);

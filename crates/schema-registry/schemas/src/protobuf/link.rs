@@ -11,6 +11,9 @@ use super::symbols::{Definition, EnumType, FileSymbols, LinkedField, MessageType
 use crate::error::Result;
 use crate::names::{Qualifier, split};
 
+/// The most files that a type is visible from. A file can be referenced under several paths, and each lookup checks all.
+const DEFINING_FILES_MAX: usize = 8;
+
 struct Linker<'a> {
     symbols: &'a mut Symbols,
     qualifier: &'a mut Qualifier,
@@ -158,6 +161,7 @@ impl Linker<'_> {
     fn define(&mut self, name: &str, definition: Definition) {
         let mut paths = self.symbols.types.remove(name).map(|symbol| symbol.paths).unwrap_or_default();
         if paths.last() != Some(&self.path) {
+            paths.drain(..paths.len().saturating_sub(DEFINING_FILES_MAX - 1));
             paths.push(Arc::clone(&self.path));
         }
         self.symbols.types.insert(name.to_owned(), Symbol { paths, definition });

@@ -105,6 +105,7 @@ impl<'a> Tokens<'a> {
                 (name, parts) = (name + word, parts + word.matches('.').count());
             }
         }
+        check_limit(depth + parts, PROTOBUF_DEPTH_MAX, "levels of nesting")?;
         self.expect("=")?;
         Ok((name, self.values(depth + parts)?))
     }

@@ -200,10 +200,32 @@ fn combined_schemas_are_compared_by_the_values_that_they_accept() {
         {'not':{'type':'integer'}} => {'not':{'type':'number'}} => $ NOT_TYPE_EXTENDED
         {'type':'string'} => {'not':{'type':'null'}} => ok
         {'if':{'minimum':1},'then':{'maximum':5}} => {'if':{'minimum':1},'then':{'maximum':6}} => ok
+        {'allOf':[{'if':{},'then':{'minimum':1}},{'if':{},'then':{'maximum':5}}]} => {'if':{},'then':{'maximum':5}} => ok
         {'if':{'minimum':1},'then':{'maximum':5}} => {'if':{'minimum':0},'then':{'maximum':5}} => $ CONDITION_CHANGED
         {'properties':{'next':{'$ref':'#'},'a':{'type':'number'}}} => {'properties':{'next':{'$ref':'#'},'a':{'type':'integer'}}} => $.a TYPE_NARROWED
         {} => {'$ref':'#/$defs/a','$defs':{'a':{}},'maximum':1} => ok
         {} => {'$schema':'https://json-schema.org/draft/2020-12/schema','$ref':'#/$defs/a','$defs':{'a':{}},'maximum':1} => $ MAXIMUM_DECREASED
         ",
     );
+}
+
+#[test]
+fn a_condition_can_be_added_for_a_new_value_of_a_required_property() {
+    let events = |required: &str, kinds: &str, conditions: usize| {
+        let conditions = (0..conditions).map(|kind| {
+            format!(
+                "{{'if':{{'properties':{{'kind':{{'const':{kind}}}}}}},'then':{{'required':['p{kind}']}}}}"
+            )
+        });
+        let conditions = conditions.collect::<Vec<_>>().join(",");
+        schema(&format!(
+            "{{'type':'object','properties':{{'kind':{{'enum':{kinds}}}}},'required':[{required}],'allOf':[{conditions}]}}"
+        ))
+    };
+    let change = |required, kinds| {
+        summary(&events(required, "[0,1,300]", 301), &events(required, kinds, 300), Policy::Strict)
+    };
+    assert_eq!(change("'kind'", "[0,1]"), "");
+    assert!(change("'kind'", "[0,1,300]").starts_with("$ CONDITION_CHANGED"));
+    assert!(change("", "[0,1]").starts_with("$ CONDITION_CHANGED"));
 }

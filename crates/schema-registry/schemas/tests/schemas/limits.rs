@@ -92,6 +92,12 @@ fn nesting_up_to_the_limit_fits_in_the_stack_and_more_is_rejected() {
 }
 
 #[test]
+fn a_long_option_name_is_rejected_also_without_a_value() {
+    let text = format!("option a{} = [];", " .a".repeat(100_000));
+    with_small_stack(move || assert_too_large(Protobuf, &text, &[], "levels of nesting"));
+}
+
+#[test]
 fn a_deeply_nested_descriptor_is_rejected() {
     let wrap = |tag: u8, inner: Vec<u8>| {
         let mut outer = vec![tag << 3 | 2];
@@ -223,7 +229,7 @@ fn sizes_beyond_the_limits_are_rejected() {
     let longest = padded(TEXT_BYTES_MAX);
     valid(Json, &longest, &[]);
     assert_too_large(Json, &padded(TEXT_BYTES_MAX + 1), &[], "bytes");
-    assert_too_large(Json, "{}", &[("a", &*longest); 4], "bytes with its references");
+    assert_too_large(Json, "{}", &[("a", &*longest); 2], "bytes with its references");
     valid(Json, "{}", &[("a", "{}"); REFERENCES_MAX]);
     assert_too_large(Json, "{}", &[("a", "{}"); REFERENCES_MAX + 1], "references");
     assert_too_large(
@@ -250,6 +256,12 @@ fn a_short_text_cannot_expand_without_bounds() {
     );
     let indented = format!("option (a) = {};", nest("{ a: [", &["1"].repeat(20_000).join(","), "] }", 60));
     assert_too_large(Protobuf, &indented, &[], "bytes in canonical form");
+    let refs = join(100, ",", |level| format!(r##"{{"$ref":"#/a{}"}}"##, "/const".repeat(level)));
+    let constants = nest(r#"{"const":"#, &format!(r#"{{"a":"{}"}}"#, "a".repeat(100_000)), "}", 100);
+    let text = format!(r#"{{"allOf":[{refs}],"a":{constants}}}"#);
+    assert_too_large(Json, &text, &[], "bytes in enum and const values");
+    let empty_messages = STANDARD.encode([4 << 3 | 2, 0].repeat(1_100_000));
+    assert_too_large(Protobuf, &empty_messages, &[], "bytes in its decoded descriptor and options");
 }
 
 #[test]
