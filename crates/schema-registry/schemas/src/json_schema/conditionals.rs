@@ -22,7 +22,8 @@ pub fn compare(context: &mut Context, pair: Pair, reader: &Conditional, writers:
     if same.is_empty() && pair.types == OBJECT && is_never_met(context, reader, writers)? {
         return context.out.require("", Pair { reader: reader.otherwise, ..pair });
     }
-    let message = "the reader has an `if` that the writer lacks, and that the writer's values may meet; keep the conditions";
+    let message = "the reader has an `if` that the writer lacks, and that the writer's values may meet; \
+        keep the conditions";
     let Some((_, writer)) = same.first().copied().or(written.first()) else {
         return context.out.reject("", "CONDITION_CHANGED", message);
     };

@@ -48,7 +48,8 @@ fn compare_property<'a>(
         }
         (_, []) if is_open => {
             let message = "the reader declares this property, and the writer's object is open, so its data may have any \
-                value there; set compatibilityPolicy to LENIENT, or use \"additionalProperties\": false from the first version";
+                value there; set compatibilityPolicy to LENIENT, or use \"additionalProperties\": false \
+                from the first version";
             let rule = "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL";
             let mut checked = readers.iter().filter(|_| is_strict);
             checked.try_for_each(|&read| context.require_or(segment, (read, ANYTHING), rule, message))
@@ -104,7 +105,8 @@ fn compare_undeclared(
     }
     let read = reader.additional_properties;
     for (pattern, &written) in &writer.pattern_properties {
-        if !reader.pattern_properties.contains_key(pattern) && !(is_lenient && read == NOTHING) {
+        let is_removal_permitted = is_lenient && read == NOTHING;
+        if !reader.pattern_properties.contains_key(pattern) && !is_removal_permitted {
             context.require(format_args!("./{pattern}/"), read, written)?;
         }
     }
@@ -127,7 +129,8 @@ fn compare_required(context: &mut Context, reader: &Constraints, writer: &Constr
         // Confluent's registry accepts both: a default, and a name that the object's properties do not include.
         let is_undeclared = !reader.properties.is_empty() && !reader.properties.contains_key(name);
         if !is_undeclared && !reader.properties_with_default.contains(name) {
-            let message = "the reader requires this property, and the writer does not; make it optional, or give it a default";
+            let message = "the reader requires this property, and the writer does not; make it optional, or \
+                give it a default";
             context.out.reject(format_args!(".{name}"), "REQUIRED_ATTRIBUTE_ADDED", message)?;
         }
     }

@@ -22,7 +22,8 @@ pub const SCALARS: [(&str, i32); 15] = [
     ("sint64", 18),
 ];
 
-/// Named values: options, or the fields of a message value. An extension's name is `(a.b)` in options, and `[a.b]` in a value.
+/// Named values: options, or the fields of a message value. An extension's name is `(a.b)` in options, and
+/// `[a.b]` in a value.
 pub type Members = Vec<(String, Value)>;
 
 #[derive(Clone, Debug, PartialEq)]

@@ -160,7 +160,8 @@ fn is_same_message(
         || (read.name_in_package == written.name_in_package && reader.is_group == writer.is_group)
 }
 
-/// Repeated numbers may be packed, which a single field cannot read. As in Confluent's registry, only explicit labels count.
+/// Repeated numbers may be packed, which a single field cannot read. As in Confluent's registry, only explicit
+/// labels count.
 fn compare_labels(reader: &LinkedField, writer: &LinkedField, out: &mut Out) -> Checked {
     let is_numeric = !matches!(reader.target, Target::Scalar("string" | "bytes"));
     if !is_numeric
@@ -193,7 +194,8 @@ fn compare_oneofs(reader: &MessageType, writer: &MessageType, out: &mut Out) -> 
                 if is_existing { "FIELD_MOVED_TO_EXISTING_ONEOF" } else { "MULTIPLE_FIELDS_MOVED_TO_ONEOF" };
             let (oneof, first) = (&reader.oneofs[oneof], &first.name);
             let message = format_args!(
-                "the reader's oneof {oneof} has this field and {first}, which the writer can both set; move one out of the oneof"
+                "the reader's oneof {oneof} has this field and {first}, which the writer can both set; move \
+                 one out of the oneof"
             );
             out.reject(format_args!(".{}", read.name), rule, message)?;
         }

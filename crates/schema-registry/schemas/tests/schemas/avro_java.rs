@@ -34,6 +34,10 @@ fn texts_and_verdicts_equal_those_of_java() {
     if let Some(shortest) = differences.iter().min_by_key(|difference| difference.len()) {
         panic!("{} pairs differ, such as:\n{shortest}", differences.len());
     }
+    assert!(
+        counts.get("Java throws").is_none_or(|&count| count < PAIRS / 10),
+        "too few pairs have a verdict"
+    );
     let rules = [
         "TYPE_MISMATCH",
         "NAME_MISMATCH",
