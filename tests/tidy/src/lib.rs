@@ -29,6 +29,7 @@ pub const MAP: &[(&str, Kind)] = &[
     ("restore", Kind::Pure),
     ("record-formats", Kind::Pure),
     ("schemas", Kind::Pure),
+    ("registry", Kind::Pure),
     ("diagnosis", Kind::Pure),
     ("coordinator", Kind::Pure),
     ("zk-mode", Kind::Pure),

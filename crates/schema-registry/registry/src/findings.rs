@@ -1,0 +1,63 @@
+//! Finds the problems that `kastle schemas check` reports in a topic that another registry wrote.
+
+use std::collections::BTreeSet;
+
+use model::Offset;
+
+use crate::ids::{ContextId, SubjectVersion};
+use crate::image::Image;
+use crate::metadata::ENCRYPTED_PROPERTY;
+use crate::record::SkipReason;
+
+/// A problem with the stored schemas.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Finding {
+    #[error(
+        "{id} means the schema of {winner}, but {loser} has a different schema with this ID; register that one again"
+    )]
+    IdConflict { id: ContextId, winner: SubjectVersion, loser: SubjectVersion },
+    #[error("cannot parse {version}; it is served, but new versions cannot be compared with it: {reason}")]
+    Unparsable { version: SubjectVersion, reason: String },
+    #[error(
+        "the sensitive properties of {version} are encrypted with the old registry's secret; clients get them encrypted"
+    )]
+    EncryptedMetadata { version: SubjectVersion },
+    #[error(
+        "{count} associations are not supported; serializers that use them fall back to the topic's subject"
+    )]
+    Associations { count: usize },
+    #[error("the record at offset {offset} is skipped, because {reason}")]
+    SkippedRecord { offset: Offset, reason: SkipReason },
+}
+
+/// Returns all findings. This parses each schema, and so takes much longer than replay.
+pub fn findings(image: &Image) -> Vec<Finding> {
+    let mut found = Vec::new();
+    for id in image.conflicts() {
+        let (winners, losers): (Vec<_>, Vec<_>) = image.versions_with(id).partition(|it| image.owns_id(it));
+        let winner = &winners.first().expect("an ID resolves to the schema of one of its versions").key;
+        found.extend(losers.iter().map(|it| Finding::IdConflict {
+            id: id.clone(),
+            winner: winner.clone(),
+            loser: it.key.clone(),
+        }));
+    }
+    let mut seen = BTreeSet::new();
+    for version in image.all_versions().filter(|it| seen.insert((it.context_id(), it.schema.guid))) {
+        let definition = &version.schema.definition;
+        if let Err(error) = image.parse(version.context(), definition) {
+            found.push(Finding::Unparsable { version: version.key.clone(), reason: error.message });
+        }
+        if definition.property(ENCRYPTED_PROPERTY).is_some() {
+            found.push(Finding::EncryptedMetadata { version: version.key.clone() });
+        }
+    }
+    let is_association =
+        |reason: &SkipReason| matches!(reason, SkipReason::UnknownKeyType(name) if name == "ASSOC");
+    let (associations, mut skipped): (Vec<_>, Vec<_>) =
+        image.skipped.values().cloned().partition(|(_, it)| is_association(it));
+    found.extend((!associations.is_empty()).then_some(Finding::Associations { count: associations.len() }));
+    skipped.sort_by_key(|(offset, _)| *offset);
+    found.extend(skipped.into_iter().map(|(offset, reason)| Finding::SkippedRecord { offset, reason }));
+    found
+}
