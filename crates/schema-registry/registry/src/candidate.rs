@@ -3,7 +3,8 @@
 //! Stored texts may come from another registry's printer. Versions of the subject are therefore compared first by their
 //! text, and only then by their text as Kastle prints it, which is computed once for each schema.
 
-use schemas::Schema;
+use schemas::limits::REFERENCES_MAX;
+use schemas::{InvalidSchema, Schema, SchemaType};
 
 use crate::access::{Authorizer, Permission};
 use crate::body::SchemaBody;
@@ -42,6 +43,9 @@ impl<'a> Candidate<'a> {
         let config = image.effective_config(&subject);
         let latest = image.latest(&subject).map(|version| &version.schema.definition);
         let mut submitted = submitted_definition(&submission.body, latest)?;
+        if submitted.references.len() > REFERENCES_MAX {
+            return Err(InvalidSchema::TooLarge { limit: REFERENCES_MAX, unit: "references" }.into());
+        }
         for reference in &mut submitted.references {
             // A referrer makes its references readable, so its author must be able to read them.
             let target = image.referenced(&subject.context, reference).map(|target| target.key.clone());
@@ -124,7 +128,7 @@ impl<'a> Candidate<'a> {
     /// Returns the first Avro version that has references, and equals this schema once they are inlined. Serializers
     /// that derive the schema from a class send that form.
     fn first_inlined(&self, versions: &[&'a StoredVersion]) -> Option<&'a StoredVersion> {
-        if self.schema.schema_type() != schemas::SchemaType::Avro || !self.effective.references.is_empty() {
+        if self.schema.schema_type() != SchemaType::Avro || !self.effective.references.is_empty() {
             return None;
         }
         let digest = Some(text_digest(self.schema.canonical_text()));

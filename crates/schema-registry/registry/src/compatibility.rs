@@ -26,13 +26,6 @@ enum Direction {
     OldReadsNew,
 }
 
-impl PassedChecks {
-    /// Returns the number of comparisons that were made and passed.
-    pub fn count(&self) -> usize {
-        self.0.len()
-    }
-}
-
 impl<'a> Candidate<'a> {
     pub fn level(&self) -> Level {
         self.config.compatibility_level.expect("an effective config has a level")

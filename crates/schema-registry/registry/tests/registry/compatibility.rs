@@ -132,7 +132,6 @@ fn passed_checks_do_not_hide_a_version_that_was_added_later() {
     );
     assert!(!accepts(&registry.image));
     assert!(accepts(&snapshot));
-    assert_eq!(passed.count(), 1);
 }
 
 #[test]

@@ -185,6 +185,11 @@ fn cyclic_and_excessive_references_end() {
     load(&format!("{}{}{register} => {{\"id\":3}}", record(1, 2), record(2, 1)));
     let chain: String = (1..1100).map(|n| record(n, n + 1)).collect();
     load(&format!("{chain}{register} => 42209 1000 references"));
+    let repeated = json!(vec![json!({"name": "n", "subject": "r", "version": 1}); 1001]);
+    load(&format!(
+        r#"{}POST /subjects/s/versions {{"schema":$LONG,"references":{repeated}}} => 42209"#,
+        record(1, 1)
+    ));
 }
 
 #[test]
