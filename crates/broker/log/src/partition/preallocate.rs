@@ -76,12 +76,12 @@ impl Log {
         if self.config.preallocates || !self.preallocator.is_stale(now) {
             return Ok(());
         }
-        self.prepare_write()?;
         self.release_preallocated()
     }
 
     /// Releases the unused preallocated space of the active segment.
     pub(super) fn release_preallocated(&mut self) -> Result<(), LogError> {
+        self.prepare_write()?;
         let size = u64::from(self.active_segment().size);
         // Most logs never had any, and their files need not be opened.
         let may_have_space = self.config.preallocates || self.size_bytes() >= SAMPLE_BYTES;

@@ -38,7 +38,7 @@ impl Trash {
         let dir = match (log, &mut entry) {
             (ClosedLog::Open(mut log, high_watermark), Some(entry)) => {
                 // After an error, the space is freed with the entry.
-                let _ = log.prepare_write().and_then(|()| log.release_preallocated());
+                let _ = log.release_preallocated();
                 (entry.topic_id, entry.bytes, entry.high_watermark) =
                     (log.topic_id, log.size_bytes(), high_watermark);
                 (entry.start, entry.end) = (log.start_offset, log.verified_end_offset());

@@ -193,7 +193,7 @@ impl QuotaUsage {
         let share_fetched =
             share_fetched.and_then(|bytes| quotas.record(ctx, QuotaType::Fetch, bytes as f64));
         let share_fetched = share_fetched.map_or(Duration::ZERO, |status| status.throttle_time);
-        let busy = self.has_request_quota.then(|| self.busy.as_secs_f64() * 100.0);
+        let busy = self.has_request_quota.then_some(self.busy.as_secs_f64() * 100.0);
         let busy = busy.and_then(|percent| quotas.record(ctx, QuotaType::Request, percent));
         let busy =
             busy.map_or(Duration::ZERO, |status| status.throttle_time.min(quotas.request_throttle_max()));
