@@ -7,7 +7,7 @@
 //!                                  Image <--Image::replay-- `_schemas` <+
 //! ```
 //!
-//! [`read`] and [`decide`] take an immutable [`Image`] and change nothing. They may parse and compare schemas, so they
+//! [`read()`] and [`decide`] take an immutable [`Image`] and change nothing. They may parse and compare schemas, so they
 //! must not run on a connection thread. [`Image::replay`] applies no policy and parses no schema.
 //!
 //! Invariant: an acknowledged ID never changes its meaning and is never reused, however the log is compacted.
