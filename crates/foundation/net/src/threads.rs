@@ -166,6 +166,11 @@ impl Drop for ThreadSlot {
 }
 
 impl ThreadPlacement {
+    /// Returns the time for which any thread of the pool has been blocked, or the shared runtime has run no new task.
+    pub fn stall(&self) -> Duration {
+        self.slot.as_ref().map_or(Duration::ZERO, |slot| slot.pool.blocked.stall())
+    }
+
     /// Splits `stream` for tasks on this thread.
     pub fn split(&self, stream: Box<dyn Stream>) -> io::Result<Halves> {
         let _guard = self.executor().map(|executor| executor.runtime().enter());

@@ -1,5 +1,8 @@
 //! A thread without progress fails `/livez` and does not prevent an exit. A slow disk and a pause do not fail it.
+//! A blocked append delays no other connection, until the broker gives up its partitions.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -157,5 +160,57 @@ fn a_thread_that_waits_for_a_disk_is_logged_and_does_not_fail_the_liveness_probe
         Ok(())
     })?;
     ensure!(!node.log().contains("report this as a bug"), "{}", node.log());
+    produce().map(drop)
+}
+
+/// Sends ApiVersions version 0, and reads the response.
+fn api_versions(connection: &mut TcpStream) -> io::Result<()> {
+    connection.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0, 0])?;
+    let mut length = [0; 4];
+    connection.read_exact(&mut length)?;
+    connection.read_exact(&mut vec![0; u32::from_be_bytes(length) as usize])
+}
+
+/// Whether a thread of `node` whose name starts with `prefix` is in an uninterruptible wait.
+fn has_waiting_thread(node: &Node, prefix: &str) -> Result<bool> {
+    let tasks = fs::read_dir(format!("/proc/{}/task", node.pid().expect("it runs")))?;
+    let mut states = tasks.filter_map(|task| fs::read_to_string(task.ok()?.path().join("stat")).ok());
+    Ok(states.any(|stat| stat.contains(&format!("({prefix}")) && stat.contains(") D ")))
+}
+
+#[test]
+#[ignore = "needs loop mounts (run as root); run with --include-ignored"]
+fn a_broker_serves_other_connections_beside_a_blocked_append_but_not_once_it_is_fenced() -> Result<()> {
+    Disk::find()?;
+    let spec = ClusterSpec::new(2).with_controllers(1).with_disks();
+    let cluster = Cluster::start(spec.with("log.dirs={disk}").with("broker.session.timeout.ms=20000"))?;
+    let (leader, controller, servers) = (&cluster.nodes[0], &cluster.nodes[2], cluster.bootstrap());
+    let input = tempfile::NamedTempFile::new()?;
+    fs::write(&input, "a\n")?;
+    let produce = || run(&["produce", "t", "--file", &input.path().to_string_lossy(), "-b", &servers]);
+    run(&["topics", "create", "t", "--replica-assignment", "1:2", "-b", &servers])?;
+    produce()?;
+    let mut other = TcpStream::connect(("127.0.0.1", leader.client_port))?;
+    other.set_read_timeout(Some(Duration::from_secs(5)))?;
+    api_versions(&mut other)?;
+    thread::scope(|scope| {
+        let _frozen = Frozen::new(cluster.disks[0].dir())?;
+        scope.spawn(produce);
+        eventually(TIMEOUT, || {
+            ensure!(has_waiting_thread(leader, "connections-")?, "no append is blocked");
+            Ok(())
+        })?;
+        api_versions(&mut other)?;
+        eventually(TIMEOUT, || {
+            ensure!(controller.log().contains("fenced a broker"), "{}", controller.log());
+            Ok(())
+        })?;
+        ensure!(api_versions(&mut other).is_err(), "a fenced broker responds without the new metadata");
+        Ok(())
+    })?;
+    eventually(TIMEOUT, || {
+        ensure!(leader.log().contains("a task blocked its connection thread"), "{}", leader.log());
+        Ok(())
+    })?;
     produce().map(drop)
 }

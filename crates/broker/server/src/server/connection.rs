@@ -17,6 +17,7 @@ mod closing;
 mod console;
 mod overlap;
 mod pipelined;
+mod stall;
 mod throttling;
 
 use std::io;
@@ -353,6 +354,9 @@ impl ClientConnection {
             return Ok(());
         }
         self.overlap = overlap;
+        if self.must_wait_for_stall() {
+            Box::pin(self.wait_for_stall()).await?;
+        }
         let now = Instant::now();
         self.peer.connection.record_pause(now.duration_since(self.last_active));
         self.last_active = now;

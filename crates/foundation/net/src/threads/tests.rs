@@ -166,3 +166,27 @@ async fn dropping_the_pool_drops_its_tasks_and_those_that_they_spawned() {
     drop((threads, placement));
     assert!(dropped.await.is_err());
 }
+
+#[tokio::test]
+async fn a_blocked_task_or_a_blocked_shared_runtime_is_a_stall_while_it_lasts() {
+    let (_threads, placement, tasks) = one_thread();
+    let deadline = std::time::Instant::now() + Duration::from_secs(60);
+    let is_stalled = || {
+        assert!(std::time::Instant::now() < deadline, "the stall is {:?}", placement.stall());
+        placement.stall() >= Duration::from_millis(300)
+    };
+    let becomes = async |expected| {
+        while is_stalled() != expected {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    tasks.spawn_at("blocked", &placement, async move { released.recv() });
+    becomes(true).await;
+    drop(release);
+    becomes(false).await;
+    while !is_stalled() {
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    becomes(false).await;
+}

@@ -4,6 +4,9 @@
 //! new thread takes over its tasks. The blocked thread ends when its poll returns. The time until then is counted by
 //! cause, and long waits are logged with the kernel function in which they happened.
 //!
+//! A replacement hides a disk that hangs for good, which also stops the tasks that apply metadata. So the watchdog
+//! publishes the length of the current stall, of a network thread or of the shared runtime, and the server acts on it.
+//!
 //! The checks cost the network threads nothing. They are frequent only under load, so that an idle node stays idle.
 
 use std::io;
@@ -12,6 +15,8 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+
+use tokio::runtime::Handle;
 
 use crate::log_limiter::LogLimiter;
 use crate::os::{self, ThreadProbe, WaitCause};
@@ -28,6 +33,8 @@ const INTERVAL_MAX: Duration = Duration::from_millis(100);
 const POLLS_PER_CHECK: u32 = 16;
 /// The time after which a thread is replaced although it is running, as in a long recompression.
 const RUNNING_MAX: Duration = Duration::from_millis(50);
+/// The interval at which the shared runtime is given a task.
+const RUNTIME_INTERVAL: Duration = Duration::from_millis(500);
 /// The limit on blocked threads. Beyond it, the connections of a blocked thread wait for it.
 const BLOCKED_MAX: usize = 512;
 /// Shorter waits are logged only at the debug level.
@@ -42,9 +49,22 @@ pub struct BlockedTime {
     pub total: Duration,
 }
 
-/// The number of blocked polls and their nanoseconds, by cause.
+/// The watchdog's results.
 #[derive(Debug, Default)]
-pub(super) struct BlockedCounters([[AtomicU64; 2]; WaitCause::ALL.len()]);
+pub(super) struct BlockedCounters {
+    /// The number of blocked polls and their nanoseconds, by cause.
+    by_cause: [[AtomicU64; 2]; WaitCause::ALL.len()],
+    /// The length of the current stall, in milliseconds.
+    stall: AtomicU64,
+}
+
+/// Measures the time for which the shared runtime has not run a new task.
+struct RuntimeCheck {
+    runtime: Handle,
+    task: tokio::task::JoinHandle<()>,
+    /// The sum of the intervals since the task was spawned.
+    age: Duration,
+}
 
 /// A thread, which returns the time at which it ended and the component that it ran last.
 struct Thread {
@@ -77,12 +97,16 @@ struct Watchdog {
     blocked: Vec<BlockedThread>,
     counters: Arc<BlockedCounters>,
     long_waits: LogLimiter,
+    shared: Option<RuntimeCheck>,
 }
 
-/// Starts a thread for each driver, and the watchdog. They stop when the returned sender is dropped.
+/// Starts a thread for each driver, and the watchdog. They stop when the returned sender is dropped. The caller's
+/// runtime is the shared one.
 pub(super) fn start(drivers: Vec<Driver>, counters: Arc<BlockedCounters>) -> io::Result<mpsc::Sender<()>> {
-    let mut watchdog =
-        Watchdog { watched: Vec::new(), blocked: Vec::new(), counters, long_waits: LogLimiter::default() };
+    let check =
+        |runtime: Handle| RuntimeCheck { task: runtime.spawn(async {}), runtime, age: Duration::ZERO };
+    let (shared, long_waits) = (Handle::try_current().ok().map(check), LogLimiter::default());
+    let mut watchdog = Watchdog { watched: Vec::new(), blocked: Vec::new(), counters, long_waits, shared };
     for (number, driver) in drivers.into_iter().map(Arc::new).enumerate() {
         let thread = Thread::start(number, &driver, || true)?;
         let (since, checked_for) = (Instant::now(), Duration::ZERO);
@@ -121,10 +145,18 @@ impl Watchdog {
         while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
             let now = Instant::now();
             self.count_blocked(now);
+            self.publish_stall(interval, now);
             let needed = (0..self.watched.len()).map(|number| self.check(number, interval, now));
             let needed = needed.min().unwrap_or(INTERVAL_MAX);
             interval = needed.max(if self.blocked.is_empty() { INTERVAL_MIN } else { INTERVAL_MIN_BLOCKED });
         }
+    }
+
+    fn publish_stall(&mut self, interval: Duration, now: Instant) {
+        let waiting = self.blocked.iter().filter(|blocked| blocked.cause != WaitCause::Cpu);
+        let longest = waiting.map(|blocked| now.duration_since(blocked.since)).max();
+        let stall = longest.max(self.shared.as_mut().map(|shared| shared.stall(interval)));
+        self.counters.stall.store(stall.unwrap_or_default().as_millis() as u64, Ordering::Relaxed);
     }
 
     /// Checks one thread, `interval` after the last check. Returns the longest acceptable time until the next one.
@@ -200,6 +232,20 @@ impl Watchdog {
     }
 }
 
+impl RuntimeCheck {
+    /// Returns the length of the current stall, `interval` after the last call.
+    fn stall(&mut self, interval: Duration) -> Duration {
+        self.age += interval;
+        if !self.task.is_finished() {
+            return self.age;
+        }
+        if self.age >= RUNTIME_INTERVAL {
+            (self.task, self.age) = (self.runtime.spawn(async {}), Duration::ZERO);
+        }
+        Duration::ZERO
+    }
+}
+
 impl Drop for Watchdog {
     fn drop(&mut self) {
         self.watched.iter().for_each(|watched| watched.driver.executor().stop());
@@ -208,15 +254,20 @@ impl Drop for Watchdog {
 
 impl BlockedCounters {
     fn add(&self, cause: WaitCause, count: u64, time: Duration) {
-        let [polls, nanos] = &self.0[cause as usize];
+        let [polls, nanos] = &self.by_cause[cause as usize];
         polls.fetch_add(count, Ordering::Relaxed);
         nanos.fetch_add(time.as_nanos() as u64, Ordering::Relaxed);
+    }
+
+    pub(super) fn stall(&self) -> Duration {
+        Duration::from_millis(self.stall.load(Ordering::Relaxed))
     }
 
     /// Returns the totals, with the name of each cause.
     pub(super) fn totals(&self) -> Vec<(&'static str, BlockedTime)> {
         let total = |cause: WaitCause| {
-            let [count, nanos] = self.0[cause as usize].each_ref().map(|it| it.load(Ordering::Relaxed));
+            let [count, nanos] =
+                self.by_cause[cause as usize].each_ref().map(|it| it.load(Ordering::Relaxed));
             (cause.name(), BlockedTime { count, total: Duration::from_nanos(nanos) })
         };
         WaitCause::ALL.map(total).into()

@@ -1,0 +1,34 @@
+//! Makes a broker unresponsive while it is stalled for long, usually by a disk that hangs.
+//!
+//! A blocked connection thread is replaced, so the broker would keep responding. But the tasks that apply metadata soon
+//! wait for the same partition lock. The broker would then act as the leader long after the controller has replaced it,
+//! and acknowledge records that are truncated later. And while it passes for healthy, the partitions on that disk get no
+//! other leader.
+//!
+//! So requests wait once a stall has lasted for half of the session timeout, which is before the controller can fence the
+//! broker for it. The only broker of a cluster continues, since no other could take over.
+
+use std::time::Duration;
+
+use wire::api::ListenerKind;
+
+use super::{ClientConnection, CloseReason, flush};
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+impl ClientConnection {
+    pub(super) fn must_wait_for_stall(&self) -> bool {
+        let context = &self.shared.context;
+        self.place.stall() > context.config.session.heartbeat_timeout / 2
+            && self.shared.listener.kind == ListenerKind::Broker
+            && context.published.get().image.brokers().nth(1).is_some()
+    }
+
+    pub(super) async fn wait_for_stall(&mut self) -> Result<(), CloseReason> {
+        flush(&mut self.outgoing, self.write.as_mut()).await?;
+        while self.must_wait_for_stall() {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+        Ok(())
+    }
+}
