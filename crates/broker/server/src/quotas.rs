@@ -35,7 +35,7 @@ pub struct ClientQuotas {
 /// The quotas that a client has.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ApplicableQuotas {
-    /// Whether it has a quota of any type that limits requests.
+    /// Whether it has a quota of any type.
     pub has_any: bool,
     /// Whether it has a `request_percentage`.
     pub has_request_quota: bool,
@@ -94,9 +94,12 @@ impl ClientQuotas {
             return last.3;
         }
         let quotas = self.lock();
-        let [produce, fetch, has_request_quota] = [QuotaType::Produce, QuotaType::Fetch, QuotaType::Request]
-            .map(|it| quotas.has_quota(it, user, client));
-        let found = ApplicableQuotas { has_any: produce || fetch || has_request_quota, has_request_quota };
+        let has = |quota_type| quotas.has_quota(quota_type, user, client);
+        // The controller enforces the mutation quota, but this broker mutes the connection.
+        let found = ApplicableQuotas {
+            has_any: QuotaType::ALL.into_iter().any(has),
+            has_request_quota: has(QuotaType::Request),
+        };
         last.0 = Some(Box::new((version, user.to_owned(), client.to_owned(), found)));
         found
     }

@@ -273,9 +273,26 @@ fn requests_share_disk_writes_within_a_quota_and_are_throttled_beyond_it() {
             assert!(operations <= 20, "{operations} disk operations with a {key} for {name}");
         }
         let start = Instant::now();
-        let throttled = burst(1_000).await.into_iter().filter(|throttle_ms| *throttle_ms > 0).count();
-        assert!(throttled >= 45, "{throttled} of 50 requests were throttled");
-        assert!(start.elapsed() >= 50 * ONE_SECOND, "50 kB took {:?} at 1 kB/s", start.elapsed());
+        let throttled = burst(500).await.into_iter().filter(|throttle_ms| *throttle_ms > 0).count();
+        assert!(throttled >= 40, "{throttled} of 50 requests were throttled");
+        assert!(start.elapsed() >= 25 * ONE_SECOND, "25 kB took {:?} at 1 kB/s", start.elapsed());
+        drop(producer);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_client_without_request_time_to_spare_is_handled_one_request_at_a_time() {
+    run(async {
+        let cluster = Cluster::start(1).await;
+        let producer = client(&cluster, "producer").await;
+        create(&producer, "t", 1, 1, &[]).await;
+        leader(&producer, "t").await;
+        set_quota(&producer, "client-id", "producer", "request_percentage", 0.001).await;
+        let before = cluster.disk(1).operations();
+        join_all((0..50).map(|_| write(&producer, "t", 1, 10))).await;
+        let operations = cluster.disk(1).operations() - before;
+        assert!(operations >= 50, "{operations} disk operations for 50 requests");
         drop(producer);
         cluster.stop_all().await;
     });

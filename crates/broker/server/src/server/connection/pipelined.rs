@@ -2,7 +2,7 @@
 //! write.
 //!
 //! Only requests that are already buffered are taken: none waits for more to arrive. They must be of one client ID, and
-//! within what its quota still allows, so no request is handled that a throttle would have delayed.
+//! within what its quotas still allow, so a client at its limit is throttled after each request.
 
 use std::pin::pin;
 
@@ -18,6 +18,8 @@ use crate::quotas::ApplicableQuotas;
 
 /// The default `max.in.flight.requests.per.connection` of the Java producer.
 const USUAL_MAX: usize = 5;
+/// The assumed cost of a request under a `request_percentage`: 1 ms, which is far more than most take.
+const REQUEST_PERCENT_SECONDS: f64 = 0.1;
 
 impl ClientConnection {
     /// Whether a request can be handled together with the next one.
@@ -40,7 +42,11 @@ impl ClientConnection {
         let status = quotas.and_then(|quotas| quotas.record(&ctx, QuotaType::Produce, 0.0));
         // The cast from a float saturates.
         let bytes_max = status.map_or(usize::MAX, |status| status.remaining as usize);
-        let capacity = self.shared.limits.pipelined_max - self.pending.len();
+        let time = quotas.filter(|_| applicable.has_request_quota);
+        let time = time.and_then(|quotas| quotas.record(&ctx, QuotaType::Request, 0.0));
+        let affordable =
+            time.map_or(usize::MAX, |status| (status.remaining / REQUEST_PERCENT_SECONDS) as usize);
+        let capacity = affordable.min(self.shared.limits.pipelined_max - self.pending.len());
         let (mut metas, mut contexts) = (Vec::with_capacity(USUAL_MAX), Vec::with_capacity(USUAL_MAX));
         let mut requests = Vec::with_capacity(USUAL_MAX);
         let mut next = into_produce(body).map(|request| (meta, ctx, request));
