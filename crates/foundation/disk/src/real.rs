@@ -348,8 +348,10 @@ impl DiskFile for RealFile {
 
     fn has_reserved_ahead(&self) -> bool {
         let _call = Call::begin();
-        let has_excess =
-            |it: fs::Metadata| it.nlink() == 1 && it.blocks() * 512 > it.len() + EXCESS_BYTES_MAX;
+        // Releasing the space of a shared file would first copy it.
+        let has_excess = |it: fs::Metadata| {
+            (self.shared.is_none() || it.nlink() == 1) && it.blocks() * 512 > it.len() + EXCESS_BYTES_MAX
+        };
         self.file.metadata().is_ok_and(has_excess) && os::is_on_ext4(&self.file)
     }
 

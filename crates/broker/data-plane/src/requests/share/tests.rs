@@ -546,7 +546,7 @@ fn a_cold_read_holds_no_lock_that_producers_or_other_members_need() {
         let cold = tokio::spawn(send_fetch(data, peer, fetch_request("a", 0)));
         scenario.member("a").epoch = 1;
         for _ in 0..50 {
-            tokio::task::yield_now().await;
+            tokio::time::advance(Duration::from_millis(1)).await;
             // Real time, in which the blocking thread reaches the disk.
             std::thread::sleep(Duration::from_millis(1));
             scenario.produce(1, 1).await;

@@ -43,6 +43,8 @@ fn unused_space_is_released_after_a_burst_a_roll_a_shutdown_and_a_crash() {
 
     append_burst(&mut log, 1, 100_000);
     burst(&mut log, 100_000);
+    let backup = root.path().join("backup");
+    std::fs::hard_link(log.active_segment().path(&dir), backup).expect("the file system has hard links");
     log.roll(log.end_offset()).expect("no fault");
     assert_eq!(excess(&dir), 0);
 

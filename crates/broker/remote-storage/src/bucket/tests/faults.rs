@@ -144,7 +144,8 @@ async fn a_failed_multipart_upload_is_aborted() {
         mock.script(script);
         bucket.put("a", segment(MULTIPART).0).await.expect_err("a request fails");
         assert!(mock.state().uploads.is_empty() && mock.state().objects.is_empty());
-        assert_eq!(bucket.upload_memory.available_permits(), MEMORY_BYTES_MAX);
+        // A part that is being read holds its memory until the read ends.
+        wait_until(|| bucket.upload_memory.available_permits() == MEMORY_BYTES_MAX).await;
     }
 }
 
