@@ -49,7 +49,7 @@ pub fn start(kafka: Kafka, layout: Layout) -> Result<KafkaCluster> {
         options.extend(users.iter().flat_map(|user| ["--add-scram", user]));
         cluster.kafka.format(&machine.file, CLUSTER_ID, &options)?;
     }
-    cluster.start_kafka(cluster.ids())?;
+    cluster.start_all_kafka()?;
     Ok(cluster)
 }
 
