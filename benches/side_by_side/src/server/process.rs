@@ -115,6 +115,10 @@ impl ServerProcess {
 
 impl Drop for ServerProcess {
     fn drop(&mut self) {
+        // An instrumented binary writes its profile only when it exits normally.
+        if std::env::var_os("LLVM_PROFILE_FILE").is_some() && self.check().is_ok() {
+            let _ = self.signal(Signal::TERM).and_then(|()| self.await_exit());
+        }
         // It may have exited already.
         let _ = self.kill();
     }
