@@ -3,11 +3,15 @@
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use model::ErrorCode::{NotEnoughReplicas, NotLeaderOrFollower, UnknownTopicOrPartition};
+use model::ErrorCode::{
+    NotEnoughReplicas, NotLeaderOrFollower, OutOfOrderSequenceNumber, UnknownTopicOrPartition,
+};
 use net::{Network, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use wire::messages::{OffsetCommitRequest, OffsetFetchRequest, RequestKind, ResponseKind, topic};
+use wire::messages::{
+    ApiVersionsRequest, OffsetCommitRequest, OffsetFetchRequest, RequestKind, ResponseKind, text, topic,
+};
 
 use crate::support::groups::TestGroup;
 use crate::support::records::{
@@ -179,6 +183,32 @@ fn a_batch_does_not_overtake_a_rejected_one_of_its_producer() {
         tokio::time::sleep(Duration::from_secs(1)).await;
         for (producer, code) in (0..).zip([UnknownTopicOrPartition, NotLeaderOrFollower, NotEnoughReplicas]) {
             check(producer, code).await;
+        }
+    });
+}
+
+/// After OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka bumps its epoch and sends duplicates to all partitions.
+#[test]
+fn librdkafka_may_retry_once_after_a_gap_in_its_sequence_numbers() {
+    run(async {
+        let cluster = Cluster::start(1).await;
+        let (client, other) = (cluster.client(1).await, cluster.client(1).await);
+        let software = ApiVersionsRequest::default()
+            .with_client_software_name(text("librdkafka"))
+            .with_client_software_version(text("2.12.1"));
+        client.send(3, software).await;
+        create_on(&client, "t", &[1], &[]).await;
+        leader(&client, "t").await;
+        let send =
+            async |client, sequence| produce(client, "t", -1, batch(&["a"], Some((0, sequence)))).await;
+        assert_eq!(send(&client, 0).await, Ok(0));
+        assert_eq!(send(&other, 2).await, Err(OutOfOrderSequenceNumber));
+        assert_eq!([send(&client, 2).await, send(&client, 3).await], [Err(NotLeaderOrFollower); 2]);
+        for sequence in 1..4 {
+            assert_eq!(send(&client, sequence).await, Ok(i64::from(sequence)));
+        }
+        for code in [NotLeaderOrFollower, OutOfOrderSequenceNumber, OutOfOrderSequenceNumber] {
+            assert_eq!(send(&client, 5).await, Err(code), "a gap that remains is reported");
         }
     });
 }

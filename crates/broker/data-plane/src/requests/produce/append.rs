@@ -167,7 +167,10 @@ impl Appender<'_> {
         while let Some(&(first, _)) = accepted.get(next) {
             let hash = || self.replies[first.request].partition_hash(first.slot);
             let admitted = rejections::check(&first.ctx.peer, hash, validated[next].header());
-            let write = |()| Ok(self.write(partition, &validated[next..], first.acks, &rules, dir)?);
+            let write = |()| {
+                self.write(partition, &validated[next..], first.acks, &rules, dir)
+                    .map_err(|error| rejections::for_client(&first.ctx.peer, hash, error))
+            };
             match admitted.map_err(ProduceError::Repeated).and_then(write) {
                 Ok(written) => {
                     let range = next..next + written.batches;

@@ -5,17 +5,24 @@
 //! state would return OUT_OF_ORDER_SEQUENCE_NUMBER, after which librdkafka bumps its epoch and sends duplicates.
 //!
 //! Only the batch that directly follows a rejected one on its connection is affected, so a retry always gets through.
+//!
+//! librdkafka can also send the later batch to a new leader, before it has queued the rejected one again (librdkafka issue
+//! 4953). So it gets a retriable error for the first gap in its sequence numbers, and then sends both batches in order.
 
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
 
 use auth::Peer;
 use locks::{Mutex, MutexGuard};
-use log::producers::next_sequence;
+use log::AppendError;
+use log::producers::{ProducerError, next_sequence};
 use model::{ErrorCode, Mutant, ProducerId};
 use records::batch::{BatchHeader, BatchProducer};
 
-/// The rejections that one connection tracks, in about 200 KiB.
+use crate::partitions::partition::LeaderAppendError;
+use crate::requests::produce::reply::ProduceError;
+
+/// The rejections of each kind that one connection tracks, in about 200 KiB.
 const REJECTIONS_MAX: usize = 4_096;
 
 /// The errors that say nothing about the batch itself.
@@ -27,8 +34,14 @@ const TEMPORARY: [ErrorCode; 5] = [
     ErrorCode::KafkaStorageError,
 ];
 
-/// For each producer and partition whose last batch was rejected, the batch that would follow it, and the error.
-type Rejections = BTreeMap<(ProducerId, u64), (BatchProducer, ErrorCode)>;
+/// The state of one connection, by producer and partition.
+#[derive(Default)]
+struct Rejections {
+    /// If the last batch was rejected, the batch that would follow it, and the error.
+    next: BTreeMap<(ProducerId, u64), (BatchProducer, ErrorCode)>,
+    /// The last sequence number in the log when a gap was reported as retriable.
+    gaps: BTreeMap<(ProducerId, u64), i32>,
+}
 
 /// Returns the producer and the first sequence number of the batch that would follow the one with `header`.
 pub(super) fn successor(header: &BatchHeader) -> Option<BatchProducer> {
@@ -39,7 +52,7 @@ pub(super) fn successor(header: &BatchHeader) -> Option<BatchProducer> {
 pub(super) fn record(peer: &Peer, partition: u64, records: &[u8], code: ErrorCode) {
     let next = BatchHeader::parse_unchecked(records).ok().as_ref().and_then(successor);
     if let Some(next) = next.filter(|_| TEMPORARY.contains(&code)) {
-        lock_with_space(peer).insert((next.id, partition), (next, code));
+        lock_with_space(peer).next.insert((next.id, partition), (next, code));
     }
 }
 
@@ -47,7 +60,7 @@ pub(super) fn record(peer: &Peer, partition: u64, records: &[u8], code: ErrorCod
 /// and lead again. A later batch may have been rejected already.
 pub(super) fn record_deposed(peer: &Peer, partition: u64, next: BatchProducer) {
     let (mut rejections, rejection) = (lock_with_space(peer), (next, ErrorCode::NotLeaderOrFollower));
-    let known = rejections.entry((next.id, partition)).or_insert(rejection);
+    let known = rejections.next.entry((next.id, partition)).or_insert(rejection);
     if known.0.base_sequence < next.base_sequence {
         *known = rejection;
     }
@@ -60,9 +73,28 @@ pub(super) fn check(
     header: &BatchHeader,
 ) -> Result<(), ErrorCode> {
     let Some(producer) = peer.connection.produce_state.get().and(header.producer()) else { return Ok(()) };
-    match lock_with_space(peer).remove(&(producer.id, partition())) {
+    match lock_with_space(peer).next.remove(&(producer.id, partition())) {
         Some((next, code)) if next == producer && !Mutant::RejectedBatchOvertaken.is_planted() => Err(code),
         _ => Ok(()),
+    }
+}
+
+/// Returns the error for the client. A sequence gap is retriable for librdkafka, until the retry finds the same gap.
+pub(super) fn for_client(
+    peer: &Peer,
+    partition: impl FnOnce() -> u64,
+    error: LeaderAppendError,
+) -> ProduceError {
+    let (name, version) = peer.connection.software();
+    let is_librdkafka =
+        name.contains("rdkafka") || version.contains("rdkafka") || name.starts_with("confluent-kafka");
+    match error {
+        LeaderAppendError::Append(AppendError::Producer(ProducerError::OutOfOrder { id, last, .. }))
+            if is_librdkafka && lock_with_space(peer).gaps.insert((id, partition()), last) != Some(last) =>
+        {
+            ProduceError::Repeated(ErrorCode::NotLeaderOrFollower)
+        }
+        error => error.into(),
     }
 }
 
@@ -70,8 +102,11 @@ fn lock_with_space(peer: &Peer) -> MutexGuard<'_, Rejections> {
     let state = peer.connection.produce_state.get_or_init(|| Box::new(Mutex::<Rejections>::default()));
     let rejections: &Mutex<Rejections> = state.downcast_ref().expect("only this module sets the state");
     let mut rejections = rejections.lock().unwrap_or_else(PoisonError::into_inner);
-    if rejections.len() > REJECTIONS_MAX {
-        rejections.pop_first();
+    if rejections.next.len() > REJECTIONS_MAX {
+        rejections.next.pop_first();
+    }
+    if rejections.gaps.len() > REJECTIONS_MAX {
+        rejections.gaps.pop_first();
     }
     rejections
 }
