@@ -169,7 +169,7 @@ async fn dropping_the_pool_drops_its_tasks_and_those_that_they_spawned() {
 
 #[tokio::test]
 async fn a_blocked_task_or_a_blocked_shared_runtime_is_a_stall_while_it_lasts() {
-    let (_threads, placement, tasks) = one_thread();
+    let (threads, placement, tasks) = one_thread();
     let deadline = std::time::Instant::now() + Duration::from_secs(60);
     let is_stalled = || {
         assert!(std::time::Instant::now() < deadline, "the stall is {:?}", placement.stall());
@@ -180,11 +180,17 @@ async fn a_blocked_task_or_a_blocked_shared_runtime_is_a_stall_while_it_lasts() 
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    let (release, released) = std::sync::mpsc::channel::<()>();
-    tasks.spawn_at("blocked", &placement, async move { released.recv() });
-    becomes(true).await;
-    drop(release);
-    becomes(false).await;
+    let threads = Arc::new(threads);
+    for computes_first in [true, false] {
+        let ((release, released), threads) = (std::sync::mpsc::channel::<()>(), threads.clone());
+        tasks.spawn_at("blocked", &placement, async move {
+            while computes_first && threads.blocked().iter().all(|(_, it)| it.count == 0) {}
+            released.recv()
+        });
+        becomes(true).await;
+        drop(release);
+        becomes(false).await;
+    }
     while !is_stalled() {
         std::thread::sleep(Duration::from_millis(5));
     }

@@ -153,7 +153,7 @@ impl Watchdog {
     }
 
     fn publish_stall(&mut self, interval: Duration, now: Instant) {
-        let waiting = self.blocked.iter().filter(|blocked| blocked.cause != WaitCause::Cpu);
+        let waiting = self.blocked.iter().filter(|blocked| blocked.is_waiting());
         let longest = waiting.map(|blocked| now.duration_since(blocked.since)).max();
         let stall = longest.max(self.shared.as_mut().map(|shared| shared.stall(interval)));
         self.counters.stall.store(stall.unwrap_or_default().as_millis() as u64, Ordering::Relaxed);
@@ -229,6 +229,14 @@ impl Watchdog {
             let since = std::mem::replace(&mut blocked.counted_until, now);
             self.counters.add(blocked.cause, 0, now.duration_since(since));
         }
+    }
+}
+
+impl BlockedThread {
+    /// A thread that was replaced while it was running may have reached the disk since.
+    fn is_waiting(&self) -> bool {
+        self.cause != WaitCause::Cpu
+            || self.thread.probe.get().is_some_and(|probe| probe.wait().0 != WaitCause::Cpu)
     }
 }
 
