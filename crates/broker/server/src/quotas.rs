@@ -43,7 +43,14 @@ pub struct ApplicableQuotas {
 
 /// The last result of [`ClientQuotas::applicable`] for a connection.
 #[derive(Default)]
-pub struct QuotaLookup(Option<Box<(u64, String, String, ApplicableQuotas)>>);
+pub struct QuotaLookup(Option<Box<CachedQuotas>>);
+
+struct CachedQuotas {
+    version: u64,
+    user: String,
+    client: String,
+    found: ApplicableQuotas,
+}
 
 impl ClientQuotas {
     /// Creates the quota manager, which follows the quotas in the metadata.
@@ -90,8 +97,10 @@ impl ClientQuotas {
         }
         let (user, client) = (peer.principal.name.as_str(), ctx.client_id.as_deref().unwrap_or_default());
         let version = self.version();
-        if let Some(last) = last.0.as_deref().filter(|it| (it.0, &*it.1, &*it.2) == (version, user, client)) {
-            return last.3;
+        if let Some(last) = &last.0
+            && (last.version, &*last.user, &*last.client) == (version, user, client)
+        {
+            return last.found;
         }
         let quotas = self.lock();
         let has = |quota_type| quotas.has_quota(quota_type, user, client);
@@ -100,7 +109,7 @@ impl ClientQuotas {
             has_any: QuotaType::ALL.into_iter().any(has),
             has_request_quota: has(QuotaType::Request),
         };
-        last.0 = Some(Box::new((version, user.to_owned(), client.to_owned(), found)));
+        last.0 = Some(Box::new(CachedQuotas { version, user: user.into(), client: client.into(), found }));
         found
     }
 

@@ -322,6 +322,7 @@ impl DiskFile for RealFile {
     fn truncate(&self, len: u64) -> io::Result<()> {
         let _call = Call::begin();
         self.begin_change(len)?;
+        self.reserved_end.store(0, Ordering::Relaxed);
         self.file.set_len(len)
     }
 

@@ -26,8 +26,7 @@ pub(super) struct Preallocator {
     /// The start of the measurement, and the bytes written since.
     since: Option<Timestamp>,
     written: u64,
-    /// The value of `written` at which the next decision is due.
-    due: u64,
+    /// The next decision is due when this space is used up.
     held: Option<Preallocation>,
     /// Whether the active segment is known to have no space beyond its end. A crash leaves such space behind.
     is_released: bool,
@@ -38,11 +37,11 @@ impl Preallocator {
     fn record(&mut self, bytes: u64, now: Timestamp) -> Option<u64> {
         let since = *self.since.get_or_insert(now);
         self.written += bytes;
-        if self.written < self.due.max(SAMPLE_BYTES) {
+        if self.written < self.held.as_ref().map_or(SAMPLE_BYTES, Preallocation::bytes) {
             return None;
         }
         let written = std::mem::take(&mut self.written);
-        (self.since, self.due, self.held) = (Some(now), 0, None);
+        (self.since, self.held) = (Some(now), None);
         Some((written * HORIZON_MS / now.get().abs_diff(since.get()).max(1)).min(written * GROWTH_MAX))
     }
 
@@ -66,7 +65,6 @@ impl Log {
             let wanted = wanted.min(size_max.saturating_sub(size + SAMPLE_BYTES));
             state.held =
                 (wanted >= BYTES_MIN).then(|| file.reserve_ahead(size, BYTES_MIN..=wanted)).flatten();
-            state.due = state.held.as_ref().map_or(0, Preallocation::bytes);
             state.is_released &= state.held.is_none();
         }
     }
@@ -96,8 +94,7 @@ impl Log {
             };
             self.poison_unless_temporary(release, "release preallocated space in")?;
         }
-        let state = &mut self.preallocator;
-        (state.due, state.held, state.is_released) = (0, None, true);
+        (self.preallocator.held, self.preallocator.is_released) = (None, true);
         Ok(())
     }
 }
