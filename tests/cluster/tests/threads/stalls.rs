@@ -12,6 +12,7 @@ use anyhow::{Result, ensure};
 use kastle_cluster::{Cluster, ClusterSpec, Disk, Node, get, http_address, run};
 use needs::wait::eventually;
 use rustix::process::{Pid, Signal, kill_process};
+use wire::messages::{ProduceRequest, RequestKind};
 
 use super::TIMEOUT;
 
@@ -163,12 +164,15 @@ fn a_thread_that_waits_for_a_disk_is_logged_and_does_not_fail_the_liveness_probe
     produce().map(drop)
 }
 
-/// Sends ApiVersions version 0, and reads the response.
-fn api_versions(connection: &mut TcpStream) -> io::Result<()> {
-    connection.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0, 0])?;
+/// Sends a Produce request without records, and reads the response.
+fn produce_nothing(connection: &mut TcpStream, acks: i16) -> Result<()> {
+    let (request, mut frame): (RequestKind, _) =
+        (ProduceRequest::default().with_acks(acks).into(), Vec::new());
+    wire::client::encode_request(1, None, request.api(), 9, &request, &mut frame)?;
+    connection.write_all(&frame)?;
     let mut length = [0; 4];
     connection.read_exact(&mut length)?;
-    connection.read_exact(&mut vec![0; u32::from_be_bytes(length) as usize])
+    Ok(connection.read_exact(&mut vec![0; u32::from_be_bytes(length) as usize])?)
 }
 
 /// Whether a thread of `node` whose name starts with `prefix` is in an uninterruptible wait.
@@ -190,22 +194,30 @@ fn a_broker_serves_other_connections_beside_a_blocked_append_but_not_once_it_is_
     let produce = || run(&["produce", "t", "--file", &input.path().to_string_lossy(), "-b", &servers]);
     run(&["topics", "create", "t", "--replica-assignment", "1:2", "-b", &servers])?;
     produce()?;
-    let mut other = TcpStream::connect(("127.0.0.1", leader.client_port))?;
-    other.set_read_timeout(Some(Duration::from_secs(5)))?;
-    api_versions(&mut other)?;
+    let connect = |timeout| -> Result<_> {
+        let mut connection = TcpStream::connect(("127.0.0.1", leader.client_port))?;
+        produce_nothing(&mut connection, 1)?;
+        connection.set_read_timeout(Some(Duration::from_secs(timeout)))?;
+        Ok(connection)
+    };
+    let (mut other, mut unreplicated) = (connect(5)?, connect(1)?);
     thread::scope(|scope| {
         let _frozen = Frozen::new(cluster.disks[0].dir())?;
         scope.spawn(produce);
         eventually(TIMEOUT, || {
             ensure!(has_waiting_thread(leader, "connections-")?, "no append is blocked");
+            ensure!(produce_nothing(&mut unreplicated, 1).is_err(), "a failover would lose these records");
             Ok(())
         })?;
-        api_versions(&mut other)?;
+        produce_nothing(&mut other, -1)?;
         eventually(TIMEOUT, || {
             ensure!(controller.log().contains("fenced a broker"), "{}", controller.log());
             Ok(())
         })?;
-        ensure!(api_versions(&mut other).is_err(), "a fenced broker responds without the new metadata");
+        ensure!(
+            produce_nothing(&mut other, -1).is_err(),
+            "a fenced broker responds without the new metadata"
+        );
         Ok(())
     })?;
     eventually(TIMEOUT, || {

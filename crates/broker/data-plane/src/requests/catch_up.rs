@@ -40,19 +40,17 @@ pub struct RequestPartitions<'a> {
 }
 
 impl PlaneState {
-    /// Waits until the partitions of `request` reflect `versioned`.
-    pub async fn catch_up(&self, versioned: &VersionedImage, request: &impl NamesPartitions) {
+    /// Waits until the partitions of `request` reflect `versioned`. Returns whether they do.
+    pub async fn catch_up(&self, versioned: &VersionedImage, request: &impl NamesPartitions) -> bool {
         let is_current = {
             let progress = self.progress.borrow();
             progress.applied.end_offset >= versioned.end_offset && progress.creating.is_empty()
         };
-        if !is_current {
-            // Boxed: every request's future would otherwise have space for this rare wait.
-            Box::pin(self.wait_for_partitions(versioned, request)).await;
-        }
+        // Boxed: every request's future would otherwise have space for this rare wait.
+        is_current || Box::pin(self.wait_for_partitions(versioned, request)).await
     }
 
-    async fn wait_for_partitions(&self, versioned: &VersionedImage, request: &dyn NamesPartitions) {
+    async fn wait_for_partitions(&self, versioned: &VersionedImage, request: &dyn NamesPartitions) -> bool {
         let mut keys = RequestPartitions { image: &versioned.image, keys: Vec::new() };
         request.collect(&mut keys);
         let is_ready = |progress: &ApplyProgress| {
@@ -61,7 +59,7 @@ impl PlaneState {
                     && keys.keys.iter().any(|key| progress.creating.contains(key)))
         };
         let mut progress = self.progress.subscribe();
-        drop(tokio::time::timeout(CATCH_UP_MAX, progress.wait_for(is_ready)).await);
+        tokio::time::timeout(CATCH_UP_MAX, progress.wait_for(is_ready)).await.is_ok()
     }
 }
 

@@ -70,7 +70,7 @@ pub async fn handle_pipelined(
     let mut queue = AppendQueue::new(plane, requests.len());
     let versioned = plane.options.published.get();
     let image = &versioned.image;
-    plane.catch_up(&versioned, &requests.as_slice()).await;
+    let is_current = plane.catch_up(&versioned, &requests.as_slice()).await;
     let mut rejections = Vec::with_capacity(requests.len());
     for ctx in contexts {
         let request = requests.as_slice().first().expect("each context has a request");
@@ -100,7 +100,7 @@ pub async fn handle_pipelined(
             break;
         }
     }
-    let mut replies = queue.append_all(image).into_iter();
+    let mut replies = queue.append_all(image, is_current).into_iter();
     let results = rejections.into_iter().zip(contexts).map(|(rejection, ctx)| {
         rejection.unwrap_or_else(|| replies.next().expect("the request was queued").finish(plane, ctx))
     });

@@ -354,9 +354,6 @@ impl ClientConnection {
             return Ok(());
         }
         self.overlap = overlap;
-        if self.must_wait_for_stall() {
-            Box::pin(self.wait_for_stall()).await?;
-        }
         let now = Instant::now();
         self.peer.connection.record_pause(now.duration_since(self.last_active));
         self.last_active = now;
@@ -365,6 +362,9 @@ impl ClientConnection {
             return Box::pin(self.authenticate(frame)).await;
         }
         let (meta, ctx, body) = self.decode(frame, now)?;
+        if self.must_wait_for_stall(&body) {
+            Box::pin(self.wait_for_stall(&body)).await?;
+        }
         if let Some(field) = console_protocol::request_field(&body) {
             return Box::pin(self.handle_console_request(meta, ctx, field)).await;
         }

@@ -98,7 +98,10 @@ impl<'a> AppendQueue<'a> {
     }
 
     /// Appends all batches, and returns the responses in request order.
-    pub(super) fn append_all(self, image: &Image) -> Vec<ProduceReply> {
+    ///
+    /// Unless `is_current`, the partitions lag behind `image`, as they do while a disk hangs. One that has another leader by
+    /// now takes no records, because it would truncate them.
+    pub(super) fn append_all(self, image: &Image, is_current: bool) -> Vec<ProduceReply> {
         let Self { plane, mut batches, replies, requested_at, .. } = self;
         if replies
             .split_last()
@@ -112,7 +115,12 @@ impl<'a> AppendQueue<'a> {
         let mut appender = Appender { plane, replies, last_request: usize::MAX, now, wall, requested_at };
         for same in batches.chunk_by_mut(|one, other| (one.key, one.acks) == (other.key, other.acks)) {
             let (topic, index) = same[0].key;
-            match plane.find(image, topic, index.get()) {
+            let leader = || image.partition(topic, index).and_then(|partition| partition.leader);
+            let found = match is_current || leader() == Some(plane.options.node) {
+                true => plane.find(image, topic, index.get()),
+                false => Err(ErrorCode::NotLeaderOrFollower),
+            };
+            match found {
                 Ok(partition) => {
                     same.chunks_mut(COALESCED_MAX).for_each(|batches| appender.append(&partition, batches));
                 }
@@ -166,10 +174,11 @@ impl Appender<'_> {
         let mut next = 0;
         while let Some(&(first, _)) = accepted.get(next) {
             let hash = || self.replies[first.request].partition_hash(first.slot);
-            let admitted = rejections::check(&first.ctx.peer, hash, validated[next].header());
+            let header = validated[next].header();
+            let admitted = rejections::check(&first.ctx.peer, hash, header);
             let write = |()| {
                 self.write(partition, &validated[next..], first.acks, &rules, dir)
-                    .map_err(|error| rejections::for_client(&first.ctx.peer, hash, error))
+                    .map_err(|error| rejections::for_client(&first.ctx.peer, hash, header, error))
             };
             match admitted.map_err(ProduceError::Repeated).and_then(write) {
                 Ok(written) => {

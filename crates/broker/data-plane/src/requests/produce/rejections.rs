@@ -8,6 +8,7 @@
 //!
 //! librdkafka can also send the later batch to a new leader, before it has queued the rejected one again (librdkafka issue
 //! 4953). So it gets a retriable error for the first gap in its sequence numbers, and then sends both batches in order.
+//! In a transaction, the gap only aborts it, and a retry could make its commit time out.
 
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
@@ -83,6 +84,7 @@ pub(super) fn check(
 pub(super) fn for_client(
     peer: &Peer,
     partition: impl FnOnce() -> u64,
+    header: &BatchHeader,
     error: LeaderAppendError,
 ) -> ProduceError {
     let (name, version) = peer.connection.software();
@@ -90,7 +92,9 @@ pub(super) fn for_client(
         name.contains("rdkafka") || version.contains("rdkafka") || name.starts_with("confluent-kafka");
     match error {
         LeaderAppendError::Append(AppendError::Producer(ProducerError::OutOfOrder { id, last, .. }))
-            if is_librdkafka && lock_with_space(peer).gaps.insert((id, partition()), last) != Some(last) =>
+            if is_librdkafka
+                && !header.is_transactional()
+                && lock_with_space(peer).gaps.insert((id, partition()), last) != Some(last) =>
         {
             ProduceError::Repeated(ErrorCode::NotLeaderOrFollower)
         }

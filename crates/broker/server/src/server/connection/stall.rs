@@ -7,26 +7,35 @@
 //!
 //! So requests wait once a stall has lasted for half of the session timeout, which is before the controller can fence the
 //! broker for it. The only broker of a cluster continues, since no other could take over.
+//!
+//! Records that are acknowledged without replication wait much sooner. A follower fetches all its partitions in one request,
+//! which is probably blocked too, so a failover would lose them.
 
 use std::time::Duration;
 
 use wire::api::ListenerKind;
+use wire::messages::RequestKind;
+use wire::server::Body;
 
 use super::{ClientConnection, CloseReason, flush};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// The stall after which Produce requests wait, unless they have `acks=all`.
+const UNREPLICATED_STALL_MAX: Duration = Duration::from_millis(100);
 
 impl ClientConnection {
-    pub(super) fn must_wait_for_stall(&self) -> bool {
-        let context = &self.shared.context;
-        self.place.stall() > context.config.session.heartbeat_timeout / 2
+    pub(super) fn must_wait_for_stall(&self, body: &Body) -> bool {
+        let (context, stall) = (&self.shared.context, self.place.stall());
+        let is_unreplicated = || matches!(body, Body::Message(it) if matches!(&**it, RequestKind::Produce(it) if it.acks != -1));
+        (stall > context.config.session.heartbeat_timeout / 2
+            || (stall > UNREPLICATED_STALL_MAX && is_unreplicated()))
             && self.shared.listener.kind == ListenerKind::Broker
             && context.published.get().image.brokers().nth(1).is_some()
     }
 
-    pub(super) async fn wait_for_stall(&mut self) -> Result<(), CloseReason> {
+    pub(super) async fn wait_for_stall(&mut self, body: &Body) -> Result<(), CloseReason> {
         flush(&mut self.outgoing, self.write.as_mut()).await?;
-        while self.must_wait_for_stall() {
+        while self.must_wait_for_stall(body) {
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
         Ok(())

@@ -1,16 +1,36 @@
-//! Tests an append that waits for the partition lock.
+//! Tests appends that wait for the partition lock, or for metadata to be applied.
 
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use model::Timestamp;
+use model::{ErrorCode, Timestamp};
 use record_schemas::metadata::ConfigRecord;
 use tokio::runtime::Handle;
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use wire::messages::{ProduceRequest, ResponseKind, topic as topic_name};
+use wire::messages::{ProduceRequest, RequestKind, ResponseKind, topic as topic_name};
 
 use crate::partitions::traffic::TrafficCounter;
-use crate::tests::{Harness, TOPIC, batch, disk, partition, request_context, run, topic};
+use crate::tests::{Harness, TOPIC, batch, change_leader, disk, partition, request_context, run, topic};
+
+fn request() -> Box<RequestKind> {
+    let data = PartitionProduceData::default().with_records(Some(batch(Timestamp::new(1), "v").into()));
+    let data = TopicProduceData::default().with_name(topic_name("t")).with_partition_data(vec![data]);
+    Box::new(ProduceRequest::default().with_acks(1).with_topic_data(vec![data]).into())
+}
+
+#[test]
+fn a_deposed_leader_takes_no_records_while_it_cannot_apply_the_metadata() {
+    run(async {
+        let mut harness = Harness::open(&disk(), true).await;
+        harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 1)]).await;
+        for (leader, expected) in [(1, ErrorCode::None), (2, ErrorCode::NotLeaderOrFollower)] {
+            harness.publish(vec![change_leader(TOPIC, 0, leader)]);
+            let response = harness.data.handle(request_context(9), request()).await.response().await;
+            let Some(ResponseKind::Produce(response)) = response else { panic!("no Produce response") };
+            assert_eq!(response.responses[0].partition_responses[0].error_code, expected.code());
+        }
+    });
+}
 
 #[test]
 fn log_append_time_is_read_under_the_partition_lock() {
@@ -23,14 +43,11 @@ fn log_append_time_is_read_under_the_partition_lock() {
             value: Some("LogAppendTime".to_owned()),
         };
         harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1), config.into()]).await;
-        let data = PartitionProduceData::default().with_records(Some(batch(Timestamp::new(1), "v").into()));
-        let data = TopicProduceData::default().with_name(topic_name("t")).with_partition_data(vec![data]);
-        let request = Box::new(ProduceRequest::default().with_acks(1).with_topic_data(vec![data]).into());
         let (partition, runtime) = (harness.data.plane.partitions().remove(0), Handle::current());
         let data = harness.data.clone();
         let locked = partition.write();
         let producer = std::thread::spawn(move || {
-            runtime.block_on(async { data.handle(request_context(9), request).await.response().await })
+            runtime.block_on(async { data.handle(request_context(9), request()).await.response().await })
         });
         while partition.traffic.get(TrafficCounter::Produced) == 0 && !producer.is_finished() {
             std::thread::yield_now();
