@@ -177,8 +177,12 @@ impl Appender<'_> {
             let header = validated[next].header();
             let admitted = rejections::check(&first.ctx.peer, hash, header);
             let write = |()| {
-                self.write(partition, &validated[next..], first.acks, &rules, dir)
-                    .map_err(|error| rejections::for_client(&first.ctx.peer, hash, header, error))
+                self.write(partition, &validated[next..], first.acks, &rules, dir).map_err(|error| {
+                    match rejections::is_retriable_gap(&first.ctx.peer, hash, header, &error) {
+                        true => ProduceError::Repeated(ErrorCode::NotLeaderOrFollower),
+                        false => error.into(),
+                    }
+                })
             };
             match admitted.map_err(ProduceError::Repeated).and_then(write) {
                 Ok(written) => {

@@ -21,7 +21,6 @@ use model::{ErrorCode, Mutant, ProducerId};
 use records::batch::{BatchHeader, BatchProducer};
 
 use crate::partitions::partition::LeaderAppendError;
-use crate::requests::produce::reply::ProduceError;
 
 /// The rejections of each kind that one connection tracks, in about 200 KiB.
 const REJECTIONS_MAX: usize = 4_096;
@@ -80,26 +79,21 @@ pub(super) fn check(
     }
 }
 
-/// Returns the error for the client. A sequence gap is retriable for librdkafka, until the retry finds the same gap.
-pub(super) fn for_client(
+/// Whether `error` is a sequence gap that the client should retry. That holds until the retry finds the same gap.
+pub(super) fn is_retriable_gap(
     peer: &Peer,
     partition: impl FnOnce() -> u64,
     header: &BatchHeader,
-    error: LeaderAppendError,
-) -> ProduceError {
+    error: &LeaderAppendError,
+) -> bool {
+    let &LeaderAppendError::Append(AppendError::Producer(ProducerError::OutOfOrder { id, last, .. })) = error
+    else {
+        return false;
+    };
     let (name, version) = peer.connection.software();
-    let is_librdkafka =
-        name.contains("rdkafka") || version.contains("rdkafka") || name.starts_with("confluent-kafka");
-    match error {
-        LeaderAppendError::Append(AppendError::Producer(ProducerError::OutOfOrder { id, last, .. }))
-            if is_librdkafka
-                && !header.is_transactional()
-                && lock_with_space(peer).gaps.insert((id, partition()), last) != Some(last) =>
-        {
-            ProduceError::Repeated(ErrorCode::NotLeaderOrFollower)
-        }
-        error => error.into(),
-    }
+    (name.contains("rdkafka") || version.contains("rdkafka") || name.starts_with("confluent-kafka"))
+        && !header.is_transactional()
+        && lock_with_space(peer).gaps.insert((id, partition()), last) != Some(last)
 }
 
 fn lock_with_space(peer: &Peer) -> MutexGuard<'_, Rejections> {
