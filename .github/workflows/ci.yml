@@ -31,7 +31,7 @@ jobs:
       # The checkout belongs to another user than the container's, and the packager reads the commit's time.
       - run: git config --global --add safe.directory "$PWD"
       - run: .ci/install cross
-      - run: cargo run --locked -p kastle-package -- --arch x86_64 --arch aarch64
+      - run: cargo run --locked -p kastle-package -- --train --arch x86_64 --arch aarch64
       - uses: actions/upload-artifact@v4
         with:
           name: packages

@@ -44,7 +44,9 @@ fn main() -> Result<()> {
         if arguments.from.is_empty() { measure(&arguments, &scenarios)? } else { load(&arguments.from)? };
     println!("{}", if arguments.json { report.json()? } else { report.markdown() });
     save(&arguments, &report)?;
-    arguments.plot.as_deref().map_or(Ok(()), |dir| plot(dir, &report))
+    arguments.plot.as_deref().map_or(Ok(()), |dir| plot(dir, &report))?;
+    ensure!(!report.has_failures(), "some runs failed");
+    Ok(())
 }
 
 fn measure(arguments: &Arguments, scenarios: &[Scenario]) -> Result<BenchReport> {

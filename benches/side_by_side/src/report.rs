@@ -119,6 +119,11 @@ impl BenchReport {
         }
     }
 
+    /// Whether any run failed.
+    pub fn has_failures(&self) -> bool {
+        !self.failures.is_empty()
+    }
+
     /// Records a failed run.
     pub fn fail(&mut self, run: RunId<'_>, error: &anyhow::Error) {
         let message: String = format!("{error:#}").replace('\n', " | ").chars().take(FAILURE_CHARS).collect();

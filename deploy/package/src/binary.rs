@@ -13,7 +13,7 @@ use crate::archive::Entry;
 /// Builds the binary of a package with static glibc and without local paths or timestamps. Returns its path.
 ///
 /// Each package gets its own run of Cargo, so that the operator enables no features in the dependencies of `kastle`.
-pub fn build(root: &Path, profile: &str, package: &str, arch: Arch) -> Result<PathBuf> {
+pub fn build(root: &Path, profile: &str, package: &str, arch: Arch, extra_flags: &str) -> Result<PathBuf> {
     let target = arch.target();
     let home = env::var("CARGO_HOME").or_else(|_| env::var("HOME").map(|home| format!("{home}/.cargo")))?;
     let targets = root.join(env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()));
@@ -24,20 +24,29 @@ pub fn build(root: &Path, profile: &str, package: &str, arch: Arch) -> Result<Pa
     }
     let remap = |flag: &str| prefixes.iter().map(|prefix| format!(" {flag}={prefix}")).collect::<String>();
     let mut flags = format!("-C target-feature=+crt-static{}", remap("--remap-path-prefix"));
+    if !extra_flags.is_empty() {
+        flags.push_str(&format!(" {extra_flags}"));
+    }
     if !arch.is_native() {
         flags.push_str(&format!(" -C linker={}", arch.tool("gcc")?));
     }
-    let status = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+    let status = cargo(root)
         .args(["build", "--locked", "--package", package, "--profile", profile, "--target", &target])
         .env("RUSTFLAGS", flags)
         .env("CFLAGS", remap("-ffile-prefix-map"))
         // The allocator's C code embeds its build time. Use a constant, because it is not rebuilt for each commit.
         .env("SOURCE_DATE_EPOCH", "0")
-        .current_dir(root)
         .status()
         .context("cannot run cargo")?;
     ensure!(status.success(), "cargo could not build {package} for {target}");
     Ok(targets.join(target).join(profile).join(package))
+}
+
+/// Returns a command that runs Cargo in the checkout.
+pub fn cargo(root: &Path) -> Command {
+    let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    command.current_dir(root);
+    command
 }
 
 /// Returns a stripped copy of `binary`, and a file with its symbols and debug information.
@@ -89,7 +98,8 @@ pub fn manual(binary: &Path, arch: Arch) -> Result<Vec<Entry>> {
     Ok(entries)
 }
 
-fn run(command: &mut Command) -> Result<Vec<u8>> {
+/// Runs a command that must succeed, and returns its output.
+pub fn run(command: &mut Command) -> Result<Vec<u8>> {
     let output =
         command.output().with_context(|| format!("cannot run {}", command.get_program().display()))?;
     ensure!(output.status.success(), "{command:?} failed: {}", String::from_utf8_lossy(&output.stderr));

@@ -11,6 +11,7 @@ mod debian;
 mod image;
 mod licenses;
 mod oci;
+mod training;
 mod wheel;
 
 use std::collections::BTreeMap;
@@ -45,6 +46,12 @@ struct Arguments {
     /// Package this operator, with any shared libraries, instead of building one. Can be given once per architecture.
     #[arg(long, value_name = "FILE")]
     operator_binary: Vec<PathBuf>,
+    /// Train a profile with the benchmark, and optimize the node for this machine's architecture with it.
+    #[arg(long, conflicts_with_all = ["binary", "pgo_profile"])]
+    train: bool,
+    /// Optimize that node with the `.profdata` file of an earlier --train, to reproduce its packages.
+    #[arg(long, value_name = "FILE", conflicts_with = "binary")]
+    pgo_profile: Option<PathBuf>,
     /// Write the packages to this directory.
     #[arg(long, value_name = "DIR", default_value = "target/packages")]
     out: PathBuf,
@@ -86,14 +93,29 @@ fn main() -> Result<()> {
     for arch in &to_build {
         arch.tool("objcopy")?;
     }
+    let mut packager = Packager { root: root.clone(), time, sums: BTreeMap::new() };
+    if arguments.train || arguments.pgo_profile.is_some() {
+        let arch = Arch::native()?;
+        ensure!(
+            to_build.contains(&arch),
+            "a profile applies only to this machine's architecture; add --arch {arch}"
+        );
+        let counts = match &arguments.pgo_profile {
+            Some(path) => fs::read(path).with_context(|| format!("cannot read {}", path.display()))?,
+            None => training::train(&root, &arguments.profile)?,
+        };
+        let name = format!("{NODE}-{VERSION}-linux-{arch}.profdata");
+        let flags = format!("-C profile-use={}", out.join(&name).display());
+        packager.write(&out, (name, counts))?;
+        nodes.insert(arch, binary::build(&root, &arguments.profile, NODE, arch, &flags)?);
+    }
     for (program, binaries) in [(NODE, &mut nodes), (OPERATOR, &mut operators)] {
         let missing: Vec<Arch> =
             to_build.iter().copied().filter(|arch| !binaries.contains_key(arch)).collect();
         for arch in missing {
-            binaries.insert(arch, binary::build(&root, &arguments.profile, program, arch)?);
+            binaries.insert(arch, binary::build(&root, &arguments.profile, program, arch, "")?);
         }
     }
-    let mut packager = Packager { root, time, sums: BTreeMap::new() };
     packager.package_node(&nodes, &out)?;
     if !operators.is_empty() {
         packager.package_operator(&operators, &out.join("operator"))?;
