@@ -35,7 +35,8 @@ fn try_link(flag: &str) -> Option<()> {
     rustc.args(env::var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")));
     rustc.args(env::var("CARGO_ENCODED_RUSTFLAGS").ok()?.split_terminator('\x1f'));
     output(&mut rustc)?;
-    output(&mut Command::new(program)).map(drop)
+    // An instrumented program writes its profile to the current directory.
+    output(Command::new(program).current_dir(out)).map(drop)
 }
 
 /// Returns the abbreviated commit id and its date, or `None` outside a Git repository.
