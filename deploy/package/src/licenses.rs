@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::arch::Arch;
+use crate::binary::{cargo, run};
 
 /// Directory depth to search, enough to reach the licenses of bundled C code.
 const DEPTH_MAX: usize = 4;
@@ -74,13 +74,8 @@ fn console_libraries(root: &Path) -> Result<Vec<(String, String, String)>> {
 
 /// Returns a crate and its run-time dependencies, except for workspace members.
 fn linked(root: &Path, name: &str, arch: Arch) -> Result<Vec<Value>> {
-    let output = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-        .args(["metadata", "--locked", "--format-version", "1", "--filter-platform", &arch.target()])
-        .current_dir(root)
-        .output()
-        .context("cannot run cargo")?;
-    ensure!(output.status.success(), "cargo metadata: {}", String::from_utf8_lossy(&output.stderr));
-    let metadata: Value = serde_json::from_slice(&output.stdout)?;
+    let arguments = ["metadata", "--locked", "--format-version", "1", "--filter-platform", &arch.target()];
+    let metadata: Value = serde_json::from_slice(&run(cargo(root).args(arguments))?)?;
     let packages = metadata["packages"].as_array().context("cargo metadata lists no packages")?;
     let nodes = metadata["resolve"]["nodes"].as_array().context("cargo metadata has no dependency graph")?;
     let start = packages.iter().find(|package| package["name"] == name).context("unknown crate")?;
