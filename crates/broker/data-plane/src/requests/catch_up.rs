@@ -1,8 +1,8 @@
 //! Delays a request until its own partitions reflect the published metadata.
 //!
 //! A client may see metadata before the data plane has applied it, and an error would make it look for
-//! another leader. Changes to other partitions never delay a request. The wait is best effort: safety does
-//! not depend on it, and it times out.
+//! another leader. Changes to other partitions never delay a request. The wait times out, and Produce then
+//! checks the leader epoch of each partition.
 
 use std::time::Duration;
 

@@ -99,8 +99,8 @@ impl<'a> AppendQueue<'a> {
 
     /// Appends all batches, and returns the responses in request order.
     ///
-    /// Unless `is_current`, the partitions lag behind `image`, as they do while a disk hangs. One that has another leader by
-    /// now takes no records, because it would truncate them.
+    /// Unless `is_current`, the partitions lag behind `image`, as they do while a disk hangs. One that has a newer leader
+    /// epoch by now accepts no records, because no follower would fetch them and a failover would truncate them.
     pub(super) fn append_all(self, image: &Image, is_current: bool) -> Vec<ProduceReply> {
         let Self { plane, mut batches, replies, requested_at, .. } = self;
         if replies
@@ -115,11 +115,13 @@ impl<'a> AppendQueue<'a> {
         let mut appender = Appender { plane, replies, last_request: usize::MAX, now, wall, requested_at };
         for same in batches.chunk_by_mut(|one, other| (one.key, one.acks) == (other.key, other.acks)) {
             let (topic, index) = same[0].key;
-            let leader = || image.partition(topic, index).and_then(|partition| partition.leader);
-            let found = match is_current || leader() == Some(plane.options.node) {
-                true => plane.find(image, topic, index.get()),
-                false => Err(ErrorCode::NotLeaderOrFollower),
+            let has_published_epoch = |partition: &Partition| {
+                image.partition(topic, index).is_some_and(|it| partition.peek().is_leader_in(it.leader_epoch))
             };
+            let found = plane.find(image, topic, index.get()).and_then(|partition| {
+                let may_append = is_current || has_published_epoch(&partition);
+                may_append.then_some(partition).ok_or(ErrorCode::NotLeaderOrFollower)
+            });
             match found {
                 Ok(partition) => {
                     same.chunks_mut(COALESCED_MAX).for_each(|batches| appender.append(&partition, batches));

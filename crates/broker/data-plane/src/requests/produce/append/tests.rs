@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use model::{ErrorCode, Timestamp};
-use record_schemas::metadata::ConfigRecord;
+use record_schemas::metadata::{ConfigRecord, PartitionChangeRecord};
 use tokio::runtime::Handle;
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::{ProduceRequest, RequestKind, ResponseKind, topic as topic_name};
@@ -19,12 +19,18 @@ fn request() -> Box<RequestKind> {
 }
 
 #[test]
-fn a_deposed_leader_takes_no_records_while_it_cannot_apply_the_metadata() {
+fn a_leader_accepts_no_records_while_it_cannot_apply_a_newer_leader_epoch() {
     run(async {
-        let mut harness = Harness::open(&disk(), true).await;
-        harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 1)]).await;
-        for (leader, expected) in [(1, ErrorCode::None), (2, ErrorCode::NotLeaderOrFollower)] {
-            harness.publish(vec![change_leader(TOPIC, 0, leader)]);
+        let isr_change =
+            PartitionChangeRecord { topic_id: TOPIC, isr: Some(vec![1]), ..PartitionChangeRecord::default() };
+        for (change, expected) in [
+            (isr_change.into(), ErrorCode::None),
+            (change_leader(TOPIC, 0, 1), ErrorCode::NotLeaderOrFollower),
+            (change_leader(TOPIC, 0, 2), ErrorCode::NotLeaderOrFollower),
+        ] {
+            let mut harness = Harness::open(&disk(), true).await;
+            harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 1)]).await;
+            harness.publish(vec![change]);
             let response = harness.data.handle(request_context(9), request()).await.response().await;
             let Some(ResponseKind::Produce(response)) = response else { panic!("no Produce response") };
             assert_eq!(response.responses[0].partition_responses[0].error_code, expected.code());
