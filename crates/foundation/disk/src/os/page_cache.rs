@@ -5,11 +5,13 @@
 //! a tenth of the CPU time. Large ranges are therefore loaded through such a mapping. Where the kernel lacks that
 //! feature, the hint does the work.
 
+use std::cell::LazyCell;
 use std::fs::File;
 use std::io::{self, IoSliceMut};
 use std::num::NonZeroU64;
 use std::os::fd::AsRawFd;
 
+use linux_raw_sys::general::{__NR_cachestat, cachestat, cachestat_range};
 use memmap2::MmapOptions;
 use rustix::fs::{Advice, fadvise};
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
@@ -34,14 +36,14 @@ const BLOCKWISE_AHEAD_MIN: u64 = 2 * BLOCK_BYTES as u64;
 /// wasted and prevent a huge page. With `expects_miss`, a slower check without that effect comes first.
 pub(super) fn contains(file: &File, position: u64, len: usize, expects_miss: bool) -> bool {
     samples(position, len).all(|position| {
-        let is_resident = || is_resident(file, position).unwrap_or(true);
-        if expects_miss && !is_resident() {
+        let is_resident = LazyCell::new(|| is_resident(file, position).unwrap_or(true));
+        if expects_miss && !is_allocated(file, position) && !*is_resident {
             return false;
         }
         match sample(file, position, ReadWriteFlags::NOWAIT) {
             Err(Errno::AGAIN) => false,
             // As on OverlayFS, ZFS and FUSE, and before Linux 4.14.
-            Err(Errno::OPNOTSUPP | Errno::NOSYS) => expects_miss || is_resident(),
+            Err(Errno::OPNOTSUPP | Errno::NOSYS) => *is_resident,
             // Other errors are no reason to take the slow path.
             _ => true,
         }
@@ -85,7 +87,21 @@ fn load_block(file: &File, position: u64) -> io::Result<()> {
     block.advise_range(memmap2::Advice::PopulateRead, BLOCK_BYTES - PAGE_BYTES, PAGE_BYTES)
 }
 
-/// Whether the page at `position` is in the page cache. It works on any file system, but takes three system calls.
+/// Whether the page at `position` is known to be cached or being read. It is not known before Linux 6.5, or on OverlayFS.
+fn is_allocated(file: &File, position: u64) -> bool {
+    let range = cachestat_range { off: position, len: 1 };
+    let mut pages =
+        cachestat { nr_cache: 0, nr_dirty: 0, nr_writeback: 0, nr_evicted: 0, nr_recently_evicted: 0 };
+    // SAFETY: the kernel reads `range` and writes `pages`, which have its layout.
+    #[expect(unsafe_code, reason = "rustix has no cachestat")]
+    let status = unsafe {
+        libc::syscall(__NR_cachestat as libc::c_long, file.as_raw_fd(), &raw const range, &raw mut pages, 0)
+    };
+    status == 0 && pages.nr_cache > 0
+}
+
+/// Whether the page at `position` is in the page cache. It works on any file system, but is slow: the mapping waits for
+/// those of [`load_block`].
 fn is_resident(file: &File, position: u64) -> io::Result<bool> {
     let start = position - position % rustix::param::page_size() as u64;
     let page = MmapOptions::new().offset(start).len(1).map_raw_read_only(file)?;
@@ -114,7 +130,7 @@ mod tests {
 
     use rustix::fs::{Advice, fadvise};
 
-    use super::{BLOCK_BYTES, contains, is_resident, load, load_block, samples};
+    use super::{BLOCK_BYTES, contains, is_allocated, is_resident, load, load_block, samples};
 
     #[test]
     fn samples_cover_the_whole_range() {
@@ -150,6 +166,7 @@ mod tests {
         let resident =
             || [5_000, 7 << 20].map(|position| is_resident(&file, position).expect("a regular file"));
         assert_eq!(resident(), [true, false]);
+        assert!(!is_allocated(&file, 7 << 20));
         file.write_all_at(b"a", 7 << 20).expect("enough disk space");
         assert_eq!(resident(), [true, true]);
     }
