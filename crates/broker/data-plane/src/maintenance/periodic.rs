@@ -182,7 +182,7 @@ pub async fn apply_retention(plane: &Arc<PlaneState>) {
     let blocking = plane.options.blocking.clone();
     let work = move || {
         let wall = plane.options.clock.wall();
-        for partition in plane.partitions() {
+        for partition in plane.partitions().into_iter().filter(|it| plane.has_applied_configs(it.key.0)) {
             apply_retention_to(&plane, &partition, wall);
         }
     };

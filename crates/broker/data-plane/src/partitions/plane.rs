@@ -178,6 +178,19 @@ impl PlaneState {
         *self.applied.borrow() > Offset::ZERO
     }
 
+    /// Whether the partitions of `topic` have its published configs. If not, as while a disk hangs, retention and compaction
+    /// must wait, because a user may have changed those configs to stop them.
+    pub fn has_applied_configs(&self, topic: TopicId) -> bool {
+        let published = self.options.published.get();
+        self.progress.borrow().covers_configs(&published, self.options.node, [topic])
+    }
+
+    /// Waits until the partitions of `topic` have the configs that are published now.
+    pub async fn wait_for_configs(&self, topic: TopicId) {
+        let (published, mut progress) = (self.options.published.get(), self.progress.subscribe());
+        drop(progress.wait_for(|it| it.covers_configs(&published, self.options.node, [topic])).await);
+    }
+
     /// Runs the actions of a replication step. Must not be called under the partition lock.
     pub fn run_actions(&self, partition: &Arc<Partition>, actions: PartitionActions) {
         self.run_actions_for(partition, actions, None);

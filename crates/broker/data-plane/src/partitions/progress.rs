@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cluster_link::VersionedImage;
 use metadata::ConfigResource;
-use model::{NodeId, Offset};
+use model::{NodeId, Offset, TopicId};
 
 use crate::partitions::partition::PartitionKey;
 
@@ -24,20 +24,26 @@ impl ApplyProgress {
         if self.applied.end_offset >= target.end_offset {
             return true;
         }
-        if self.applied.end_offset == Offset::ZERO {
-            return false;
+        let (old, new) = (&self.applied.image, &target.image);
+        self.covers_configs(target, node, keys.chunk_by(|one, other| one.0 == other.0).map(|keys| keys[0].0))
+            && keys.iter().all(|&(topic, index)| old.partition(topic, index) == new.partition(topic, index))
+    }
+
+    /// Whether the unapplied steps up to `target` change no config of these topics.
+    pub fn covers_configs(
+        &self,
+        target: &VersionedImage,
+        node: NodeId,
+        topics: impl IntoIterator<Item = TopicId>,
+    ) -> bool {
+        if self.applied.end_offset >= target.end_offset {
+            return true;
         }
         let (old, new) = (&self.applied.image, &target.image);
-        let same_configs = |resource: ConfigResource| old.configs(&resource) == new.configs(&resource);
-        let same_topic = |keys: &[PartitionKey]| {
-            new.topic_by_id(keys[0].0)
-                .is_none_or(|topic| same_configs(ConfigResource::topic(topic.name.as_str())))
-                && keys
-                    .iter()
-                    .all(|&(topic, index)| old.partition(topic, index) == new.partition(topic, index))
-        };
-        same_configs(ConfigResource::all_brokers())
-            && same_configs(ConfigResource::broker(node))
-            && keys.chunk_by(|one, other| one.0 == other.0).all(same_topic)
+        let topics = topics.into_iter().filter_map(|topic| new.topic_by_id(topic));
+        let mut resources = [ConfigResource::all_brokers(), ConfigResource::broker(node)]
+            .into_iter()
+            .chain(topics.map(|topic| ConfigResource::topic(topic.name.as_str())));
+        self.applied.end_offset > Offset::ZERO && resources.all(|it| old.configs(&it) == new.configs(&it))
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The partition lock is held only to take a snapshot of the log and for the renames of each swap. Reads,
 //! writes and syncs happen outside it. The pass is aborted between steps if the node stops, the topic is no
-//! longer compacted or the log is removed.
+//! longer compacted or has unapplied configs, or the log is removed.
 
 use std::sync::Arc;
 
@@ -61,7 +61,10 @@ async fn run_pass(
         Err(error) => return handle_log_error(partition, &error),
     };
     loop {
-        if plane.stop.is_cancelled() || !is_compacted(partition) {
+        if plane.stop.is_cancelled()
+            || !is_compacted(partition)
+            || !plane.has_applied_configs(partition.key.0)
+        {
             blocking.run(move || cleaning.abort()).await;
             return PassOutcome::Aborted;
         }

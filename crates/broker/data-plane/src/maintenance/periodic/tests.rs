@@ -1,4 +1,4 @@
-//! Tests of retention under a deletion hold.
+//! Tests of retention under a deletion hold, and while metadata is not applied.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use record_schemas::metadata::ConfigRecord;
 
 use super::{PeriodicJob, run_job};
 use crate::FaultKind;
-use crate::tests::{Harness, TOPIC, batch, disk, partition, run, topic};
+use crate::tests::{Harness, TOPIC, batch, change_leader, disk, partition, run, topic};
 
 /// Opens a leader with one expired record.
 async fn held_leader(disk: &MemDisk) -> Harness {
@@ -43,6 +43,22 @@ fn hold_ends_when_its_file_is_removed_but_not_when_its_disk_vanishes() {
         assert_eq!(after_retention(&harness).await.0, 0);
         write_atomically(&disk, Path::new("/b/meta.properties"), b"").expect("no fault");
         assert_eq!(after_retention(&harness).await, (1, vec![]));
+    });
+}
+
+#[test]
+fn retention_waits_for_a_config_that_is_not_applied() {
+    run(async {
+        let config = |value: &str| {
+            let (resource_name, name) = ("t".to_owned(), "retention.ms".to_owned());
+            vec![ConfigRecord { resource_type: 2, resource_name, name, value: Some(value.to_owned()) }.into()]
+        };
+        for (unapplied, start) in [(config("-1"), 0), (vec![change_leader(TOPIC, 0, 1)], 1)] {
+            let mut harness = held_leader(&disk()).await;
+            harness.apply_records(config("604800000")).await;
+            harness.publish(unapplied);
+            assert_eq!(after_retention(&harness).await.0, start);
+        }
     });
 }
 
