@@ -461,7 +461,12 @@ impl ClientConnection {
                 self.pending = FuturesOrdered::new();
                 return Err(CloseReason::Rejected(reason));
             }
-            Reply::Message(message) => {
+            Reply::Message(mut message) => {
+                if let wire::messages::ResponseKind::Produce(response) = &mut *message
+                    && !response.node_endpoints.is_empty()
+                {
+                    data_plane::remove_outdated_hints(response, &self.shared.context.published.get().image);
+                }
                 wire::server::write(
                     meta.correlation_id,
                     meta.api_key,

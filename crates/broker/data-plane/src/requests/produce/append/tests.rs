@@ -39,6 +39,24 @@ fn a_leader_accepts_no_records_while_it_cannot_apply_a_newer_leader_epoch() {
 }
 
 #[test]
+fn a_leader_hint_is_removed_once_the_leader_has_changed_again() {
+    run(async {
+        let mut harness = Harness::open(&disk(), true).await;
+        harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 1)]).await;
+        harness.publish(vec![change_leader(TOPIC, 0, 2)]);
+        let response = harness.data.handle(request_context(10), request()).await.response().await;
+        let Some(ResponseKind::Produce(mut response)) = response else { panic!("no Produce response") };
+        let mut hinted_leader = |harness: &Harness| {
+            crate::remove_outdated_hints(&mut response, &harness.data.plane.options.published.get().image);
+            response.responses[0].partition_responses[0].current_leader.leader_id.0
+        };
+        assert_eq!(hinted_leader(&harness), 2);
+        harness.publish(vec![change_leader(TOPIC, 0, 1)]);
+        assert_eq!(hinted_leader(&harness), -1);
+    });
+}
+
+#[test]
 fn log_append_time_is_read_under_the_partition_lock() {
     run(async {
         let mut harness = Harness::open(&disk(), true).await;
