@@ -182,7 +182,9 @@ impl PlaneState {
     /// must wait, because a user may have changed those configs to stop them.
     pub fn has_applied_configs(&self, topic: TopicId) -> bool {
         let published = self.options.published.get();
-        self.progress.borrow().covers_configs(&published, self.options.node, [topic])
+        // A deleted topic has no configs, and may be restored.
+        published.image.topic_by_id(topic).is_some()
+            && self.progress.borrow().covers_configs(&published, self.options.node, [topic])
     }
 
     /// Waits until the partitions of `topic` have the configs that are published now.

@@ -5,7 +5,7 @@ use std::path::Path;
 use disk::{Disk, MemDisk, write_atomically};
 use log::deletion_hold::{DeletionHold, FILE_NAME};
 use model::Timestamp;
-use record_schemas::metadata::ConfigRecord;
+use record_schemas::metadata::{ConfigRecord, RemoveTopicRecord};
 
 use super::{PeriodicJob, run_job};
 use crate::FaultKind;
@@ -53,7 +53,8 @@ fn retention_waits_for_a_config_that_is_not_applied() {
             let (resource_name, name) = ("t".to_owned(), "retention.ms".to_owned());
             vec![ConfigRecord { resource_type: 2, resource_name, name, value: Some(value.to_owned()) }.into()]
         };
-        for (unapplied, start) in [(config("-1"), 0), (vec![change_leader(TOPIC, 0, 1)], 1)] {
+        let deletion = vec![RemoveTopicRecord { topic_id: TOPIC, ..RemoveTopicRecord::default() }.into()];
+        for (unapplied, start) in [(config("-1"), 0), (deletion, 0), (vec![change_leader(TOPIC, 0, 1)], 1)] {
             let mut harness = held_leader(&disk()).await;
             harness.apply_records(config("604800000")).await;
             harness.publish(unapplied);
