@@ -141,13 +141,18 @@ pub fn kafka_python() -> Result<Client> {
     Ok(python_with("kafka.coordinator.assignors", "kafka-python")?.base_args(&[script]))
 }
 
-/// kafkajs as a group member. The package is resolved through `NODE_PATH`.
+/// kafkajs as a group member.
 pub fn kafkajs() -> Result<Client> {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/javascript/kafkajs-member.js");
-    let install_hint =
-        "npm install --prefix target/clients kafkajs and NODE_PATH=\"$PWD/target/clients/node_modules\"";
-    let node = Client::find(Path::new("node"), &["-e", "require('kafkajs')"], install_hint)?;
-    Ok(node.base_args(&[script]))
+    Ok(node_with("kafkajs")?.base_args(&[script]))
+}
+
+/// Node.js with a package, which is resolved through `NODE_PATH`.
+fn node_with(package: &str) -> Result<Client> {
+    let install_hint = format!(
+        "npm install --prefix target/clients {package} and NODE_PATH=\"$PWD/target/clients/node_modules\""
+    );
+    Client::find(Path::new("node"), &["-e", &format!("require.resolve('{package}')")], &install_hint)
 }
 
 /// The `rdkafka` crate as a group member. `program` is the path of this package's binary.
@@ -158,12 +163,34 @@ pub fn rdkafka(program: &str) -> Client {
 /// franz-go as a group member. `KASTLE_FRANZ_GO` is the path of the built program, relative to the workspace
 /// root.
 pub fn franz_go() -> Result<Client> {
-    let Some(path) = std::env::var_os("KASTLE_FRANZ_GO") else {
-        let install_hint = "(cd tests/clients/go && go build -o ../../../target/clients/franz-go .) \
-            and KASTLE_FRANZ_GO=target/clients/franz-go";
-        return needs::missing("KASTLE_FRANZ_GO is not set", install_hint);
+    go_program("KASTLE_FRANZ_GO", "go", "franz-go")
+}
+
+fn go_program(variable: &str, dir: &str, name: &str) -> Result<Client> {
+    let Some(path) = std::env::var_os(variable) else {
+        let program = format!("target/clients/{name}");
+        let install_hint =
+            format!("go build -C tests/clients/{dir} -o \"$PWD/{program}\" . and {variable}={program}");
+        return needs::missing(&format!("{variable} is not set"), &install_hint);
     };
     Ok(Client::new(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)))
+}
+
+/// Confluent's Go serializers. `KASTLE_CONFLUENT_GO` is the path of the built program.
+pub fn confluent_go() -> Result<Client> {
+    go_program("KASTLE_CONFLUENT_GO", "serializers", "confluent-go")
+}
+
+/// Confluent's JavaScript serializers.
+pub fn confluent_javascript() -> Result<Client> {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/serializers/serializers.js");
+    Ok(node_with("@confluentinc/schemaregistry")?.base_args(&[script]))
+}
+
+/// Confluent's Python serializers.
+pub fn confluent_python() -> Result<Client> {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/serializers/serializers.py");
+    Ok(python_with("fastavro, jsonschema", "-r .ci/requirements.txt")?.base_args(&[script]))
 }
 
 /// The Java client as a group member, compiled into `classes` against Kafka's jars.

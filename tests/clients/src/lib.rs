@@ -13,5 +13,6 @@ mod output;
 pub mod scenario;
 
 pub use find::{
-    Client, confluent_kafka, franz_go, java, kafka_python, kafkajs, kcat, kcat_in_groups, python, rdkafka,
+    Client, confluent_go, confluent_javascript, confluent_kafka, confluent_python, franz_go, java,
+    kafka_python, kafkajs, kcat, kcat_in_groups, python, rdkafka,
 };

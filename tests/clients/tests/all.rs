@@ -9,4 +9,5 @@ mod python;
 mod quotas;
 mod racks;
 mod rebalances;
+mod serializers;
 mod transactions;

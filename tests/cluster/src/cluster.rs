@@ -83,7 +83,7 @@ impl ClusterSpec {
     }
 
     /// Adds lines to each `server.properties`. `{id}` is replaced by the node ID, `{dir}` by the cluster's directory,
-    /// `{disk}` by the node's last log directory, `{port}` by its client port, `{port+1}` and `{port+2}` by the ports
+    /// `{disk}` by the node's last log directory, `{port}` by its client port, `{port+1}` to `{port+3}` by the ports
     /// after it, and `{listeners}` by its listeners.
     pub fn with(mut self, line: &str) -> Self {
         self.extra.push(line.to_owned());
@@ -271,6 +271,7 @@ impl Cluster {
             .replace("{port}", &node.client_port.to_string())
             .replace("{port+1}", &(node.client_port + 1).to_string())
             .replace("{port+2}", &(node.client_port + 2).to_string())
+            .replace("{port+3}", &(node.client_port + 3).to_string())
             .replace("{disk}", log_dirs.last().expect("each node has one"))
             .replace("{dir}", &self.dir().to_string_lossy())
     }

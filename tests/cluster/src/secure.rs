@@ -76,12 +76,17 @@ impl SecureCluster {
 
     /// Starts the cluster.
     pub fn start() -> Result<Self> {
+        Self::start_with("")
+    }
+
+    /// Starts the cluster with [additional lines](ClusterSpec::with) in each `server.properties`.
+    pub fn start_with(lines: &str) -> Result<Self> {
         let listeners = "CLIENTS://localhost:{port},OPEN://localhost:{port+1},CERTIFIED://localhost:{port+2}";
         let mut cluster = Cluster::prepare(ClusterSpec {
             host: "localhost",
             id: Some("AAAAAAAAQACAAAAAAAAAAA"),
             format_options: vec!["--add-scram".into(), "SCRAM-SHA-256=[name=admin,password=adm1n]".into()],
-            ..ClusterSpec::custom(3, listeners).with(&Self::properties())
+            ..ClusterSpec::custom(3, listeners).with(&Self::properties()).with(lines)
         })?;
         create_ca(cluster.dir())?;
         issuer::create_key(cluster.dir())?;
