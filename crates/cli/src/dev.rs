@@ -136,6 +136,7 @@ fn describe(running: &[RunningNode], addresses: &[NodeAddresses], dir: &Path) ->
         "bootstrap_servers": servers.join(","),
         "nodes": nodes.collect::<Vec<_>>(),
         "console_url": running[0].console_url,
+        "schema_registry_url": running[0].registry_url,
         "data_dir": dir.to_string_lossy(),
     })
 }

@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 use locks::watch;
 use net::stalls::{heartbeat, monitored};
 use net::{Network, NetworkThreads, SystemClock, TcpNetwork};
-use observability::{Endpoints, Exporter};
+use observability::{Endpoints, Exporter, HttpAcceptor};
 use quorum::Blocking;
 use sd_notify::NotifyState;
 use server::{Node, NodeOptions};
@@ -108,7 +108,7 @@ pub struct Launcher {
 }
 
 impl Launcher {
-    /// Starts a node with its HTTP listener and its exporter.
+    /// Starts a node with its HTTP listeners and its exporter.
     pub async fn start(&self, config: NodeConfig, network: Arc<dyn Network>) -> CommandResult<RunningNode> {
         let monitoring = match config.http.clone() {
             Some(address) => {
@@ -117,6 +117,10 @@ impl Launcher {
                     self.http.spawn(async move { observability::listen(&address, &TcpNetwork).await });
                 Some(bound.await.map_err(node_error)?.map_err(node_error)?)
             }
+            None => None,
+        };
+        let registry = match &config.schema_registry.listener {
+            Some(address) => Some(observability::bind(address, &TcpNetwork).await.map_err(node_error)?),
             None => None,
         };
         let exporter = match &config.telemetry {
@@ -145,17 +149,22 @@ impl Launcher {
         if let Some(listener) = monitoring {
             let console = console::open(&node, &listener, env!("KASTLE_VERSION"), self.is_development);
             if console.is_some() {
-                let scheme = if listener.tls().is_some() { "https" } else { "http" };
-                console_url = Some(format!("{scheme}://{}/", listener.address()));
+                console_url = Some(format!("{}/", listener.url()));
                 monitors.spawn(node.faults().clone().watch("the sampler", node.clone().sample_statistics()));
             }
-            let server = observability::serve(listener, pages.clone(), console, Handle::current());
+            let server = observability::serve(listener, Some(pages.clone()), console, Handle::current());
             monitors.spawn_on(node.faults().clone().watch("monitoring", server), &self.http);
+        }
+        let registry_url = registry.as_ref().map(HttpAcceptor::url);
+        if let Some(listener) = registry {
+            let application = console::open_registry(&node, &listener);
+            let server = observability::serve(listener, None, Some(application), Handle::current());
+            monitors.spawn(node.faults().clone().watch("the schema registry's listener", server));
         }
         if let Some(exporter) = exporter {
             monitors.spawn(node.faults().clone().watch("the OTLP exporter", exporter.run(pages)));
         }
-        Ok(RunningNode { node, console_url, _monitors: monitors })
+        Ok(RunningNode { node, console_url, registry_url, _monitors: monitors })
     }
 
     /// Runs `serving` until it fails or a shutdown is requested. The caller then stops the nodes.
@@ -173,6 +182,8 @@ pub struct RunningNode {
     pub node: Arc<Node>,
     /// `None` if the console is disabled.
     pub console_url: Option<String>,
+    /// `None` if the node does not serve the schema registry.
+    pub registry_url: Option<String>,
     _monitors: JoinSet<()>,
 }
 

@@ -49,6 +49,7 @@ pub const MAP: &[(&str, Kind)] = &[
     ("controller-runtime", Kind::Shell),
     ("data-plane", Kind::Shell),
     ("coordinator-runtime", Kind::Shell),
+    ("registry-runtime", Kind::Shell),
     ("zookeeper", Kind::Shell),
     ("zk-mode-runtime", Kind::Shell),
     ("client", Kind::Shell),

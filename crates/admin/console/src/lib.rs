@@ -16,6 +16,8 @@ mod login;
 mod origin;
 mod paging;
 mod policy;
+mod registry_listener;
+mod schema_cache;
 mod schema_registry;
 mod service;
 mod sessions;
@@ -23,4 +25,5 @@ mod state;
 mod statistics;
 mod sync;
 
+pub use registry_listener::open_registry;
 pub use service::open;

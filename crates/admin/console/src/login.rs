@@ -80,18 +80,30 @@ impl Logins {
             }
         }
         let Some(header) = headers.get(AUTHORIZATION) else { return Ok(None) };
-        let id = SecretHash::of(&[from.to_string().as_bytes(), b" ", header.as_bytes()].concat());
-        if let Some(identity) = self.find(&self.0.headers, id) {
-            return Ok(Some(Login { identity, session: None }));
-        }
-        let credentials = header.to_str().ok().and_then(parse_authorization).ok_or_else(|| {
-            login_failed(
-                "invalid Authorization header: use Basic with a user and password, or Bearer with a token",
-            )
-        })?;
-        let identity = self.verify(credentials, from).await?;
-        lock(&self.0.headers).insert(id, identity.principal().to_string(), identity.clone(), Instant::now());
+        let credentials = || {
+            header.to_str().ok().and_then(parse_authorization).ok_or_else(|| {
+                login_failed("invalid Authorization header: use Basic with a user and password, or Bearer with a token")
+            })
+        };
+        let identity =
+            self.verify_cached(&[b"header ", header.as_bytes()].concat(), credentials, from).await?;
         Ok(Some(Login { identity, session: None }))
+    }
+
+    /// Verifies credentials that a client sends with each request. `proof` identifies them.
+    pub(crate) async fn verify_cached(
+        &self,
+        proof: &[u8],
+        credentials: impl FnOnce() -> ApiResult<Credentials>,
+        from: IpAddr,
+    ) -> ApiResult<Identity> {
+        let id = SecretHash::of(&[from.to_string().as_bytes(), b" ", proof].concat());
+        if let Some(identity) = self.find(&self.0.headers, id) {
+            return Ok(identity);
+        }
+        let identity = self.verify(credentials()?, from).await?;
+        lock(&self.0.headers).insert(id, identity.principal().to_string(), identity.clone(), Instant::now());
+        Ok(identity)
     }
 
     /// Starts a session, and returns its user and its secret.

@@ -57,8 +57,7 @@ pub fn open(
         return None;
     }
     let console = ConsoleState::new(node, listener, version);
-    let scheme = if console.has_tls() { "https" } else { "http" };
-    tracing::info!("web console: {scheme}://{}/", listener.address());
+    tracing::info!("web console: {}/", listener.url());
     warn_if_open_to_anyone(node.config(), listener.address());
     if !is_development {
         node.report_open_console(console.policy(false, true).open_keys());

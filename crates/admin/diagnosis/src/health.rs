@@ -12,6 +12,7 @@ mod records;
 mod report;
 mod resources;
 mod restart;
+mod schema_registry;
 mod settings;
 #[cfg(test)]
 mod tests;
@@ -42,6 +43,7 @@ pub fn diagnose(cluster: &ClusterObservation, thresholds: &Thresholds) -> Health
     clocks::check(&clocks, thresholds.clock_skew_max_ms, &mut report);
     resources::check(cluster, thresholds, &mut report);
     settings::check(cluster, &mut report);
+    schema_registry::check(cluster, &mut report);
     report.problems.sort_by_key(|problem| (problem.severity, problem.check));
     report
 }

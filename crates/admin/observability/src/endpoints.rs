@@ -161,6 +161,7 @@ impl Endpoints {
             groups,
             lags,
             shares: self.node.shares(),
+            registry: self.node.schema_registry().map(|it| it.inspect()).unwrap_or_default(),
             quorum: self.node.describe_quorum().await,
             dirs: self.log_dirs().await,
             process: os::read_stats(),

@@ -1,4 +1,4 @@
-//! The HTTP listener (`http.listener`): its address, TLS and basic authentication.
+//! An HTTP listener (`http.listener` or `schema.registry.listener`): its address, TLS and basic authentication.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,6 +19,8 @@ const EPHEMERAL_ADDRESS: &str = "127.0.0.1:0";
 pub struct HttpAcceptor {
     pub(crate) listener: Box<dyn Listener>,
     pub(crate) security: HttpSecurity,
+    /// The config key of its address.
+    pub(crate) key: &'static str,
     address: SocketAddr,
 }
 
@@ -36,24 +38,37 @@ pub(crate) struct HttpSecurity {
 #[derive(Debug, thiserror::Error)]
 pub enum ListenError {
     /// The address cannot be bound.
-    #[error(
-        "cannot listen on {address} (http.listener): {cause}; choose another port, or remove the setting"
-    )]
+    #[error("cannot listen on {address} ({key}): {cause}; choose another port, or remove the setting")]
     Address {
+        /// The config key of the address.
+        key: &'static str,
         /// The configured address.
         address: String,
         /// The error from the operating system.
         cause: io::Error,
     },
     /// The certificate cannot be loaded.
-    #[error("http.listener: {0}")]
-    Certificate(#[from] TlsError),
+    #[error("{0}: {1}")]
+    Certificate(&'static str, #[source] TlsError),
 }
 
-/// Binds the configured address. If `http.listener` is not set and the default port is in use, for example by
-/// another node on this machine, binds an ephemeral port instead.
+/// Binds `http.listener`, and logs its address.
 pub async fn listen(config: &HttpListener, network: &dyn Network) -> Result<HttpAcceptor, ListenError> {
-    let tls = config.tls.as_ref().map(tls::Server::open_deferring_validation).transpose()?;
+    let acceptor = bind(config, network).await?;
+    tracing::info!("metrics and health checks: {}/", acceptor.url());
+    if let Some(warning) = exposure_warning(acceptor.address, config.tls.is_some(), !config.users.is_empty())
+    {
+        tracing::warn!("{warning}");
+    }
+    Ok(acceptor)
+}
+
+/// Binds the configured address. If that is a default and its port is in use, for example by another node on this
+/// machine, binds an ephemeral port instead.
+pub async fn bind(config: &HttpListener, network: &dyn Network) -> Result<HttpAcceptor, ListenError> {
+    let key = config.key;
+    let tls = config.tls.as_ref().map(tls::Server::open_deferring_validation).transpose();
+    let tls = tls.map_err(|error| ListenError::Certificate(key, error))?;
     let bound = match network.bind(&config.address).await {
         Err(error) if error.kind() == io::ErrorKind::AddrInUse && !config.is_explicit => {
             network.bind(EPHEMERAL_ADDRESS).await
@@ -62,14 +77,9 @@ pub async fn listen(config: &HttpListener, network: &dyn Network) -> Result<Http
     };
     let bound = bound.and_then(|listener| Ok((listener.local_addr()?, listener)));
     let (address, listener) =
-        bound.map_err(|cause| ListenError::Address { address: config.address.clone(), cause })?;
-    let scheme = if tls.is_some() { "https" } else { "http" };
-    tracing::info!("metrics and health checks: {scheme}://{address}/");
-    if let Some(warning) = exposure_warning(address, tls.is_some(), !config.users.is_empty()) {
-        tracing::warn!("{warning}");
-    }
+        bound.map_err(|cause| ListenError::Address { key, address: config.address.clone(), cause })?;
     let security = HttpSecurity { tls: tls.map(Arc::new), credentials: credentials(&config.users) };
-    Ok(HttpAcceptor { listener, security, address })
+    Ok(HttpAcceptor { listener, security, key, address })
 }
 
 /// Returns a warning if the listener is reachable from other hosts without TLS or authentication.
@@ -101,6 +111,11 @@ impl HttpAcceptor {
     /// Returns the bound address.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Returns the scheme and the bound address, without a trailing slash.
+    pub fn url(&self) -> String {
+        format!("{}://{}", if self.security.tls.is_some() { "https" } else { "http" }, self.address)
     }
 
     /// Returns the TLS configuration, if the listener uses TLS.

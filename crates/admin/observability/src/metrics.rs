@@ -14,6 +14,7 @@ mod recent;
 mod reference;
 mod remote;
 mod requests;
+mod schema_registry;
 mod shares;
 mod value;
 mod writer;
@@ -32,7 +33,8 @@ use prometheus_client::encoding::text::encode;
 use prometheus_client::registry::Registry;
 use server::{
     ClientMetricsStats, CommittedOffset, ConsumerLag, GroupsInspection, LogMetricsInspection, NodeInspection,
-    QuorumDescription, ReplicationInspection, RequestInspection, SharesInspection, TrafficByTopic,
+    QuorumDescription, RegistryInspection, ReplicationInspection, RequestInspection, SharesInspection,
+    TrafficByTopic,
 };
 
 pub(crate) use crate::metrics::points::OtlpMetrics;
@@ -72,6 +74,7 @@ pub(crate) struct Scrape {
     /// The lag of each of `groups.committed`.
     pub(crate) lags: Vec<ConsumerLag>,
     pub(crate) shares: SharesInspection,
+    pub(crate) registry: RegistryInspection,
     pub(crate) dirs: Vec<LogDirSpace>,
     pub(crate) process: ProcessStats,
 }
@@ -139,6 +142,7 @@ impl Scrape {
             group_states(&self.groups.states, &mut writer)?;
             client_telemetry(self.pushes, &mut writer)?;
             log_maintenance::cleaner(&self.log_work, &mut writer)?;
+            schema_registry::schema_registry(&self.registry, &mut writer)?;
             if let Some(remote_storage) = &self.log_work.remote {
                 remote::remote(remote_storage, &mut writer)?;
             }

@@ -1,4 +1,4 @@
-//! HTTP/1.1 server for metrics, health checks and the web console.
+//! HTTP/1.1 server for metrics, health checks and the web console, and on another listener for the schema registry.
 //!
 //! Metrics and health checks accept GET and HEAD, and close the connection. The console's connections are
 //! persistent, and its requests can occupy at most half of all connections.
@@ -51,13 +51,14 @@ const ROOT_PATH: &str = "/";
 /// Serves connections until the future is dropped. Handlers run on `workers`.
 pub async fn serve(
     acceptor: HttpAcceptor,
-    endpoints: Arc<Endpoints>,
+    endpoints: Option<Arc<Endpoints>>,
     application: Option<Box<dyn HttpApplication>>,
     workers: Handle,
 ) {
-    let HttpAcceptor { mut listener, security, .. } = acceptor;
+    let HttpAcceptor { mut listener, security, key, .. } = acceptor;
     let limit = connections_max();
     let handler = Arc::new(HttpHandler {
+        key,
         security,
         endpoints,
         application,
@@ -80,14 +81,14 @@ pub async fn serve(
                     tokio::task::yield_now().await;
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection on http.listener");
+                    tracing::warn!(%error, "cannot accept a connection on {key}");
                     tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
             },
             Some(ended) = tasks.join_next() => match ended {
                 // A panic closes only its own connection, as with Kafka clients.
                 Err(error) if error.is_panic() => {
-                    tracing::error!(%error, "closed a connection on http.listener: its handler panicked");
+                    tracing::error!(%error, "closed a connection on {key}: its handler panicked");
                 }
                 _ => {}
             }
@@ -117,8 +118,10 @@ fn evict_if_full(open: &mut VecDeque<HttpConnection>, limit: usize) {
 }
 
 struct HttpHandler {
+    /// The config key of the listener.
+    key: &'static str,
     security: HttpSecurity,
-    endpoints: Arc<Endpoints>,
+    endpoints: Option<Arc<Endpoints>>,
     application: Option<Box<dyn HttpApplication>>,
     workers: Handle,
     application_requests: Arc<Semaphore>,
@@ -131,16 +134,16 @@ impl HttpHandler {
         let peer = stream.peer_addr().ip();
         tokio::select! {
             result = Box::pin(self.exchange(stream, &activity)) => if let Err(error) = result {
-                tracing::debug!(%peer, %error, "connection on http.listener failed");
+                tracing::debug!(%peer, %error, "connection on {} failed", self.key);
             },
-            () = activity.timed_out() => tracing::debug!(%peer, "connection on http.listener timed out"),
+            () = activity.timed_out() => tracing::debug!(%peer, "connection on {} timed out", self.key),
         }
     }
 
     async fn exchange(self: &Arc<Self>, stream: Box<dyn Stream>, activity: &Activity) -> io::Result<()> {
         let address = stream.peer_addr().ip().to_canonical();
         let (stream, certificates) = self.security.handshake(stream).await.inspect_err(|error| {
-            tracing::info!(peer = %address, %error, "TLS handshake failed on http.listener");
+            tracing::info!(peer = %address, %error, "TLS handshake failed on {}", self.key);
         })?;
         let peer = HttpPeer { address, certificates };
         let (read, write) = stream.split()?;
@@ -166,7 +169,7 @@ impl HttpHandler {
                 let task = AbortOnDropHandle::new(self.workers.spawn(monitored("an HTTP request", handling)));
                 task.await.inspect_err(|error| {
                     if error.is_panic() {
-                        tracing::error!(%error, "closed a connection on http.listener: its handler panicked");
+                        tracing::error!(%error, "closed a connection on {}: its handler panicked", self.key);
                     }
                 })
             }
@@ -212,6 +215,9 @@ impl HttpHandler {
             response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
             return response;
         }
+        let Some(endpoints) = &self.endpoints else {
+            return response(EndpointResponse::text(StatusCode::NOT_FOUND, "not found\n"), ());
+        };
         let path = request.uri.path();
         let authorization = request.headers.get(AUTHORIZATION).map(HeaderValue::as_bytes);
         if path != PUBLIC_PATH && !self.authenticate(authorization, peer).await {
@@ -221,7 +227,7 @@ impl HttpHandler {
             "/metrics" => self.scrapes.clone().acquire_owned().await.ok(),
             _ => None,
         };
-        response(self.endpoints.handle(path, request.uri.query().unwrap_or_default()).await, permit)
+        response(endpoints.handle(path, request.uri.query().unwrap_or_default()).await, permit)
     }
 
     async fn authenticate(&self, authorization: Option<&[u8]>, peer: IpAddr) -> bool {

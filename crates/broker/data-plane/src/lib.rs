@@ -57,6 +57,7 @@ pub use crate::partitions::leader_handle::{LeaderAppendInfo, LeaderHandle, Leade
 pub use crate::partitions::log_metrics::{CleanerBacklog, CleanerInspection, LogMetricsInspection};
 use crate::partitions::plane::PlaneState;
 pub use crate::partitions::remote::{RemoteInspection, RemoteLogTotals};
+pub use crate::partitions::schema_validator::{SchemaError, SchemaValidator, UnvalidatedBatch};
 pub use crate::partitions::stalls::{Stall, StallCause};
 pub use crate::partitions::traffic::{TrafficByTopic, TrafficCounter, TrafficCounts};
 pub use crate::partitions::transactions::{
@@ -326,6 +327,11 @@ impl DataPlane {
     /// Sets the writer of transaction markers for `__consumer_offsets`.
     pub fn set_marker_writer(&self, writer: Arc<dyn MarkerWriter>) {
         self.plane.txn_hooks.set_writer(writer);
+    }
+
+    /// Sets the validator for topics with schema validation. Only the first call has an effect.
+    pub fn set_schema_validator(&self, validator: Arc<dyn SchemaValidator>) {
+        self.plane.schema_validator.get_or_init(|| validator);
     }
 
     /// Sets the persister of share partition state.

@@ -13,6 +13,7 @@ pub mod partition;
 pub mod plane;
 pub mod progress;
 pub mod remote;
+pub mod schema_validator;
 mod stall_report;
 pub mod stalls;
 pub mod time_search;

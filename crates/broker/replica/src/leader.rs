@@ -318,6 +318,12 @@ impl Leader {
         self.isr.iter().copied()
     }
 
+    /// Returns the followers that may be in the controller's ISR: those of the committed and of the proposed one.
+    pub fn possible_successors(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let is_proposed = |node| self.pending.as_ref().is_some_and(|it| it.isr.contains(node));
+        self.followers.keys().filter(move |node| self.isr.contains(node) || is_proposed(*node)).copied()
+    }
+
     /// Whether `node` is an assigned replica other than the leader.
     pub fn is_follower(&self, node: NodeId) -> bool {
         self.followers.contains_key(&node)

@@ -33,8 +33,6 @@ use crate::audit::outcomes::ChangeOutcomes;
 
 const DONE: &str = "done";
 const UNKNOWN: &str = "unknown";
-/// The listener name in the events about logins to the web console.
-pub(crate) const CONSOLE_LISTENER: &str = "console";
 
 /// Records audit events.
 pub struct AuditLog {
@@ -127,14 +125,14 @@ impl AuditLog {
         });
     }
 
-    /// Records a login to the web console.
-    pub(crate) fn logged_in(&self, who: &Principal, from: IpAddr, mechanism: &str) {
+    /// Records a login to the web console or the schema registry, which `listener` names.
+    pub(crate) fn logged_in(&self, listener: &str, who: &Principal, from: IpAddr, mechanism: &str) {
         let event = Event {
             kind: EventKind::Login,
             principal: who.to_string(),
             address: from,
             operation: "Login".to_owned(),
-            resource: format!("Listener:{CONSOLE_LISTENER}"),
+            resource: format!("Listener:{listener}"),
             outcome: DONE.to_owned(),
             detail: mechanism.to_owned(),
             via: String::new(),
@@ -164,6 +162,15 @@ impl AuditLog {
             detail: wire::api::name(api),
             via: String::new(),
         });
+    }
+
+    /// Records an event that belongs to no Kafka request.
+    pub(crate) fn record(&self, event: Event) {
+        if event.outcome == DONE {
+            self.emit(&event.truncated(), 1, None)
+        } else {
+            self.record_failure(event)
+        }
     }
 
     fn record_failure(&self, event: Event) {

@@ -73,7 +73,14 @@ pub async fn verify_sender(
     if !context.config.console.is_enabled {
         return Err("its console.enable is false".to_owned());
     }
-    let Some(sender) = sender else { return verify_unnamed_sender(context, principal).await };
+    match sender {
+        Some(sender) => verify_node(context, sender).await,
+        None => verify_unnamed_sender(context, principal).await,
+    }
+}
+
+/// Fails unless `sender` is a node of this cluster.
+pub async fn verify_node(context: &NodeContext, sender: Sender) -> Result<(), String> {
     let (secrets, id) = (&context.sender_secrets, sender.node_id);
     if id == context.node.get() {
         return secrets.is_own(&sender.secret).then_some(()).ok_or_else(|| NOT_A_NODE.to_owned());

@@ -23,6 +23,7 @@ use metrics::Counter;
 use model::{ClusterId, NodeId};
 use net::{Blocking, Clock, Network};
 use quorum::{Quorum, QuorumStatus};
+use registry_runtime::SchemaRegistry;
 
 use crate::audit::AuditLog;
 use crate::bootstrap_credentials::BootstrapCredentials;
@@ -145,6 +146,8 @@ pub struct BrokerComponents {
     pub transactions: Arc<TransactionCoordinator>,
     /// The share coordinator.
     pub shares: Arc<ShareCoordinator>,
+    /// The schema registry.
+    pub registry: Arc<SchemaRegistry>,
     /// Creates the coordinators' internal topics.
     pub internal_topics: Arc<InternalTopics>,
     /// The broker's registration state.

@@ -29,6 +29,7 @@ mod quotas;
 pub mod recent_log;
 mod restart_risk;
 mod sampler;
+mod schema_registry;
 mod server;
 mod user_access;
 
@@ -40,6 +41,7 @@ pub use data_plane::{
     TrafficByTopic, TrafficCounter, TrafficCounts,
 };
 pub use quorum::{QuorumDescription, VoterHealth};
+pub use registry_runtime::{RegistryInspection, RestCall};
 
 pub use broker_client::{BrokerClient, QueryError};
 pub use client_metrics::{ClientMetricsStats, PushedMetrics};

@@ -344,6 +344,7 @@ impl Node {
         if let Some(broker) = &self.context.broker {
             // Stop the coordinators first: connections close only after their responses, and group requests
             // can wait for long.
+            broker.registry.stop().await;
             broker.groups.stop().await;
             broker.transactions.stop().await;
             broker.shares.stop().await;

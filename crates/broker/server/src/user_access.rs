@@ -1,4 +1,4 @@
-//! Gives the users of the web console the access that they have over the Kafka protocol, and no more.
+//! Gives the users of the web console and the schema registry the access that they have over the Kafka protocol, and no more.
 //!
 //! ```text
 //!   policy: must users log in?  ->  login: verify the credentials  ->  connect: act as the user
@@ -18,6 +18,8 @@ mod policy;
 
 use std::sync::Arc;
 
+use config::{ClientAuth, HttpListener};
+
 use crate::context::NodeContext;
 use crate::node::Node;
 use crate::server::{Authenticators, SaslVerifier};
@@ -33,6 +35,10 @@ pub struct UserAccess {
     own: Authenticators,
     scram: SaslVerifier,
     remote: RemoteListeners,
+    /// The listener name in audit events.
+    service: &'static str,
+    /// Whether the HTTP listener requests client certificates.
+    requests_certificates: bool,
 }
 
 impl Node {
@@ -48,7 +54,19 @@ impl Node {
 
     /// Creates the access to the cluster for the users of this node's web console.
     pub fn user_access(&self) -> UserAccess {
+        self.access_through("console", self.config().http.as_ref())
+    }
+
+    /// Creates the authentication for the clients of this node's schema registry.
+    pub fn registry_user_access(&self) -> UserAccess {
+        self.access_through("schema-registry", self.config().schema_registry.listener.as_ref())
+    }
+
+    fn access_through(&self, service: &'static str, listener: Option<&HttpListener>) -> UserAccess {
+        let tls = listener.and_then(|it| it.tls.as_ref());
         UserAccess {
+            service,
+            requests_certificates: tls.is_some_and(|tls| tls.client_auth != ClientAuth::None),
             context: self.shared_context(),
             own: self.server().authenticators(),
             scram: SaslVerifier::for_scram(self.shared_context()),

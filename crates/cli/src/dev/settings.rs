@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use config::{EntryLocation, NodeConfig, Overrides, Properties};
+use config::{EntryLocation, NodeConfig, Overrides, Properties, REGISTRY_LISTENER};
 use node_setup::config_file;
 use tools::failure::CommandResult;
 
@@ -18,7 +18,8 @@ const REPLICATION_FACTORS: [&str; 4] = [
     "share.coordinator.state.topic.replication.factor",
 ];
 
-/// Returns each node's configuration. With `uses_free_ports`, the console leaves its default port to other nodes.
+/// Returns each node's configuration. With `uses_free_ports`, the console and the schema registry leave their default
+/// ports to other nodes.
 pub fn configure(
     settings: &[String],
     nodes: &[NodeAddresses],
@@ -37,6 +38,10 @@ pub fn configure(
             .ok_or_else(|| usage_error(format!("--set number {number} has no '='; write --set KEY=VALUE")))?;
         check_setting(key.trim(), value, nodes.len())?;
         shared.add(key.trim(), value, EntryLocation::Environment("--set"));
+    }
+    let has_registry_address = shared.get(REGISTRY_LISTENER).is_some();
+    if !has_registry_address {
+        shared.set(REGISTRY_LISTENER, "127.0.0.1:8081");
     }
     let configure_node = |&NodeAddresses { id, client, controller }: &NodeAddresses| {
         let mut properties = shared.clone();
@@ -59,8 +64,13 @@ pub fn configure(
                 "the authorizer would deny the requests between nodes; add --set super.users=User:ANONYMOUS",
             ));
         }
-        if let Some(http) = config.http.as_mut().filter(|it| id > 1 || (uses_free_ports && !it.is_explicit)) {
-            "127.0.0.1:0".clone_into(&mut http.address);
+        if let Some(registry) = config.schema_registry.listener.as_mut() {
+            registry.is_explicit = has_registry_address;
+        }
+        for http in config.http.iter_mut().chain(&mut config.schema_registry.listener) {
+            if id > 1 || (uses_free_ports && !http.is_explicit) {
+                "127.0.0.1:0".clone_into(&mut http.address);
+            }
         }
         Ok(config)
     };

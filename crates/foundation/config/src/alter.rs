@@ -88,6 +88,9 @@ pub enum AlterError {
     /// A dead-letter queue with the name of an internal topic.
     #[error("errors.deadletterqueue.topic.name: DLQ topic name must not start with '__'")]
     DeadLetterTopic,
+    /// A change that would let retention delete schemas.
+    #[error("The schema registry's topic must keep cleanup.policy=compact, or its schemas would be deleted.")]
+    RegistryCleanupPolicy,
     /// A broker resource whose name is not a number.
     #[error("Unable to parse broker name as a base 10 number.")]
     BrokerName,
@@ -120,6 +123,17 @@ pub fn topic(before: &Overrides, overrides: &Overrides, layers: &Layers<'_>) -> 
     }
     unless_existing(compaction_lag(overrides), || compaction_lag(before))?;
     unless_existing(tiered::validate(before, overrides, layers), || tiered::validate(before, before, layers))
+}
+
+/// Rejects a new cleanup policy for the topic of the schema registry.
+pub fn registry_topic(name: &str, before: &Overrides, after: &Overrides) -> Result<(), AlterError> {
+    let policy = after.get("cleanup.policy");
+    let is_kept = policy == before.get("cleanup.policy") || policy.is_some_and(|it| it.trim() == "compact");
+    if is_kept || !crate::is_registry_topic(name, before) {
+        Ok(())
+    } else {
+        Err(AlterError::RegistryCleanupPolicy)
+    }
 }
 
 /// Ignores an error that the configs had before the change.

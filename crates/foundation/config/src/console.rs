@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use crate::listener::Listeners;
 use crate::reader::Reader;
-use crate::security::{ClientAuth, Secret, SecurityConfig, TlsConfig, tls_of_endpoint};
+use crate::security::{Secret, TlsConfig, tls_of_endpoint};
 
 const HOSTS: &str = "console.allowed.hosts";
 const REGISTRY: &str = "console.schema.registry.url";
@@ -40,23 +39,6 @@ pub struct SchemaRegistryConfig {
     pub user_info: Option<Secret>,
     /// `console.schema.registry.ssl.truststore.*`, or else the system's CAs.
     pub tls: TlsConfig,
-}
-
-impl ConsoleConfig {
-    /// Returns the settings of a broker listener whose client certificates are also logins to the console. A listener
-    /// for clients is preferred to the inter-broker listener.
-    pub(crate) fn mtls_listener<'a>(
-        &self,
-        listeners: &Listeners,
-        security: &'a SecurityConfig,
-    ) -> Option<&'a TlsConfig> {
-        let candidates = security.listeners.iter().filter_map(|(name, listener)| {
-            let tls = listener.tls.as_ref().filter(|tls| tls.client_auth == ClientAuth::Required)?;
-            let is_suitable = listener.sasl.is_none() && !listeners.controller_names.contains(name);
-            (self.is_enabled && is_suitable).then_some((*name == listeners.inter_broker, tls))
-        });
-        candidates.min_by_key(|(is_inter_broker, _)| *is_inter_broker).map(|(_, tls)| tls)
-    }
 }
 
 pub(crate) fn read(reader: &mut Reader<'_>) -> ConsoleConfig {

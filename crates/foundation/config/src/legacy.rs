@@ -53,7 +53,7 @@ mod tests {
     use crate::topic::TopicConfig;
     use crate::{alter, describe};
 
-    const OLD: &str = "segment.bytes=100000 message.format.version=2.8 confluent.value.schema.validation=true \
+    const OLD: &str = "segment.bytes=100000 message.format.version=2.8 confluent.placement.constraints=none \
                        segment.index.bytes=0 min.compaction.lag.ms=9 max.compaction.lag.ms=5";
 
     fn set(text: &str) -> Overrides {

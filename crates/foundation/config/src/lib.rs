@@ -38,6 +38,7 @@ mod redact;
 mod relations;
 mod remote;
 mod roles;
+mod schema_registry;
 mod security;
 mod selector;
 mod share_coordinator;
@@ -80,6 +81,9 @@ pub use remote::{
     apply_environment as settle_remote,
 };
 pub use roles::Roles;
+pub use schema_registry::{
+    BuiltInRegistryConfig, DELETION_PROTECTION, REGISTRY_LISTENER, has_deletion_protection, is_registry_topic,
+};
 pub use security::{
     AuthorizerConfig, ClientAuth, ClientSecurity, KerberosConfig, KerberosKeys, KerberosLogin,
     ListenerSecurity, SaslConfig, SaslLogin, Secret, SecurityConfig, StoreConfig, TlsConfig, TokenConfig,

@@ -3,17 +3,18 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use crate::listener::split_address;
+use crate::listener::{Listeners, split_address};
 use crate::reader::Reader;
-use crate::security::{ClientAuth, Secret, StoreConfig, TlsConfig};
+use crate::security::{ClientAuth, Secret, SecurityConfig, StoreConfig, TlsConfig};
 
 const KEY: &str = "http.listener";
-const KEYSTORE: &str = "http.listener.ssl.keystore.location";
 const USERS: &str = "http.listener.users";
 
-/// `http.listener`.
+/// `http.listener` or `schema.registry.listener`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpListener {
+    /// The key of the address.
+    pub key: &'static str,
     /// `HOST:PORT`; without a host it is every interface.
     pub address: String,
     /// Whether the file sets the address. If not, another node on the same machine may already use the
@@ -26,27 +27,49 @@ pub struct HttpListener {
     pub users: BTreeMap<String, Secret>,
 }
 
+/// Returns the settings of a broker listener whose client certificates also authenticate users over HTTPS. A listener for
+/// clients is preferred to the inter-broker listener.
+pub(crate) fn mtls_listener<'a>(
+    listeners: &Listeners,
+    security: &'a SecurityConfig,
+) -> Option<&'a TlsConfig> {
+    let candidates = security.listeners.iter().filter_map(|(name, listener)| {
+        let tls = listener.tls.as_ref().filter(|tls| tls.client_auth == ClientAuth::Required)?;
+        let is_suitable = listener.sasl.is_none() && !listeners.controller_names.contains(name);
+        is_suitable.then_some((*name == listeners.inter_broker, tls))
+    });
+    candidates.min_by_key(|(is_inter_broker, _)| *is_inter_broker).map(|(_, tls)| tls)
+}
+
 /// Reads the settings; `None` if the listener is disabled. `mtls` is a broker listener whose clients' certificates it
 /// requests.
 pub(crate) fn read(reader: &mut Reader<'_>, mtls: Option<&TlsConfig>) -> Option<HttpListener> {
-    let (tls, users) = (read_tls(reader, mtls), read_users(reader));
-    let address = reader.text(KEY)?;
-    if split_address(&address).is_none() {
-        reader.problem(
-            KEY,
-            "it must be HOST:PORT",
-            "write for example 127.0.0.1:9644, or leave it empty to disable the listener",
-        );
-    }
-    Some(HttpListener { address, is_explicit: reader.is_set(KEY), tls, users })
+    let users = read_users(reader);
+    Some(HttpListener { users, ..read_listener(reader, KEY, "127.0.0.1:9644", mtls)? })
 }
 
-fn read_tls(reader: &Reader<'_>, mtls: Option<&TlsConfig>) -> Option<TlsConfig> {
-    let secret = |key: &str| reader.text(key).map(Secret::new);
+/// Reads the address in `key`, and the TLS settings below that key.
+pub(crate) fn read_listener(
+    reader: &mut Reader<'_>,
+    key: &'static str,
+    example: &str,
+    mtls: Option<&TlsConfig>,
+) -> Option<HttpListener> {
+    let address = reader.text(key)?;
+    if split_address(&address).is_none() {
+        let fix = format!("write for example {example}, or leave it empty to disable the listener");
+        reader.problem(key, "it must be HOST:PORT", fix);
+    }
+    let tls = read_tls(reader, key, mtls);
+    Some(HttpListener { key, address, is_explicit: reader.is_set(key), tls, users: BTreeMap::new() })
+}
+
+fn read_tls(reader: &Reader<'_>, key: &str, mtls: Option<&TlsConfig>) -> Option<TlsConfig> {
+    let text = |option: &str| reader.text(&format!("{key}.ssl.{option}"));
     let keystore = StoreConfig {
-        location: Some(PathBuf::from(reader.text(KEYSTORE)?)),
-        password: secret("http.listener.ssl.keystore.password"),
-        key_password: secret("http.listener.ssl.key.password"),
+        location: Some(PathBuf::from(text("keystore.location")?)),
+        password: text("keystore.password").map(Secret::new),
+        key_password: text("key.password").map(Secret::new),
         certificates: None,
         key: None,
     };

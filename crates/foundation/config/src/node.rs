@@ -22,6 +22,7 @@ use crate::quota::{self, QuotaConfig};
 use crate::reader::Reader;
 use crate::remote::{self, RemoteConfig};
 use crate::roles::Roles;
+use crate::schema_registry::{self, BuiltInRegistryConfig};
 use crate::security::{self, ClientAuth, SecurityConfig};
 use crate::selector::{self, ReplicaSelector};
 use crate::share_coordinator::{self, ShareCoordinatorConfig};
@@ -85,6 +86,8 @@ pub struct NodeConfig {
     pub http: Option<HttpListener>,
     /// `console.*`: the web console.
     pub console: ConsoleConfig,
+    /// `schema.registry.*`: the built-in schema registry.
+    pub schema_registry: BuiltInRegistryConfig,
     /// `metrics.max.series`: limit on the series by topic, partition or group in one scrape.
     pub metrics_series_max: usize,
     /// `otlp.*`: export to an OpenTelemetry collector, if one is configured.
@@ -242,7 +245,9 @@ impl NodeConfig {
         let security = security::read(reader_mut, roles, &listeners);
         let prefix_warnings = security::check_prefixes(reader_mut, &listeners, &security);
         let console = console::read(reader_mut);
-        let http = monitoring::read(reader_mut, console.mtls_listener(&listeners, &security));
+        let mtls = monitoring::mtls_listener(&listeners, &security);
+        let http = monitoring::read(reader_mut, mtls.filter(|_| console.is_enabled));
+        let schema_registry = schema_registry::read(reader_mut, roles, mtls);
         let remote = remote::read(reader_mut, roles);
         let telemetry = telemetry::read(reader_mut);
         let is_live =
@@ -273,6 +278,7 @@ impl NodeConfig {
             transactions: groups::read_transactions(&reader),
             http,
             console,
+            schema_registry,
             metrics_series_max: reader.count_u32("metrics.max.series") as usize,
             telemetry,
             host: String::new(),

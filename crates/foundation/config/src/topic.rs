@@ -88,6 +88,8 @@ pub struct TopicConfig {
     pub retention_bytes: Option<u64>,
     /// `retention.ms`; `None` for no limit.
     pub retention: Option<Duration>,
+    /// The subject name strategies of the key and of the value, each if `confluent.*.schema.validation` is set.
+    pub schema_validation: [Option<String>; 2],
     /// `segment.bytes`, or `internal.segment.bytes` where that is set.
     pub segment_bytes: u32,
     /// `segment.index.bytes`.
@@ -131,6 +133,10 @@ impl TopicConfig {
             remote: values.remote(),
             retention_bytes: values.limit("retention.bytes"),
             retention: values.limit("retention.ms").map(Duration::from_millis),
+            schema_validation: ["key", "value"].map(|field| {
+                let is_enabled = values.flag(&format!("confluent.{field}.schema.validation"));
+                is_enabled.then(|| values.text(&format!("confluent.{field}.subject.name.strategy")))
+            }),
             segment_bytes: internal_segment.unwrap_or_else(|| values.count_u32("segment.bytes")),
             segment_index_bytes: values.count_u32("segment.index.bytes"),
             segment_jitter: values.millis("segment.jitter.ms"),

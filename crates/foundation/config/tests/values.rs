@@ -221,6 +221,10 @@ fn every_default_is_valid() {
 /// The keys that Kafka does not have.
 const OWN_KEYS: &[&str] = &[
     "audit.log.file",
+    "confluent.key.schema.validation",
+    "confluent.key.subject.name.strategy",
+    "confluent.value.schema.validation",
+    "confluent.value.subject.name.strategy",
     "console.allowed.hosts",
     "console.changes.enable",
     "console.details.enable",
@@ -270,6 +274,12 @@ const OWN_KEYS: &[&str] = &[
     "remote.log.storage.s3.virtual.hosted.style.enable",
     "remote.log.storage.ssl.ca.location",
     "sasl.oauthbearer.header.urlencode",
+    "schema.registry.compatibility.level",
+    "schema.registry.group.id",
+    "schema.registry.listener",
+    "schema.registry.listener.ssl.key.password",
+    "schema.registry.listener.ssl.keystore.location",
+    "schema.registry.listener.ssl.keystore.password",
     "ssl.crl.location",
     "replica.move.max.bytes.per.second",
 ];

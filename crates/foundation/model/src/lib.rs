@@ -28,8 +28,8 @@ pub use hex::hex;
 pub use mechanism::Mechanism;
 pub use mutant::Mutant;
 pub use names::{
-    METADATA_TOPIC, METADATA_TOPIC_ID, OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC, TopicName,
-    TopicNameError, TopicPartition, is_internal_topic,
+    METADATA_TOPIC, METADATA_TOPIC_ID, OFFSETS_TOPIC, SCHEMAS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC,
+    TopicName, TopicNameError, TopicPartition, is_internal_topic,
 };
 pub use numbers::{
     BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionEpoch, PartitionIndex, ProducerEpoch, ProducerId,

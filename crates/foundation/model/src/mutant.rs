@@ -157,11 +157,21 @@ pub enum Mutant {
     RestoreDropsOffsets,
     /// A broker ignores the purges that were ordered while it was down.
     MissedPurgeForgotten,
+    /// The schema registry acknowledges a write before it is committed.
+    SchemaAckedBeforeCommit,
+    /// The schema registry decides a write before it has replayed its whole log.
+    SchemaDecidedBeforeReplay,
+    /// A broker reports a schema as missing without catching up with the leader.
+    SchemaMissingUnchecked,
+    /// The schema registry's leader does not confirm with the ISR that it is still the leader.
+    RegistryLeaderUnconfirmed,
+    /// The schema registry does not store the highest ID when it deletes that ID's schema.
+    HighestSchemaIdForgotten,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 74] = [
+    pub const ALL: [Self; 79] = [
         Self::PartitionSyncSkipped,
         Self::QuorumSyncSkipped,
         Self::VoteNotPersisted,
@@ -236,6 +246,11 @@ impl Mutant {
         Self::RestoreCommitsTransactions,
         Self::RestoreDropsOffsets,
         Self::MissedPurgeForgotten,
+        Self::SchemaAckedBeforeCommit,
+        Self::SchemaDecidedBeforeReplay,
+        Self::SchemaMissingUnchecked,
+        Self::RegistryLeaderUnconfirmed,
+        Self::HighestSchemaIdForgotten,
     ];
 
     /// Whether this mutant is planted on the current thread.

@@ -17,6 +17,8 @@ pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// The internal topic that stores share group state.
 pub const SHARE_GROUPS_TOPIC: &str = "__share_group_state";
+/// The topic of the schema registry. It is not internal, because other registries write it as clients.
+pub const SCHEMAS_TOPIC: &str = "_schemas";
 
 /// Whether `name` is a topic that only coordinators may write to.
 pub fn is_internal_topic(name: &str) -> bool {

@@ -68,6 +68,18 @@ pub mod operation {
     pub const RESTORE_RECORDS: i8 = 28;
     /// Erases trash entries and deleted topics on all brokers, and returns their listing.
     pub const PURGE_TRASH: i8 = 29;
+    /// Serves a request of the schema registry's REST API for the connection's principal.
+    pub const CALL_REGISTRY: i8 = 30;
+    /// Has the leader of `_schemas` decide a client's write.
+    pub const FORWARD_TO_REGISTRY: i8 = 31;
+    /// Returns committed batches of `_schemas` from its leader, and waits briefly if there are none.
+    pub const READ_REGISTRY_LOG: i8 = 32;
+    /// Returns an offset of `_schemas` that is above every write acknowledged so far.
+    pub const CONFIRM_REGISTRY_END: i8 = 33;
+    /// Returns the leader epoch of `_schemas` in the broker's metadata.
+    pub const REGISTRY_EPOCH: i8 = 34;
+    /// Returns the status 409 from a group's coordinator if the group, which `target` names, has members.
+    pub const CHECK_REGISTRY_GROUP: i8 = 35;
 }
 
 /// The values of [`ReplicaFault::kind`].

@@ -45,7 +45,10 @@ pub use records::{
 };
 pub use retain::{RetainError, write_empty_batch};
 pub use split::{BatchRef, Batches};
-pub use validate::{ValidBatch, ValidationError, ValidationRules, single_batch, validate, validate_internal};
+pub use validate::{
+    RECORD_ERRORS_MAX, ValidBatch, ValidationError, ValidationRules, single_batch, validate,
+    validate_and_visit, validate_internal,
+};
 
 #[cfg(test)]
 mod tests;

@@ -45,6 +45,13 @@ pub struct PeerCertificates {
     verified_with: Arc<ServerContext>,
 }
 
+impl PeerCertificates {
+    /// Returns the client's own certificate, in DER.
+    pub fn leaf(&self) -> &[u8] {
+        self.chain.first().map_or(&[], |it| it.as_ref())
+    }
+}
+
 /// A connection after its handshake.
 pub struct AcceptedTls {
     /// The connection.

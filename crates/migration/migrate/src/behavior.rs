@@ -109,8 +109,8 @@ fn extension(key: &str, value: &str, unknown: Option<Effect>) -> Option<Effect> 
         ),
         "confluent.key.schema.validation" | "confluent.value.schema.validation" => (
             Warning,
-            "Kastle does not validate schemas, and will accept any record",
-            "validate them in the producers",
+            "Kastle validates records only with its built-in schema registry, and accepts any record until that is enabled",
+            "after the migration, follow docs/guides/schema-registry.md",
         ),
         "confluent.cluster.link.enable" => (
             Warning,

@@ -165,9 +165,12 @@ impl StartupCheck<'_> {
         let errors = server::check_startup(config, &network, Arc::new(RealDisk)).into_iter();
         let mut errors: Vec<(bool, String)> =
             errors.map(|error| (needs_machine(&error), error.to_string())).collect();
-        let http = config.http.as_ref().and_then(|http| tls::Server::open(http.tls.as_ref()?).err());
+        let [http, registry] = [&config.http, &config.schema_registry.listener]
+            .map(|listener| tls::Server::open(listener.as_ref()?.tls.as_ref()?).err());
         let otlp = config.telemetry.as_ref().and_then(|otlp| Exporter::open(otlp, network).err());
-        for (key, error) in [("http.listener", http), ("otlp.endpoint", otlp)] {
+        for (key, error) in
+            [("http.listener", http), (config::REGISTRY_LISTENER, registry), ("otlp.endpoint", otlp)]
+        {
             errors
                 .extend(error.map(|error| (matches!(error, TlsError::Store(_)), format!("{key}: {error}"))));
         }

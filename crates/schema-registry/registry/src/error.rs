@@ -70,7 +70,8 @@ impl RegistryErrorCode {
 }
 
 impl RegistryError {
-    pub(crate) fn denied(access: Access) -> Self {
+    /// Creates the error for a principal that lacks `access`.
+    pub fn denied(access: Access) -> Self {
         let message = format!("authorization failed: the principal lacks {access}");
         Self { code: RegistryErrorCode::Denied, message, denied: Some(access) }
     }

@@ -75,6 +75,16 @@ impl Image {
         Self { default_level, ..Self::default() }
     }
 
+    /// Returns the image for a new replay of the log. It keeps the highest IDs, in case the log has lost them.
+    pub fn emptied(&self) -> Self {
+        Self { highest_ids: self.highest_ids.clone(), ..Self::new(self.default_level) }
+    }
+
+    /// Returns the number of IDs that several schemas claim, and that of the skipped records.
+    pub fn problem_counts(&self) -> (usize, usize) {
+        (self.conflicts().count(), self.skipped.len())
+    }
+
     /// Returns the number of versions, including soft-deleted ones.
     pub fn version_count(&self) -> usize {
         self.versions.len()

@@ -53,6 +53,8 @@ pub struct RecordValidator<'a> {
     strategy: SubjectNameStrategy,
     /// The schemas that were accepted, so that each is looked up once.
     accepted: BTreeSet<SchemaIdentifier>,
+    /// The last of them. Most batches have only one.
+    last: Option<SchemaIdentifier>,
 }
 
 impl RecordField {
@@ -79,6 +81,7 @@ impl SubjectNameStrategy {
 
 impl SchemaIdentifier {
     /// Splits the start of a key, a value or a header: byte 0 and an ID, or byte 1 and a GUID.
+    #[inline]
     pub fn split(bytes: &[u8]) -> Option<(Self, &[u8])> {
         match bytes.split_first()? {
             (0, rest) => {
@@ -92,12 +95,13 @@ impl SchemaIdentifier {
 
 impl<'a> RecordValidator<'a> {
     pub fn new(image: &'a Image, topic: &'a str, field: RecordField, strategy: SubjectNameStrategy) -> Self {
-        Self { image, topic, field, strategy, accepted: BTreeSet::new() }
+        Self { image, topic, field, strategy, accepted: BTreeSet::new(), last: None }
     }
 
     /// Validates a key or a value, given the record's headers as names and values. Null is valid.
     ///
     /// With a record name strategy, the first use of a schema in this process parses it.
+    #[inline]
     pub fn validate<'h>(
         &mut self,
         payload: Option<&[u8]>,
@@ -107,10 +111,11 @@ impl<'a> RecordValidator<'a> {
         let header = headers.into_iter().filter(|(name, _)| *name == self.field.header()).last();
         let framed = header.and_then(|(_, value)| value).unwrap_or(payload);
         let (schema, _) = SchemaIdentifier::split(framed).ok_or(InvalidRecord::Unframed)?;
-        if self.accepted.contains(&schema) {
-            return Ok(());
-        }
-        if !self.is_registered(schema) {
+        if self.last == Some(schema) { Ok(()) } else { self.validate_schema(schema) }
+    }
+
+    fn validate_schema(&mut self, schema: SchemaIdentifier) -> Result<(), InvalidRecord> {
+        if !self.accepted.contains(&schema) && !self.is_registered(schema) {
             let expected = match self.strategy {
                 SubjectNameStrategy::TopicName => format!("subject '{}'", self.topic_subject()),
                 SubjectNameStrategy::RecordName => "its record name".to_owned(),
@@ -118,7 +123,7 @@ impl<'a> RecordValidator<'a> {
             };
             return Err(InvalidRecord::NotRegistered { schema, expected });
         }
-        self.accepted.insert(schema);
+        self.accepted.extend(self.last.replace(schema));
         Ok(())
     }
 

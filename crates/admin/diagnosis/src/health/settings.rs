@@ -32,7 +32,7 @@ pub const BROKER_KEYS: [&str; 17] = [
 const SHARED_KEYS: usize = 13;
 
 /// The number of brokers from which every partition should be replicated.
-const REPLICATED_FROM: usize = 3;
+pub(super) const REPLICATED_FROM: usize = 3;
 /// The log directories of Kafka's defaults and sample files, which many systems clean at boot.
 const TEMPORARY_DIRS: [&str; 2] = ["/tmp/kafka-logs", "/tmp/kraft-"];
 
@@ -214,7 +214,7 @@ fn check_internal_topics(topics: &[TopicObservation], brokers: usize, report: &m
 }
 
 /// A reassignment adds replicas for a while, so the smallest partition counts.
-fn replication_factor(topic: &TopicObservation) -> Option<usize> {
+pub(super) fn replication_factor(topic: &TopicObservation) -> Option<usize> {
     topic.partitions.iter().map(PartitionObservation::expected_isr).min()
 }
 

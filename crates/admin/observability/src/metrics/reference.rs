@@ -152,6 +152,7 @@ fn empty_scrape(roles: Roles) -> Scrape {
         groups: Default::default(),
         lags: Vec::new(),
         shares: Default::default(),
+        registry: Default::default(),
         dirs: Vec::new(),
         process,
     }

@@ -1,4 +1,4 @@
-//! Access to a partition that this broker leads, for its coordinators.
+//! Access to a partition that this broker leads, for its coordinators and the schema registry.
 //!
 //! A coordinator appends to the partition, reads it from the start and waits for its high watermark, all in
 //! one leader epoch. A handle rejects every operation once its epoch has ended, which fences a deposed
@@ -12,7 +12,9 @@ use std::sync::Arc;
 use log::producers::{AppendOrigin, TransactionEnd, TxnVerification};
 use log::{AppendError, Log, LogAppendInfo};
 use metadata::Image;
-use model::{ErrorCode, LeaderEpoch, Millis, Offset, PartitionIndex, Timestamp, TopicId, TopicPartition};
+use model::{
+    ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, Timestamp, TopicId, TopicPartition,
+};
 use net::Blocking;
 use replica::ReplicaRole;
 
@@ -164,6 +166,39 @@ impl LeaderHandle {
             .map_or(AppendOrigin::Client(TxnVerification::Required(None)), AppendOrigin::Coordinator);
         self.write(false, |log, epoch| log.append_from(origin, &batch, epoch, wall, &rules))
             .map_err(|error| self.convert_error(error, size, allowed))
+    }
+
+    /// Like [`LeaderHandle::append`], but only if the log ends at `expected`. Returns the new log end offset.
+    pub fn append_at(&self, expected: Offset, batch: &[u8]) -> Result<Option<Offset>, LeaderHandleError> {
+        let (now, wall) = self.now();
+        let mut state = self.partition.write();
+        let rules = state.settings.rules(wall);
+        let origin = AppendOrigin::Client(TxnVerification::Required(None));
+        let result = state.append_with(now, Some(self.epoch), true, |log, epoch| {
+            (log.end_offset() == expected)
+                .then(|| log.append_from(origin, batch, epoch, wall, &rules))
+                .transpose()
+        });
+        drop(state);
+        let (appended, _, actions) = result.map_err(|error| {
+            self.partition.waiters.wake();
+            self.convert_error(error, batch.len(), rules.batch.batch_bytes_max)
+        })?;
+        self.plane.run_actions(&self.partition, partition::PartitionActions { has_grown: true, ..actions });
+        Ok(appended.map(|it| it.last_offset.next()))
+    }
+
+    /// Returns the leader epoch of the record before `offset`.
+    pub fn epoch_before(&self, offset: Offset) -> Option<LeaderEpoch> {
+        self.partition.peek().log.as_ref().filter(|_| offset > Offset::ZERO)?.epoch_at(offset.plus(-1))
+    }
+
+    /// Returns the offset at which this epoch starts, and the followers that a clean election can choose.
+    pub fn epoch_start_and_successors(&self) -> (Offset, Vec<NodeId>) {
+        match self.partition.peek().replica.role() {
+            ReplicaRole::Leader(leader) => (leader.epoch_start(), leader.possible_successors().collect()),
+            _ => Default::default(),
+        }
     }
 
     /// Appends a transaction marker.

@@ -5,7 +5,7 @@
 //! only when replicas are added or removed, and requests hold its read lock only for a lookup.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, OnceLock, PoisonError};
 
 use disk::LentFiles;
 use locks::{RwLock, watch};
@@ -24,6 +24,7 @@ use crate::partitions::moves::DirMoves;
 use crate::partitions::partition::{Partition, PartitionActions, PartitionKey, PartitionState};
 use crate::partitions::progress::ApplyProgress;
 use crate::partitions::remote::RemoteLogManager;
+use crate::partitions::schema_validator::SchemaValidator;
 use crate::partitions::stalls::Stalls;
 use crate::partitions::traffic::RemovedPartitionStats;
 use crate::partitions::transactions::TxnHooks;
@@ -61,6 +62,8 @@ pub struct PlaneState {
     pub tracer: Arc<BatchTracer>,
     /// The interfaces to the transaction and group coordinators.
     pub txn_hooks: TxnHooks,
+    /// The interface to the schema registry.
+    pub schema_validator: OnceLock<Arc<dyn SchemaValidator>>,
     /// The end of the applied metadata. Also notifies when replicas were created or moved.
     pub applied: watch::Sender<Offset>,
     /// The applier's detailed progress, for requests that wait for their partitions.
@@ -99,6 +102,7 @@ impl PlaneState {
             sync_permits: Arc::new(Semaphore::new(syncs_max)),
             tracer: Arc::new(BatchTracer::new(sampling_ratio)),
             txn_hooks: TxnHooks::new(Arc::new(TxnCoordinatorClient::new(&options))),
+            schema_validator: OnceLock::new(),
             deletion_gate: DeletionGate::open(
                 dirs.disk.as_ref(),
                 dirs.all.iter().map(|(dir, _)| dir.clone()),

@@ -100,7 +100,7 @@ pub async fn handle_pipelined(
             break;
         }
     }
-    let mut replies = queue.append_all(image, is_current).into_iter();
+    let mut replies = queue.append_all(image, is_current).await.into_iter();
     let results = rejections.into_iter().zip(contexts).map(|(rejection, ctx)| {
         rejection.unwrap_or_else(|| replies.next().expect("the request was queued").finish(plane, ctx))
     });

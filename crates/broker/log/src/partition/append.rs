@@ -65,6 +65,20 @@ impl<'a> ValidatedBatch<'a> {
             AppendOrigin::Client(_) => validate(bytes, rules)?,
             AppendOrigin::Coordinator(_) => validate_internal(bytes, rules)?,
         };
+        Self::new(origin, bytes, valid)
+    }
+
+    /// Like [`Self::validate`] for a client's batch, and passes each record with its index to `visit`.
+    pub fn validate_and_visit(
+        origin: AppendOrigin,
+        bytes: &'a [u8],
+        rules: &ValidationRules,
+        visit: impl FnMut(i32, &records::batch::Record<'_>),
+    ) -> Result<Self, ValidationError> {
+        Self::new(origin, bytes, records::batch::validate_and_visit(bytes, rules, visit)?)
+    }
+
+    fn new(origin: AppendOrigin, bytes: &'a [u8], valid: ValidBatch) -> Result<Self, ValidationError> {
         if valid.header.size_bytes != bytes.len() {
             return Err(ValidationError::NotOneBatch);
         }

@@ -10,6 +10,7 @@
 //! | check a restart | Describe on the cluster |
 //! | list, restore, purge the trash | Describe on each topic; Read on the old topic and Create on the new one; Delete |
 //! | summary | none; it covers the topics with Describe, and lists reassignments with Describe on the cluster |
+//! | schema registry | those of the REST request; between brokers, ClusterAction on a listener for nodes |
 //! | statistics | Describe on the cluster for the node's history, and otherwise on each topic and group |
 //!
 //! Apart from taking samples, all work is done on request, so that diagnosis costs an undisturbed node nothing.
@@ -28,12 +29,14 @@ use std::sync::Arc;
 
 use auth::{Operation, RequestContext, Resource};
 use model::{ErrorCode, private_tags};
-use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, RestartCheck, SenderCheck, operation};
+use private_rpc::diagnosis::{
+    DiagnosisRequest, DiagnosisResponse, NodeFacts, RestartCheck, SenderCheck, operation,
+};
 use wire::messages::{DescribeClusterRequest, DescribeClusterResponse, text};
 
 use crate::context::NodeContext;
-use crate::{console_peers, restart_risk};
-pub use facts::set_release;
+use crate::{console_peers, restart_risk, schema_registry};
+pub use facts::{release, set_release};
 
 /// An error code with its message.
 type Rejection = (ErrorCode, String);
@@ -110,6 +113,10 @@ async fn perform(
         operation::LIST_TRASH..=operation::PURGE_TRASH => {
             return Box::pin(trash::handle(context, &ctx, request, response)).await;
         }
+        operation::CALL_REGISTRY..=operation::CHECK_REGISTRY_GROUP => {
+            response.registry = Box::pin(schema_registry::handle(context, &ctx, request)).await?;
+            return Ok(());
+        }
         operation::FACTS | operation::PROBE if is_node() => {}
         operation::LIST_LOG | operation::READ_LOG if !request.topic.is_empty() => {
             let denied = |code| (code, "this needs Describe on the topic".to_owned());
@@ -124,7 +131,9 @@ async fn perform(
     let node = context.clone();
     match request.operation {
         operation::FACTS => {
-            response.facts = Some(context.blocking.run(move || facts::collect(&node, &ctx)).await)
+            let registry = Box::pin(schema_registry::facts(context, &ctx)).await;
+            let facts = context.blocking.run(move || facts::collect(&node, &ctx)).await;
+            response.facts = Some(NodeFacts { registry, ..facts });
         }
         operation::PROBE => response.probe = Some(probe::run(context, &request).await?),
         operation::LIST_LOG => {

@@ -15,7 +15,6 @@ use tls::PeerCertificates;
 use super::UserAccess;
 use super::peers::SettingsVersion;
 use super::policy::KnownListeners;
-use crate::audit::CONSOLE_LISTENER;
 use crate::console_protocol::{ConsoleRequest, ConsoleResponse};
 use crate::server::SaslSession;
 
@@ -120,11 +119,11 @@ impl UserAccess {
         let (audit, from) = (&self.context.audit, from.to_canonical());
         match verified {
             Ok(identity) => {
-                audit.logged_in(identity.principal(), from, identity.mechanism);
+                audit.logged_in(self.service, identity.principal(), from, identity.mechanism);
                 Ok(identity)
             }
             Err(reason) => {
-                audit.authentication_failed(CONSOLE_LISTENER, from, claimed.as_deref(), &reason);
+                audit.authentication_failed(self.service, from, claimed.as_deref(), &reason);
                 tokio::time::sleep(self.context.config.security.failed_authentication_delay).await;
                 Err(LoginError(message))
             }

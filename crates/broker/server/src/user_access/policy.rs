@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use auth::sasl::Scram;
-use config::{ClientAuth, Protocol};
+use config::Protocol;
 use futures_util::future::join_all;
 use metadata::{BrokerRegistration, Image};
 use model::{Mechanism, NodeId};
@@ -182,13 +182,12 @@ impl UserAccess {
     fn methods(&self, known: &KnownListeners) -> LoginMethods {
         let has_scram = Scram::ALL.iter().any(|scram| known.accepts(scram.mechanism()));
         let mut own = known.listeners.iter().filter(|(broker, _)| *broker == self.context.node);
-        let http_tls = self.context.config.http.as_ref().and_then(|http| http.tls.as_ref());
         LoginMethods {
             password: has_scram || known.accepts(Mechanism::Plain),
             delegation_token: has_scram && self.context.token_secret.is_some(),
             oauth_bearer: known.accepts(Mechanism::OAuthBearer),
             certificate: own.any(|(_, it)| it.requires_certificate && it.mechanisms.is_empty())
-                && http_tls.is_some_and(|tls| tls.client_auth != ClientAuth::None),
+                && self.requests_certificates,
         }
     }
 }

@@ -27,6 +27,8 @@ pub struct DiagnosisRequest {
     pub trash: Option<TrashQuery>,
     /// In every version, tag 13, default null.
     pub sender_secret: Option<String>,
+    /// In every version, tag 14, default null.
+    pub registry: Option<RegistryRequest>,
 }
 
 impl Message for DiagnosisRequest {
@@ -62,6 +64,9 @@ impl Wire for DiagnosisRequest {
         if self.sender_secret.is_some() {
             tags.put(13, &self.sender_secret, form)?;
         }
+        if self.registry.is_some() {
+            tags.put(14, &self.registry, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -79,6 +84,7 @@ impl Wire for DiagnosisRequest {
             log: None,
             trash: None,
             sender_secret: None,
+            registry: None,
         };
         reader.tags(form, |tag, reader| {
             match tag {
@@ -87,6 +93,7 @@ impl Wire for DiagnosisRequest {
                 11 => record.log = Wire::get(form, reader)?,
                 12 => record.trash = Wire::get(form, reader)?,
                 13 => record.sender_secret = Wire::get(form, reader)?,
+                14 => record.registry = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -134,6 +141,8 @@ pub struct DiagnosisResponse {
     pub restore: Option<RestorePlan>,
     /// In every version, tag 16, default null.
     pub sender: Option<SenderCheck>,
+    /// In every version, tag 17, default null.
+    pub registry: Option<RegistryResponse>,
 }
 
 impl Message for DiagnosisResponse {
@@ -191,6 +200,9 @@ impl Wire for DiagnosisResponse {
         if self.sender.is_some() {
             tags.put(16, &self.sender, form)?;
         }
+        if self.registry.is_some() {
+            tags.put(17, &self.registry, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -214,6 +226,7 @@ impl Wire for DiagnosisResponse {
             trash: None,
             restore: None,
             sender: None,
+            registry: None,
         };
         reader.tags(form, |tag, reader| {
             match tag {
@@ -230,6 +243,7 @@ impl Wire for DiagnosisResponse {
                 14 => record.trash = Wire::get(form, reader)?,
                 15 => record.restore = Wire::get(form, reader)?,
                 16 => record.sender = Wire::get(form, reader)?,
+                17 => record.registry = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -267,6 +281,8 @@ pub struct NodeFacts {
     pub quorum: Option<QuorumFacts>,
     /// In every version, tag 2, default null.
     pub console: Option<ConsoleFacts>,
+    /// In every version, tag 3, default null.
+    pub registry: Option<RegistryFacts>,
 }
 
 impl Wire for NodeFacts {
@@ -293,6 +309,9 @@ impl Wire for NodeFacts {
         if self.console.is_some() {
             tags.put(2, &self.console, form)?;
         }
+        if self.registry.is_some() {
+            tags.put(3, &self.registry, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -311,12 +330,14 @@ impl Wire for NodeFacts {
             records: None,
             quorum: None,
             console: None,
+            registry: None,
         };
         reader.tags(form, |tag, reader| {
             match tag {
                 0 => record.records = Wire::get(form, reader)?,
                 1 => record.quorum = Wire::get(form, reader)?,
                 2 => record.console = Wire::get(form, reader)?,
+                3 => record.registry = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -326,6 +347,58 @@ impl Wire for NodeFacts {
 }
 
 impl NullableStruct for NodeFacts {
+    const IS_TAGGED: bool = true;
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RegistryFacts {
+    /// In every version.
+    pub is_enabled: bool,
+    /// In every version.
+    pub settings: String,
+    /// In every version.
+    pub error: String,
+    /// In every version.
+    pub read_only_reason: String,
+    /// In every version.
+    pub id_conflicts: i32,
+    /// In every version.
+    pub skipped_records: i32,
+    /// In every version.
+    pub unvalidated_topics: Vec<String>,
+}
+
+impl Wire for RegistryFacts {
+    const SIZE_MIN: usize = <bool as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <Vec<String> as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.is_enabled.put(form, out)?;
+        self.settings.put(form, out)?;
+        self.error.put(form, out)?;
+        self.read_only_reason.put(form, out)?;
+        self.id_conflicts.put(form, out)?;
+        self.skipped_records.put(form, out)?;
+        self.unvalidated_topics.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            is_enabled: Wire::get(form, reader)?,
+            settings: Wire::get(form, reader)?,
+            error: Wire::get(form, reader)?,
+            read_only_reason: Wire::get(form, reader)?,
+            id_conflicts: Wire::get(form, reader)?,
+            skipped_records: Wire::get(form, reader)?,
+            unvalidated_topics: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl NullableStruct for RegistryFacts {
     const IS_TAGGED: bool = true;
 }
 
@@ -2226,4 +2299,112 @@ impl Wire for TrashChange {
         })?;
         Ok(record)
     }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RegistryRequest {
+    /// In every version.
+    pub method: String,
+    /// In every version.
+    pub target: Vec<u8>,
+    /// In every version.
+    pub body: Vec<u8>,
+    /// In every version.
+    pub principal: String,
+    /// In every version.
+    pub address: String,
+    /// In every version.
+    pub only_original_fields: bool,
+    /// In every version.
+    pub topic_id: Uuid,
+    /// In every version.
+    pub offset: i64,
+    /// In every version.
+    pub last_epoch: i32,
+}
+
+impl Wire for RegistryRequest {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <Vec<u8> as Wire>::SIZE_MIN + <Vec<u8> as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <Uuid as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.method.put(form, out)?;
+        self.target.put(form, out)?;
+        self.body.put(form, out)?;
+        self.principal.put(form, out)?;
+        self.address.put(form, out)?;
+        self.only_original_fields.put(form, out)?;
+        self.topic_id.put(form, out)?;
+        self.offset.put(form, out)?;
+        self.last_epoch.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            method: Wire::get(form, reader)?,
+            target: Wire::get(form, reader)?,
+            body: Wire::get(form, reader)?,
+            principal: Wire::get(form, reader)?,
+            address: Wire::get(form, reader)?,
+            only_original_fields: Wire::get(form, reader)?,
+            topic_id: Wire::get(form, reader)?,
+            offset: Wire::get(form, reader)?,
+            last_epoch: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl NullableStruct for RegistryRequest {
+    const IS_TAGGED: bool = true;
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RegistryResponse {
+    /// In every version.
+    pub status: i16,
+    /// In every version.
+    pub body: Vec<u8>,
+    /// In every version.
+    pub topic_id: Uuid,
+    /// In every version.
+    pub offset: i64,
+    /// In every version.
+    pub leader_epoch: i32,
+    /// In every version.
+    pub has_diverged: bool,
+}
+
+impl Wire for RegistryResponse {
+    const SIZE_MIN: usize = <i16 as Wire>::SIZE_MIN + <Vec<u8> as Wire>::SIZE_MIN + <Uuid as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.status.put(form, out)?;
+        self.body.put(form, out)?;
+        self.topic_id.put(form, out)?;
+        self.offset.put(form, out)?;
+        self.leader_epoch.put(form, out)?;
+        self.has_diverged.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            status: Wire::get(form, reader)?,
+            body: Wire::get(form, reader)?,
+            topic_id: Wire::get(form, reader)?,
+            offset: Wire::get(form, reader)?,
+            leader_epoch: Wire::get(form, reader)?,
+            has_diverged: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl NullableStruct for RegistryResponse {
+    const IS_TAGGED: bool = true;
 }

@@ -14,7 +14,7 @@
 use model::{ErrorCode, Offset, Timestamp};
 
 use crate::batch::header::{BatchError, BatchHeader, HEADER_BYTES, PREFIX_BYTES, TimestampType};
-use crate::batch::records::{DECOMPRESSED_BYTES_MAX, RecordError};
+use crate::batch::records::{DECOMPRESSED_BYTES_MAX, Record, RecordError};
 use crate::batch::split::BatchRef;
 use crate::codec::{self, Codec, CodecError};
 
@@ -149,6 +149,16 @@ fn complete_batch_size(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
 
 /// Validates the batch at the start of `bytes`. Trailing bytes are ignored.
 pub fn validate(bytes: &[u8], rules: &ValidationRules) -> Result<ValidBatch, ValidationError> {
+    validate_and_visit(bytes, rules, |_, _| {})
+}
+
+/// Like [`validate`], and passes each record with its index to `visit`, so that further checks need no second
+/// decompression.
+pub fn validate_and_visit(
+    bytes: &[u8],
+    rules: &ValidationRules,
+    visit: impl FnMut(i32, &Record<'_>),
+) -> Result<ValidBatch, ValidationError> {
     let batch = BatchRef::parse_unchecked(bytes)?;
     let header = batch.header;
     if header.base_offset != Offset::ZERO {
@@ -159,7 +169,7 @@ pub fn validate(bytes: &[u8], rules: &ValidationRules) -> Result<ValidBatch, Val
     }
     batch.check_crc()?;
     check_header(&header)?;
-    check_records(&batch, rules)
+    check_records(&batch, rules, visit)
 }
 
 /// Validates a batch that this node built. Checks the size and the CRC, but not the records.
@@ -201,7 +211,11 @@ struct InvalidRecords {
     has_invalid_timestamp: bool,
 }
 
-fn check_records(batch: &BatchRef<'_>, rules: &ValidationRules) -> Result<ValidBatch, ValidationError> {
+fn check_records(
+    batch: &BatchRef<'_>,
+    rules: &ValidationRules,
+    mut visit: impl FnMut(i32, &Record<'_>),
+) -> Result<ValidBatch, ValidationError> {
     let codec = batch.header.codec().unwrap_or(Codec::None);
     let check_offset_deltas = codec != Codec::None && !rules.is_rewritten;
     codec::check_frame_format(codec, &batch.bytes()[HEADER_BYTES..])?;
@@ -227,6 +241,7 @@ fn check_records(batch: &BatchRef<'_>, rules: &ValidationRules) -> Result<ValidB
         if record.timestamp > max_timestamp.0 {
             max_timestamp = (record.timestamp, index);
         }
+        visit(index, &record);
     }
     invalid.check()?;
     Ok(ValidBatch {

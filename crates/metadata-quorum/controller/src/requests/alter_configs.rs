@@ -172,6 +172,7 @@ fn validate(
             }
             TopicName::new(name)?;
             config::alter::topic(existing, after, &view.layers())?;
+            config::alter::registry_topic(name, existing, after)?;
             let exists = view.image.topic(name);
             exists.map(drop).ok_or_else(|| AlterConfigsError::UnknownTopic(name.to_owned()))
         }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use metadata::ConfigResource;
 use model::{ErrorCode, NodeId};
 use record_schemas::metadata::MetadataRecord;
 use wire::messages::create_partitions_request::CreatePartitionsTopic;
@@ -55,6 +56,9 @@ pub enum CreatePartitionsError {
     /// The request exceeds the partition limit.
     #[error("Excessively large number of partitions per request.")]
     TooMany,
+    /// The topic is that of the schema registry.
+    #[error("The schema registry's topic must keep its one partition.")]
+    RegistryTopic,
 }
 
 impl CreatePartitionsError {
@@ -66,7 +70,7 @@ impl CreatePartitionsError {
             Self::Same(_) | Self::Fewer { .. } => ErrorCode::InvalidPartitions,
             Self::Assignments { .. } => ErrorCode::InvalidReplicaAssignment,
             Self::Layout(error) => error.code(),
-            Self::TooMany => ErrorCode::PolicyViolation,
+            Self::TooMany | Self::RegistryTopic => ErrorCode::PolicyViolation,
         }
     }
 }
@@ -124,6 +128,10 @@ fn add(
     if requested < current {
         let name = topic.name.to_string();
         return Err(CreatePartitionsError::Fewer { name, current, requested: topic.count });
+    }
+    let configs = view.image.configs(&ConfigResource::topic(&topic.name));
+    if configs.is_some_and(|configs| config::is_registry_topic(&topic.name, configs)) {
+        return Err(CreatePartitionsError::RegistryTopic);
     }
     let added = requested - current;
     if already_added.saturating_add(added) > PARTITIONS_PER_REQUEST_MAX {

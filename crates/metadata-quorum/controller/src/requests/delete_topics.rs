@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use config::{DELETION_PROTECTION, has_deletion_protection};
 use metadata::ConfigResource;
 use model::{ErrorCode, TopicId};
 use record_schemas::metadata::{MetadataRecord, RemoveTopicRecord, TopicDeletion};
@@ -24,7 +25,7 @@ pub enum DeleteTopicError {
         has_code: bool,
     },
     /// `deletion.protection.enable` is true.
-    #[error("Topic '{0}' is protected. To delete it, first set {PROTECTION}=false on the topic.")]
+    #[error("Topic '{0}' is protected. To delete it, first set {DELETION_PROTECTION}=false on the topic.")]
     Protected(String),
     /// Both a name and an id were given.
     #[error("You may not specify both topic name and topic id.")]
@@ -62,7 +63,6 @@ impl DeleteTopicError {
     }
 }
 
-const PROTECTION: &str = "deletion.protection.enable";
 /// The first request version that supports TOPIC_DELETION_DISABLED.
 const DISABLED_FROM: i16 = 3;
 
@@ -137,11 +137,9 @@ impl Duplicates {
 
 fn check_protection(view: &ControllerView<'_>, id: TopicId) -> Result<TopicId, DeleteTopicError> {
     let name = view.image.topic_by_id(id).map_or("", |topic| topic.name.as_str());
-    match view.image.configs(&ConfigResource::topic(name)).and_then(|configs| configs.get(PROTECTION)) {
-        Some(value) if value.trim().eq_ignore_ascii_case("true") => {
-            Err(DeleteTopicError::Protected(name.to_owned()))
-        }
-        _ => Ok(id),
+    match view.image.configs(&ConfigResource::topic(name)).is_some_and(has_deletion_protection) {
+        true => Err(DeleteTopicError::Protected(name.to_owned())),
+        false => Ok(id),
     }
 }
 

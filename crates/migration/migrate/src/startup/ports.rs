@@ -47,12 +47,13 @@ impl PortCheck {
             }
         }
         // A node takes another port if the default one is in use.
-        if let Some(http) = config.http.as_ref().filter(|http| http.is_explicit) {
+        for http in config.http.iter().chain(&config.schema_registry.listener).filter(|http| http.is_explicit)
+        {
             match TcpNetwork.bind(&http.address).await {
                 Ok(bound) => self.bound.push(bound),
                 Err(cause) => findings.push(refusal(
                     id,
-                    ListenError::Address { address: http.address.clone(), cause },
+                    ListenError::Address { key: http.key, address: http.address.clone(), cause },
                     "",
                 )),
             }

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use model::{Offset, Timestamp};
+use model::{Mutant, Offset, Timestamp};
 use serde::Serialize;
 
 use crate::definition::StoredSchema;
@@ -76,7 +76,8 @@ impl<'a> Batch<'a> {
 
     pub fn record_highest_id(&mut self, context: &Context) {
         let highest_id = self.after.highest_id(context).expect("the context has had a version");
-        if self.after.recorded_highest_ids.get(context) != Some(&highest_id) {
+        let is_recorded = self.after.recorded_highest_ids.get(context) == Some(&highest_id);
+        if !is_recorded && !Mutant::HighestSchemaIdForgotten.is_planted() {
             self.put(Key::HighestId(context.clone()), &HighestIdValue { highest_id });
         }
     }

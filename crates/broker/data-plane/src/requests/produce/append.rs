@@ -4,6 +4,7 @@
 //! `acks=0`: its failure closes the connection, and no later request may then take effect.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use auth::RequestContext;
 use bytes::Bytes;
@@ -19,14 +20,18 @@ use tokio::time::Instant;
 use crate::partitions::batch_traces::AppendTiming;
 use crate::partitions::partition::{LeaderAppendError, Partition, PartitionActions, PartitionKey};
 use crate::partitions::plane::PlaneState;
+use crate::partitions::schema_validator::UnvalidatedBatch;
 use crate::partitions::traffic::TrafficCounter;
 use crate::requests::produce::pending::PendingAppend;
 use crate::requests::produce::reply::{ProduceError, ProduceReply, ResultSlot};
 use crate::requests::produce::{Acks, recompress, rejections};
+use crate::settings::TopicSettings;
 
 /// The maximum number of batches of one partition that are handled together. It bounds the time under the
 /// partition lock, and the memory for recompressed batches.
 const COALESCED_MAX: usize = 32;
+/// The time for which the requests of one pass wait for the schema registry. It delays their connection.
+const SCHEMA_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// A batch of a request, before its validation.
 pub(super) struct QueuedBatch<'a> {
@@ -60,6 +65,18 @@ struct Appender<'a> {
     now: Millis,
     wall: Timestamp,
     requested_at: Option<Instant>,
+    /// The end of the wait for the schema registry, once a batch needs it.
+    schema_deadline: Option<Instant>,
+}
+
+/// The settings with which the batches of a partition are appended.
+struct AppendSettings {
+    rules: LeaderAppendRules,
+    codec: Option<TopicCodec>,
+    /// The index of the log directory.
+    dir: usize,
+    /// The topic's settings, if it validates schemas.
+    validated: Option<Arc<TopicSettings>>,
 }
 
 /// The result of one write, which holds one or more batches.
@@ -101,7 +118,7 @@ impl<'a> AppendQueue<'a> {
     ///
     /// Unless `is_current`, the partitions lag behind `image`, as they do while a disk hangs. One that has a newer leader
     /// epoch by now accepts no records, because no follower would fetch them and a failover would truncate them.
-    pub(super) fn append_all(self, image: &Image, is_current: bool) -> Vec<ProduceReply> {
+    pub(super) async fn append_all(self, image: &Image, is_current: bool) -> Vec<ProduceReply> {
         let Self { plane, mut batches, replies, requested_at, .. } = self;
         if replies
             .split_last()
@@ -112,7 +129,15 @@ impl<'a> AppendQueue<'a> {
         }
         let clock = &plane.options.clock;
         let (now, wall) = (clock.now(), clock.wall());
-        let mut appender = Appender { plane, replies, last_request: usize::MAX, now, wall, requested_at };
+        let mut appender = Appender {
+            plane,
+            replies,
+            last_request: usize::MAX,
+            now,
+            wall,
+            requested_at,
+            schema_deadline: None,
+        };
         for same in batches.chunk_by_mut(|one, other| (one.key, one.acks) == (other.key, other.acks)) {
             let (topic, index) = same[0].key;
             let has_published_epoch = |partition: &Partition| {
@@ -124,7 +149,9 @@ impl<'a> AppendQueue<'a> {
             });
             match found {
                 Ok(partition) => {
-                    same.chunks_mut(COALESCED_MAX).for_each(|batches| appender.append(&partition, batches));
+                    for batches in same.chunks_mut(COALESCED_MAX) {
+                        appender.append(&partition, batches).await;
+                    }
                 }
                 Err(code) => {
                     for batch in same {
@@ -139,20 +166,21 @@ impl<'a> AppendQueue<'a> {
 
 impl Appender<'_> {
     /// Appends batches that have the same `acks`.
-    fn append(&mut self, partition: &Arc<Partition>, batches: &mut [QueuedBatch<'_>]) {
+    async fn append(&mut self, partition: &Arc<Partition>, batches: &mut [QueuedBatch<'_>]) {
         partition.traffic.add(TrafficCounter::Produced, batches.len());
         let appending = self.requested_at.map(|_| Instant::now());
-        let (rules, codec, dir) = match self.check_partition(partition, batches[0].acks) {
-            Ok(settings) => settings,
-            Err(error) => {
-                for batch in batches {
-                    // An error of the batch itself takes precedence, because a retry would not help.
-                    let own = batch.parse().err();
-                    self.fail(partition, batch, own.as_ref().unwrap_or(&error));
+        let AppendSettings { rules, codec, dir, validated: settings } =
+            match self.check_partition(partition, batches[0].acks) {
+                Ok(settings) => settings,
+                Err(error) => {
+                    for batch in batches {
+                        // An error of the batch itself takes precedence, because a retry would not help.
+                        let own = batch.parse().err();
+                        self.fail(partition, batch, own.as_ref().unwrap_or(&error));
+                    }
+                    return;
                 }
-                return;
-            }
-        };
+            };
         // Validate outside the lock, so that other requests do not wait for it.
         let mut validated = Vec::with_capacity(batches.len());
         let mut accepted = Vec::with_capacity(batches.len());
@@ -162,10 +190,30 @@ impl Appender<'_> {
             }
             let prepared = batch.prepare(&rules, codec);
             let batch = &*batch;
-            let validate = |(origin, bytes_in)| {
-                Ok((ValidatedBatch::validate(origin, &batch.records, &rules.batch)?, bytes_in))
+            let checked = match (prepared, settings.as_ref().zip(self.plane.schema_validator.get())) {
+                (Err(error), _) => Err(error),
+                (Ok((origin, bytes_in)), None) => {
+                    ValidatedBatch::validate(origin, &batch.records, &rules.batch)
+                        .map_or_else(|error| Err(error.into()), |valid| Ok((valid, bytes_in)))
+                }
+                (Ok((origin, bytes_in)), Some((settings, validator))) => {
+                    let (topic, strategies) =
+                        (partition.name.topic.as_str(), &settings.topic.schema_validation);
+                    let batch = UnvalidatedBatch {
+                        topic,
+                        strategies,
+                        origin,
+                        bytes: &batch.records,
+                        rules: rules.batch,
+                    };
+                    let deadline =
+                        *self.schema_deadline.get_or_insert_with(|| Instant::now() + SCHEMA_WAIT_MAX);
+                    let checked = validator.validate(batch, deadline).await;
+                    self.now = self.plane.options.clock.now();
+                    checked.map_or_else(|error| Err(error.into()), |valid| Ok((valid, bytes_in)))
+                }
             };
-            match prepared.and_then(validate) {
+            match checked {
                 Ok((valid, bytes_in)) => {
                     validated.push(valid);
                     accepted.push((batch, bytes_in));
@@ -173,13 +221,27 @@ impl Appender<'_> {
                 Err(error) => self.fail(partition, batch, &error),
             }
         }
+        self.write_all(partition, accepted, validated, (&rules, dir), appending);
+        // Release the memory of recompressed batches.
+        batches.iter_mut().for_each(|batch| batch.records = Bytes::new());
+    }
+
+    /// Appends the validated batches, with as few writes as possible. `accepted` has their requests and sizes as sent.
+    fn write_all(
+        &mut self,
+        partition: &Arc<Partition>,
+        mut accepted: Vec<(&QueuedBatch<'_>, usize)>,
+        mut validated: Vec<ValidatedBatch<'_>>,
+        (rules, dir): (&LeaderAppendRules, usize),
+        appending: Option<Instant>,
+    ) {
         let mut next = 0;
         while let Some(&(first, _)) = accepted.get(next) {
             let hash = || self.replies[first.request].partition_hash(first.slot);
             let header = validated[next].header();
             let admitted = rejections::check(&first.ctx.peer, hash, header);
             let write = |()| {
-                self.write(partition, &validated[next..], first.acks, &rules, dir).map_err(|error| {
+                self.write(partition, &validated[next..], first.acks, rules, dir).map_err(|error| {
                     match rejections::is_retriable_gap(&first.ctx.peer, hash, header, &error) {
                         true => ProduceError::Repeated(ErrorCode::NotLeaderOrFollower),
                         false => error.into(),
@@ -206,23 +268,23 @@ impl Appender<'_> {
                 }
             }
         }
-        // Release the memory of recompressed batches.
-        batches.iter_mut().for_each(|batch| batch.records = Bytes::new());
     }
 
-    /// Checks that a client may append now. Returns the validation rules, the topic's codec and the log
-    /// directory.
-    fn check_partition(
-        &self,
-        partition: &Partition,
-        acks: Acks,
-    ) -> Result<(LeaderAppendRules, Option<TopicCodec>, usize), ProduceError> {
+    /// Checks that a client may append now.
+    fn check_partition(&self, partition: &Partition, acks: Acks) -> Result<AppendSettings, ProduceError> {
         let mut state = partition.peek();
         state.check_append(acks == Acks::All)?;
         let (rules, codec, dir) = (state.settings.rules(self.wall), state.settings.codec(), state.dir);
+        let validated = state
+            .settings
+            .topic
+            .schema_validation
+            .iter()
+            .any(Option::is_some)
+            .then(|| state.settings.clone());
         drop(state);
         self.plane.dirs.check_append(dir, &self.plane.trash.dirs)?;
-        Ok((rules, codec, dir))
+        Ok(AppendSettings { rules, codec, dir, validated })
     }
 
     /// Appends the first batch and those that fit into the same write, under the partition lock.

@@ -19,6 +19,7 @@ use wire::messages::{BrokerId, ProduceRequest, ProduceResponse, StrBytes, text};
 
 use crate::partitions::partition::{LeaderAppendError, PartitionKey};
 use crate::partitions::plane::PlaneState;
+use crate::partitions::schema_validator::SchemaError;
 use crate::requests::hints;
 use crate::requests::produce::pending::{PendingAppend, wait};
 use crate::requests::produce::{Acks, rejections};
@@ -42,6 +43,17 @@ pub(super) enum ProduceError {
     Append(#[from] LeaderAppendError),
     #[error(transparent)]
     DiskFull(#[from] LowDiskSpace),
+    #[error(transparent)]
+    Schema(SchemaError),
+}
+
+impl From<SchemaError> for ProduceError {
+    fn from(error: SchemaError) -> Self {
+        match error {
+            SchemaError::Batch(error) => error.into(),
+            error => Self::Schema(error),
+        }
+    }
 }
 
 impl From<AppendError> for ProduceError {
@@ -69,6 +81,9 @@ impl ProduceError {
             Self::Append(error) => error.code(),
             // Clients refresh their metadata and retry until their delivery timeout.
             Self::DiskFull(_) => ErrorCode::KafkaStorageError,
+            // Every client retries it, and knows that the batch was not appended.
+            Self::Schema(SchemaError::Unavailable(_)) => ErrorCode::NotEnoughReplicas,
+            Self::Schema(_) => ErrorCode::InvalidRecord,
         }
     }
 }
@@ -229,18 +244,19 @@ fn set_code(response: &mut PartitionProduceResponse, code: ErrorCode) {
 }
 
 fn record_errors(error: &ProduceError, message: Option<StrBytes>) -> Vec<BatchIndexAndErrorMessage> {
-    let ProduceError::Append(LeaderAppendError::Append(AppendError::Invalid(invalid))) = error else {
-        return Vec::new();
+    let entry = |index, message| {
+        BatchIndexAndErrorMessage::default().with_batch_index(index).with_batch_index_error_message(message)
     };
-    let indexes = match invalid {
-        ValidationError::Records { indexes, .. } => indexes.as_slice(),
-        ValidationError::Record(RecordError::OffsetDelta { index, .. }) => std::slice::from_ref(index),
+    let indexes = match error {
+        ProduceError::Schema(SchemaError::Rejected(records)) => {
+            return records.iter().map(|(index, reason)| entry(*index, Some(text(reason)))).collect();
+        }
+        ProduceError::Append(LeaderAppendError::Append(AppendError::Invalid(invalid))) => match invalid {
+            ValidationError::Records { indexes, .. } => indexes.as_slice(),
+            ValidationError::Record(RecordError::OffsetDelta { index, .. }) => std::slice::from_ref(index),
+            _ => &[],
+        },
         _ => &[],
     };
-    let errors = indexes.iter().map(|&index| {
-        BatchIndexAndErrorMessage::default()
-            .with_batch_index(index)
-            .with_batch_index_error_message(message.clone())
-    });
-    errors.collect()
+    indexes.iter().map(|&index| entry(index, message.clone())).collect()
 }

@@ -24,6 +24,11 @@ pub fn set_release(release: &'static str) {
     RELEASE.get_or_init(|| release);
 }
 
+/// Returns the release of this process.
+pub fn release() -> &'static str {
+    RELEASE.get().copied().unwrap_or(env!("CARGO_PKG_VERSION"))
+}
+
 /// Collects the facts. Blocks on the file system.
 pub(super) fn collect(context: &NodeContext, ctx: &RequestContext) -> NodeFacts {
     let (versioned, config) = (context.published.get(), &context.config);
@@ -36,7 +41,7 @@ pub(super) fn collect(context: &NodeContext, ctx: &RequestContext) -> NodeFacts 
     let is_hidden = |name: &str| !ctx.authorize_silently(Operation::Describe, Resource::topic(name));
     let hidden_topics = versioned.image.topics().filter(|topic| is_hidden(topic.name.as_str())).count();
     NodeFacts {
-        release: RELEASE.get().copied().unwrap_or(env!("CARGO_PKG_VERSION")).to_owned(),
+        release: release().to_owned(),
         open_files_max: number(disk::descriptors::soft_limit()),
         connections: number(listeners.connections),
         connections_max: number(disk::descriptors::connections_max()),
@@ -52,6 +57,7 @@ pub(super) fn collect(context: &NodeContext, ctx: &RequestContext) -> NodeFacts 
             open_keys: context.diagnosis.open_console_keys.get().cloned().unwrap_or_default(),
             requires_authentication: config.requires_authentication(),
         }),
+        registry: None,
     }
 }
 

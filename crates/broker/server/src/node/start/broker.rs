@@ -18,6 +18,7 @@ use locks::watch;
 use log::dirs::DirGuard;
 use model::recovery::is_metadata_gap;
 use model::{BrokerEpoch, DirectoryId, Offset};
+use registry_runtime::{RegistryOptions, SchemaRegistry};
 use remote_storage::RemoteStorage;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -105,6 +106,7 @@ impl NodeStartup {
         groups.set_share_state_client(states);
         let query_connections = self.peers("queries");
         let broker = BrokerComponents {
+            registry: self.open_registry(&data, &groups, published, links),
             data,
             groups,
             transactions,
@@ -250,6 +252,29 @@ impl NodeStartup {
     ) -> SharePersister {
         let peers = self.peers("keeps-share-groups");
         SharePersister::new(self.config.node_id, local, topics.clone(), published.clone(), peers)
+    }
+
+    fn open_registry(
+        &self,
+        data: &Arc<DataPlane>,
+        groups: &Arc<GroupCoordinator>,
+        published: &PublishedMetadata,
+        links: &ControllerLink,
+    ) -> Arc<SchemaRegistry> {
+        let options = RegistryOptions {
+            config: self.config.clone(),
+            cluster: self.identity.cluster.clone(),
+            release: crate::handlers::diagnosis::release(),
+            published: published.clone(),
+            controllers: links.clone(),
+            data: data.clone(),
+            groups: groups.clone(),
+            blocking: self.options.blocking.clone(),
+            clock: self.options.clock.clone(),
+        };
+        let registry = SchemaRegistry::new(options, |purpose| self.peers(purpose));
+        registry.start();
+        registry
     }
 
     /// Creates a pool of connections to other brokers. `purpose` becomes part of the client id.

@@ -1,0 +1,49 @@
+//! Settings of the built-in schema registry (`schema.registry.*`), and the rules for its topic.
+
+use model::SCHEMAS_TOPIC;
+
+use crate::layers::Overrides;
+use crate::monitoring::{self, HttpListener};
+use crate::reader::Reader;
+use crate::roles::Roles;
+use crate::security::TlsConfig;
+
+/// The key of the registry's address.
+pub const REGISTRY_LISTENER: &str = "schema.registry.listener";
+/// The topic config that rejects the deletion of a topic.
+pub const DELETION_PROTECTION: &str = "deletion.protection.enable";
+
+/// The settings of the built-in schema registry. A broker without the listener uses the others too, because it may lead
+/// `_schemas` or validate records.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BuiltInRegistryConfig {
+    /// `schema.registry.listener`, if it is set and the node is a broker.
+    pub listener: Option<HttpListener>,
+    /// `schema.registry.compatibility.level`, in upper case.
+    pub compatibility_level: String,
+    /// `schema.registry.group.id`.
+    pub group: String,
+}
+
+/// `mtls` is a broker listener whose clients' certificates the registry's listener requests.
+pub(crate) fn read(reader: &mut Reader<'_>, roles: Roles, mtls: Option<&TlsConfig>) -> BuiltInRegistryConfig {
+    let listener = monitoring::read_listener(reader, REGISTRY_LISTENER, "127.0.0.1:8081", mtls);
+    let text = |key| reader.text(key).unwrap_or_default();
+    BuiltInRegistryConfig {
+        listener: listener.filter(|_| roles != Roles::Controller),
+        compatibility_level: text("schema.registry.compatibility.level").to_uppercase(),
+        group: text("schema.registry.group.id"),
+    }
+}
+
+/// Whether a topic with these configs cannot be deleted.
+pub fn has_deletion_protection(overrides: &Overrides) -> bool {
+    overrides.get(DELETION_PROTECTION).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}
+
+/// Whether a topic is the one of the built-in registry, which must keep one partition and `cleanup.policy=compact`.
+///
+/// The name alone does not decide, because the topic may belong to another registry.
+pub fn is_registry_topic(name: &str, overrides: &Overrides) -> bool {
+    name == SCHEMAS_TOPIC && has_deletion_protection(overrides)
+}
