@@ -5,6 +5,7 @@
 
 mod listener;
 mod pool;
+mod schema_registry;
 mod status;
 
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::config_value::ConfigValue;
 pub use listener::{Authentication, Listener, ListenerType, OAuth};
 pub use pool::{Mount, PodTemplate, Pool, Role, Storage};
+pub use schema_registry::SchemaRegistry;
 pub use status::{BrokerAddress, KastleStatus, ListenerStatus, NodeStatus, Rollout};
 
 /// The desired state of a cluster. If it is empty, the cluster has three nodes with both roles, and one listener
@@ -63,6 +65,9 @@ pub struct KastleSpec {
     /// Remote storage for topics with `remote.storage.enable=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tiered_storage: Option<TieredStorage>,
+    /// Enables the schema registry on all brokers; `{}` gives the defaults. Removing the field keeps the schemas.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schema_registry: Option<SchemaRegistry>,
     /// Metrics, alerts, dashboards and logs.
     pub monitoring: Monitoring,
     /// Other namespaces whose KastleTopics and KastleUsers this cluster accepts.
@@ -177,6 +182,11 @@ impl KastleSpec {
         self.pools.iter().find(|pool| pool.name == name)
     }
 
+    /// Returns the schema registry if the nodes of a pool serve it.
+    pub(crate) fn registry_of(&self, pool: &Pool) -> Option<&SchemaRegistry> {
+        self.schema_registry.as_ref().filter(|_| pool.is_broker())
+    }
+
     /// Returns the desired number of nodes with a role.
     pub fn replicas(&self, role: Role) -> u32 {
         self.pools.iter().filter(|pool| pool.roles.contains(&role)).map(|pool| pool.replicas).sum()
@@ -199,6 +209,7 @@ impl Default for KastleSpec {
             authorization: Authorization::default(),
             certificates: Certificates::default(),
             tiered_storage: None,
+            schema_registry: None,
             monitoring: Monitoring::default(),
             tenants: Vec::new(),
         }

@@ -10,12 +10,13 @@ use config::{Scope, Update};
 use crate::cluster::{KastleSpec, Role};
 
 pub(crate) const MIN_ISR: &str = "min.insync.replicas";
+const OFFSETS_FACTOR: &str = "offsets.topic.replication.factor";
 /// The replication factor of new topics in a cluster with enough brokers.
 const REPLICATION_FACTOR: u32 = 3;
 
 /// Each internal topic, with the keys of its replication factor and of its own minimum ISR.
 pub(crate) const INTERNAL_TOPICS: [(&str, &str, Option<&str>); 3] = [
-    (model::OFFSETS_TOPIC, "offsets.topic.replication.factor", None),
+    (model::OFFSETS_TOPIC, OFFSETS_FACTOR, None),
     (
         model::TRANSACTIONS_TOPIC,
         "transaction.state.log.replication.factor",
@@ -29,7 +30,7 @@ pub(crate) const INTERNAL_TOPICS: [(&str, &str, Option<&str>); 3] = [
 ];
 
 /// Keys that the operator owns, with the fix. An entry that ends with a dot is a prefix.
-const OWNED: [(&[&str], &str); 9] = [
+const OWNED: [(&[&str], &str); 10] = [
     (
         &[
             "node.id",
@@ -60,6 +61,7 @@ const OWNED: [(&[&str], &str); 9] = [
     (&["broker.rack"], "use spec.rack"),
     (&["authorizer.class.name", "super.users", "allow.everyone.if.no.acl.found"], "use spec.authorization"),
     (&["http.listener", "http.listener."], "use spec.monitoring"),
+    (&["schema.registry.listener", "schema.registry.listener."], "use spec.schemaRegistry"),
     (&["remote.log.storage.system.enable", "remote.log.storage.location"], "use spec.tieredStorage"),
     (&["config.providers", "config.providers."], "remove it: the providers env, file and dir are built in"),
     (
@@ -101,15 +103,21 @@ pub fn dynamic_config(spec: &KastleSpec) -> BTreeMap<String, String> {
 
 /// Returns the replication factor and the own minimum ISR with which the nodes create each internal topic. A topic is
 /// missing if its factor is a placeholder.
+///
+/// `_schemas` is among them only while the registry is enabled. Otherwise a KastleTopic may set its replicas.
 pub fn internal_topics(spec: &KastleSpec) -> impl Iterator<Item = (&'static str, usize, Option<usize>)> {
     let number = |key: &str, default: u32| match spec.config.get(key) {
         Some(value) => value.text()?.trim().parse().ok(),
         None => Some(default as usize),
     };
-    INTERNAL_TOPICS.into_iter().filter_map(move |(topic, factor, min_isr)| {
+    let schemas = spec.schema_registry.as_ref().and(number(OFFSETS_FACTOR, default_replication_factor(spec)));
+    let schemas =
+        schemas.map(|factor| (model::SCHEMAS_TOPIC, factor, Some(factor.saturating_sub(1).clamp(1, 2))));
+    let others = INTERNAL_TOPICS.into_iter().filter_map(move |(topic, factor, min_isr)| {
         let min_isr = min_isr.and_then(|key| number(key, default_min_isr(spec)));
         Some((topic, number(factor, default_replication_factor(spec))?, min_isr))
-    })
+    });
+    others.chain(schemas)
 }
 
 /// Returns the user's keys that need a restart.

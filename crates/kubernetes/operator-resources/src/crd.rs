@@ -24,7 +24,9 @@ pub const EMBEDDED_FIELDS: [&str; 7] = [
 const SCHEMA: &str = "/spec/versions/0/schema/openAPIV3Schema";
 
 /// The path of a field, a rule for it, and the message for a violation.
-const RULES: [(&str, &str, &str); 16] = [
+type Rule = (&'static str, &'static str, &'static str);
+
+const RULES: [Rule; 22] = [
     (
         "",
         "self.metadata.name.size() <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')",
@@ -66,11 +68,7 @@ const RULES: [(&str, &str, &str); 16] = [
         "self.all(one, self.exists_one(other, other.port == one.port))",
         "give each listener its own port",
     ),
-    (
-        "spec.listeners[].port",
-        "!(self in [9090, 9091, 9644])",
-        "the nodes use 9090, 9091 and 9644: choose another port",
-    ),
+    reserved_ports("spec.listeners[].port"),
     (
         "spec.listeners[].name",
         "!(self in ['controller', 'replication'])",
@@ -91,12 +89,26 @@ const RULES: [(&str, &str, &str); 16] = [
         "!has(self.clientCaSecret) || self.authentication == 'mTLS'",
         "clientCaSecret needs authentication: mTLS",
     ),
-    ("spec.listeners[]", "!has(self.nodePort) || self.type == 'NodePort'", "nodePort needs type: NodePort"),
+    node_port_type("spec.listeners[]"),
+    load_balancer_type("spec.listeners[]"),
     (
-        "spec.listeners[]",
-        "!has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges) || self.type == 'LoadBalancer'",
-        "loadBalancerClass and loadBalancerSourceRanges need type: LoadBalancer",
+        "spec",
+        "!has(self.schemaRegistry) || self.listeners.all(listener, listener.port != self.schemaRegistry.port)",
+        "a listener has the port of the schema registry: choose another schemaRegistry.port",
     ),
+    reserved_ports("spec.schemaRegistry.port"),
+    (
+        "spec.schemaRegistry",
+        "self.tls || !has(self.certificateSecret)",
+        "certificateSecret needs encryption: set tls to true",
+    ),
+    (
+        "spec.schemaRegistry",
+        "self.type != 'NodePort' || has(self.host)",
+        "type: NodePort needs host: write the name or address at which clients reach a Kubernetes node",
+    ),
+    node_port_type("spec.schemaRegistry"),
+    load_balancer_type("spec.schemaRegistry"),
 ];
 
 /// The name, type and path of each column of `kubectl get`, and whether only `--output wide` shows it.
@@ -146,6 +158,22 @@ fn cluster() -> Value {
         *rules = all.into();
     }
     definition
+}
+
+const fn reserved_ports(path: &'static str) -> Rule {
+    (path, "!(self in [9090, 9091, 9644])", "the nodes use 9090, 9091 and 9644: choose another port")
+}
+
+const fn node_port_type(path: &'static str) -> Rule {
+    (path, "!has(self.nodePort) || self.type == 'NodePort'", "nodePort needs type: NodePort")
+}
+
+const fn load_balancer_type(path: &'static str) -> Rule {
+    (
+        path,
+        "!has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges) || self.type == 'LoadBalancer'",
+        "loadBalancerClass and loadBalancerSourceRanges need type: LoadBalancer",
+    )
 }
 
 fn schema_of(definition: &mut Value) -> &mut Value {

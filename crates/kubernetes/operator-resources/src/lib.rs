@@ -19,7 +19,7 @@ mod validate;
 pub use cluster::{
     Authentication, Authorization, BrokerAddress, Certificates, Kastle, KastleSpec, KastleStatus, Listener,
     ListenerStatus, ListenerType, LogLevel, Monitoring, Mount, NodeStatus, OAuth, PodTemplate, Pool, Rack,
-    Role, Rollout, Storage, Tenant, TieredStorage,
+    Role, Rollout, SchemaRegistry, Storage, Tenant, TieredStorage,
 };
 pub use config_keys::{dynamic_config, internal_topics};
 pub use config_value::ConfigValue;

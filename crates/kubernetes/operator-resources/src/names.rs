@@ -22,6 +22,8 @@ pub const BROKER_LABEL: &str = "kastle.io/broker";
 pub const CONTROLLER_LABEL: &str = "kastle.io/controller";
 /// The label with the listener of a Service.
 pub const LISTENER_LABEL: &str = "kastle.io/listener";
+/// The value of that label for the schema registry. No listener's name has a hyphen.
+pub const REGISTRY_LISTENER: &str = "schema-registry";
 
 /// The annotation of a volume with the cluster ID.
 pub const CLUSTER_ID_ANNOTATION: &str = "kastle.io/cluster-id";
@@ -45,6 +47,10 @@ pub const CONTROLLER_PORT: u16 = 9090;
 pub const REPLICATION_PORT: u16 = 9091;
 /// The port of metrics and health checks.
 pub const HTTP_PORT: u16 = 9644;
+/// The name of the schema registry's port with TLS.
+pub const REGISTRY_HTTPS_PORT: &str = "https-registry";
+/// The name of the schema registry's port without TLS.
+pub const REGISTRY_HTTP_PORT: &str = "http-registry";
 
 /// The super user to which the controller and inter-broker listeners map every certificate of the cluster CA.
 pub const INTERNAL_USER: &str = "system:kastle";
@@ -84,6 +90,11 @@ pub fn external_service(cluster: &str, listener: &str, id: Option<NodeId>) -> St
         Some(id) => format!("{cluster}-{listener}-{id}"),
         None => format!("{cluster}-{listener}-bootstrap"),
     }
+}
+
+/// Returns the name of the schema registry's Service.
+pub fn registry_service(cluster: &str) -> String {
+    format!("{cluster}-{REGISTRY_LISTENER}")
 }
 
 /// Returns the name of a node's PersistentVolumeClaim. Volume 0 has the metadata log.

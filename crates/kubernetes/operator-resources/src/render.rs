@@ -15,14 +15,14 @@ mod services;
 mod tls;
 mod workload;
 
-pub use addresses::{certificate_names, listener_status};
+pub use addresses::{certificate_names, listener_status, registry_url};
 pub use hash::{config_hash, is_up_to_date};
 pub use inputs::{Cluster, Node, RackState};
 pub use meta::{metadata, node_metadata, spec_annotations, update_retained};
 pub use monitoring::{dashboards, pod_monitor, prometheus_rule};
 pub(crate) use properties::{DATA_DIR, node_properties};
 pub use references::{Reference, ReferenceKind, references};
-pub use services::{bootstrap_services, is_in_use, keep_open_ports, node_services};
+pub use services::{bootstrap_services, is_in_use, keep_open_ports, node_services, registry_service};
 pub use tls::{TlsFile, TlsSource, tls_files};
 pub use workload::{
     disruption_budget, node_config_map, pod, stateful_set, stored_pool, stored_rack, volume_claims,

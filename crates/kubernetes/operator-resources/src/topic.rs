@@ -13,7 +13,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, ValidationRule,
 };
 use kube::{CustomResource, CustomResourceExt, ResourceExt};
-use model::{METADATA_TOPIC, TopicName};
+use model::{METADATA_TOPIC, SCHEMAS_TOPIC, TopicName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -167,6 +167,12 @@ impl Entity for KastleTopic {
             let message = format!("{field}: {name} is reserved for the cluster; choose another name");
             return Err(Problem::error("NotAllowed", message));
         }
+        if name == SCHEMAS_TOPIC && cluster.spec.schema_registry.is_some() {
+            let message = format!(
+                "{field}: the cluster's schema registry manages {name}; delete this resource, which keeps the topic"
+            );
+            return Err(Problem::error("NotAllowed", message));
+        }
         scope.check(field, name)
     }
 
@@ -226,6 +232,14 @@ mod tests {
             json!({ "retention.ms": 6.048e8, "preallocate": true }),
             r#""true", "retention.ms": "604800000""#,
         );
+    }
+
+    #[test]
+    fn the_schemas_topic_is_reserved_only_if_the_registry_is_enabled() {
+        let topic: KastleTopic =
+            resource("kafka", "t", 0, json!({ "cluster": "main", "topicName": "_schemas" }));
+        let check = |spec| topic.check_name(&cluster(spec)).map_err(|problem| problem.reason);
+        assert_eq!([json!({}), json!({ "schemaRegistry": {} })].map(check), [Ok(()), Err("NotAllowed")]);
     }
 
     #[test]

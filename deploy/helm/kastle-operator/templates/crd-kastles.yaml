@@ -1171,6 +1171,85 @@ spec:
                 default: true
                 description: Moves partitions to new brokers after a pool has grown.
                 type: boolean
+              schemaRegistry:
+                description: >-
+                  Enables the schema registry on all brokers; `{}` gives the defaults. Removing
+                  the field keeps the schemas.
+                nullable: true
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations for the Service.
+                    type: object
+                  certificateSecret:
+                    description: >-
+                      A `kubernetes.io/tls` Secret with the certificate for all brokers. Without it,
+                      the operator's CA issues one.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  host:
+                    description: >-
+                      The host name or IPv4 address that clients use, for the status and the
+                      certificates. Without it, they use the Service or its load balancer. `NodePort` needs it.
+                    maxLength: 253
+                    nullable: true
+                    pattern: ^[-a-zA-Z0-9.]+$
+                    type: string
+                  loadBalancerClass:
+                    description: "For `LoadBalancer`: as in a Service."
+                    nullable: true
+                    type: string
+                  loadBalancerSourceRanges:
+                    description: "For `LoadBalancer`: as in a Service."
+                    items:
+                      type: string
+                    type: array
+                  nodePort:
+                    description: "For `NodePort`: the node port. Without it, Kubernetes chooses one."
+                    format: int64
+                    maximum: 65535.0
+                    minimum: 1024.0
+                    nullable: true
+                    type: integer
+                  port:
+                    default: 8081
+                    description: The port of the pods and the Service. 9090, 9091 and 9644 are reserved.
+                    format: int64
+                    maximum: 65535.0
+                    minimum: 1024.0
+                    type: integer
+                    x-kubernetes-validations:
+                    - message: "the nodes use 9090, 9091 and 9644: choose another port"
+                      rule: "!(self in [9090, 9091, 9644])"
+                  tls:
+                    default: true
+                    description: >-
+                      Serves HTTPS. If false, passwords and tokens are sent in plain text, and client
+                      certificates cannot be used.
+                    type: boolean
+                  type:
+                    default: Internal
+                    description: >-
+                      The kind of the Service `NAME-schema-registry`. With each kind, pods can use
+                      that name.
+                    enum:
+                    - Internal
+                    - NodePort
+                    - LoadBalancer
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: "certificateSecret needs encryption: set tls to true"
+                  rule: self.tls || !has(self.certificateSecret)
+                - message: "type: NodePort needs host: write the name or address at which clients reach a Kubernetes node"
+                  rule: self.type != 'NodePort' || has(self.host)
+                - message: "nodePort needs type: NodePort"
+                  rule: "!has(self.nodePort) || self.type == 'NodePort'"
+                - message: "loadBalancerClass and loadBalancerSourceRanges need type: LoadBalancer"
+                  rule: "!has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges) || self.type == 'LoadBalancer'"
               stopped:
                 default: false
                 description: Stops all nodes. Their volumes, Services and addresses are kept.
@@ -1229,6 +1308,9 @@ spec:
                 - message: set either location or claimName
                   rule: has(self.location) != has(self.claimName)
             type: object
+            x-kubernetes-validations:
+            - message: "a listener has the port of the schema registry: choose another schemaRegistry.port"
+              rule: "!has(self.schemaRegistry) || self.listeners.all(listener, listener.port != self.schemaRegistry.port)"
           status:
             description: The observed state of a cluster.
             nullable: true
@@ -1393,6 +1475,12 @@ spec:
                 required:
                 - remaining
                 type: object
+              schemaRegistryUrl:
+                description: >-
+                  The clients' `schema.registry.url`. It is missing until Kubernetes has assigned
+                  an address.
+                nullable: true
+                type: string
             type: object
         title: Kastle
         type: object

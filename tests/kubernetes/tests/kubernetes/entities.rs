@@ -18,7 +18,7 @@ struct Setup {
 }
 
 #[test]
-#[ignore = "needs root, cgroup v1, `tests/kubernetes/kube get`, the images, kcat and Java"]
+#[ignore = "needs root, cgroup v1, `tests/kubernetes/kube get`, the images, kcat, curl and Java"]
 fn topics_and_users_follow_their_resources() -> Result<()> {
     let kubernetes = Kubernetes::start()?;
     let setup =
@@ -28,6 +28,7 @@ fn topics_and_users_follow_their_resources() -> Result<()> {
     setup.check_rejected_changes()?;
     setup.check_refusals()?;
     setup.check_clients()?;
+    setup.check_schema_registry()?;
     setup.check_changes_and_drift()?;
     setup.check_adoption()?;
     setup.check_restore()?;
@@ -79,6 +80,7 @@ impl Setup {
                 {"name": "scram", "port": 9093, "tls": true, "authentication": "SCRAM"},
                 {"name": "mtls", "port": 9094, "tls": true, "authentication": "mTLS"},
             ],
+            "schemaRegistry": {},
             "config": {"auto.create.topics.enable": false},
             "authorization": {"superUsers": ["User:shop.admin"]},
             "tenants": [{"namespace": self.tenant.name(), "prefixes": ["shop."]}],
@@ -149,6 +151,29 @@ impl Setup {
         ensure!(key()? != old_key, "the certificate was not replaced");
         self.wait_accepted("shop.app")?;
         self.own.wait("the end of the old password", || Ok(old.is_refused()))
+    }
+
+    /// Registers a schema with a password, and reads it with a certificate. Any broker may get each request.
+    fn check_schema_registry(&self) -> Result<()> {
+        let url = format!("https://main-schema-registry.{}.svc:8081", self.own.name());
+        let status = &self.own.get("kastle/main")?["status"];
+        ensure!(status["schemaRegistryUrl"] == url, "{status}");
+        let (app, job) = (Client::mount(&self.tenant, "shop.app")?, Client::mount(&self.tenant, "shop.job")?);
+        let body = json!({"schema": r#""string""#});
+        let register =
+            |subject: &str| app.call_registry(&format!("{url}/subjects/{subject}/versions"), Some(&body));
+        // A broker may learn of the new password later than the others.
+        let wait = |description, call: &dyn Fn() -> Result<Value>, field: &str, expected: Value| {
+            self.own.wait(description, || {
+                let response = call()?;
+                ensure!(response[field] == expected, "{response}");
+                Ok(true)
+            })
+        };
+        wait("a registered schema", &|| register("shop.orders-value"), "id", json!(1))?;
+        wait("a denied registration", &|| register("billing-value"), "error_code", json!(40301))?;
+        let read = || job.call_registry(&format!("{url}/schemas/ids/1"), None);
+        wait("the schema of the ID", &read, "schema", body["schema"].clone())
     }
 
     fn check_changes_and_drift(&self) -> Result<()> {

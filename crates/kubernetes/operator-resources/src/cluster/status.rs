@@ -37,6 +37,9 @@ pub struct KastleStatus {
     /// The addresses for clients.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub listeners: Vec<ListenerStatus>,
+    /// The clients' `schema.registry.url`. It is missing until Kubernetes has assigned an address.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schema_registry_url: Option<String>,
     /// The change that is in progress.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollout: Option<Rollout>,

@@ -10,7 +10,7 @@ use model::NodeId;
 
 use super::inputs::{Cluster, Node, namespace_of};
 use super::services::fixed_node_port;
-use crate::cluster::{BrokerAddress, Listener, ListenerStatus, ListenerType};
+use crate::cluster::{BrokerAddress, Listener, ListenerStatus, ListenerType, SchemaRegistry};
 use crate::names;
 
 /// The address that a broker advertises on a listener.
@@ -45,12 +45,29 @@ pub fn listener_status(cluster: &Cluster<'_>, nodes: &[Node<'_>]) -> Vec<Listene
     cluster.spec().listeners.iter().map(status).collect()
 }
 
+/// Returns the URL of the schema registry, if it is enabled and has an address.
+pub fn registry_url(cluster: &Cluster<'_>) -> Option<String> {
+    let registry = cluster.spec().schema_registry.as_ref()?;
+    let service = named_service(cluster, &names::registry_service(cluster.name()))?;
+    let port = match registry.kind {
+        ListenerType::NodePort => service.spec.as_ref()?.ports.as_ref()?.first()?.node_port?,
+        ListenerType::Internal | ListenerType::LoadBalancer => registry.port.into(),
+    };
+    let scheme = if registry.tls { "https" } else { "http" };
+    Some(format!("{scheme}://{}", join(&registry_host(cluster, registry)?, port)))
+}
+
 /// Returns the host names and IP addresses that a node's certificate must have, sorted.
 pub fn certificate_names(cluster: &Cluster<'_>, node: &Node<'_>) -> Vec<String> {
     let namespace = namespace_of(cluster.kastle);
     let mut names = BTreeSet::from(["localhost".to_owned()]);
     let bootstrap_service = node.pool.is_broker().then(|| names::bootstrap(cluster.name()));
-    for service in bootstrap_service.into_iter().chain([names::node(cluster.name(), node.id)]) {
+    let registry =
+        cluster.spec().registry_of(node.pool).filter(|it| it.tls && it.certificate_secret.is_none());
+    names.extend(registry.and_then(|registry| registry_host(cluster, registry)));
+    let registry_service = registry.map(|_| names::registry_service(cluster.name()));
+    let own_service = names::node(cluster.name(), node.id);
+    for service in [bootstrap_service, registry_service, Some(own_service)].into_iter().flatten() {
         names.extend(
             ["", ".svc", ".svc.cluster.local"].map(|suffix| format!("{service}.{namespace}{suffix}")),
         );
@@ -100,6 +117,15 @@ fn bootstrap(cluster: &Cluster<'_>, listener: &Listener) -> Option<(String, i32)
     Some((host, port(cluster, listener, None)?))
 }
 
+fn registry_host(cluster: &Cluster<'_>, registry: &SchemaRegistry) -> Option<String> {
+    let service = names::registry_service(cluster.name());
+    registry.host.clone().or_else(|| match registry.kind {
+        ListenerType::Internal => Some(format!("{service}.{}.svc", namespace_of(cluster.kastle))),
+        ListenerType::NodePort => None,
+        ListenerType::LoadBalancer => ingress_host(named_service(cluster, &service)?),
+    })
+}
+
 fn port(cluster: &Cluster<'_>, listener: &Listener, id: Option<NodeId>) -> Option<i32> {
     if listener.kind != ListenerType::NodePort {
         return Some(listener.port.into());
@@ -132,6 +158,9 @@ fn ingress_host(service: &Service) -> Option<String> {
 }
 
 fn service<'a>(cluster: &Cluster<'a>, listener: &Listener, id: Option<NodeId>) -> Option<&'a Service> {
-    let name = names::external_service(cluster.name(), &listener.name, id);
-    cluster.services.iter().find(|service| service.metadata.name.as_ref() == Some(&name))
+    named_service(cluster, &names::external_service(cluster.name(), &listener.name, id))
+}
+
+fn named_service<'a>(cluster: &Cluster<'a>, name: &str) -> Option<&'a Service> {
+    cluster.services.iter().find(|service| service.metadata.name.as_deref() == Some(name))
 }

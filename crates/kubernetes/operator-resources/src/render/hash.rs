@@ -30,6 +30,9 @@ pub fn config_hash(cluster: &Cluster<'_>, node: &Node<'_>) -> String {
         add(&mut hasher, &(listener.tls, listener.certificate_secret.is_some(), listener.authentication));
         add(&mut hasher, &listener.oauth);
     }
+    if let Some(registry) = spec.registry_of(pool) {
+        add(&mut hasher, &(registry.port, registry.tls, registry.certificate_secret.is_some()));
+    }
     short_hex(&hasher.finalize())
 }
 

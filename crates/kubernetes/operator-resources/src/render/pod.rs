@@ -156,6 +156,7 @@ fn node_container(cluster: &Cluster<'_>, node: &Node<'_>, shared: Container) -> 
     ports.extend(
         open_listeners(cluster, node).iter().map(|(it, _)| port(format!("tcp-{}", it.name), it.port)),
     );
+    ports.extend(cluster.spec().registry_of(node.pool).map(|it| port(it.port_name().to_owned(), it.port)));
     let timed = |period, failures| Probe {
         period_seconds: Some(period),
         failure_threshold: Some(failures),

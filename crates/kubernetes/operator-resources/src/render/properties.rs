@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use config::REGISTRY_LISTENER;
+
 use super::addresses::{Advertised, join, open_listeners};
 use super::inputs::{Cluster, Node};
 use super::tls::{self, CLUSTER_CA_FILE, NODE_FILE, TLS_DIR};
-use crate::cluster::{Authentication, KastleSpec, Listener, Pool};
+use crate::cluster::{Authentication, KastleSpec, Listener, Pool, SchemaRegistry};
 use crate::config_keys::{
     INTERNAL_TOPICS, MIN_ISR, default_min_isr, default_replication_factor, dynamic_config, static_config,
 };
@@ -59,6 +61,9 @@ pub(crate) fn node_properties(cluster: &Cluster<'_>, node: &Node<'_>) -> BTreeMa
         if node.pool.is_broker() {
             entries.set("remote.log.storage.location", tiered.location.as_deref().unwrap_or(REMOTE_DIR));
         }
+    }
+    if let Some(registry) = spec.registry_of(node.pool) {
+        entries.add_registry(registry);
     }
     entries.add_providers();
     entries.0
@@ -205,6 +210,15 @@ impl Entries {
                 .unwrap_or_default();
             let module = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
             self.set_for(name, "oauthbearer.sasl.jaas.config", format!("{module} required{trust};"));
+        }
+    }
+
+    fn add_registry(&mut self, registry: &SchemaRegistry) {
+        self.set(REGISTRY_LISTENER, format!(":{}", registry.port));
+        if registry.tls {
+            let file =
+                tls::registry_keystore(registry).map_or_else(|| NODE_FILE.to_owned(), |file| file.name);
+            self.set(&format!("{REGISTRY_LISTENER}.ssl.keystore.location"), format!("{TLS_DIR}/{file}"));
         }
     }
 

@@ -35,6 +35,9 @@ pub fn references(spec: &KastleSpec) -> Vec<Reference> {
         add(field("clientCaSecret"), Secret, listener.client_ca_secret.as_ref());
         add(field("oauth.caSecret"), Secret, listener.oauth.as_ref().and_then(|it| it.ca_secret.as_ref()));
     }
+    if let Some(registry) = &spec.schema_registry {
+        add("spec.schemaRegistry.certificateSecret".to_owned(), Secret, registry.certificate_secret.as_ref());
+    }
     if let Some(tiered) = &spec.tiered_storage {
         add("spec.tieredStorage.claimName".to_owned(), PersistentVolumeClaim, tiered.claim_name.as_ref());
         add("spec.tieredStorage.credentialsSecret".to_owned(), Secret, tiered.credentials_secret.as_ref());

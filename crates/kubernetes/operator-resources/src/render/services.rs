@@ -1,4 +1,4 @@
-//! The Services of nodes and listeners.
+//! The Services of nodes, listeners and the schema registry.
 
 use k8s_openapi::api::core::v1::{ContainerPort, Pod, Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -47,6 +47,23 @@ pub fn bootstrap_services(kastle: &Kastle) -> Vec<Service> {
     services
 }
 
+/// Returns the Service of the schema registry, if that is enabled.
+///
+/// It targets the port by name, so during a rolling restart it leads only to the brokers that serve its protocol.
+pub fn registry_service(kastle: &Kastle) -> Option<Service> {
+    let registry = kastle.spec.schema_registry.as_ref()?;
+    let mut metadata = metadata(kastle, names::registry_service(name_of(kastle)));
+    metadata.annotations = Some(registry.annotations.clone()).filter(|it| !it.is_empty());
+    let port = ServicePort {
+        target_port: Some(IntOrString::String(registry.port_name().to_owned())),
+        node_port: registry.node_port.map(i32::from),
+        ..port(registry.port_name(), registry.port)
+    };
+    let service = service(metadata, selector_with(kastle, names::BROKER_LABEL, "true"), vec![port]);
+    let load_balancer = (registry.load_balancer_class.as_deref(), &registry.load_balancer_source_ranges[..]);
+    Some(dedicated(service, names::REGISTRY_LISTENER, registry.kind, load_balancer))
+}
+
 /// Adds the ports that the selected pods still listen on to an internal Service. A rolling restart that replaces a
 /// listener takes time, and may never finish.
 pub fn keep_open_ports<'a>(service: &mut Service, pods: impl Iterator<Item = &'a Pod>) {
@@ -63,7 +80,9 @@ pub fn keep_open_ports<'a>(service: &mut Service, pods: impl Iterator<Item = &'a
     for open in pods.filter(is_selected).flat_map(open_ports) {
         let number = u16::try_from(open.container_port).unwrap_or_default();
         let is_own = [names::HTTP_PORT, names::CONTROLLER_PORT].contains(&number);
-        if !is_own && ports.iter().all(|port| port.port != open.container_port) {
+        let is_registry =
+            matches!(open.name.as_deref(), Some(names::REGISTRY_HTTPS_PORT | names::REGISTRY_HTTP_PORT));
+        if !is_own && !is_registry && ports.iter().all(|port| port.port != open.container_port) {
             // A renamed port has no endpoints for a moment.
             let name = open.name.clone().filter(|_| ports.iter().all(|port| port.name != open.name));
             ports.push(port(&name.unwrap_or_else(|| format!("tcp-old-{number}")), number));
@@ -71,11 +90,13 @@ pub fn keep_open_ports<'a>(service: &mut Service, pods: impl Iterator<Item = &'a
     }
 }
 
-/// Whether the external Service of a removed listener stays, because a pod still listens on its port. If the spec
-/// reuses that port, the Service would expose another listener.
+/// Whether the Service of a removed listener or schema registry stays, because a pod still listens on its port. If the
+/// spec reuses that port, the Service would expose another listener.
 pub fn is_in_use<'a>(service: &Service, kastle: &Kastle, pods: impl Iterator<Item = &'a Pod>) -> bool {
     let port = service.spec.as_ref().and_then(|spec| Some(spec.ports.as_ref()?.first()?.port));
-    let is_reused = kastle.spec.listeners.iter().any(|listener| Some(listener.port.into()) == port);
+    let listeners = kastle.spec.listeners.iter().map(|listener| listener.port);
+    let mut used = listeners.chain(kastle.spec.schema_registry.as_ref().map(|registry| registry.port));
+    let is_reused = used.any(|used| Some(used.into()) == port);
     !is_reused && pods.flat_map(open_ports).any(|open| Some(open.container_port) == port)
 }
 
@@ -90,19 +111,34 @@ pub(super) fn fixed_node_port(listener: &Listener, id: Option<NodeId>) -> Option
 }
 
 fn external(mut metadata: ObjectMeta, selector: Labels, listener: &Listener, id: Option<NodeId>) -> Service {
-    metadata.labels.get_or_insert_default().insert(names::LISTENER_LABEL.to_owned(), listener.name.clone());
     let id_text = id.map_or_else(|| "bootstrap".to_owned(), |id| id.to_string());
     for (key, value) in &listener.annotations {
         metadata.annotations.get_or_insert_default().insert(key.clone(), value.replace("{nodeId}", &id_text));
     }
     let port = ServicePort { node_port: fixed_node_port(listener, id), ..listener_port(listener) };
-    let mut service = service(metadata, selector, vec![port]);
+    let load_balancer = (listener.load_balancer_class.as_deref(), &listener.load_balancer_source_ranges[..]);
+    dedicated(service(metadata, selector, vec![port]), &listener.name, listener.kind, load_balancer)
+}
+
+/// Makes a Service that of one listener. With the label, it is deleted after that listener; with an explicit type, it
+/// gets no ports from [`keep_open_ports`].
+fn dedicated(
+    mut service: Service,
+    listener: &str,
+    kind: ListenerType,
+    (class, source_ranges): (Option<&str>, &[String]),
+) -> Service {
+    let labels = service.metadata.labels.get_or_insert_default();
+    labels.insert(names::LISTENER_LABEL.to_owned(), listener.to_owned());
+    let kind = match kind {
+        ListenerType::Internal => "ClusterIP",
+        ListenerType::NodePort => "NodePort",
+        ListenerType::LoadBalancer => "LoadBalancer",
+    };
     let spec = service.spec.get_or_insert_default();
-    let is_node_port = listener.kind == ListenerType::NodePort;
-    spec.type_ = Some(if is_node_port { "NodePort" } else { "LoadBalancer" }.to_owned());
-    spec.load_balancer_class.clone_from(&listener.load_balancer_class);
-    spec.load_balancer_source_ranges =
-        Some(listener.load_balancer_source_ranges.clone()).filter(|ranges| !ranges.is_empty());
+    spec.type_ = Some(kind.to_owned());
+    spec.load_balancer_class = class.map(str::to_owned);
+    spec.load_balancer_source_ranges = Some(source_ranges.to_vec()).filter(|ranges| !ranges.is_empty());
     service
 }
 

@@ -44,6 +44,7 @@ fn hash(spec: &str) -> String {
 fn assigned(kastle: &Kastle) -> Vec<Service> {
     let mut services = node_services(kastle, IDS[1], &kastle.spec.pools[0]);
     services.extend(bootstrap_services(kastle));
+    services.extend(registry_service(kastle));
     for (number, service) in (30_000..).zip(&mut services) {
         service.spec.as_mut().and_then(|spec| spec.ports.as_mut()).expect("it has ports")[0].node_port =
             Some(number);
@@ -93,6 +94,7 @@ fn only_settings_that_are_read_at_startup_change_the_hash() {
         "authorization: {allowAnonymous: false}",
         "monitoring: {authentication: true}",
         "rack: {enabled: false}",
+        "schemaRegistry: {}",
     ];
     for spec in different {
         assert_ne!(hash(spec), hash("{}"), "{spec}");
@@ -302,11 +304,69 @@ fn a_load_balancer_address_that_services_share_is_not_advertised() {
 }
 
 #[test]
+fn only_brokers_serve_the_registry_and_only_their_settings_restart_them() {
+    let keys = |spec: &str| {
+        let kastle = kastle(spec);
+        let mut entries = node_properties(&cluster(&kastle), &node(&kastle));
+        entries.retain(|key, _| key.starts_with("schema.registry."));
+        Vec::from_iter(entries.into_values())
+    };
+    assert_eq!(keys("schemaRegistry: {}"), [":8081", "/etc/kastle-tls/node.pem"]);
+    assert_eq!(keys("schemaRegistry: {port: 8085, tls: false}"), [":8085"]);
+    let controllers = "pools: [{name: a, roles: [controller]}, {name: b}]";
+    let enabled = format!("{controllers}\nschemaRegistry: {{}}");
+    assert!(keys(&enabled).is_empty() && hash(&enabled) == hash(controllers));
+    let restarts =
+        |fields: &str| hash(&format!("schemaRegistry: {{{fields}}}")) != hash("schemaRegistry: {}");
+    assert!(["port: 8085", "tls: false", "certificateSecret: own"].into_iter().all(restarts));
+    assert!(!restarts("type: LoadBalancer, host: schemas.example.com, annotations: {a: b}"));
+}
+
+#[test]
+fn the_registry_has_a_url_and_certificates_for_the_address_of_its_service() {
+    let check = |fields: &str, url: &str, host: Option<&str>| {
+        let kastle = kastle(&format!("schemaRegistry: {{{fields}}}"));
+        let services = assigned(&kastle);
+        let ready = Cluster { services: &services, ..cluster(&kastle) };
+        assert_eq!([registry_url(&cluster(&kastle)), registry_url(&ready)], [None, Some(url.to_owned())]);
+        let names = certificate_names(&ready, &node(&kastle));
+        let has = |name: &str| names.iter().any(|it| it == name);
+        assert!(has("demo-schema-registry") == host.is_some() && host.is_none_or(has), "{names:?}");
+    };
+    let (internal, balancer) = ("demo-schema-registry.shop.svc", "demo-schema-registry.example.com");
+    check("", &format!("https://{internal}:8081"), Some(internal));
+    check("tls: false", &format!("http://{internal}:8081"), None);
+    check("type: LoadBalancer", &format!("https://{balancer}:8081"), Some(balancer));
+    check("type: NodePort, host: 10.0.0.9", "https://10.0.0.9:30002", Some("10.0.0.9"));
+    check("host: schemas, certificateSecret: own", "https://schemas:8081", None);
+}
+
+#[test]
+fn the_registrys_service_leads_only_to_its_port_and_lasts_while_a_pod_has_that() {
+    let (enabled, disabled) = (kastle("schemaRegistry: {}"), kastle("{}"));
+    let [with, without] = [&enabled, &disabled].map(|it| pod(&cluster(it), &node(it)));
+    let service = registry_service(&enabled).expect("it is enabled");
+    for original in [&service, &bootstrap_services(&enabled)[0]] {
+        let mut kept = original.clone();
+        keep_open_ports(&mut kept, [&with].into_iter());
+        assert_eq!(kept, *original);
+    }
+    let opened = json!(with)["spec"]["containers"][0]["ports"][4].take();
+    assert_eq!(json!(service)["spec"]["ports"][0]["targetPort"], opened["name"]);
+    assert_eq!(opened["containerPort"], 8081);
+    assert_eq!([&with, &without].map(|pod| is_in_use(&service, &disabled, [pod].into_iter())), [true, false]);
+    let removed =
+        bootstrap_services(&kastle("listeners: [{name: out, port: 8081, type: NodePort}]")).remove(1);
+    assert!(!is_in_use(&removed, &enabled, [&with].into_iter()));
+}
+
+#[test]
 fn the_tls_secret_has_every_file_that_the_configuration_names() {
     let kastle = kastle(
         "listeners:
   - {name: a, port: 9093, tls: true, authentication: mTLS, certificateSecret: own, clientCaSecret: corp}
-  - {name: b, port: 9094, authentication: OAuth, oauth: {issuer: i, audience: a, jwksUrl: 'https://idp', caSecret: idp}}",
+  - {name: b, port: 9094, authentication: OAuth, oauth: {issuer: i, audience: a, jwksUrl: 'https://idp', caSecret: idp}}
+schemaRegistry: {certificateSecret: registry}",
     );
     let entries = node_properties(&cluster(&kastle), &node(&kastle));
     let paths = entries.values().filter_map(|value| value.split_once("/etc/kastle-tls/"));
@@ -316,7 +376,7 @@ fn the_tls_secret_has_every_file_that_the_configuration_names() {
     files.sort_unstable();
     assert_eq!(named, files);
     let secrets: Vec<String> = references(&kastle.spec).into_iter().map(|it| it.name).collect();
-    assert_eq!(secrets, ["own", "corp", "idp"]);
+    assert_eq!(secrets, ["own", "corp", "idp", "registry"]);
 }
 
 #[test]

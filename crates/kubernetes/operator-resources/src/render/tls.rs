@@ -3,12 +3,13 @@
 //! A node reloads a keystore only if it is a single file, so the operator copies each `kubernetes.io/tls` Secret into
 //! one. Nodes and users have separate CAs: a user's certificate is not accepted on the listeners between nodes.
 
-use crate::cluster::{Authentication, KastleSpec, Listener};
+use crate::cluster::{Authentication, KastleSpec, Listener, SchemaRegistry};
 
 /// The directory at which the Secret is mounted.
 pub(super) const TLS_DIR: &str = "/etc/kastle-tls";
 pub(super) const NODE_FILE: &str = "node.pem";
 pub(super) const CLUSTER_CA_FILE: &str = "ca.crt";
+const REGISTRY_FILE: &str = "schema-registry.pem";
 
 /// A key of the Secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +35,13 @@ pub enum TlsSource {
     Ca { secret: String },
 }
 
+impl TlsFile {
+    /// Returns the field to report if its contents come from an invalid Secret of the user.
+    pub fn field(&self) -> &'static str {
+        if self.name == REGISTRY_FILE { "spec.schemaRegistry" } else { "spec.listeners" }
+    }
+}
+
 /// Returns the files that the nodes' configuration refers to.
 pub fn tls_files(spec: &KastleSpec) -> Vec<TlsFile> {
     let mut files = vec![
@@ -43,6 +51,7 @@ pub fn tls_files(spec: &KastleSpec) -> Vec<TlsFile> {
     for listener in &spec.listeners {
         files.extend([keystore(listener), truststore(listener), issuer_ca(listener)].into_iter().flatten());
     }
+    files.extend(spec.schema_registry.as_ref().and_then(registry_keystore));
     files
 }
 
@@ -50,6 +59,12 @@ pub fn tls_files(spec: &KastleSpec) -> Vec<TlsFile> {
 pub(super) fn keystore(listener: &Listener) -> Option<TlsFile> {
     let source = TlsSource::Certificate { secret: listener.certificate_secret.clone()? };
     Some(TlsFile { name: format!("listener-{}.pem", listener.name), source })
+}
+
+/// Returns the schema registry's own keystore, if it has one.
+pub(super) fn registry_keystore(registry: &SchemaRegistry) -> Option<TlsFile> {
+    let source = TlsSource::Certificate { secret: registry.certificate_secret.clone()? };
+    Some(TlsFile { name: REGISTRY_FILE.to_owned(), source })
 }
 
 /// Returns the CAs of the listener's clients, if it uses mTLS.

@@ -2,6 +2,7 @@
 //!
 //! The spec is the complete list of a topic's configs, with three exceptions: the keys that an adopted topic already had,
 //! the throttles that reassignment tools set, and the protection from deletion, which only an explicit `false` ends.
+//! All keys of the schema registry's topic count as adopted, because a registry that is now disabled may have set them.
 
 use std::collections::BTreeMap;
 
@@ -46,7 +47,8 @@ impl DesiredTopic {
         id: TopicId,
         actual: &BTreeMap<String, String>,
     ) -> ConfigPlan {
-        let is_adoption = status.topic_id != Some(id.to_string());
+        let is_adoption =
+            status.topic_id != Some(id.to_string()) || config::is_registry_topic(self.name.as_str(), actual);
         let mut plan = ConfigPlan::default();
         for (key, value) in &self.config {
             if !actual.get(key).is_some_and(|actual| is_same(key, actual, value)) {
@@ -88,11 +90,16 @@ mod tests {
     /// `adopted` is `None` if the status describes another topic. The result has the changes, then the adopted keys.
     #[track_caller]
     fn check(spec: &str, actual: &str, adopted: Option<&str>, expected: &str) {
+        check_topic("t", spec, actual, adopted, expected);
+    }
+
+    #[track_caller]
+    fn check_topic(name: &str, spec: &str, actual: &str, adopted: Option<&str>, expected: &str) {
         let parse = |text: &str| -> BTreeMap<String, String> {
             let pairs = text.split_whitespace().filter_map(|pair| pair.split_once('='));
             pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
         };
-        let name = TopicName::new("t").expect("a valid name");
+        let name = TopicName::new(name).expect("a valid name");
         let desired = DesiredTopic { name, partitions: None, replicas: None, config: parse(spec) };
         let status = TopicDetails {
             topic_id: Some(Uuid::from_u128(if adopted.is_some() { 7 } else { 8 }).to_string()),
@@ -126,6 +133,18 @@ mod tests {
         let (on, off) = ("deletion.protection.enable=true", "deletion.protection.enable=false");
         check("", on, Some(""), "|");
         check(off, on, Some(""), &format!("{off}|"));
+    }
+
+    #[test]
+    fn no_config_of_the_registrys_topic_is_reset() {
+        check_topic(
+            "_schemas",
+            "",
+            "flush.messages=1 deletion.protection.enable=true",
+            Some(""),
+            "|flush.messages",
+        );
+        check_topic("_schemas", "", "flush.messages=1", Some(""), "flush.messages=-|");
     }
 
     #[test]

@@ -33,11 +33,13 @@ listeners:
   - {name: oauth, port: 9095, authentication: OAuth, oauth: {issuer: i, audience: a, jwksUrl: 'https://idp/keys', caSecret: ca}}
   - {name: outside, port: 9096, type: LoadBalancer, advertisedHost: 'b{nodeId}.example.com'}
 tieredStorage: {location: 'az://container/folder', credentialsSecret: azure}
+schemaRegistry: {certificateSecret: own}
 monitoring: {authentication: true}
 metadataVersion: '4.3'
 config:
   log.retention.ms: 6.048e+08
   auto.create.topics.enable: false
+  schema.registry.compatibility.level: FULL
   listener.name.scram.max.connections: 10
   delegation.token.secret.key: '${env:KEY}'
   remote.log.storage.ssl.ca.location: /mnt/ca/ca.crt
@@ -78,6 +80,8 @@ fn the_operators_keys_are_rejected() {
         "spec.pools[a].storage.",
         "prefix",
     );
+    check_key("schema.registry.listener", "':8081'", "use spec.schemaRegistry");
+    check_key("schema.registry.listener.ssl.keystore.location", "/mnt/a", "use spec.schemaRegistry");
     check_key("super.users", "'User:me'", "use spec.authorization");
     check(
         "pools: [{name: a, podTemplate: {env: [{name: KAFKA_NODE_ID}]}}]",
@@ -146,4 +150,8 @@ fn the_internal_topics_have_the_replication_of_the_config_or_else_of_the_brokers
         replication("config: {offsets.topic.replication.factor: 1, transaction.state.log.min.isr: 3}"),
         [(1, None), (3, Some(3)), (3, Some(2))]
     );
+    let last =
+        |rest: &str| internal_topics(&kastle(&format!("{{schemaRegistry: {{}}, {rest}}}")).spec).last();
+    assert_eq!(last("pools: [{name: a, replicas: 5}]"), Some(("_schemas", 3, Some(2))));
+    assert_eq!(last("config: {offsets.topic.replication.factor: 1}"), Some(("_schemas", 1, Some(1))));
 }

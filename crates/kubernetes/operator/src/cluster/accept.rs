@@ -210,7 +210,7 @@ async fn check_objects(
     for file in render::tls_files(&kastle.spec) {
         certificates::provided(objects, &file.source)
             .await
-            .map_err(|error| ("spec.listeners".to_owned(), error))?;
+            .map_err(|error| (file.field().to_owned(), error))?;
     }
     let services = &inventory.services;
     let cluster =

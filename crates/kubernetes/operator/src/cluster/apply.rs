@@ -89,6 +89,7 @@ impl<'a> Applier<'a> {
     /// Applies all Services, deletes those of listeners that no pod has any longer, and returns them with their addresses.
     pub(super) async fn services(&mut self, state: &State) -> Result<Vec<Service>, Error> {
         let mut wanted = render::bootstrap_services(self.kastle);
+        wanted.extend(render::registry_service(self.kastle));
         for (node, member) in state.membership.current() {
             wanted.extend(render::node_services(self.kastle, node, self.pool(&member.pool)));
         }

@@ -65,15 +65,19 @@ pub(super) async fn validate(
     }
     // A node port may pass from one Service of the cluster to another.
     let own = node_ports(&inventory.services);
-    for port in services.iter_mut().filter_map(|service| service.spec.as_mut()?.ports.as_mut()).flatten() {
-        port.node_port.take_if(|number| own.contains(number));
+    let registry = Vec::from_iter(render::registry_service(kastle));
+    for (field, mut services) in [("spec.listeners", services), ("spec.schemaRegistry", registry)] {
+        for port in services.iter_mut().filter_map(|service| service.spec.as_mut()?.ports.as_mut()).flatten()
+        {
+            port.node_port.take_if(|number| own.contains(number));
+        }
+        for service in &services {
+            apply(field, SERVICE, untyped(service)).await?;
+        }
+        let probed = probe_node_ports(objects, kastle, &node_ports(&services)).await;
+        probed.map_err(|error| (field.to_owned(), error))?;
     }
-    for service in &services {
-        apply("spec.listeners", SERVICE, untyped(service)).await?;
-    }
-    validate_metadata(dry_run, kastle).await?;
-    let probed = probe_node_ports(objects, kastle, &node_ports(&services)).await;
-    probed.map_err(|error| ("spec.listeners".to_owned(), error))
+    validate_metadata(dry_run, kastle).await
 }
 
 /// Returns the error with which the API server would reject a new pod of a node.

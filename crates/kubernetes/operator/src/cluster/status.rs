@@ -92,6 +92,7 @@ impl Report {
         self.next.cluster_id = Some(state.cluster_id.clone());
         self.next.image = Some(cluster.image.to_owned());
         self.next.listeners = render::listener_status(cluster, nodes);
+        self.next.schema_registry_url = render::registry_url(cluster);
         if let Some(level) = metadata.map(|it| it.metadata_version) {
             let name = MetadataVersion::from_level(level).map(|version| version.name().to_owned());
             self.next.metadata_version = Some(name.unwrap_or_else(|| format!("level {level}")));
@@ -118,11 +119,14 @@ impl Report {
                 .listeners
                 .iter()
                 .find(|it| it.bootstrap_servers.is_none() || it.brokers.len() < brokers);
-            return match waiting.map(|listener| listener.name.clone()) {
-                Some(name) => {
+            let waiting = waiting.map(|listener| format!("spec.listeners[{}]", listener.name));
+            let has_registry = state.accepted.as_ref().is_some_and(|it| it.spec.schema_registry.is_some());
+            let lacks_url = has_registry && self.next.schema_registry_url.is_none();
+            return match waiting.or_else(|| lacks_url.then(|| "spec.schemaRegistry".to_owned())) {
+                Some(field) => {
                     let message = format!(
-                        "spec.listeners[{name}]: not all of its Services have an address yet; see their events, and \
-                         check that the Kubernetes cluster supports their type"
+                        "{field}: not all of its Services have an address yet; see their events, and check that the \
+                         Kubernetes cluster supports their type"
                     );
                     self.set(READY, false, "WaitingForAddresses", &message);
                 }

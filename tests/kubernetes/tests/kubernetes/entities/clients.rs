@@ -1,4 +1,4 @@
-//! Runs kcat and Kafka's Java client with nothing but the files of a user's Secret.
+//! Runs kcat, curl and Kafka's Java client with nothing but the files of a user's Secret.
 
 use std::fs;
 use std::process::Command;
@@ -7,6 +7,7 @@ use anyhow::{Context, Result};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use kastle_tests_kubernetes::{Kubernetes, Namespace, run, run_with_input};
 use needs::jars::{FAST_STARTUP_FLAGS, KAFKA};
+use serde_json::Value;
 use tempfile::TempDir;
 
 /// A copy of a Secret in a directory.
@@ -49,6 +50,22 @@ impl Client {
         // From another directory, because this file needs no other.
         java.args(["--list", "--bootstrap-server", &servers, "--command-config"]);
         run(java.arg(self.dir.path().join("client.properties")))
+    }
+
+    /// Sends a GET to the schema registry, or a POST with `body`. Returns the body of the response, also of an error.
+    pub fn call_registry(&self, url: &str, body: Option<&Value>) -> Result<Value> {
+        let read = |key: &str| fs::read_to_string(self.dir.path().join(key));
+        let mut curl = self.kubernetes.command("curl");
+        curl.current_dir(&self.dir).args(["--silent", "--show-error", "--max-time", "30", "--noproxy", "*"]);
+        match read("password") {
+            Ok(password) => curl.args(["--user", &format!("{}:{password}", read("username")?)]),
+            Err(_) => curl.args(["--cert", "user.crt", "--key", "user.key"]),
+        };
+        if let Some(body) = body {
+            curl.args(["--header", "Content-Type: application/json", "--data", &body.to_string()]);
+        }
+        let response = run(curl.args(["--cacert", "ca.crt", url]))?;
+        serde_json::from_str(&response).with_context(|| format!("the response is not JSON: {response}"))
     }
 
     fn kcat(&self) -> Command {
