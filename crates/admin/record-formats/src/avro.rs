@@ -3,6 +3,7 @@
 //! A union of null and one type is shown as its value. Any other is `{"BRANCH": value}`, as in Avro's JSON encoding.
 //! Nothing is allocated for a length that the value only announces, and each item of an array adds to the limited text.
 
+mod encode;
 mod schema;
 
 use bigdecimal::BigDecimal;
@@ -11,6 +12,7 @@ use num_bigint::BigInt;
 use serde::Serialize;
 use uuid::Uuid;
 
+pub use self::encode::encode;
 pub use self::schema::AvroSchema;
 use self::schema::{Logical, Type};
 use crate::json::{self, JsonWriter};
@@ -18,6 +20,7 @@ use crate::{FormatError, FormatResult};
 
 /// The most digits of a decimal. Printing one takes quadratic time.
 const DIGITS_MAX: u64 = 2_000;
+const DURATION_PARTS: [&str; 3] = ["months", "days", "milliseconds"];
 
 pub fn decode(schema: &AvroSchema, payload: &[u8]) -> FormatResult<String> {
     // Serializers write a value of this schema without its length.
@@ -39,7 +42,7 @@ fn write_value(schema: &AvroSchema, of: &Type, input: &mut Input<'_>, out: &mut 
             [byte @ (0 | 1)] => out.value(byte == 1),
             [byte] => Err(FormatError::new(format!("{byte} is not a boolean"))),
         },
-        Type::Integer(logical) => {
+        Type::Integer { logical, .. } => {
             let number = input.long()?;
             // A time that is out of range, such as a marker for "never", stays a number.
             match time_text(number, *logical) {
@@ -56,7 +59,7 @@ fn write_value(schema: &AvroSchema, of: &Type, input: &mut Input<'_>, out: &mut 
         Type::Array(items) => out.array(|out| input.blocks(|input| write_value(schema, items, input, out))),
         Type::Map(values) => out.object(|out| write_entries(schema, values, input, out)),
         Type::Record(fields) => out.object(|out| {
-            fields.iter().try_for_each(|(name, field)| write_value(schema, field, input, out.key(name)?))
+            fields.iter().try_for_each(|field| write_value(schema, &field.of, input, out.key(&field.name)?))
         }),
         Type::Union(branches) => match input.choice(branches)? {
             (Some(name), branch) => out.object(|out| write_value(schema, branch, input, out.key(name)?)),
@@ -88,14 +91,14 @@ fn write_float(number: impl Copy + Into<f64> + Serialize, out: &mut JsonWriter) 
 
 fn write_bytes(bytes: &[u8], logical: Logical, out: &mut JsonWriter) -> FormatResult {
     match (logical, bytes.len()) {
-        (Logical::Decimal { scale }, _) => write_decimal(bytes, scale, out),
+        (Logical::Decimal { scale, .. }, _) => write_decimal(bytes, scale, out),
         (Logical::BigDecimal, _) => {
             let mut input = Input(bytes);
             write_decimal(input.bytes()?, input.long()?, out)
         }
         (Logical::Uuid, 16) => out.value(Uuid::from_bytes(Input(bytes).array()?)),
         (Logical::Duration, 12) => out.object(|out| {
-            let mut parts = ["months", "days", "milliseconds"].into_iter().zip(bytes.as_chunks().0);
+            let mut parts = DURATION_PARTS.into_iter().zip(bytes.as_chunks().0);
             parts.try_for_each(|(name, part)| out.key(name)?.value(u32::from_le_bytes(*part)))
         }),
         _ => out.value(hex::encode(bytes)),

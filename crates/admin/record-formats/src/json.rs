@@ -7,7 +7,7 @@ use crate::{FormatError, FormatResult};
 /// The largest text. Field names and defaults come from the schema, so a short value can have a long text.
 const TEXT_BYTES_MAX: usize = 16 << 20;
 /// The deepest nesting of objects and arrays. The decoders recurse once per level, so this protects the stack.
-const DEPTH_MAX: usize = 500;
+pub const DEPTH_MAX: usize = 500;
 
 /// Returns the text that `write` produces.
 pub fn write(write: impl FnOnce(&mut JsonWriter) -> FormatResult) -> FormatResult<String> {

@@ -1,4 +1,4 @@
-//! Rewrites and navigates JSON text for searches.
+//! Rewrites and navigates JSON text for searches and for display.
 //!
 //! The functions work on tokens and validate nothing. So numbers keep their digits, and they also handle fragments and
 //! nonstandard values, such as `NaN`.
@@ -7,6 +7,10 @@ use std::borrow::Cow;
 
 /// The deepest nesting in which a field is looked for.
 const DEPTH_MAX: usize = 500;
+/// The longest object or array that [`indent`] leaves on one line, without its white space.
+const INLINE_BYTES_MAX: usize = 80;
+/// The deepest indentation, which limits how much [`indent`] adds to a text.
+const INDENT_LEVELS_MAX: usize = 40;
 
 /// Whether `text` starts like a JSON object, array or string.
 pub fn is_json_like(text: &[u8]) -> bool {
@@ -45,6 +49,52 @@ pub fn normalize(text: &[u8], space: &str) -> Vec<u8> {
         }
     }
     normalized
+}
+
+/// Returns `text` without the white space between its tokens.
+pub fn compact(text: &str) -> String {
+    Tokens(text.as_bytes()).map(String::from_utf8_lossy).collect()
+}
+
+/// Returns `text` with a line for each member and item. Short inner values that contain no object stay on one line.
+pub fn indent(text: &str) -> String {
+    let (mut tokens, mut out) = (Tokens(text.as_bytes()), String::new());
+    // For each open object and array, whether it is on one line.
+    let mut open: Vec<bool> = Vec::new();
+    let break_line = |out: &mut String, depth: usize| {
+        out.push('\n');
+        out.push_str(&"  ".repeat(depth.min(INDENT_LEVELS_MAX)));
+    };
+    while let Some(token) = tokens.next() {
+        match token {
+            b"{" | b"[" => open.push(!open.is_empty() && is_short(Tokens(tokens.0))),
+            b"}" | b"]" if open.pop() == Some(false) => break_line(&mut out, open.len()),
+            _ => {}
+        }
+        out.push_str(&String::from_utf8_lossy(token));
+        match token {
+            b"{" | b"[" | b"," if open.last() == Some(&false) => break_line(&mut out, open.len()),
+            b":" | b"," => out.push(' '),
+            _ => {}
+        }
+    }
+    out
+}
+
+/// Whether the rest of an object or array is short and contains no object.
+fn is_short(rest: Tokens<'_>) -> bool {
+    let (mut depth, mut bytes) = (1, 0);
+    for token in rest {
+        bytes += token.len();
+        match token {
+            _ if token == b"{" || bytes > INLINE_BYTES_MAX => break,
+            b"[" => depth += 1,
+            b"]" | b"}" if depth == 1 => return true,
+            b"]" => depth -= 1,
+            _ => {}
+        }
+    }
+    false
 }
 
 /// Returns what `fragment` can be in a text that is [normalized](normalize) without spaces. A fragment can start
@@ -172,7 +222,7 @@ fn is_scalar(token: &[u8]) -> bool {
 }
 
 /// The text that has not been read yet. No token is empty.
-struct Tokens<'a>(&'a [u8]);
+pub(crate) struct Tokens<'a>(pub &'a [u8]);
 
 impl<'a> Tokens<'a> {
     /// Reads the name of a member and its colon.

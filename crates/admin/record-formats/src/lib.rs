@@ -1,7 +1,7 @@
 //! Decodes keys and values for display: text, JSON, numbers, the records of `__consumer_offsets`, and Avro,
-//! Protobuf or JSON with a registered schema.
+//! Protobuf or JSON with a registered schema. [`Encoder`] turns the JSON back into bytes.
 //!
-//! A value with a schema starts with a zero byte and the schema's id, as Confluent's serializers write it. Records
+//! [`Framed`] finds the schema that a value names, and [`SchemaResolver`] collects it from a registry. Records
 //! and schemas are untrusted, so the size and the nesting of both are limited. A value that cannot be decoded is
 //! shown as text or hex, with the reason.
 //!
@@ -9,21 +9,30 @@
 
 mod avro;
 mod consumer_offsets;
+mod encoder;
 pub mod encoding;
+mod framing;
 mod json;
+mod json_schema;
 pub mod json_text;
+mod json_value;
 pub mod output;
 mod protobuf;
+mod resolver;
 pub mod time;
 
+pub use registry::{RecordField, SchemaIdentifier};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
+pub use self::encoder::Encoder;
+pub use self::framing::Framed;
+pub use self::json_value::EncodeError;
+pub use self::resolver::{ResolveError, SchemaResolver, percent_encode, schema_target};
+
 /// The stack that [`decode`] may need for the most deeply nested value, in an unoptimized build.
 pub const STACK_BYTES: usize = 16 << 20;
-/// The size of the zero byte and the schema id.
-const HEADER_BYTES: usize = 5;
-/// The largest value that is decoded with a schema. Its decoded form can be fifty times as large.
+/// The largest binary value that [`decode`] applies a schema to. Its decoded form can be fifty times as large.
 const VALUE_BYTES_MAX: usize = 2 << 20;
 /// The longest name of a type with its namespace. Each name in a namespace has a copy of that.
 const NAME_BYTES_MAX: usize = 1 << 10;
@@ -58,13 +67,13 @@ pub enum ChosenFormat {
 }
 
 /// A key or value in readable form.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decoded {
     pub format: Format,
     /// The text itself, hex for [`Format::Binary`], digits for [`Format::Number`], and JSON for the other formats.
     pub text: String,
-    /// The id of the schema that was applied, or that could not be applied.
-    pub schema_id: Option<u32>,
+    /// The schema that was applied, or that could not be applied.
+    pub schema: Option<SchemaIdentifier>,
     /// The reason why the schema or the chosen format could not be applied.
     pub error: Option<String>,
 }
@@ -91,6 +100,13 @@ pub struct Reference {
     pub source: String,
 }
 
+/// The JSON of a key or value, on one line.
+pub struct JsonData {
+    pub text: String,
+    /// The full name of its Protobuf message.
+    pub message: Option<String>,
+}
+
 /// A compiled schema.
 pub struct Schema(Compiled);
 
@@ -111,41 +127,51 @@ impl Schema {
         }))
     }
 
-    fn decode(&self, payload: &[u8]) -> FormatResult<(Format, String)> {
-        match &self.0 {
+    /// Decodes a key or value of any size into the JSON that [`Encoder`] accepts.
+    pub fn to_json(&self, framed: &Framed<'_>) -> Result<JsonData, FormatError> {
+        let (format, data) = self.decode(framed)?;
+        Ok(if format == Format::JsonSchema {
+            JsonData { text: json_text::compact(&data.text), ..data }
+        } else {
+            data
+        })
+    }
+
+    fn decode(&self, framed: &Framed<'_>) -> FormatResult<(Format, JsonData)> {
+        let (format, text, message) = match &self.0 {
             Compiled::Json => {
-                let text = std::str::from_utf8(payload).map_err(FormatError::new)?;
+                let text = std::str::from_utf8(framed.payload).map_err(FormatError::new)?;
                 serde_json::from_str::<IgnoredAny>(text).map_err(FormatError::new)?;
-                Ok((Format::JsonSchema, text.to_owned()))
+                (Format::JsonSchema, text.to_owned(), None)
             }
-            _ if payload.len() > VALUE_BYTES_MAX => {
-                Err(FormatError::new(format!("the value is larger than {} MiB", VALUE_BYTES_MAX >> 20)))
+            Compiled::Avro(schema) => (Format::Avro, avro::decode(schema, framed.payload)?, None),
+            Compiled::Protobuf(schema) => {
+                let (text, message) = schema.decode(&[framed.header_suffix, framed.payload].concat())?;
+                (Format::Protobuf, text, Some(message))
             }
-            Compiled::Avro(schema) => Ok((Format::Avro, avro::decode(schema, payload)?)),
-            Compiled::Protobuf(schema) => Ok((Format::Protobuf, schema.decode(payload)?)),
+        };
+        Ok((format, JsonData { text, message }))
+    }
+}
+
+/// Decodes a key or value with the schema that it names. A failure gives text or hex with the reason.
+pub fn decode(framed: &Framed<'_>, schema: &Schema) -> Decoded {
+    let decoded = if framed.payload.len() > VALUE_BYTES_MAX && !matches!(schema.0, Compiled::Json) {
+        Err(FormatError::new(format!("the value is larger than {} MiB", VALUE_BYTES_MAX >> 20)))
+    } else {
+        schema.decode(framed)
+    };
+    match decoded {
+        Ok((format, JsonData { text, .. })) => {
+            Decoded { format, text, schema: Some(framed.schema), error: None }
         }
+        Err(error) => undecoded(framed, format!("cannot decode with schema {}: {error}", framed.schema)),
     }
 }
 
-/// Returns the schema id that `bytes` start with. Other binary values, such as integers, can appear to have one.
-pub fn schema_id(bytes: &[u8]) -> Option<u32> {
-    let [0, id @ ..] = *bytes.first_chunk::<HEADER_BYTES>()? else { return None };
-    // Registries count from 1, in a signed integer.
-    u32::try_from(i32::from_be_bytes(id)).ok().filter(|id| *id > 0)
-}
-
-/// Decodes a key or value. `schema` is the one that [`schema_id`] names.
-pub fn decode(bytes: &[u8], schema: Option<&Schema>) -> Decoded {
-    let Some((id, schema)) = schema_id(bytes).zip(schema) else { return decode_without_schema(bytes) };
-    match schema.decode(&bytes[HEADER_BYTES..]) {
-        Ok((format, text)) => Decoded { format, text, schema_id: Some(id), error: None },
-        Err(error) => undecoded(bytes, format!("cannot decode with schema {id}: {error}")),
-    }
-}
-
-/// Returns a value whose schema could not be applied, with the reason.
-pub fn undecoded(bytes: &[u8], error: String) -> Decoded {
-    Decoded { schema_id: schema_id(bytes), error: Some(error), ..decode_without_schema(bytes) }
+/// Returns a key or value whose schema could not be applied, with the reason.
+pub fn undecoded(framed: &Framed<'_>, error: String) -> Decoded {
+    Decoded { schema: Some(framed.schema), error: Some(error), ..decode_without_schema(framed.data) }
 }
 
 /// Decodes a key or value in the chosen format. [`ChosenFormat::Auto`] applies no schema here.
@@ -186,7 +212,7 @@ pub fn as_text(bytes: &[u8]) -> Option<&str> {
 
 impl Decoded {
     fn new(format: Format, text: String) -> Self {
-        Self { format, text, schema_id: None, error: None }
+        Self { format, text, schema: None, error: None }
     }
 }
 

@@ -2,14 +2,39 @@
 //!
 //! Record data is written unchanged to files and pipes. On a terminal, its control characters are escaped. A JSON
 //! string cannot hold data that is not UTF-8, so such data also gets a field in base64, such as `valueBase64`.
+//! Decoded data is embedded as JSON, and followed by its schema, such as `value_schema`.
 
 use std::borrow::Cow;
 use std::io::{self, Write};
 
 use model::escape_controls_in_lines;
 use records::batch::Record;
+use registry::{Guid, SchemaId};
+use serde::{Deserialize, Serialize};
 
 use crate::encoding::Encoding;
+
+/// A key or value that was decoded with a schema.
+pub struct DecodedField {
+    pub json: String,
+    pub schema: DataSchema,
+}
+
+/// The fields `key_schema` and `value_schema`. The GUID identifies the schema in other clusters too.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DataSchema {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub id: Option<SchemaId>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub guid: Option<Guid>,
+    /// The full name of the Protobuf message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
+}
+
+/// The decoded key and the decoded value.
+pub type DecodedFields = [Option<DecodedField>; 2];
 
 /// The output format of records: a parsed pattern, or JSON.
 #[derive(Debug, PartialEq, Eq)]
@@ -72,6 +97,11 @@ impl RecordFormat {
         Self { is_for_terminal, ..self }
     }
 
+    /// Whether each record is a JSON object.
+    pub fn is_json(&self) -> bool {
+        self.parts.is_none()
+    }
+
     /// Appends one record to `out`.
     pub fn write(
         &self,
@@ -80,9 +110,21 @@ impl RecordFormat {
         record: &Record<'_>,
         out: &mut Vec<u8>,
     ) -> io::Result<()> {
+        self.write_decoded(topic, partition, record, &[None, None], out)
+    }
+
+    /// Appends one record whose key or value may be decoded. In a pattern, hex and base64 still show the bytes.
+    pub fn write_decoded(
+        &self,
+        topic: &str,
+        partition: i32,
+        record: &Record<'_>,
+        decoded: &DecodedFields,
+        out: &mut Vec<u8>,
+    ) -> io::Result<()> {
         let Some(parts) = &self.parts else {
             let start = out.len();
-            self.write_json(topic, partition, record, out)?;
+            self.write_json(topic, partition, record, decoded, out)?;
             if self.is_for_terminal {
                 let json = out.split_off(start);
                 self.write_data(&json, out)?;
@@ -92,6 +134,12 @@ impl RecordFormat {
         for part in parts {
             match part {
                 FormatPart::Text(text) => out.write_all(text)?,
+                FormatPart::Key(None) if let Some(key) = &decoded[0] => {
+                    self.write_data(key.json.as_bytes(), out)?
+                }
+                FormatPart::Value(None) if let Some(value) = &decoded[1] => {
+                    self.write_data(value.json.as_bytes(), out)?
+                }
                 FormatPart::Key(encoding) => self.write_nullable(record.key, *encoding, out)?,
                 FormatPart::Value(encoding) => self.write_nullable(record.value, *encoding, out)?,
                 FormatPart::Headers(encoding) => self.write_headers(record, *encoding, out)?,
@@ -147,6 +195,7 @@ impl RecordFormat {
         topic: &str,
         partition: i32,
         record: &Record<'_>,
+        [key, value]: &DecodedFields,
         out: &mut Vec<u8>,
     ) -> io::Result<()> {
         out.write_all(b"{\"headers\":[")?;
@@ -158,13 +207,26 @@ impl RecordFormat {
             out.write_all(b"}")?;
         }
         out.write_all(b"],")?;
-        write_json_field("key", record.key, self.json_encoding, out)?;
+        match key {
+            Some(key) => key.write_json("key", out)?,
+            None => write_json_field("key", record.key, self.json_encoding, out)?,
+        }
         let (offset, timestamp) = (record.offset.get(), record.timestamp.get());
         write!(out, ",\"offset\":{offset},\"partition\":{partition},\"timestamp\":{timestamp},")?;
         write_json_field("topic", Some(topic.as_bytes()), None, out)?;
         out.write_all(b",")?;
-        write_json_field("value", record.value, self.json_encoding, out)?;
+        match value {
+            Some(value) => value.write_json("value", out)?,
+            None => write_json_field("value", record.value, self.json_encoding, out)?,
+        }
         out.write_all(b"}")
+    }
+}
+
+impl DecodedField {
+    fn write_json(&self, name: &str, out: &mut Vec<u8>) -> io::Result<()> {
+        write!(out, "\"{name}\":{},\"{name}_schema\":", self.json)?;
+        Ok(serde_json::to_writer(out, &self.schema)?)
     }
 }
 

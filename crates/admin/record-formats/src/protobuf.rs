@@ -3,6 +3,7 @@
 //! A schema file can have several messages, so the payload starts with the path of one: a count and as many
 //! indexes, as zigzag varints. A count of zero stands for the first message.
 
+mod encode;
 mod file;
 mod limit;
 mod mapping;
@@ -12,9 +13,10 @@ mod standard;
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost::bytes::Bytes;
-use prost::encoding::decode_varint;
-use prost_reflect::{DescriptorPool, FileDescriptor, MessageDescriptor};
+use prost::encoding::{decode_varint, encode_varint};
+use prost_reflect::{DescriptorPool, FileDescriptor, MessageDescriptor, ReflectMessage};
 
+pub use self::encode::write_message;
 use self::file::SchemaFile;
 use crate::{FormatError, FormatResult, Reference, json};
 
@@ -58,7 +60,8 @@ impl ProtobufSchema {
     }
 
     /// Uses the first way of counting whose message has all fields of the value, or else the first that finds one.
-    pub fn decode(&self, payload: &[u8]) -> FormatResult<String> {
+    /// Returns the JSON and the message's full name.
+    pub fn decode(&self, payload: &[u8]) -> FormatResult<(String, String)> {
         let (mut best, mut previous) = (None, None);
         for counted in [Counted::Declared, Counted::All, Counted::WithoutMapEntries] {
             let mut fields = payload;
@@ -76,7 +79,37 @@ impl ProtobufSchema {
             }
         }
         let message = best.ok_or_else(|| FormatError::new("the schema has no such message"))??;
-        json::write(|out| mapping::write_message(&message, out))
+        Ok((
+            json::write(|out| mapping::write_message(&message, out))?,
+            message.descriptor().full_name().to_owned(),
+        ))
+    }
+
+    /// Finds a message by its name, with or without the package, or else the first one. Appends its path to `out`.
+    pub fn write_indexes(&self, name: Option<&str>, out: &mut Vec<u8>) -> FormatResult<MessageDescriptor> {
+        let mut pending =
+            Vec::from_iter(self.file.messages().enumerate().map(|(index, it)| (it, vec![index])));
+        let (mut next, mut names) = (0, Vec::new());
+        while let Some((message, path)) = pending.get(next).cloned() {
+            if name.is_none_or(|name| [message.full_name(), self.relative_name(&message)].contains(&name)) {
+                let path = if path == [0] { &[][..] } else { &path };
+                [path.len()].iter().chain(path).for_each(|number| encode_varint(*number as u64 * 2, out));
+                return Ok(message);
+            }
+            let children =
+                message.child_messages().filter(|it| self.is_counted(it, Counted::Declared)).enumerate();
+            pending.extend(
+                children
+                    .filter(|(_, it)| !it.is_map_entry())
+                    .map(|(index, it)| (it, [&path[..], &[index]].concat())),
+            );
+            names.push(message.full_name().to_owned());
+            next += 1;
+        }
+        Err(FormatError::new(match name {
+            Some(name) => format!("it has no message {name}; use one of {}", names.join(", ")),
+            None => "it has no message".to_owned(),
+        }))
     }
 
     fn read_message_type(&self, payload: &mut &[u8], counted: Counted) -> Option<MessageDescriptor> {
@@ -84,21 +117,26 @@ impl ProtobufSchema {
             let zigzag = decode_varint(payload).ok().filter(|it| it % 2 == 0)?;
             usize::try_from(zigzag / 2).ok()
         };
-        let is_counted = |message: &MessageDescriptor| match counted {
-            Counted::Declared => {
-                let name = &message.full_name()[self.file.package_name().len()..];
-                !self.generated.contains(name.trim_start_matches('.'))
-            }
-            Counted::All => true,
-            Counted::WithoutMapEntries => !message.is_map_entry(),
-        };
         let count = read()?;
         let mut message = self.file.messages().nth(if count == 0 { 0 } else { read()? })?;
         for _ in 1..count {
-            let child = message.child_messages().filter(is_counted).nth(read()?)?;
+            let child = message.child_messages().filter(|it| self.is_counted(it, counted)).nth(read()?)?;
             message = child;
         }
         Some(message).filter(|it| !it.is_map_entry())
+    }
+
+    fn is_counted(&self, message: &MessageDescriptor, counted: Counted) -> bool {
+        match counted {
+            Counted::Declared => !self.generated.contains(self.relative_name(message)),
+            Counted::All => true,
+            Counted::WithoutMapEntries => !message.is_map_entry(),
+        }
+    }
+
+    /// Returns a message's name without the package.
+    fn relative_name<'a>(&self, message: &'a MessageDescriptor) -> &'a str {
+        message.full_name()[self.file.package_name().len()..].trim_start_matches('.')
     }
 }
 

@@ -1,14 +1,23 @@
 //! Decodes what Confluent's serializers wrote (`tests/generate.py`), and values and schemas that are invalid.
 
+mod encoder;
 mod json_text;
 mod protobuf;
 
 use serde_json::Value;
 
 use crate::{
-    ChosenFormat, Decoded, Format, Reference, STACK_BYTES, Schema, decode, decode_as,
-    decode_consumer_offsets, schema_id,
+    ChosenFormat, Decoded, Format, Framed, RecordField, Reference, STACK_BYTES, Schema, SchemaIdentifier,
+    SchemaResolver, decode_as, decode_consumer_offsets, schema_target,
 };
+
+fn schema_id(bytes: &[u8]) -> Option<SchemaIdentifier> {
+    Framed::parse(RecordField::Value, bytes, []).map(|framed| framed.schema)
+}
+
+fn decode(bytes: &[u8], schema: &Schema) -> Decoded {
+    crate::decode(&Framed::parse(RecordField::Value, bytes, []).expect("an ID"), schema)
+}
 
 fn samples() -> Value {
     serde_json::from_str(include_str!("tests/samples.json")).expect("valid JSON")
@@ -16,21 +25,24 @@ fn samples() -> Value {
 
 /// Returns a sample's bytes and its schema.
 fn sample(name: &str) -> (Vec<u8>, Schema) {
-    let (samples, text) = (samples(), |value: &Value| value.as_str().expect("a string").to_owned());
-    let bytes = hex::decode(text(&samples["values"][name])).expect("hex");
-    let response = &samples["responses"][format!("/schemas/ids/{}", schema_id(&bytes).expect("an id"))];
-    let references = response["references"].as_array().into_iter().flatten().map(|it| {
-        let path = format!("/subjects/{}/versions/1", text(&it["subject"]).replace('/', "%2F"));
-        Reference { name: text(&it["name"]), source: text(&samples["responses"][path]["schema"]) }
-    });
-    let kind = response["schemaType"].as_str().unwrap_or("AVRO");
-    let schema = Schema::compile(kind, &text(&response["schema"]), &references.collect::<Vec<_>>());
-    (bytes, schema.expect("a valid schema"))
+    let (bytes, resolver) = resolve_sample(name);
+    (bytes, resolver.compile().expect("a valid schema"))
+}
+
+fn resolve_sample(name: &str) -> (Vec<u8>, SchemaResolver) {
+    let samples = samples();
+    let bytes = hex::decode(samples["values"][name].as_str().expect("a string")).expect("hex");
+    let mut resolver = SchemaResolver::for_encoding(schema_target(schema_id(&bytes).expect("an ID"), None));
+    while let Some(target) = resolver.target() {
+        let response = &samples["responses"][target.trim_end_matches("?deleted=true")];
+        resolver.accept(response.to_string().as_bytes()).expect(&target);
+    }
+    (bytes, resolver)
 }
 
 fn decode_with(kind: &str, source: &str, payload: &[u8]) -> Decoded {
     let schema = Schema::compile(kind, source, &[]).expect("a valid schema");
-    decode(&[&[0, 0, 0, 0, 1], payload].concat(), Some(&schema))
+    decode(&[&[0, 0, 0, 0, 1], payload].concat(), &schema)
 }
 
 #[test]
@@ -65,8 +77,8 @@ fn values_of_confluents_serializers_are_decoded() {
         ("protobuf-nested", Format::Protobuf, r#"{"sku":"x"}"#),
     ] {
         let (bytes, schema) = sample(name);
-        let expected = Decoded { format, text: text.to_owned(), schema_id: schema_id(&bytes), error: None };
-        assert_eq!(decode(&bytes, Some(&schema)), expected, "{name}");
+        let expected = Decoded { format, text: text.to_owned(), schema: schema_id(&bytes), error: None };
+        assert_eq!(decode(&bytes, &schema), expected, "{name}");
     }
 }
 
@@ -81,8 +93,8 @@ fn values_without_a_schema_are_text_json_or_hex() {
         (b"caf\xe9", Format::Binary, "636166e9"),
     ] {
         assert_eq!(
-            decode(bytes, None),
-            Decoded { format, text: text.to_owned(), schema_id: None, error: None }
+            decode_as(bytes, ChosenFormat::Auto),
+            Decoded { format, text: text.to_owned(), schema: None, error: None }
         );
     }
     assert_eq!(schema_id(&7_i64.to_be_bytes()), None);
@@ -101,7 +113,7 @@ fn a_chosen_format_is_applied_or_explained() {
     ] {
         assert_eq!(
             decode_as(bytes, chosen),
-            Decoded { format, text: text.into(), schema_id: None, error: None }
+            Decoded { format, text: text.into(), schema: None, error: None }
         );
     }
     let Decoded { text, error, .. } = decode_as(b"abc", ChosenFormat::Int64);
@@ -153,7 +165,7 @@ fn avro_names_are_resolved_as_in_java() {
     let pong = r#"{"type":"error","name":"Pong","namespace":"b","fields":[{"name":"ping","type":{"type":["null","a.Ping"]}}]}"#;
     let schema =
         Schema::compile("AVRO", r#"["a.Ping","b.Pong"]"#, &[ping, pong, shared, shared].map(reference));
-    let decoded = decode(&[0, 0, 0, 0, 1, 0, 2, 2, 0, 0, 0], Some(&schema.expect("a valid schema")));
+    let decoded = decode(&[0, 0, 0, 0, 1, 0, 2, 2, 0, 0, 0], &schema.expect("a valid schema"));
     assert_eq!(decoded.text, r#"{"a.Ping":{"pong":{"ping":{"pong":null,"s":"só"}},"s":"só"}}"#);
 }
 
@@ -202,7 +214,7 @@ fn a_truncated_or_changed_value_is_decoded_or_shown_as_hex_with_the_reason() {
                 changed
             });
             for value in changed.into_iter().chain([bytes[..at].to_vec()]) {
-                let decoded = decode(&value, Some(&schema));
+                let decoded = decode(&value, &schema);
                 match decoded.error {
                     Some(_) => assert_eq!(decoded.text, hex::encode(&value)),
                     None => drop(serde_json::from_str::<Value>(&decoded.text).expect("valid JSON")),

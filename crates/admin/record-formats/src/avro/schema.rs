@@ -1,4 +1,4 @@
-//! Parses an Avro schema into the types that decoding needs.
+//! Parses an Avro schema into the types that decoding and encoding need.
 //!
 //! Registries accept schemas that the specification forbids, and the `apache-avro` crate rejects them: names with any
 //! characters, invalid defaults, and repeated definitions. So this parser validates only what affects the encoding.
@@ -15,7 +15,10 @@ pub enum Type {
     Null,
     Boolean,
     /// `int` and `long` have the same encoding.
-    Integer(Logical),
+    Integer {
+        is_long: bool,
+        logical: Logical,
+    },
     Float,
     Double,
     String,
@@ -24,17 +27,24 @@ pub enum Type {
     Enum(Vec<String>),
     Array(Box<Type>),
     Map(Box<Type>),
-    Record(Vec<(String, Type)>),
+    Record(Vec<Field>),
     /// Each branch has its name, unless only one is not null.
     Union(Vec<(Option<Arc<str>>, Type)>),
     Named(usize),
+}
+
+pub struct Field {
+    pub name: String,
+    pub of: Type,
+    /// As JSON text.
+    pub default: Option<String>,
 }
 
 /// A logical type. One that does not fit its underlying type is ignored, as the specification requires.
 #[derive(Clone, Copy)]
 pub enum Logical {
     None,
-    Decimal { scale: i64 },
+    Decimal { precision: Option<i64>, scale: i64 },
     BigDecimal,
     Uuid,
     Duration,
@@ -94,7 +104,12 @@ impl<'a> Definitions<'a> {
             _ => {
                 let field = |field: &Value| {
                     let field_name = field["name"].as_str().ok_or_else(|| invalid("fields"))?;
-                    Ok((field_name.to_owned(), self.resolve(&field["type"], namespace_of(name))?.1))
+                    let of = self.resolve(&field["type"], namespace_of(name))?.1;
+                    Ok(Field {
+                        name: field_name.to_owned(),
+                        of,
+                        default: field.get("default").map(Value::to_string),
+                    })
                 };
                 Type::Record(items(&schema["fields"]).map(field).collect::<FormatResult<_>>()?)
             }
@@ -116,7 +131,7 @@ impl<'a> Definitions<'a> {
         let unnamed = match name {
             "null" => Type::Null,
             "boolean" => Type::Boolean,
-            "int" | "long" => Type::Integer(logical(schema)),
+            "int" | "long" => Type::Integer { is_long: name == "long", logical: logical(schema) },
             "float" => Type::Float,
             "double" => Type::Double,
             "string" => Type::String,
@@ -183,7 +198,10 @@ fn logical(schema: &Value) -> Logical {
         _ => 1_000_000_000,
     };
     match (name, schema["type"].as_str().unwrap_or_default()) {
-        ("decimal", _) => Logical::Decimal { scale: integer(&schema["scale"]).unwrap_or(0) },
+        ("decimal", _) => Logical::Decimal {
+            precision: integer(&schema["precision"]),
+            scale: integer(&schema["scale"]).unwrap_or(0),
+        },
         ("big-decimal", "bytes") => Logical::BigDecimal,
         ("uuid", _) => Logical::Uuid,
         ("duration", "fixed") => Logical::Duration,

@@ -7,12 +7,19 @@ use std::collections::BTreeSet;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MapKey, ReflectMessage, Value};
+use prost_reflect::{
+    DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, ReflectMessage, Value,
+};
 use serde::Serialize;
 
 use super::{limit, standard};
 use crate::FormatResult;
 use crate::json::JsonWriter;
+
+/// The member with the numbers of the fields that the schema lacks.
+pub const UNKNOWN_FIELDS: &str = "@unknown_fields";
+/// The member with those fields themselves in base64, so that encoding restores them.
+pub const UNKNOWN_BYTES: &str = "@unknown_bytes";
 
 pub fn write_message(message: &DynamicMessage, out: &mut JsonWriter) -> FormatResult {
     let descriptor = message.descriptor();
@@ -39,7 +46,7 @@ pub fn write_message(message: &DynamicMessage, out: &mut JsonWriter) -> FormatRe
     out.object(|out| write_fields(message, out))
 }
 
-fn is_wrapper(name: &str) -> bool {
+pub fn is_wrapper(name: &str) -> bool {
     let wrapped = ["Double", "Float", "Int64", "UInt64", "Int32", "UInt32", "Bool", "String", "Bytes"];
     name.strip_suffix("Value").is_some_and(|name| wrapped.contains(&name))
 }
@@ -48,11 +55,14 @@ fn is_wrapper(name: &str) -> bool {
 fn unpack(any: &DynamicMessage) -> Option<(String, Value)> {
     let url = any.get_field_by_number(1)?.as_str()?.to_owned();
     let bytes = any.get_field_by_number(2)?.as_bytes()?.clone();
-    let name = url.rsplit('/').next()?;
-    let descriptor =
-        any.descriptor().parent_pool().get_message_by_name(name).or_else(|| standard::message(name));
-    let message = descriptor.and_then(|it| limit::decode(it, bytes.clone()).ok());
+    let message = any_type(&any.descriptor(), &url).and_then(|it| limit::decode(it, bytes.clone()).ok());
     Some((url, message.map_or(Value::Bytes(bytes), Value::Message)))
+}
+
+/// Finds the message that the type URL of an `Any` names.
+pub fn any_type(any: &MessageDescriptor, url: &str) -> Option<MessageDescriptor> {
+    let name = url.rsplit('/').next()?;
+    any.parent_pool().get_message_by_name(name).or_else(|| standard::message(name))
 }
 
 fn write_any(url: &str, content: &Value, out: &mut JsonWriter) -> FormatResult {
@@ -73,11 +83,17 @@ fn write_fields(message: &DynamicMessage, out: &mut JsonWriter) -> FormatResult 
         write_value(value, &field.kind(), out.key(field.json_name())?)?;
     }
     let unknown: BTreeSet<u32> = message.unknown_fields().map(|field| field.number()).collect();
-    if unknown.is_empty() { Ok(()) } else { out.key("@unknown_fields")?.value(unknown) }
+    if unknown.is_empty() {
+        return Ok(());
+    }
+    let mut bytes = Vec::new();
+    message.unknown_fields().for_each(|field| field.encode(&mut bytes));
+    out.key(UNKNOWN_FIELDS)?.value(unknown)?;
+    out.key(UNKNOWN_BYTES)?.value(STANDARD.encode(bytes))
 }
 
 /// Whether a field that is not set differs from one with the default value.
-fn has_presence(field: &FieldDescriptor) -> bool {
+pub fn has_presence(field: &FieldDescriptor) -> bool {
     let is_explicit = field.field_descriptor_proto().proto3_optional()
         || field.containing_oneof().is_some()
         || field.kind().as_message().is_some();

@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use super::{decode_with, sample, samples};
-use crate::{Reference, Schema, decode};
+use super::{decode, decode_with, sample, samples};
+use crate::{Reference, Schema};
 
 /// Makes numbers comparable with Google's mapping, in which 64-bit integers are strings.
 fn with_floats(value: Value) -> Value {
@@ -23,7 +23,7 @@ fn descriptors_and_texts_give_the_json_of_googles_implementation() {
         let (bytes, from_descriptor) = sample(name);
         let from_text = Schema::compile("PROTOBUF", samples["sources"][name].as_str().expect("a text"), &[]);
         for schema in [from_descriptor, from_text.expect(name)] {
-            let decoded = decode(&bytes, Some(&schema));
+            let decoded = decode(&bytes, &schema);
             let json = serde_json::from_str(&decoded.text).unwrap_or_else(|_| panic!("{name}: {decoded:?}"));
             assert_eq!(with_floats(json), with_floats(samples["mappings"][name].clone()), "{name}");
         }
@@ -89,7 +89,7 @@ fn public_imports_are_followed() {
         ("import public 'c.proto';", &[8, 1], r#"{"n":1}"#),
     ] {
         let schema = Schema::compile("PROTOBUF", source, &references).expect(source);
-        assert_eq!(decode(&[&[0, 0, 0, 0, 1, 0], fields].concat(), Some(&schema)).text, text);
+        assert_eq!(decode(&[&[0, 0, 0, 0, 1, 0], fields].concat(), &schema).text, text);
     }
 }
 
@@ -110,7 +110,7 @@ fn fields_that_the_schema_lacks_are_named() {
     let source = "syntax = 'proto3'; message M { int32 n = 1; M m = 2; }";
     assert_eq!(
         decode_with("PROTOBUF", source, b"\0\x12\x02\x38\x01\x40\x01\x40\x02").text,
-        r#"{"n":0,"m":{"n":0,"@unknown_fields":[7]},"@unknown_fields":[8]}"#
+        r#"{"n":0,"m":{"n":0,"@unknown_fields":[7],"@unknown_bytes":"OAE="},"@unknown_fields":[8],"@unknown_bytes":"QAFAAg=="}"#
     );
 }
 
