@@ -71,6 +71,9 @@ enum Command {
     Produce(produce::Arguments),
     /// Consume records from topics and print them, alone or in a group.
     Consume(consume::Arguments),
+    /// List, register, compare, delete and import the schemas of the built-in schema registry.
+    #[command(subcommand)]
+    Schemas(tools::schemas::Command),
     /// Measure throughput and latency.
     #[command(subcommand)]
     Perf(tools::perf::Command),
@@ -173,6 +176,7 @@ fn main() -> ExitCode {
         Command::Transactions(command) => transactions::run(command),
         Command::Produce(arguments) => produce::run(&arguments),
         Command::Consume(arguments) => consume::run(&arguments),
+        Command::Schemas(command) => tools::schemas::run(command),
         Command::Perf(command) => tools::perf::run(command),
         Command::Groups(command) => groups::run(command),
         Command::Quotas(command) => quotas::run(command),

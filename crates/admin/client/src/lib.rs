@@ -21,6 +21,7 @@ pub mod consumer;
 pub mod fetch;
 pub mod offsets;
 pub mod produce;
+pub mod schemas;
 
 // Topics, groups and transactions.
 pub mod configs;

@@ -4,6 +4,7 @@
 //! partitions are interleaved as their responses arrive. Only records go to stdout.
 
 mod consumer;
+mod decoders;
 mod printer;
 mod share;
 
@@ -25,8 +26,10 @@ use regex::Regex;
 
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
+use crate::consume::decoders::{DecodeArguments, Decoders};
 use crate::consume::printer::Printer;
 use crate::failure::{CommandResult, Failure, print_note};
+use crate::registry_client::RegistryClient;
 use crate::topics::filter::parse_pattern;
 use crate::{output, units};
 
@@ -103,6 +106,8 @@ pub struct Arguments {
     change: ChangeArguments,
     #[command(flatten)]
     target: ConnectionArguments,
+    #[command(flatten)]
+    decode: DecodeArguments,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -138,7 +143,7 @@ pub fn run(arguments: &Arguments) -> CommandResult {
     let format = RecordFormat::parse(&arguments.format, arguments.target.json)
         .map_err(|error| Failure::usage(format!("invalid --format {}: {error}", arguments.format)))?;
     let is_in_group = arguments.group.is_some() || arguments.share_group.is_some();
-    let printer = Printer::new(format.for_terminal(io::stdout().is_terminal()), arguments.max, is_in_group);
+    let format = format.for_terminal(io::stdout().is_terminal());
     let start = arguments.since.or(arguments.timestamp);
     if let Some((start, until)) = start.zip(arguments.until).filter(|(start, until)| start >= until) {
         let (start, until) = (time::text(start), time::text(until));
@@ -147,7 +152,10 @@ pub fn run(arguments: &Arguments) -> CommandResult {
     for number in start.into_iter().chain(arguments.until).filter(|number| FIRST_DAY.contains(number)) {
         print_note(format_args!("{number} is {}: a number is milliseconds since 1970", time::text(number)));
     }
-    run_with_client(&arguments.target, |cluster| consume(cluster, arguments, printer))
+    run_with_client(&arguments.target, |cluster| {
+        let decoders = Decoders::new(RegistryClient::new(cluster.fork()), &arguments.decode);
+        consume(cluster, arguments, Printer::new(format, decoders, arguments.max, is_in_group))
+    })
 }
 
 /// Parses the value of `--offset`.

@@ -38,6 +38,8 @@ pub mod quorum_describe;
 pub mod quorum_recover;
 pub mod quotas;
 pub mod reassign;
+mod registry_client;
+pub mod schemas;
 mod secret_input;
 pub mod size;
 pub mod storage;

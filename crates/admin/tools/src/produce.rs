@@ -5,8 +5,9 @@
 //! one partition after another. The producer is idempotent by default, so a retry after a lost response does
 //! not duplicate a batch. An invalid line ends the command after all earlier lines have been written.
 
+pub(crate) mod encoders;
 mod input;
-mod lines;
+pub(crate) mod lines;
 pub(crate) mod options;
 mod utf16;
 
@@ -28,10 +29,12 @@ use tokio::time::Instant;
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_note};
+use crate::produce::encoders::{EncodeArguments, Encoders, Part};
 use crate::produce::input::{InputFormat, InputRecord, LineParser};
 use crate::produce::lines::{InputLine, LineReader};
 use crate::produce::options::SenderArguments;
 use crate::progress::Progress;
+use crate::registry_client::RegistryClient;
 use crate::{output, units};
 
 /// The size at which a batch is sent. It is well below the usual limit of 1 MiB, and large enough to make the
@@ -79,6 +82,8 @@ pub struct Arguments {
     change: ChangeArguments,
     #[command(flatten)]
     target: ConnectionArguments,
+    #[command(flatten)]
+    encode: EncodeArguments,
 }
 
 pub fn run(arguments: &Arguments) -> CommandResult {
@@ -92,8 +97,28 @@ pub fn run(arguments: &Arguments) -> CommandResult {
             .ok_or_else(|| Failure::usage(format!("invalid --header {text}: expected KEY=VALUE")))
     });
     let headers = headers.collect::<CommandResult<Vec<_>>>()?;
+    check_encoding(arguments, &headers)?;
     let lines = LineReader::open(arguments.file.as_deref())?;
     run_with_client(&arguments.target, |cluster| produce(cluster, arguments, headers, lines))
+}
+
+/// Rejects the options that contradict those for schemas.
+fn check_encoding(arguments: &Arguments, headers: &[(&str, &str)]) -> CommandResult {
+    for part in Part::ALL.into_iter().filter(|part| arguments.encode.applies_to(*part)) {
+        let has_header = headers.iter().any(|(name, _)| name.as_bytes() == part.field().header());
+        let cause = match arguments.format {
+            InputFormat::Hex | InputFormat::Base64 => "the input must be JSON; use --format text or json",
+            InputFormat::Text
+                if part == Part::Key && arguments.key_separator.as_deref().is_none_or(str::is_empty) =>
+            {
+                "the lines have no keys; add --key-separator, or use --format json"
+            }
+            _ if has_header => "a --header would override their schema ID; omit it",
+            _ => continue,
+        };
+        return Err(Failure::usage(format!("cannot encode the {}s: {cause}", part.name())));
+    }
+    Ok(())
 }
 
 fn parse_timestamp(text: &str) -> Result<i64, String> {
@@ -111,6 +136,9 @@ async fn produce(
     headers: Vec<(&str, &str)>,
     mut lines: LineReader,
 ) -> CommandResult {
+    let encoders =
+        Box::pin(Encoders::new(RegistryClient::new(cluster.fork()), &arguments.encode, &arguments.topic))
+            .await?;
     let topic_leaders = find_or_create_topic(&mut cluster, arguments).await?;
     let partitions: Vec<i32> = topic_leaders.leaders.keys().copied().collect();
     if let Some(partition) =
@@ -131,6 +159,7 @@ async fn produce(
     let mut producer = Producer {
         arguments,
         headers,
+        encoders,
         sender,
         partitions,
         clock: SystemClock::new(),
@@ -187,6 +216,7 @@ async fn find_or_create_topic(
 struct Producer<'a> {
     arguments: &'a Arguments,
     headers: Vec<(&'a str, &'a str)>,
+    encoders: Encoders<'a>,
     /// `None` in a dry run.
     sender: Option<Sender>,
     /// Empty in a dry run for a topic that does not exist.
@@ -217,7 +247,14 @@ impl Producer<'_> {
             }
             for line in chunk {
                 match self.parse(line) {
-                    Ok(Some(record)) => self.push(&record).await?,
+                    Ok(Some(mut record)) => match self.encoders.encode(&mut record).await {
+                        Ok(()) => self.push(&record).await?,
+                        Err(cause) => {
+                            let mut failure = Failure::usage(self.stop_at_line(&cause.to_string()).await?);
+                            failure.kind = cause.kind;
+                            return Err(failure);
+                        }
+                    },
                     Ok(None) => {}
                     Err(cause) => return Err(Failure::usage(self.stop_at_line(&cause).await?)),
                 }
@@ -263,7 +300,8 @@ impl Producer<'_> {
             );
         }
         let key_separator = key_separator.as_deref().unwrap_or_default();
-        let parser = LineParser { format: *format, key_separator, null: null.as_deref() };
+        let is_json = Part::ALL.map(|part| self.arguments.encode.applies_to(part));
+        let parser = LineParser { format: *format, key_separator, null: null.as_deref(), is_json };
         let Some(mut record) = parser.parse(line)? else { return Ok(None) };
         record.partition = partition.or(record.partition.filter(|_| !repartition));
         match record.partition {

@@ -9,6 +9,8 @@ mod manual;
 mod page;
 mod profiles;
 mod readme;
+mod schema_registry;
+mod schemas;
 #[allow(dead_code, reason = "the security tests use the rest")]
 #[path = "../security/support.rs"]
 mod support;

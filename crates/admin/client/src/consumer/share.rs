@@ -318,11 +318,12 @@ impl ShareConsumer {
 }
 
 impl Delivery {
-    /// Passes each acquired record to `process`, which returns its acknowledgement.
+    /// Passes each acquired record to `process`, which returns its acknowledgement. Only the last call takes effect.
     pub fn for_each_record(
         &mut self,
         mut process: impl FnMut(&NamedPartition, &Record<'_>) -> AcknowledgeType,
     ) -> Result<(), CorruptBatch> {
+        self.acknowledgements.clear();
         for it in &self.response.responses {
             let mut partitions = Vec::new();
             for data in it.partitions.iter().filter(|data| !data.acquired_records.is_empty()) {

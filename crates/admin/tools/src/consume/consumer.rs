@@ -122,6 +122,7 @@ impl ConsumeLoop<'_> {
         let mut late_bytes = self.late_bytes.remove(id).unwrap_or(0);
         loop {
             let (printer, mut is_past_until) = (&mut self.printer, false);
+            let (mut missing, mut failure) = (Vec::new(), None);
             let next = for_each_record(id, data, self.consumer.fetcher.position(id), |record| {
                 let timestamp = record.timestamp.get();
                 if record.offset.get() >= end || printer.is_full() {
@@ -130,7 +131,11 @@ impl ConsumeLoop<'_> {
                 late_bytes = if timestamp >= until { late_bytes + record.size_bytes } else { 0 };
                 is_past_until = timestamp >= until && (!may_skip || late_bytes > LOOKAHEAD_BYTES);
                 let is_skipped = may_skip && !(since..until).contains(&timestamp);
-                !is_past_until && (is_skipped || printer.push(id, record))
+                if is_past_until || is_skipped {
+                    return !is_past_until;
+                }
+                missing = printer.decoders.missing(&id.topic, record);
+                missing.is_empty() && printer.push(id, record).map_err(|it| failure = Some(it)) == Ok(true)
             });
             let next = match next {
                 Ok(next) => next,
@@ -139,6 +144,13 @@ impl ConsumeLoop<'_> {
             };
             self.consumer.fetcher.seek(id, next);
             self.buffered.insert(id.clone(), next);
+            if let Some(failure) = failure {
+                return self.flush().await.and(Err(failure));
+            }
+            if !missing.is_empty() {
+                self.printer.decoders.load(missing).await;
+                continue;
+            }
             if is_past_until {
                 self.consumer.fetcher.retain(|other| other != id);
             }

@@ -12,6 +12,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{FileType, fstat};
 use tokio::task::JoinHandle;
 
+use crate::consume::decoders::Decoders;
 use crate::failure::{CommandResult, Failure};
 
 /// The size at which the buffer must be written.
@@ -26,6 +27,7 @@ const READ_POLL_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 200_000 };
 /// The output of `consume`.
 pub struct Printer {
     format: RecordFormat,
+    pub decoders: Decoders,
     /// The number of records that `--max` still allows.
     pub remaining: u64,
     /// Whether a write has failed, so that earlier output may never have been read either.
@@ -38,29 +40,48 @@ pub struct Printer {
 
 impl Printer {
     /// With `is_in_group`, records do not count as printed if the reader of a pipe exits without reading them.
-    pub fn new(format: RecordFormat, max: Option<u64>, is_in_group: bool) -> Self {
+    pub fn new(format: RecordFormat, decoders: Decoders, max: Option<u64>, is_in_group: bool) -> Self {
         let is_pipe =
             fstat(io::stdout()).is_ok_and(|it| FileType::from_raw_mode(it.st_mode) == FileType::Fifo);
         let (remaining, awaits_reader) = (max.unwrap_or(u64::MAX), is_in_group && is_pipe);
-        Self { format, remaining, has_failed: false, awaits_reader, buffer: Vec::new(), writing: None }
+        Self {
+            format,
+            decoders,
+            remaining,
+            has_failed: false,
+            awaits_reader,
+            buffer: Vec::new(),
+            writing: None,
+        }
     }
 
     pub fn is_full(&self) -> bool {
         self.buffer.len() >= BUFFER_BYTES
     }
 
-    /// Adds a record to the buffer. Returns `false` if `--max` is reached.
-    pub fn push(&mut self, partition_id: &NamedPartition, record: &Record<'_>) -> bool {
-        let Some(remaining) = self.remaining.checked_sub(1) else { return false };
+    /// Adds a record to the buffer. Returns `false` if `--max` is reached. Its schemas must have been loaded.
+    pub fn push(
+        &mut self,
+        NamedPartition { topic, partition }: &NamedPartition,
+        record: &Record<'_>,
+    ) -> CommandResult<bool> {
+        let Some(remaining) = self.remaining.checked_sub(1) else { return Ok(false) };
+        let decoded = self.decoders.decode(topic, record, self.format.is_json()).map_err(|failure| {
+            let command = format!(
+                "kastle consume {topic} --partition {partition} --offset {} --max 1 --json",
+                record.offset
+            );
+            failure.with_hint(&format!("stopped before this record; print it with `{command}`"))
+        })?;
         self.remaining = remaining;
-        let written =
-            self.format.write(&partition_id.topic, partition_id.partition, record, &mut self.buffer);
+        let written = self.format.write_decoded(topic, *partition, record, &decoded, &mut self.buffer);
         written.expect("writing to memory succeeds");
-        true
+        Ok(true)
     }
 
     /// Writes the buffer. Returns `false` if the write is still in progress, and must then be called again.
     pub async fn try_flush(&mut self) -> CommandResult<bool> {
+        self.decoders.evict();
         if self.writing.is_none() && self.buffer.is_empty() {
             return Ok(true);
         }

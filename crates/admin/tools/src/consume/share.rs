@@ -28,13 +28,26 @@ pub async fn run(mut consumer: ShareConsumer, arguments: &Arguments, mut printer
             while printer.remaining > 0
                 && let Some(mut delivery) = consumer.next_delivery(&mut round, printer.remaining).await?
             {
+                if printer.decoders.is_enabled() {
+                    let mut missing = Vec::new();
+                    delivery.for_each_record(|id, record| {
+                        missing.extend(printer.decoders.missing(&id.topic, record));
+                        AcknowledgeType::Release
+                    })?;
+                    printer.decoders.load(missing).await;
+                }
+                let mut pushed = Ok(true);
                 delivery.for_each_record(|id, record| {
-                    if printer.push(id, record) { printed } else { AcknowledgeType::Release }
+                    if pushed.is_ok() {
+                        pushed = printer.push(id, record);
+                    }
+                    if matches!(pushed, Ok(true)) { printed } else { AcknowledgeType::Release }
                 })?;
                 while !printer.try_flush().await? {
                     consumer.heartbeat().await?;
                 }
                 consumer.acknowledge(&mut round, delivery).await?;
+                pushed?;
             }
             let idle = consumer.finish_round(&round).await?;
             let is_at_end = arguments.exit_at_end && round.leader_count > 0 && idle >= END_TIMEOUT;

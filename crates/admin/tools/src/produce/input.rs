@@ -1,9 +1,15 @@
 //! Turns an input line into a record: plain or encoded text, or the JSON that `consume --json` writes.
 //!
-//! JSON is checked strictly, because a misspelled `value` would otherwise write a tombstone.
+//! JSON is checked strictly, because a misspelled `value` would otherwise write a tombstone. A key or value that has a
+//! schema is returned as its JSON text.
+
+use std::collections::BTreeMap;
 
 use clap::ValueEnum;
 use record_formats::encoding::Encoding;
+use record_formats::output::DataSchema;
+use serde::de::IgnoredAny;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use crate::produce::lines::{BOM, InputLine};
@@ -32,6 +38,8 @@ pub struct LineParser<'a> {
     /// Empty if lines have no key.
     pub key_separator: &'a str,
     pub null: Option<&'a str>,
+    /// For the key and for the value, whether an option selects a schema.
+    pub is_json: [bool; 2],
 }
 
 /// The record of one line.
@@ -42,6 +50,8 @@ pub struct InputRecord {
     pub headers: Vec<(Vec<u8>, NullableBytes)>,
     pub partition: Option<i32>,
     pub timestamp: Option<i64>,
+    /// The schemas that the line names for its key and its value.
+    pub schemas: [Option<DataSchema>; 2],
 }
 
 impl LineParser<'_> {
@@ -50,23 +60,35 @@ impl LineParser<'_> {
         if self.format == InputFormat::Json {
             // Files that were concatenated each bring their own byte order mark.
             let text = line.strip_prefix(BOM).unwrap_or(&line).trim_ascii();
-            return if text.is_empty() { Ok(None) } else { from_json(text).map(Some) };
+            return if text.is_empty() { Ok(None) } else { from_json(text, self.is_json).map(Some) };
+        }
+        if self.is_json.contains(&true) && line.trim_ascii().is_empty() {
+            return Ok(None);
         }
         let (mut key, separator) = (None, self.key_separator.as_bytes());
         if !separator.is_empty() {
-            let at =
-                line.windows(separator.len()).position(|window| window == separator).ok_or_else(|| {
-                    format!("it has no '{}' between key and value (see --key-separator)", self.key_separator)
-                })?;
-            key = self.decode(line[..at].to_vec())?;
+            // A JSON key may contain the separator.
+            let start = if self.is_json[0] { json_length(&line) } else { 0 };
+            let at = start
+                + line[start..].windows(separator.len()).position(|window| window == separator).ok_or_else(
+                    || {
+                        format!(
+                            "it has no '{}' between key and value (see --key-separator)",
+                            self.key_separator
+                        )
+                    },
+                )?;
+            key = self.decode(line[..at].to_vec(), self.is_json[0])?;
             line.drain(..at + separator.len());
         }
-        Ok(Some(InputRecord { key, value: self.decode(line)?, ..InputRecord::default() }))
+        Ok(Some(InputRecord { key, value: self.decode(line, self.is_json[1])?, ..InputRecord::default() }))
     }
 
-    fn decode(&self, text: Vec<u8>) -> Result<NullableBytes, String> {
+    fn decode(&self, text: Vec<u8>, is_json: bool) -> Result<NullableBytes, String> {
         match self.format {
             _ if self.null.is_some_and(|null| null.as_bytes() == text) => Ok(None),
+            // Serializers write null without a schema.
+            _ if is_json && text.trim_ascii() == b"null" => Ok(None),
             InputFormat::Text | InputFormat::Json => Ok(Some(text)),
             // `consume` prints a null as this word, which is also valid base64.
             _ if self.null.is_none() && text == b"null" => {
@@ -89,19 +111,22 @@ impl InputRecord {
 
 /// Whether `consume --json` wrote this line.
 pub fn is_consumed_json(line: &[u8]) -> bool {
-    line.starts_with(b"{\"headers\":[") && from_json(line).is_ok_and(|record| record.partition.is_some())
+    line.starts_with(b"{\"headers\":[")
+        && from_json(line, [false; 2]).is_ok_and(|record| record.partition.is_some())
 }
 
-fn from_json(text: &[u8]) -> Result<InputRecord, String> {
-    let mut fields = match serde_json::from_slice(text) {
-        Ok(Value::Object(fields)) => fields,
-        Ok(_) => return Err("it is not a JSON object".to_owned()),
-        Err(error) => {
-            let cause = error.to_string().replace("line 1 ", "");
-            return Err(format!("it is not one complete JSON object ({cause})"));
-        }
+fn from_json(text: &[u8], is_json: [bool; 2]) -> Result<InputRecord, String> {
+    let incomplete = |error: serde_json::Error| {
+        format!("it is not one complete JSON object ({})", error.to_string().replace("line 1 ", ""))
     };
-    let (key, value) = (take_data(&mut fields, "key")?, take_data(&mut fields, "value")?);
+    let mut members: BTreeMap<String, &RawValue> = serde_json::from_slice(text).map_err(|error| {
+        if error.is_data() { "it is not a JSON object".to_owned() } else { incomplete(error) }
+    })?;
+    let (key, key_schema) = take_json(&mut members, "key", is_json[0])?;
+    let (value, value_schema) = take_json(&mut members, "value", is_json[1])?;
+    let fields = members.into_iter().map(|(name, text)| Ok((name, serde_json::from_str(text.get())?)));
+    let mut fields = fields.collect::<Result<Map<_, _>, _>>().map_err(incomplete)?;
+    let (key, value) = (key.or(take_data(&mut fields, "key")?), value.or(take_data(&mut fields, "value")?));
     let headers = match fields.remove("headers") {
         None | Some(Value::Null) => Vec::new(),
         Some(Value::Array(headers)) => headers.into_iter().map(header).collect::<Result<_, _>>()?,
@@ -113,7 +138,47 @@ fn from_json(text: &[u8]) -> Result<InputRecord, String> {
     fields.retain(|name, _| name != "topic" && name != "offset");
     reject_unknown(&fields, "key, value, headers, partition and timestamp")?;
     let value = value.ok_or("it has no \"value\" (for a tombstone, write \"value\":null)")?;
-    Ok(InputRecord { key: key.flatten(), value, headers, partition, timestamp })
+    Ok(InputRecord {
+        key: key.flatten(),
+        value,
+        headers,
+        partition,
+        timestamp,
+        schemas: [key_schema, value_schema],
+    })
+}
+
+/// Removes a key or value that has a schema, and the schema if the line names it.
+fn take_json(
+    members: &mut BTreeMap<String, &RawValue>,
+    name: &str,
+    is_json: bool,
+) -> Result<(Option<NullableBytes>, Option<DataSchema>), String> {
+    let schema_name = format!("{name}_schema");
+    let schema =
+        members.remove(&schema_name).map(|it| serde_json::from_str::<DataSchema>(it.get())).transpose();
+    let schema = schema.map_err(|_| {
+        format!("\"{schema_name}\" is not an object with an id or a guid, and optionally a message")
+    })?;
+    if !is_json && schema.is_none() {
+        return Ok((None, None));
+    }
+    if members
+        .keys()
+        .any(|it| Encoding::ALL.iter().any(|encoding| it.strip_prefix(name) == Some(encoding.json_suffix())))
+    {
+        return Err(format!("the {name} is binary, but must be JSON (add --decode {name} to `consume`)"));
+    }
+    // `consume` names no schema for a null record, so a null with one is an encoded null.
+    let json =
+        members.remove(name).map(|it| Some(it.get()).filter(|text| *text != "null" || schema.is_some()));
+    Ok((json.map(|text| text.map(Vec::from)), schema))
+}
+
+/// Returns the length of the JSON value that `text` starts with, or 0.
+fn json_length(text: &[u8]) -> usize {
+    let mut values = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>();
+    if matches!(values.next(), Some(Ok(_))) { values.byte_offset() } else { 0 }
 }
 
 fn header(header: Value) -> Result<(Vec<u8>, NullableBytes), String> {
@@ -168,7 +233,7 @@ mod tests {
     use super::{InputFormat, InputRecord, LineParser};
 
     fn parse(format: InputFormat, line: &str) -> Result<Option<InputRecord>, String> {
-        LineParser { format, key_separator: ":", null: None }.parse(line.into())
+        LineParser { format, key_separator: ":", null: None, is_json: [false; 2] }.parse(line.into())
     }
 
     #[test]
