@@ -20,7 +20,7 @@ export { assert };
 
 /**
  * @type {{ mode: "open" | "secured", urls: string[], bootstrap: string, binary: string, dir: string, adminConfig: string | null,
- *   admin: User, restricted: User, registryPort: number, sparePorts: number[] }}
+ *   admin: User, restricted: User, registryUrl: string, sparePorts: number[] }}
  */
 export const cluster = JSON.parse(readFileSync(process.argv[2], "utf8"));
 

@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::LazyLock;
 
 use anyhow::{Result, ensure};
-use cluster::{Cluster, ClusterSpec, Node, binary, free_port, free_ports};
+use cluster::{Cluster, ClusterSpec, Node, binary, free_ports};
 use needs::wait::eventually;
 use serde_json::{Value, json};
 
@@ -63,8 +63,6 @@ pub fn secured() -> &'static TestCluster {
 pub struct TestCluster {
     /// Its security configuration.
     pub mode: Mode,
-    /// The port of `console.schema.registry.url`. Nothing listens there until a browser script does.
-    pub registry_port: u16,
     /// The watchdog does not know the process of a restarted node.
     watchdog: Child,
     cluster: Cluster,
@@ -74,11 +72,10 @@ impl TestCluster {
     /// Starts a cluster for a test that stops nodes or needs other `settings`. In those, `{id}` is the node ID,
     /// `{dir}` the cluster's directory, and `{listeners}` the usual listeners.
     pub fn start(mode: Mode, size: i32, settings: &[&str]) -> Result<Self> {
-        let registry_port = free_port()?;
-        let mut cluster = Cluster::prepare(spec(mode, size, registry_port).with(&settings.join("\n")))?;
+        let mut cluster = Cluster::prepare(spec(mode, size).with(&settings.join("\n")))?;
         cluster.format()?;
         cluster.nodes.iter_mut().try_for_each(Node::spawn)?;
-        let mut cluster = Self { mode, registry_port, watchdog: spawn_watchdog(&cluster)?, cluster };
+        let mut cluster = Self { mode, watchdog: spawn_watchdog(&cluster)?, cluster };
         cluster.nodes.iter_mut().try_for_each(Node::await_serving)?;
         if mode == Mode::Secured {
             let client = format!(
@@ -106,6 +103,11 @@ impl TestCluster {
     /// Returns `HOST:PORT` of the console of node `id`.
     pub fn http_address(&self, id: i32) -> String {
         format!("127.0.0.1:{}", self.nodes[id as usize - 1].client_port + 1)
+    }
+
+    /// Returns `HOST:PORT` of the schema registry of node `id`.
+    pub fn registry_address(&self, id: i32) -> String {
+        format!("127.0.0.1:{}", self.nodes[id as usize - 1].client_port + 2)
     }
 
     /// Returns an API client for node 1, logged in as [`ADMIN`] if the cluster is secured.
@@ -155,7 +157,7 @@ impl TestCluster {
             "adminConfig": (self.mode == Mode::Secured).then(|| self.admin_config()),
             "admin": user(ADMIN),
             "restricted": user(RESTRICTED),
-            "registryPort": self.registry_port,
+            "registryUrl": format!("http://{}/", self.registry_address(1)),
             "sparePorts": free_ports::<3>()?,
         }))
     }
@@ -194,7 +196,7 @@ fn spawn_watchdog(cluster: &Cluster) -> Result<Child> {
     Ok(command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?)
 }
 
-fn spec(mode: Mode, size: i32, registry_port: u16) -> ClusterSpec {
+fn spec(mode: Mode, size: i32) -> ClusterSpec {
     let mut spec =
         ClusterSpec { id: Some(CLUSTER_ID), ..ClusterSpec::custom(size, "CLIENTS://127.0.0.1:{port}") };
     let protocol = if mode == Mode::Open { "PLAINTEXT" } else { "SASL_PLAINTEXT" };
@@ -203,7 +205,7 @@ fn spec(mode: Mode, size: i32, registry_port: u16) -> ClusterSpec {
     let mut text = format!(
         "inter.broker.listener.name=CLIENTS\n\
          listener.security.protocol.map=CLIENTS:{protocol},CONTROLLER:{protocol}\n\
-         http.listener=127.0.0.1:{{port+1}}\nconsole.schema.registry.url=http://127.0.0.1:{registry_port}\n\
+         http.listener=127.0.0.1:{{port+1}}\nschema.registry.listener=127.0.0.1:{{port+2}}\n\
          default.replication.factor={replicas}\nmin.insync.replicas={}\n\
          broker.session.timeout.ms=60000\ngroup.initial.rebalance.delay.ms=0\n\
          offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\n\

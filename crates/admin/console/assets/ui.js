@@ -23,5 +23,5 @@ export { Icon } from "./components/icons.js";
 export { Badge, Card, KeyValues, Meter, PageHeader, Stat, Stats, Tabs, Toolbar } from "./components/layout.js";
 export { Denied, Empty, ErrorNotice, Load, Loading, Notice, Notices, sentence } from "./components/states.js";
 export { LocalTable, Pager, Table, useTableQuery } from "./components/table.js";
-export { Code, CopyButton, copyText, Json, Text, Time, visible } from "./components/text.js";
+export { Code, CopyButton, copyText, indentJson, Json, Text, Time, visible } from "./components/text.js";
 export { toast } from "./components/toast.js";

@@ -6,6 +6,7 @@ mod history;
 mod overview;
 mod records;
 mod session;
+mod subjects;
 mod topics;
 mod transactions;
 mod trash;
@@ -21,6 +22,7 @@ pub(crate) fn router(console: Console) -> Router {
         .merge(overview::routes())
         .merge(topics::routes())
         .merge(records::routes())
+        .merge(subjects::routes())
         .merge(groups::routes())
         .merge(transactions::routes())
         .merge(access::routes())

@@ -9,8 +9,8 @@
 /// A part of the console that a config key turns on or off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Capability {
-    /// Data that the metrics do not have: configs, ACLs, users, quotas, group members, transactions, the trash,
-    /// history and logs.
+    /// Data that the metrics do not have: configs, ACLs, users, quotas, group members, transactions, subjects,
+    /// the trash, history and logs.
     Details,
     /// The keys, values and headers of records.
     Records,

@@ -28,7 +28,7 @@ pub(crate) struct ConsoleState {
     pub(crate) backend: Backend,
     pub(crate) logins: Logins,
     pub(crate) hosts: AllowedHosts,
-    pub(crate) schema_registry: Option<Arc<SchemaRegistry>>,
+    pub(crate) schema_registry: Option<SchemaRegistry>,
     shared: Mutex<BTreeMap<TypeId, Arc<dyn Any + Send + Sync>>>,
 }
 
@@ -45,7 +45,7 @@ impl ConsoleState {
             logins: Logins::new(access.clone(), &scope, settings.session_timeout),
             hosts: AllowedHosts::new(own_names(config), &settings.allowed_hosts),
             backend: Backend::new(access),
-            schema_registry: settings.schema_registry.clone().map(SchemaRegistry::new).map(Arc::new),
+            schema_registry: settings.schema_registry.clone().map(SchemaRegistry::new),
             shared: Mutex::default(),
         })
     }
@@ -56,6 +56,11 @@ impl ConsoleState {
 
     pub(crate) fn node_id(&self) -> i32 {
         self.config().node_id.get()
+    }
+
+    /// Whether the built-in registry can have any schema.
+    pub(crate) fn has_schemas_topic(&self) -> bool {
+        self.node.metadata().image.topic(model::SCHEMAS_TOPIC).is_some()
     }
 
     /// Returns the node's one value of type `T`, such as a cache or a semaphore of some routes.

@@ -14,6 +14,7 @@ mod raw;
 mod records;
 mod schema_registry;
 mod sessions;
+mod subjects;
 mod topics;
 mod transactions;
 mod trash;

@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use kastle_console_tests::{ADMIN, Mode, TIMEOUT, TestCluster, secured};
 use needs::wait::eventually;
 
-use crate::raw::{repository, routes};
+use crate::raw::{JSON, repository, request, routes};
 
 /// Records each failed request, also in a pipe. Status 28 is the end of a live view at its `--max-time`.
 const CHECKED_CURL: &str = r#"curl() {
@@ -43,6 +43,12 @@ fn the_examples_succeed() -> Result<()> {
     cluster.kastle_with_input(&["produce", "orders"], "an order\n".repeat(30).as_bytes())?;
     let commit = ["groups", "reset-offsets", "billing", "-t", "orders", "--to-earliest", "--execute"];
     eventually(TIMEOUT, || cluster.kastle(&commit))?;
+    let (register, schema) = ("POST /subjects/orders-value/versions", r#"{"schema": "\"string\""}"#);
+    eventually(TIMEOUT, || {
+        let response = request(&cluster.registry_address(1), register, &[JSON], schema)?;
+        ensure!(response.status == 200, "{}", response.text());
+        Ok(())
+    })?;
     let text = page("operations/console.md")? + &page("reference/console-api.md")?;
     // One script, because an example can use the variables of an earlier one.
     let mut script = CHECKED_CURL.to_owned();

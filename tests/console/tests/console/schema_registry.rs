@@ -100,5 +100,10 @@ fn records_are_decoded_and_searched_with_registered_schemas() -> Result<()> {
     produce("changes", line("avro-debezium"))?;
     let found = values(&format!("topic=changes&path={}&search=-3&match=exact", Api::encode("after.größe")))?;
     ensure!(found.len() == 1, "{found:?}");
+
+    let (id, payload) = samples["values"]["avro"].as_str().unwrap_or_default().split_at(10);
+    let record = json!({ "valueHex": payload, "headers": [{ "key": "__value_schema_id", "valueHex": id }] });
+    cluster.kastle_with_input(&["produce", "changes", "--format", "json"], record.to_string().as_bytes())?;
+    ensure!(values("topic=changes&search=PAID&case_sensitive=true")?.len() == 1);
     Ok(())
 }

@@ -94,27 +94,41 @@ export function Json({ text, value }) {
   return html`<${Code}>${useMemo(() => highlight(source), [source])}<//>`;
 }
 
-/** Works on the tokens of the source, because parsing would round large numbers and drop duplicate keys. @param {string} source */
+/** Indents JSON without colors. Other text is returned as it is. @param {string} source */
+export function indentJson(source) {
+  return layOut(source, (token) => token)?.join("") ?? source;
+}
+
+/** @param {string} source */
 function highlight(source) {
+  if (source.length > HIGHLIGHT_LENGTH_MAX) return marked(indentJson(source), true);
+  const colored = layOut(source, (token, isKey) => {
+    const kind = isKey ? "key" : token.startsWith('"') ? "string" : /^[tfn]/.test(token) ? "literal" : "number";
+    return html`<span class="json-${kind}">${marked(token)}</span>`;
+  });
+  return colored ?? marked(source, true);
+}
+
+/**
+ * Works on the tokens of the source, because parsing would round large numbers and drop duplicate keys. Returns `undefined` for invalid JSON.
+ * @template T @param {string} source @param {(token: string, isKey: boolean) => T} render
+ */
+function layOut(source, render) {
   try {
     JSON.parse(source);
   } catch {
-    return marked(source, true);
+    return undefined;
   }
   const tokens = source.match(/"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s"{}[\],:]+/g) ?? [];
-  const isPlain = source.length > HIGHLIGHT_LENGTH_MAX;
   let depth = 0;
   const newline = () => `\n${"  ".repeat(Math.min(depth, INDENT_MAX))}`;
-  const parts = tokens.map((token, index) => {
+  return tokens.map((token, index) => {
     if (token === "{" || token === "[") depth += 1;
     if (token === "}" || token === "]") depth -= 1;
     if (token === "{" || token === "[" || token === ",") return token + newline();
     if (token === "}" || token === "]") return newline() + token;
     if (token === ":") return ": ";
     if (/^[{[]/.test(token)) return token.replace(/\s/g, "");
-    if (isPlain) return token;
-    const kind = tokens[index + 1] === ":" ? "key" : token.startsWith('"') ? "string" : /^[tfn]/.test(token) ? "literal" : "number";
-    return html`<span class="json-${kind}">${marked(token)}</span>`;
+    return render(token, tokens[index + 1] === ":");
   });
-  return isPlain ? marked(parts.join(""), true) : parts;
 }

@@ -111,7 +111,7 @@ function DataView({ label, data }) {
     <div class="row">
       <strong>${label}</strong>
       <${Badge} tone="info">${formatLabel(data)}<//>
-      ${typeof data.schema_id === "number" && html`<${Badge}>Schema ${data.schema_id}<//>`}
+      ${(data.schema_id ?? data.schema_guid) && html`<${Badge}>Schema ${data.schema_id ?? data.schema_guid}<//>`}
       <span class="muted small">${format.bytes(data.size_bytes)}</span>
       <span class="spacer" />
       <${Segmented} label="Show the ${label.toLowerCase()} as" hideLabel options=${views} value=${view} onChange=${setChoice} />

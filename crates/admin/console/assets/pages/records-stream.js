@@ -6,7 +6,7 @@
 import { api, ApiError, useLayoutEffect, useMemo, useReducer } from "../ui.js";
 
 /**
- * @typedef {{ format: string, text: string, size_bytes: number, truncated: boolean, schema_id?: number | null, error?: string | null, base64?: string }} Data
+ * @typedef {{ format: string, text: string, size_bytes: number, truncated: boolean, schema_id?: number, schema_guid?: string, error?: string | null, base64?: string }} Data
  * @typedef {{ partition: number, offset: string, timestamp: string, key: Data | null, value: Data | null, headers: { key: string, value: Data | null }[],
  *   header_count: number, compression: string, transactional: boolean, transaction?: string }} KafkaRecord
  * @typedef {{ partitions: number[], message: string, skipped: boolean }} ReadError

@@ -59,6 +59,7 @@ export function LoadedTopicHeader({ name, tab, resource, onChange, children }) {
   ];
   return html`<${PageHeader} title=${name} copy crumbs=${[{ label: "Topics", href: href("/topics") }]} badges=${badges}>
       ${children}
+      <${Button} href=${href("/subjects", { topic: name })}>Subjects<//>
       <${Button} icon="history" href=${href("/history", { topic: name })}>History<//>
       <${Button} href=${href("/trash", { topic: name })}>Trash<//>
       ${action("grow", "Add partitions", "alter")}

@@ -17,6 +17,7 @@ mod partition_scan;
 mod produce;
 mod query;
 mod scan;
+mod schema_loader;
 mod source;
 mod view;
 

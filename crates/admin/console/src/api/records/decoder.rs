@@ -4,14 +4,16 @@
 //! stops looking up schemas for the kind of data whose lookups keep failing. That affects no other request.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use locks::Mutex;
-use record_formats::{ChosenFormat, Decoded};
+use record_formats::{ChosenFormat, Decoded, Framed, RecordField};
+use records::batch::Record;
 use tokio::time::Instant;
 
-use crate::schema_registry::SchemaRegistry;
+use super::schema_loader::SchemaLoader;
+use crate::caller::Caller;
+use crate::schema_cache::FetchError;
 use crate::sync::lock;
 
 /// The start of a key or value that is decoded and that a detail has. An export has the rest.
@@ -23,21 +25,22 @@ const FAILURES_MAX: usize = 256;
 /// The time after which a long request, such as a live view, starts counting again.
 const FAILURES_WINDOW: Duration = Duration::from_secs(30);
 
-/// A record's key or value.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Part {
-    Key,
-    Value,
+/// A record's key or value, with the other parts of the record that its decoding depends on.
+pub(super) struct FieldData<'a> {
+    field: RecordField,
+    data: &'a [u8],
+    key: Option<&'a [u8]>,
+    framed: Option<Framed<'a>>,
 }
 
 /// The formats that the user has chosen for keys and for values.
 pub(super) type ChosenFormats = [ChosenFormat; 2];
 
 pub(super) struct Decoder {
-    registry: Option<Arc<SchemaRegistry>>,
     formats: ChosenFormats,
     is_offsets_topic: bool,
     /// For keys, and for values.
+    loaders: [SchemaLoader; 2],
     failures: [Mutex<FailedLookups>; 2],
 }
 
@@ -48,59 +51,76 @@ struct FailedLookups {
     since: Option<Instant>,
 }
 
+impl<'a> FieldData<'a> {
+    pub fn new(
+        field: RecordField,
+        data: &'a [u8],
+        key: Option<&'a [u8]>,
+        headers: impl IntoIterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+    ) -> Self {
+        Self { field, data, key, framed: Framed::parse(field, data, headers) }
+    }
+
+    pub fn of_record(field: RecordField, data: &'a [u8], record: &Record<'a>) -> Self {
+        Self::new(field, data, record.key, record.headers.map(|header| (header.key, header.value)))
+    }
+}
+
 impl Decoder {
-    pub fn new(registry: Option<Arc<SchemaRegistry>>, topic: &str, formats: ChosenFormats) -> Self {
-        let is_offsets_topic = topic == model::OFFSETS_TOPIC;
-        Self { registry, formats, is_offsets_topic, failures: Default::default() }
+    pub fn new(caller: &Caller, topic: &str, formats: ChosenFormats) -> Self {
+        let loaders = ["key", "value"].map(|it| SchemaLoader::new(caller.clone(), format!("{topic}-{it}")));
+        Self {
+            formats,
+            is_offsets_topic: topic == model::OFFSETS_TOPIC,
+            loaders,
+            failures: Default::default(),
+        }
     }
 
-    /// Whether [`Self::decode`] does more than show `data` as text or hex.
-    pub fn applies_to(&self, part: Part, data: &[u8]) -> bool {
-        self.formats[part as usize] != ChosenFormat::Auto
+    /// Whether [`Self::decode`] may do more than show the data as text or hex.
+    pub fn applies_to(&self, FieldData { field, framed, .. }: &FieldData<'_>) -> bool {
+        let cached = |framed: Framed<'_>| self.loaders[*field as usize].cached(framed.schema);
+        self.formats[*field as usize] != ChosenFormat::Auto
             || self.is_offsets_topic
-            || self.registry.is_some() && record_formats::schema_id(data).is_some()
+            || framed.is_some_and(|it| !matches!(cached(it), Some(Err(FetchError::NoRegistry))))
     }
 
-    /// Decodes `data`, which is a `part` of the record with this `key`. A failure gives text or hex with the reason.
-    pub async fn decode(&self, part: Part, data: &[u8], key: Option<&[u8]>) -> Decoded {
-        match (self.formats[part as usize], &self.registry, record_formats::schema_id(data)) {
-            (ChosenFormat::Auto, ..) if self.is_offsets_topic => {
-                let value = (part == Part::Value).then_some(data);
+    /// A failure gives text or hex with the reason.
+    pub async fn decode(&self, FieldData { field, data, key, framed }: FieldData<'_>) -> Decoded {
+        match (self.formats[field as usize], framed) {
+            (ChosenFormat::Auto, _) if self.is_offsets_topic => {
+                let value = (field == RecordField::Value).then_some(data);
                 record_formats::decode_consumer_offsets(key.unwrap_or_default(), value)
             }
-            (ChosenFormat::Auto, Some(registry), Some(id)) => {
-                self.decode_with_schema(registry, id, part, data).await
-            }
-            (chosen, ..) => record_formats::decode_as(data, chosen),
+            (ChosenFormat::Auto, Some(framed)) => self.decode_with_schema(field, data, &framed).await,
+            (chosen, _) => record_formats::decode_as(data, chosen),
         }
     }
 
     /// Decodes the start of data that is too large to decode as a whole.
-    pub fn decode_start(&self, part: Part, start: &[u8]) -> Decoded {
-        let chosen = Some(self.formats[part as usize])
+    pub fn decode_start(&self, field: RecordField, start: &[u8]) -> Decoded {
+        let chosen = Some(self.formats[field as usize])
             .filter(|it| matches!(it, ChosenFormat::Text | ChosenFormat::Hex));
         record_formats::decode_as(start, chosen.unwrap_or_default())
     }
 
-    async fn decode_with_schema(
-        &self,
-        registry: &SchemaRegistry,
-        id: u32,
-        part: Part,
-        data: &[u8],
-    ) -> Decoded {
-        let failures = &self.failures[part as usize];
-        let schema = match registry.cached(id) {
+    async fn decode_with_schema(&self, field: RecordField, data: &[u8], framed: &Framed<'_>) -> Decoded {
+        let (loader, failures, id) =
+            (&self.loaders[field as usize], &self.failures[field as usize], framed.schema);
+        let schema = match loader.cached(id) {
             Some(schema) => schema,
-            None if lock(failures).is_exhausted(data.len()) => {
-                Err("too much similar data names unknown schemas; open this record, or choose a format"
-                    .to_owned())
-            }
-            None => Box::pin(registry.load(id)).await.inspect_err(|_| lock(failures).add(data.len())),
+            None if lock(failures).is_exhausted(data.len()) => Err(FetchError::Schema(
+                "too much similar data names unknown schemas; open this record, or choose a format"
+                    .to_owned(),
+            )),
+            None => Box::pin(loader.load(id)).await.inspect_err(|_| lock(failures).add(data.len())),
         };
         match schema {
-            Ok(schema) => record_formats::decode(data, Some(&schema)),
-            Err(cause) => record_formats::undecoded(data, format!("cannot load schema {id}: {cause}")),
+            Ok(schema) => record_formats::decode(framed, &schema),
+            Err(FetchError::NoRegistry) => record_formats::decode_as(data, ChosenFormat::Auto),
+            Err(FetchError::Schema(cause) | FetchError::Registry(cause)) => {
+                record_formats::undecoded(framed, format!("cannot load schema {id}: {cause}"))
+            }
         }
     }
 }

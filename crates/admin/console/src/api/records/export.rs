@@ -12,12 +12,12 @@ use axum::http::StatusCode;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderName};
 use axum::response::{IntoResponse, Response};
 use record_formats::output::RecordFormat;
-use record_formats::{ChosenFormat, Decoded, Format};
+use record_formats::{ChosenFormat, Decoded, Format, RecordField};
 use records::batch::{BatchRef, Record};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 
-use super::decoder::{Decoder, Part};
+use super::decoder::{Decoder, FieldData};
 use super::limits::Work;
 use super::lookup::{self, RecordSink};
 use super::query::check_partition;
@@ -142,9 +142,13 @@ impl RecordSink for ExportFile {
                     .expect("writing to memory succeeds");
             }
             RecordWriter::Csv(decoder, runtime) => {
-                let decoded = [(Part::Key, record.key), (Part::Value, record.value)].map(|(part, data)| {
-                    data.map(|it| runtime.block_on(decoder.decode(part, it, record.key)))
-                });
+                let decoded = [(RecordField::Key, record.key), (RecordField::Value, record.value)].map(
+                    |(part, data)| {
+                        data.map(|it| {
+                            runtime.block_on(decoder.decode(FieldData::of_record(part, it, record)))
+                        })
+                    },
+                );
                 write_csv_row(&self.topic, partition, record, &decoded, &mut self.bytes);
             }
         }
@@ -165,7 +169,7 @@ fn write_csv_row(
         .headers
         .map(|header| CsvHeader {
             key: String::from_utf8_lossy(header.key),
-            value: header.value.map(|value| record_formats::decode(value, None).text),
+            value: header.value.map(|value| record_formats::decode_as(value, ChosenFormat::Auto).text),
         })
         .collect();
     let [key, value] = decoded.each_ref().map(|data| data.as_ref().map_or("", |data| &data.text));

@@ -8,13 +8,13 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use memchr::memmem::Finder;
-use record_formats::as_text;
 use record_formats::json_text::{self, FieldPath};
+use record_formats::{RecordField, as_text};
 use records::batch::Record;
 use regex::bytes::{Regex, RegexBuilder};
 use serde::Deserialize;
 
-use super::decoder::{DATA_BYTES_MAX, Part};
+use super::decoder::DATA_BYTES_MAX;
 
 /// The longest search text.
 const TEXT_BYTES_MAX: usize = 4 << 10;
@@ -121,11 +121,12 @@ impl Matcher {
         &self,
         record: &Record<'_>,
         scratch: &mut Vec<u8>,
-        decode: &mut dyn FnMut(Part, &[u8]) -> Option<String>,
+        decode: &mut dyn FnMut(RecordField, &[u8]) -> Option<String>,
     ) -> bool {
         let searches = |field| self.field == field || self.field == Field::Any;
-        let parts = [(Field::Key, Part::Key, record.key), (Field::Value, Part::Value, record.value)];
-        let is_part_match = |(field, part, data): (Field, Part, Option<&[u8]>)| {
+        let parts =
+            [(Field::Key, RecordField::Key, record.key), (Field::Value, RecordField::Value, record.value)];
+        let is_part_match = |(field, part, data): (Field, RecordField, Option<&[u8]>)| {
             let Some(data) = data.filter(|_| searches(field)) else { return false };
             self.is_stored_match(data, scratch)
                 || decode(part, data)

@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use wire::messages::fetch_response::PartitionData;
 
 use super::batches::{Allowance, OwnedRecord, for_each_record};
+use super::decoder::FieldData;
 use super::matcher::Matcher;
 use super::partition_scan::PartitionScan;
 use super::query::Direction;
@@ -287,8 +288,9 @@ impl Scan {
             let coverage = for_each_record(&data, wanted, is_stopped, &mut |record, batch| {
                 let mut has_failed = false;
                 let mut decode = |part, data: &[u8]| {
-                    let decode = || runtime.block_on(decoder.decode(part, data, record.key));
-                    let decoded = decoder.applies_to(part, data).then(decode)?;
+                    let data = FieldData::of_record(part, data, record);
+                    let decoded =
+                        decoder.applies_to(&data).then(|| runtime.block_on(decoder.decode(data)))?;
                     has_failed |= decoded.error.is_some();
                     decoded.error.is_none().then_some(decoded.text)
                 };

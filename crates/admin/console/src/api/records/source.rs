@@ -37,7 +37,7 @@ impl Source {
         };
         let limits = caller.console.shared::<Limits>();
         let slot = limits.acquire(work, user).await?;
-        let decoder = Arc::new(Decoder::new(caller.console.schema_registry.clone(), topic, formats));
+        let decoder = Arc::new(Decoder::new(caller, topic, formats));
         let reader = TopicReader::open(caller.client(), topic, is_read_committed).await?;
         Ok(Self { reader, limits, decoder, _slot: slot })
     }

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use client::fetch::Bounds;
 use record_formats::encoding::Encoding;
-use record_formats::{Decoded, Format};
+use record_formats::{ChosenFormat, Decoded, Format, RecordField, SchemaIdentifier};
+use registry::{Guid, SchemaId};
 use serde::Serialize;
 
 use super::batches::OwnedRecord;
-use super::decoder::{DATA_BYTES_MAX, Decoder, Part};
+use super::decoder::{DATA_BYTES_MAX, Decoder, FieldData};
 use crate::int64::Int64;
 
 /// The number of open transactions that a response lists.
@@ -60,7 +61,9 @@ struct DataView {
     size_bytes: usize,
     truncated: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
-    schema_id: Option<u32>,
+    schema_id: Option<SchemaId>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schema_guid: Option<Guid>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -78,13 +81,15 @@ pub(super) struct OpenTransaction {
 impl RecordView {
     pub async fn new(decoder: &Decoder, partition: i32, record: &OwnedRecord, limits: ViewLimits) -> Self {
         let mut views = [None, None];
-        for (part, data) in [(Part::Key, &record.key), (Part::Value, &record.value)] {
+        for (part, data) in [(RecordField::Key, &record.key), (RecordField::Value, &record.value)] {
             let Some(data) = data else { continue };
             let start = prefix(data, DATA_BYTES_MAX);
             let decoded = if start.len() < data.len() {
                 decoder.decode_start(part, start)
             } else {
-                decoder.decode(part, data, record.key.as_deref()).await
+                let headers = record.headers.iter().map(|(key, value)| (&key[..], value.as_deref()));
+                let data = FieldData::new(part, data, record.key.as_deref(), headers);
+                decoder.decode(data).await
             };
             views[part as usize] = Some(DataView::new(decoded, start, data.len(), limits));
         }
@@ -92,7 +97,12 @@ impl RecordView {
             key: String::from_utf8_lossy(prefix(key, limits.header_bytes)).into_owned(),
             value: value.as_ref().map(|value| {
                 let start = prefix(value, limits.header_bytes);
-                DataView::new(record_formats::decode(start, None), start, value.len(), limits)
+                DataView::new(
+                    record_formats::decode_as(start, ChosenFormat::Auto),
+                    start,
+                    value.len(),
+                    limits,
+                )
             }),
         };
         let [key, value] = views;
@@ -113,11 +123,16 @@ impl RecordView {
 
 impl DataView {
     fn new(decoded: Decoded, start: &[u8], size_bytes: usize, limits: ViewLimits) -> Self {
-        let Decoded { format, mut text, schema_id, error } = decoded;
+        let Decoded { format, mut text, schema, error } = decoded;
+        let (schema_id, schema_guid) = match schema {
+            Some(SchemaIdentifier::Id(id)) => (Some(id), None),
+            Some(SchemaIdentifier::Guid(guid)) => (None, Some(guid)),
+            None => (None, None),
+        };
         let truncated = start.len() < size_bytes || text.len() > limits.text_bytes;
         text.truncate(prefix(text.as_bytes(), limits.text_bytes).len());
         let base64 = limits.has_base64.then(|| Encoding::Base64.encode(start));
-        Self { format, text, size_bytes, truncated, schema_id, error, base64 }
+        Self { format, text, size_bytes, truncated, schema_id, schema_guid, error, base64 }
     }
 }
 
