@@ -157,8 +157,13 @@ impl Launcher {
         }
         let registry_url = registry.as_ref().map(HttpAcceptor::url);
         if let Some(listener) = registry {
-            let application = console::open_registry(&node, &listener);
-            let server = observability::serve(listener, None, Some(application), Handle::current());
+            let (application, broker) = (console::open_registry(&node, &listener), node.clone());
+            let server = async move {
+                // Until then, the broker has outdated users and ACLs.
+                if broker.ready().await.is_ok() {
+                    observability::serve(listener, None, Some(application), Handle::current()).await;
+                }
+            };
             monitors.spawn(node.faults().clone().watch("the schema registry's listener", server));
         }
         if let Some(exporter) = exporter {

@@ -161,6 +161,21 @@ fn every_node_has_the_topics_with_their_leaders_once_the_line_is_printed() {
 }
 
 #[test]
+fn the_schema_registry_takes_another_port_if_its_default_one_is_in_use() {
+    // If this fails, another process has the port.
+    let _taken = std::net::TcpListener::bind("127.0.0.1:8081");
+    let (sandbox, port) = (Sandbox::new(), needs::ports::free_port().expect("a free port"));
+    let cluster = DevProcess::spawn(
+        &mut sandbox.command(KASTLE, &format!("dev --port {port} --json --exit-with-parent")),
+    );
+    let address = cluster.field("schema_registry_url").trim_start_matches("http://");
+    assert_ne!(address, "127.0.0.1:8081");
+    let mut stream = TcpStream::connect(address).expect("the registry listens");
+    stream.write_all(b"GET /subjects HTTP/1.0\r\n\r\n").expect("writable");
+    assert!(read_all(stream).ends_with("\r\n\r\n[]"));
+}
+
+#[test]
 fn the_history_names_who_deleted_a_topic_and_the_open_console_is_no_warning() {
     let sandbox = Sandbox::new();
     let cluster = sandbox.start("--topic orders");

@@ -139,6 +139,7 @@ pub fn test_mutants(
             operator: campaign.options.operator || needed.is_some(),
             actions: campaign.options.actions.clone().or(needed.map(|action| vec![action])),
             mutant: Some(mutant),
+            schemas: campaign.options.schemas || REGISTRY_MUTANTS.contains(&mutant),
             zookeeper,
             migration_faults,
             faults,
@@ -155,6 +156,15 @@ pub fn test_mutants(
     });
     results.collect()
 }
+
+/// The mutants that only clients of the schema registry can expose.
+pub const REGISTRY_MUTANTS: [Mutant; 5] = [
+    Mutant::SchemaAckedBeforeCommit,
+    Mutant::SchemaDecidedBeforeReplay,
+    Mutant::SchemaMissingUnchecked,
+    Mutant::RegistryLeaderUnconfirmed,
+    Mutant::HighestSchemaIdForgotten,
+];
 
 /// Whether voter changes alone can expose the mutant, without any client.
 fn needs_voter_changes(mutant: Mutant) -> bool {
@@ -256,6 +266,12 @@ fn required_faults(mutant: Mutant) -> Option<Vec<FaultKind>> {
         Mutant::MissingManifestTrusted => Some(vec![FaultKind::StoreLies, FaultKind::KillOne]),
         Mutant::IncompleteListingTrusted => Some(vec![FaultKind::StoreLies]),
         Mutant::LocationUnchecked => Some(vec![FaultKind::StoreMisplaced]),
+        // A leader must be deposed while its clients still reach it.
+        Mutant::SchemaAckedBeforeCommit | Mutant::RegistryLeaderUnconfirmed => {
+            Some(vec![FaultKind::PartitionOne])
+        }
+        // Running brokers remember the highest ID.
+        Mutant::HighestSchemaIdForgotten => Some(vec![FaultKind::KillAll]),
         _ => None,
     }
 }
@@ -338,6 +354,16 @@ pub fn operator_minimums(seeds: u64) -> MinimumCoverage {
         faults: OperatorAction::ALL.iter().filter(|_| seeds >= 100).map(ToString::to_string).collect(),
         percent_ok_under_faults: 30,
         operations_under_faults: scaled(20.0),
+    }
+}
+
+/// Like [`minimums`], for a campaign with the schema registry.
+pub fn schema_minimums(seeds: u64) -> MinimumCoverage {
+    let per_seed =
+        [(Event::SchemaRegistered, 20), (Event::PartitionElection, 1), (Event::RecordCompacted, 5)];
+    MinimumCoverage {
+        events: per_seed.iter().map(|&(event, rate)| (event, rate * seeds)).collect(),
+        ..MinimumCoverage::default()
     }
 }
 

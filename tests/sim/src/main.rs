@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use kastle_sim::campaign::{
-    Campaign, CampaignProgress, MutantResult, migration_minimums, minimums, operator_minimums, test_mutants,
+    Campaign, CampaignProgress, MutantResult, migration_minimums, minimums, operator_minimums,
+    schema_minimums, test_mutants,
 };
 use kastle_sim::faults::FaultKind;
 use kastle_sim::operator::OperatorAction;
@@ -40,6 +41,9 @@ struct Args {
     /// Use tiered topics in every run instead of one in fifteen.
     #[arg(long)]
     tiered: bool,
+    /// Run only clients of the schema registry.
+    #[arg(long, conflicts_with_all = ["shares", "tiered", "idle", "zookeeper", "operator"])]
+    schemas: bool,
     /// Start every cluster in ZooKeeper mode, and migrate it live.
     #[arg(long, conflicts_with_all = ["shares", "tiered", "idle"])]
     zookeeper: bool,
@@ -117,6 +121,7 @@ fn campaign(args: &Args) -> Result<Campaign, String> {
             migration_faults: parse_kinds(&args.migration_faults)?,
             shares: args.shares,
             tiered: args.tiered,
+            schemas: args.schemas,
             is_idle: args.idle,
             is_traced: args.trace,
             ..RunOptions::default()
@@ -178,6 +183,7 @@ fn run_seeds(campaign: &Campaign, trace: bool) -> bool {
     let required = match options {
         RunOptions { zookeeper: true, .. } => migration_minimums(report.seeds),
         RunOptions { operator: true, .. } => operator_minimums(report.seeds),
+        RunOptions { schemas: true, .. } => schema_minimums(report.seeds),
         _ => minimums(report.seeds),
     };
     let shortfalls = match report.coverage.require(&required) {

@@ -15,7 +15,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use checker::coverage::Coverage;
+use checker::coverage::{Coverage, Event};
 use model::{Mutant, NodeId};
 use net::{Network, VirtualClock};
 use server::{Stall, StallCause};
@@ -38,6 +38,7 @@ use crate::remote_storage;
 use crate::report::FailureReport;
 use crate::spec::SimClusterSpec;
 use crate::workload::queue::{ClientEnv, StopSignal, TopicPlan, Workload, WorkloadOptions};
+use crate::workload::schemas::{self, SharedSchemas};
 
 /// Initial period without faults.
 const WARM_UP: Duration = Duration::from_secs(5);
@@ -70,6 +71,8 @@ pub struct RunOptions {
     pub shares: bool,
     /// Whether to force tiered topics, which otherwise only some seeds have.
     pub tiered: bool,
+    /// Whether the only clients are those of the schema registry.
+    pub schemas: bool,
     /// Whether the cluster starts in ZooKeeper mode and is migrated.
     pub zookeeper: bool,
     /// The faults of such a migration, or `None` to choose them from the seed.
@@ -93,6 +96,7 @@ impl Default for RunOptions {
             faults: None,
             shares: false,
             tiered: false,
+            schemas: false,
             zookeeper: false,
             migration_faults: None,
             operator: false,
@@ -217,6 +221,9 @@ fn choose_spec(seed: u64, options: &RunOptions, rng: &mut fastrand::Rng) -> SimC
         }
         return spec;
     }
+    if options.schemas {
+        return spec.with_registry();
+    }
     if options.operator || options.is_unconstrained() && SimClusterSpec::has_operator_by_default(seed) {
         spec = spec.with_operator(rng);
         spec.uses_trash = match &options.actions {
@@ -238,8 +245,11 @@ fn choose_spec(seed: u64, options: &RunOptions, rng: &mut fastrand::Rng) -> SimC
 
 /// Chooses the faults of a run that must not damage disks. For any other run, the nemesis chooses.
 fn choose_faults(spec: &SimClusterSpec, rng: &mut fastrand::Rng) -> Option<Vec<FaultKind>> {
-    let mut kinds =
-        (spec.zookeeper.is_some() || spec.has_operator).then(|| FaultKind::random_lossless_subset(rng))?;
+    let is_lossless = spec.zookeeper.is_some() || spec.has_operator || spec.has_registry;
+    let mut kinds = is_lossless.then(|| FaultKind::random_lossless_subset(rng))?;
+    if spec.has_registry {
+        kinds.extend(FaultKind::SCHEMA_FAULTS.into_iter().filter(|_| rng.bool()));
+    }
     kinds.extend(FaultKind::STORE_FAULTS.into_iter().filter(|kind| spec.tiered && kind.suits_operator()));
     if spec.uses_trash {
         kinds.extend(FaultKind::TRASH_FAULTS.into_iter().filter(|_| rng.bool()).flat_map(|kind| [kind; 2]));
@@ -260,6 +270,7 @@ struct SimRun {
     migration: Option<Migration>,
     faults: Rc<RefCell<FaultLog>>,
     workload: Workload,
+    schemas: SharedSchemas,
 }
 
 impl SimRun {
@@ -304,7 +315,7 @@ impl SimRun {
         Self {
             seed,
             length: options.length,
-            is_idle: options.is_idle,
+            is_idle: options.is_idle || options.schemas,
             actions: options.actions.clone(),
             start_time,
             cluster,
@@ -313,6 +324,7 @@ impl SimRun {
             migration,
             faults,
             workload,
+            schemas: SharedSchemas::default(),
         }
     }
 
@@ -345,7 +357,11 @@ impl SimRun {
     /// Runs all phases between the boot and the final checks.
     async fn run_phases(&mut self) {
         let stop = StopSignal::new();
-        let clients = if self.is_idle { Vec::new() } else { self.workload.start(&stop) };
+        let clients = match self.is_idle {
+            true if self.cluster.spec.has_registry => schemas::start(&self.workload, &self.schemas, &stop),
+            true => Vec::new(),
+            false => self.workload.start(&stop),
+        };
         sleep(WARM_UP).await;
         match &mut self.migration {
             Some(migration) => Box::pin(migration.run(&mut self.nemesis, self.length)).await,
@@ -360,6 +376,11 @@ impl SimRun {
                 Ok(Err(failed)) => self.monitor.borrow_mut().report(format!("a client failed: {failed}")),
                 Err(_) => self.monitor.borrow_mut().report("a client did not stop".to_owned()),
             }
+        }
+        if is_healthy && self.cluster.spec.has_registry {
+            let brokers = self.cluster.spec.nodes().map(SimClusterSpec::host).collect();
+            let final_read = schemas::final_read(&self.workload, &self.schemas, brokers).await;
+            final_read.unwrap_or_else(|failure| self.monitor.borrow_mut().report(failure));
         }
         if is_healthy && !self.is_idle {
             self.await_uploads().await;
@@ -498,7 +519,8 @@ impl SimRun {
         for panic in panics::collected() {
             monitor.report(format!("panicked: {panic}"));
         }
-        let spec = &self.cluster.spec;
+        let (spec, schemas) = (&self.cluster.spec, self.schemas.borrow());
+        schemas.violations().iter().for_each(|violation| monitor.report(violation.clone()));
         let verdict = monitor.verdict(&self.faults.borrow(), spec.has_default_timeouts && !spec.has_operator);
         let report = (!verdict.violations.is_empty()).then(|| {
             FailureReport::new(
@@ -522,7 +544,8 @@ impl SimRun {
             recoveries: self.faults.borrow().count(FaultKind::MajorityLost),
             store: self.cluster.store.counts(),
         };
-        let RunVerdict { violations, coverage } = verdict;
+        let RunVerdict { violations, mut coverage } = verdict;
+        coverage.count_many(Event::SchemaRegistered, schemas.ids().len() as u64);
         RunOutcome { seed: self.seed, violations, coverage, effects, trace, report }
     }
 }

@@ -132,6 +132,8 @@ pub struct SimClusterSpec {
     pub is_dynamic: bool,
     /// Whether the workload has a share group.
     pub shares: bool,
+    /// Whether the brokers serve the schema registry.
+    pub has_registry: bool,
     /// Whether client topics are tiered.
     pub tiered: bool,
     /// Whether the `logs-removed` fault is enabled.
@@ -176,6 +178,7 @@ impl SimClusterSpec {
             removes_logs: seed % REMOVES_EVERY.0 == REMOVES_EVERY.1,
             splits: seed % SPLITS_EVERY.0 == SPLITS_EVERY.1,
             has_slow_links: seed % SLOW_LINKS_EVERY.0 == SLOW_LINKS_EVERY.1,
+            has_registry: false,
             has_operator: false,
             uses_trash: false,
             layout: DiskLayout::default(),
@@ -215,6 +218,12 @@ impl SimClusterSpec {
             layout: DiskLayout::random(rng),
             ..self
         }
+    }
+
+    /// Returns this cluster with the schema registry, whose topic is compacted continuously and never loses a log.
+    pub fn with_registry(self) -> Self {
+        let (shares, tiered, removes_logs) = (false, false, false);
+        Self { has_registry: true, compacts: true, shares, tiered, removes_logs, ..self }
     }
 
     /// Returns this cluster in ZooKeeper mode, without the features that need the quorum.
@@ -333,6 +342,7 @@ impl SimClusterSpec {
         let tiering = if self.tiered { TIERING } else { "" };
         let retention = if self.has_operator && !self.tiered { RETENTION_CHECKS } else { "" };
         let splitting = if self.splits { SPLITTING } else { "" };
+        let registry = if self.has_registry { "schema.registry.listener=:8081\n" } else { "" };
         let (zookeeper, dirs) = (self.zookeeper_config(id), layout.properties());
         let text = format!(
             "process.roles={roles}\nnode.id={id}\n{dirs}listeners={listeners}\n\
@@ -345,7 +355,8 @@ impl SimClusterSpec {
              offsets.topic.num.partitions=1\noffsets.topic.replication.factor=3\n\
              transaction.state.log.num.partitions=1\ntransaction.state.log.replication.factor=3\n\
              transaction.abort.timed.out.transaction.cleanup.interval.ms=1000\n\
-             group.initial.rebalance.delay.ms=100\n{splitting}{compacting}{sharing}{tiering}{retention}{zookeeper}"
+             group.initial.rebalance.delay.ms=100\n{splitting}{compacting}{sharing}{tiering}{retention}{registry}\
+             {zookeeper}"
         );
         let properties = Properties::parse("sim.properties", text.as_bytes()).expect("well-formed");
         NodeConfig::from_properties(&properties).unwrap_or_else(|error| panic!("{error}"))

@@ -12,6 +12,7 @@
 //!   recreated    a topic that is deleted and recreated during transactions
 //!   trimmed      a tiered topic with DeleteRecords and tiering changes
 //!   restored     the application of a topic that the operator deletes and restores
+//!   schemas      clients of the schema registry, which run instead of the others
 //!   admin        topics, partitions, elections, reassignments, configs
 //!     coordinator  coordinator lookup for a group or transactional ID
 //!     client       connections, version negotiation, metadata
@@ -34,6 +35,7 @@ pub mod record;
 pub mod recreated;
 pub mod rereader;
 pub mod restored;
+pub mod schemas;
 pub mod shared;
 pub mod shares;
 pub mod transaction;

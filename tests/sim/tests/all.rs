@@ -8,6 +8,7 @@ mod mutants;
 mod operator;
 mod regions;
 mod replay;
+mod schemas;
 mod seeds;
 mod unresponsive;
 mod workload;

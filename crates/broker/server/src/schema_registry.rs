@@ -7,14 +7,11 @@ use auth::audit::{Event, EventKind};
 use auth::{Operation, Principal, RequestContext, Resource};
 use model::ErrorCode;
 use private_rpc::diagnosis::{DiagnosisRequest, RegistryFacts, RegistryRequest, RegistryResponse, operation};
-use registry_runtime::{
-    Access, AuditOutcome, AuditedAction, Caller, HttpResponse, Permission, RestCall, SchemaRegistry,
-};
+use registry_runtime::{Access, AuditOutcome, AuditedAction, Caller, HttpResponse, Permission, RestCall};
 
 use crate::console_peers;
 use crate::console_protocol::{ImpersonatedUser, Sender};
 use crate::context::NodeContext;
-use crate::node::Node;
 
 /// A client of the registry.
 struct RegistryClient {
@@ -23,16 +20,9 @@ struct RegistryClient {
     address: IpAddr,
 }
 
-impl Node {
-    /// Returns the schema registry, if this node is a broker.
-    pub fn schema_registry(&self) -> Option<&Arc<SchemaRegistry>> {
-        self.context().broker.as_ref().map(|broker| &broker.registry)
-    }
-
-    /// Returns the caller for the registry requests of an authenticated client.
-    pub fn registry_caller(&self, principal: Principal, address: IpAddr) -> Arc<dyn Caller> {
-        Arc::new(RegistryClient { context: self.shared_context(), principal, address })
-    }
+/// Returns the caller for the requests of an authenticated client.
+pub(crate) fn caller(context: Arc<NodeContext>, principal: Principal, address: IpAddr) -> Arc<dyn Caller> {
+    Arc::new(RegistryClient { context, principal, address })
 }
 
 /// Handles a private request for the registry. A client gets no response from a node that does not serve it.
@@ -43,9 +33,7 @@ pub(crate) async fn handle(
 ) -> Result<Option<RegistryResponse>, (ErrorCode, String)> {
     let DiagnosisRequest { operation, node_id, sender_secret, registry: request, .. } = request;
     let (Some(broker), Some(request)) = (&context.broker, request) else { return Ok(None) };
-    let client = |principal, address| -> Arc<dyn Caller> {
-        Arc::new(RegistryClient { context: context.clone(), principal, address })
-    };
+    let client = |principal, address| caller(context.clone(), principal, address);
     if operation == operation::CALL_REGISTRY {
         if !broker.registry.is_enabled() {
             return Ok(None);

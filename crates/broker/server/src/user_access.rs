@@ -16,9 +16,12 @@ mod login;
 mod peers;
 mod policy;
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
+use auth::Principal;
 use config::{ClientAuth, HttpListener};
+use registry_runtime::{Caller, SchemaRegistry};
 
 use crate::context::NodeContext;
 use crate::node::Node;
@@ -60,6 +63,16 @@ impl Node {
     /// Creates the authentication for the clients of this node's schema registry.
     pub fn registry_user_access(&self) -> UserAccess {
         self.access_through("schema-registry", self.config().schema_registry.listener.as_ref())
+    }
+
+    /// Returns the schema registry, if this node is a broker.
+    pub fn schema_registry(&self) -> Option<&Arc<SchemaRegistry>> {
+        self.context().broker.as_ref().map(|broker| &broker.registry)
+    }
+
+    /// Returns the caller for the registry requests of an authenticated client.
+    pub fn registry_caller(&self, principal: Principal, address: IpAddr) -> Arc<dyn Caller> {
+        crate::schema_registry::caller(self.shared_context(), principal, address)
     }
 
     fn access_through(&self, service: &'static str, listener: Option<&HttpListener>) -> UserAccess {

@@ -51,13 +51,15 @@ impl Follower {
                 tracing::debug!(error, "the schema registry cannot read its topic");
             }
             self.registry.set_follow_error(error.clone());
-            if error.is_none() {
-                backoff = BACKOFFS[0];
-            } else if timeout(backoff, published.changed()).await == Ok(None) {
-                return;
-            } else {
-                backoff = (backoff * 2).min(BACKOFFS[1]);
-            }
+            backoff = match error {
+                None => BACKOFFS[0],
+                Some(_) => match timeout(backoff, published.changed()).await {
+                    Ok(None) => return,
+                    // A new leader serves only once it has applied the change.
+                    Ok(Some(())) => BACKOFFS[0],
+                    Err(_) => (backoff * 2).min(BACKOFFS[1]),
+                },
+            };
         }
     }
 
@@ -83,6 +85,7 @@ impl Follower {
         }
         self.replayed.position = position;
         if is_at_end {
+            self.registry.is_lagging.store(false, Ordering::Relaxed);
             let previous = self.registry.replayed.send_replace(Some(Arc::new(self.replayed.clone())));
             if previous.is_none() {
                 let versions = self.replayed.image.version_count();

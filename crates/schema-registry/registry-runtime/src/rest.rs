@@ -1,6 +1,7 @@
 //! Serves the REST API, and the requests that other brokers send for it.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use model::Offset;
@@ -133,8 +134,11 @@ impl SchemaRegistry {
         let empty = || Arc::new(Replayed { image: self.empty_image(), position: Position::default() });
         if let Some(loaded) = self.loaded().or_else(|| is_static.then(empty)) {
             // A client behind a load balancer expects to read its own writes, but must not fail with the leader.
-            if !is_immutable && let Ok(current) = self.catch_up(Instant::now() + REFRESH_TIMEOUT).await {
-                return evaluate(current).await.0;
+            if !is_immutable && !self.is_lagging.load(Ordering::Relaxed) {
+                match self.catch_up(Instant::now() + REFRESH_TIMEOUT).await {
+                    Ok(current) => return evaluate(current).await.0,
+                    Err(_) => self.is_lagging.store(true, Ordering::Relaxed),
+                }
             }
             if let (result, false) = evaluate(loaded).await {
                 return result;

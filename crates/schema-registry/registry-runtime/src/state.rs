@@ -44,6 +44,8 @@ pub struct SchemaRegistry {
     pub(crate) replayed: watch::Sender<Option<Arc<Replayed>>>,
     /// The reason why the last read of the log failed.
     follow_error: Mutex<Option<String>>,
+    /// Whether a wait for a current image has failed since the last read of the log.
+    pub(crate) is_lagging: AtomicBool,
     /// The number of requests for the confirmed end that this broker has started.
     pub(crate) confirmations: AtomicU64,
     /// The number and the result of the last of them. The lock is held during the next one.
@@ -97,6 +99,7 @@ impl SchemaRegistry {
             },
             replayed: watch::Sender::new(None),
             follow_error: Mutex::default(),
+            is_lagging: AtomicBool::new(false),
             confirmations: AtomicU64::new(0),
             confirmed: tokio::sync::Mutex::default(),
             written: tokio::sync::Mutex::default(),

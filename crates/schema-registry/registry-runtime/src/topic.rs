@@ -69,9 +69,9 @@ pub(crate) fn configs(image: &Image) -> Option<&Overrides> {
     image.configs(&ConfigResource::topic(SCHEMAS_TOPIC))
 }
 
-/// Whether the registry has taken over the topic, even if a user has lifted its protection since.
+/// Whether the registry has taken over the topic. A user may have changed the values since, as before deleting it.
 pub(crate) fn is_taken_over(image: &Image) -> bool {
-    configs(image).is_some_and(|it| it.contains_key(DELETION_PROTECTION))
+    configs(image).is_some_and(|it| CONFIGS.iter().all(|(key, _)| it.contains_key(*key)))
 }
 
 pub(crate) fn check_cleanup_policy(image: &Image) -> Result {

@@ -33,6 +33,7 @@ mod quotas;
 mod records;
 mod replication;
 mod restored_offsets;
+mod schema_registry;
 mod security;
 mod share_delivery;
 mod share_groups;

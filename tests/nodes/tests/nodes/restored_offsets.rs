@@ -11,7 +11,7 @@ use crate::support::groups::TestGroup;
 use crate::support::records::{batch, create, leader, produce};
 use crate::support::{Client, Cluster, run};
 
-async fn delete(client: &Client, name: &str) {
+pub async fn delete(client: &Client, name: &str) {
     let deleted = DeleteTopicState::default().with_name(Some(topic(name)));
     let request = DeleteTopicsRequest::default().with_topics(vec![deleted]).with_timeout_ms(5_000);
     let ResponseKind::DeleteTopics(response) = client.send(6, request).await else {
@@ -20,7 +20,7 @@ async fn delete(client: &Client, name: &str) {
     assert_eq!(ErrorCode::from_code(response.responses[0].error_code), ErrorCode::None);
 }
 
-async fn restore(client: &Client, name: &str, target: &str) {
+pub async fn restore(client: &Client, name: &str, target: &str) {
     let query = TrashQuery { topic: name.to_owned(), target: target.to_owned(), ..TrashQuery::default() };
     let request =
         DiagnosisRequest { operation: operation::RESTORE_TOPIC, trash: Some(query), ..Default::default() };

@@ -13,6 +13,7 @@ pub mod invariants;
 pub mod keyed;
 pub mod recreated;
 pub mod remote_storage;
+pub mod schemas;
 pub mod shares;
 pub mod transactions;
 pub mod trash;

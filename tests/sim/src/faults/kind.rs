@@ -129,6 +129,9 @@ impl FaultKind {
     /// Kinds that an operator who only uses the trash must also cope with.
     pub const TRASH_FAULTS: [Self; 3] = [Self::PowerOne, Self::DiskFull, Self::DiskReadOnly];
 
+    /// Kinds that the schema registry must also cope with. Its topic syncs every write, so it survives any power loss.
+    pub const SCHEMA_FAULTS: [Self; 3] = [Self::PowerOne, Self::PowerMany, Self::DiskFull];
+
     /// Kinds that leave the disks intact. After them, ZooKeeper mode guarantees as much as the quorum.
     const LOSSLESS: [Self; 16] = [
         Self::KillOne,

@@ -41,6 +41,8 @@ events! {
     IsrExpand = "ISR expansions",
     /// The eligible leader replicas (ELR) of a partition changed.
     ElrChange = "ELR changes",
+    /// The schema registry acknowledged a new ID.
+    SchemaRegistered = "schemas registered",
     /// A node took a snapshot of the metadata.
     SnapshotTaken = "snapshots taken",
     /// A voter installed a snapshot from its leader.

@@ -251,11 +251,11 @@ fn describe_mismatch(batch: &BatchDigest, first: &BatchDigest) -> String {
     format!("has committed {}, but {} was committed there before", describe(batch), describe(first))
 }
 
-/// Whether a partition may be compacted: the keyed topic, and the internal topics, although only some seeds
+/// Whether a partition may be compacted: the keyed topic, `_schemas` and the internal topics, although only some seeds
 /// compact those.
 fn is_compacted(name: &str) -> bool {
     let topic = name.rsplit_once('-').map_or(name, |(topic, _)| topic);
-    topic.starts_with("__") || topic == keyed::TOPIC
+    topic.starts_with("__") || topic == keyed::TOPIC || topic == model::SCHEMAS_TOPIC
 }
 
 /// Returns the digest and bytes of each complete batch in `bytes`.

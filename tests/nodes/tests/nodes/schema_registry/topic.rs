@@ -1,0 +1,176 @@
+//! The topic `_schemas`: its takeover, its protection, and the IDs after it was damaged.
+
+use bytes::Bytes;
+use model::{ErrorCode, LeaderEpoch, Offset, Timestamp};
+use records::batch::{BatchBuilder, NewRecord};
+use serde_json::json;
+use wire::messages::create_partitions_request::CreatePartitionsTopic;
+use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use wire::messages::{
+    CreatePartitionsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest, ResponseKind, text, topic,
+};
+
+use super::{ENABLED, assert_error, facts, get, register, schema, settle};
+use crate::restored_offsets::{delete, restore};
+use crate::support::groups::TestGroup;
+use crate::support::records::{configure, create, create_on, next_leader, produce};
+use crate::support::{Client, Cluster, run};
+
+/// Returns a version of the subject `old`, as Confluent's registry stores it.
+fn stored(version: i32, id: i32, field: &str) -> Bytes {
+    let key = format!(r#"{{"keytype":"SCHEMA","subject":"old","version":{version},"magic":1}}"#);
+    let value =
+        json!({"subject": "old", "version": version, "id": id, "schema": schema(field), "deleted": false})
+            .to_string();
+    let (mut builder, mut bytes) = (BatchBuilder::new(Offset::ZERO, LeaderEpoch::new(0)), Vec::new());
+    let timestamp = Timestamp::new(1_700_000_000_000);
+    builder.push(&NewRecord {
+        timestamp,
+        key: Some(key.as_bytes()),
+        value: Some(value.as_bytes()),
+        headers: &[],
+    });
+    builder.finish(&mut bytes).expect("no codec");
+    bytes.into()
+}
+
+/// Returns the results of deleting the topic, adding a partition, and deleting its cleanup policy.
+async fn damage(client: &Client) -> [ErrorCode; 3] {
+    let grown =
+        CreatePartitionsTopic::default().with_name(topic("_schemas")).with_count(2).with_assignments(None);
+    let policy = AlterableConfig::default().with_name(text("cleanup.policy")).with_config_operation(1);
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(2)
+        .with_resource_name(text("_schemas"))
+        .with_configs(vec![policy]);
+    let responses = [
+        client
+            .send(
+                5,
+                DeleteTopicsRequest::default()
+                    .with_topic_names(vec![topic("_schemas")])
+                    .with_timeout_ms(5_000),
+            )
+            .await,
+        client
+            .send(3, CreatePartitionsRequest::default().with_topics(vec![grown]).with_timeout_ms(5_000))
+            .await,
+        client.send(1, IncrementalAlterConfigsRequest::default().with_resources(vec![resource])).await,
+    ];
+    responses.map(|response| {
+        ErrorCode::from_code(match response {
+            ResponseKind::DeleteTopics(it) => it.responses[0].error_code,
+            ResponseKind::CreatePartitions(it) => it.results[0].error_code,
+            ResponseKind::IncrementalAlterConfigs(it) => it.responses[0].error_code,
+            other => panic!("{other:?}"),
+        })
+    })
+}
+
+const REJECTED: [ErrorCode; 3] =
+    [ErrorCode::PolicyViolation, ErrorCode::PolicyViolation, ErrorCode::InvalidConfig];
+
+#[test]
+fn the_registry_is_read_only_beside_the_old_one_and_takes_over_when_that_stops() {
+    run(async {
+        let cluster = Cluster::start_configured(3, 3, ENABLED).await;
+        let (client, mut old) = (cluster.client(1).await, TestGroup::new("schema-registry"));
+        old.join(&cluster).await;
+        create_on(&client, "_schemas", &[1, 2, 3], &[("cleanup.policy", "compact,delete")]).await;
+        assert_eq!(produce(&client, "_schemas", -1, stored(1, 41, "a")).await, Ok(0));
+        let other = cluster.client(2).await;
+        assert_eq!(get(&other, "/schemas/ids/41").await["schema"], schema("a"));
+        assert_eq!(
+            register(&other, "old", "a").await["id"],
+            41,
+            "producers that register their schema keep working"
+        );
+        assert_error(&register(&other, "old", "b").await, 42205, "a member of group 'schema-registry'");
+        settle().await;
+        assert!(facts(&other).await.read_only_reason.contains("read-only"));
+        assert_eq!(
+            produce(&client, "_schemas", -1, stored(2, 42, "c")).await,
+            Ok(1),
+            "Kastle has appended nothing"
+        );
+        assert_eq!(old.leave(&cluster).await, ErrorCode::None);
+        settle().await;
+        assert_eq!(damage(&client).await, REJECTED);
+        let registered = register(&other, "old", "b").await;
+        assert_eq!([&registered["id"], &registered["version"]], [43, 3]);
+        // The old registry returns.
+        TestGroup::new("schema-registry").join(&cluster).await;
+        assert_eq!(register(&other, "old", "d").await["error_code"], 42205);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_deleted_topic_is_not_replaced_while_it_can_be_restored() {
+    run(async {
+        let cluster = Cluster::start_configured(3, 3, ENABLED).await;
+        let client = cluster.client(1).await;
+        assert_eq!(register(&client, "s", "a").await["id"], 1);
+        assert_eq!(damage(&client).await, REJECTED);
+        configure(&client, 2, "_schemas", "deletion.protection.enable", "false").await;
+        delete(&client, "_schemas").await;
+        settle().await;
+        assert_eq!(get(&client, "/schemas/ids/1").await["schema"], schema("a"));
+        assert_error(&register(&client, "s", "b").await, 50001, "kastle topics restore _schemas");
+        assert!(facts(&client).await.error.contains("was deleted"));
+        restore(&client, "_schemas", "").await;
+        assert_eq!(register(&client, "s", "b").await["id"], 2);
+        assert_eq!(get(&client, "/subjects/s/versions").await, json!([1, 2]));
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_topic_with_several_partitions_is_rejected() {
+    run(async {
+        let cluster = Cluster::start_configured(1, 1, ENABLED).await;
+        let client = cluster.client(1).await;
+        create(&client, "_schemas", 2, 1, &[]).await;
+        assert_error(&register(&client, "s", "a").await, 50001, "has 2 partitions");
+        assert_error(&get(&client, "/subjects").await, 50001, "has 2 partitions");
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn brokers_forget_a_schema_that_an_unclean_election_loses() {
+    run(async {
+        let mut cluster = Cluster::start_configured(1, 3, ENABLED).await;
+        let client = cluster.client(1).await;
+        create_on(&client, "_schemas", &[2, 3], &[]).await;
+        assert_eq!(register(&client, "s", "a").await["id"], 1);
+        let before = cluster.disk(3).deep_copy();
+        assert_eq!(register(&client, "s", "b").await["id"], 2);
+        configure(&client, 2, "_schemas", "unclean.leader.election.enable", "true").await;
+        cluster.stop(3).await;
+        cluster.stop(2).await;
+        cluster.replace_disk(3, before);
+        cluster.boot(3).await;
+        assert_eq!(next_leader(&client, "_schemas", 2).await, 3);
+        settle().await;
+        assert_eq!(get(&client, "/schemas/ids/2").await["error_code"], 40403);
+        assert_eq!(get(&client, "/subjects/s/versions").await, json!([1]));
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_running_broker_does_not_reuse_the_ids_of_a_topic_that_is_gone() {
+    run(async {
+        let extra = format!("{ENABLED}offsets.topic.replication.factor=1\nlog.trash.retention.ms=0\n").leak();
+        let cluster = Cluster::start_configured(1, 1, extra).await;
+        let client = cluster.client(1).await;
+        assert_eq!(register(&client, "s", "a").await["id"], 1);
+        configure(&client, 2, "_schemas", "deletion.protection.enable", "false").await;
+        delete(&client, "_schemas").await;
+        settle().await;
+        assert_eq!(register(&client, "s", "b").await["id"], 2);
+        assert_eq!(get(&client, "/schemas/ids/1").await["error_code"], 40403);
+        cluster.stop_all().await;
+    });
+}
