@@ -129,7 +129,7 @@ impl Schema {
 
     /// Decodes a key or value of any size into the JSON that [`Encoder`] accepts.
     pub fn to_json(&self, framed: &Framed<'_>) -> Result<JsonData, FormatError> {
-        let (format, data) = self.decode(framed)?;
+        let (format, data) = self.decode(framed, true)?;
         Ok(if format == Format::JsonSchema {
             JsonData { text: json_text::compact(&data.text), ..data }
         } else {
@@ -137,7 +137,7 @@ impl Schema {
         })
     }
 
-    fn decode(&self, framed: &Framed<'_>) -> FormatResult<(Format, JsonData)> {
+    fn decode(&self, framed: &Framed<'_>, is_lossless: bool) -> FormatResult<(Format, JsonData)> {
         let (format, text, message) = match &self.0 {
             Compiled::Json => {
                 let text = std::str::from_utf8(framed.payload).map_err(FormatError::new)?;
@@ -146,7 +146,8 @@ impl Schema {
             }
             Compiled::Avro(schema) => (Format::Avro, avro::decode(schema, framed.payload)?, None),
             Compiled::Protobuf(schema) => {
-                let (text, message) = schema.decode(&[framed.header_suffix, framed.payload].concat())?;
+                let (text, message) =
+                    schema.decode(&[framed.header_suffix, framed.payload].concat(), is_lossless)?;
                 (Format::Protobuf, text, Some(message))
             }
         };
@@ -159,7 +160,7 @@ pub fn decode(framed: &Framed<'_>, schema: &Schema) -> Decoded {
     let decoded = if framed.payload.len() > VALUE_BYTES_MAX && !matches!(schema.0, Compiled::Json) {
         Err(FormatError::new(format!("the value is larger than {} MiB", VALUE_BYTES_MAX >> 20)))
     } else {
-        schema.decode(framed)
+        schema.decode(framed, false)
     };
     match decoded {
         Ok((format, JsonData { text, .. })) => {

@@ -6,6 +6,7 @@
 mod encode;
 mod file;
 mod limit;
+mod lossless;
 mod mapping;
 mod parser;
 mod standard;
@@ -60,8 +61,8 @@ impl ProtobufSchema {
     }
 
     /// Uses the first way of counting whose message has all fields of the value, or else the first that finds one.
-    /// Returns the JSON and the message's full name.
-    pub fn decode(&self, payload: &[u8]) -> FormatResult<(String, String)> {
+    /// Returns the JSON and the message's full name. With `is_lossless`, fails if that JSON would encode another value.
+    pub fn decode(&self, payload: &[u8], is_lossless: bool) -> FormatResult<(String, String)> {
         let (mut best, mut previous) = (None, None);
         for counted in [Counted::Declared, Counted::All, Counted::WithoutMapEntries] {
             let mut fields = payload;
@@ -79,10 +80,11 @@ impl ProtobufSchema {
             }
         }
         let message = best.ok_or_else(|| FormatError::new("the schema has no such message"))??;
-        Ok((
-            json::write(|out| mapping::write_message(&message, out))?,
-            message.descriptor().full_name().to_owned(),
-        ))
+        let text = json::write(|out| mapping::write_message(&message, out))?;
+        if is_lossless {
+            lossless::check(&message)?;
+        }
+        Ok((text, message.descriptor().full_name().to_owned()))
     }
 
     /// Finds a message by its name, with or without the package, or else the first one. Appends its path to `out`.

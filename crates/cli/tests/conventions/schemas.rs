@@ -78,6 +78,13 @@ fn the_page_shows_the_actual_output() {
     check(kastle(&site, "schemas delete orders-key --permanent"), 2, "--yes");
     check(kastle(&site, "schemas delete orders-key --permanent --dry-run"), 0, "would permanently delete");
     check(kastle(&site, "schemas list orders-key"), 0, "JSON");
+    rest(&site, "PUT /config/nickname", json!({"alias": "orders-key"}));
+    check(kastle(&site, "schemas delete nickname --permanent --yes"), 1, "an alias of orders-key");
+    for schema in [r#""int""#, r#""long""#] {
+        register(&site, "numbers", schema);
+    }
+    site.succeed("schemas delete numbers --version latest");
+    check(kastle(&site, "schemas delete numbers --version latest --permanent --yes"), 0, "version 2 of");
 }
 
 #[test]
@@ -117,6 +124,9 @@ fn groups_stop_before_a_record_that_cannot_be_decoded() {
     let lines = site.succeed("consume t --offset 1 --max 2 --decode value --json");
     check(run(&mut site.command("produce copy --format json"), &lines), 0, "2 records");
     assert_eq!(site.succeed("consume copy --from-beginning -e -f %h%v{hex},"), "00000000010278,null,");
+    // For the topic `copy`, ID 1 is not that of the context `.team`.
+    let line = site.succeed("consume t --offset 0 --max 1 --decode value --json");
+    check(run(&mut site.command("produce copy --format json"), &line), 1, "its ID means another schema");
 }
 
 #[test]
@@ -196,4 +206,14 @@ fn an_import_can_be_repeated_and_replaces_nothing() {
     let before = versions(&target);
     check(import(source_port), 1, "subject 'taken' has ID 73 in the source, but version 1 of subject 'own'");
     assert_eq!(versions(&target), before);
+
+    // The ID stays reserved for the deleted schema. No new schema may take an ID of the source meanwhile.
+    for request in ["DELETE /subjects/own", "DELETE /subjects/own?permanent=true"] {
+        rest(&target, request, Value::Null);
+    }
+    register(&source, "unrelated", r#""string""#);
+    let text = check(import(source_port), 1, "cannot import 1 version");
+    assert!(text.contains("subject 'taken'") && text.contains("permanently deleted"), "{text}");
+    assert_eq!(rest(&target, "GET /subjects/unrelated/versions/1", Value::Null)["id"], 75);
+    assert_eq!(rest(&target, "GET /mode", Value::Null)["mode"], "IMPORT");
 }

@@ -2,8 +2,8 @@
 //!
 //! While the log is loaded again, the previous image stays published, so that known IDs keep resolving.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use model::Offset;
@@ -68,6 +68,13 @@ impl Follower {
         let response = self.read(from).await?;
         let has_gap = std::mem::replace(&mut self.read_at, Instant::now()).elapsed() > GAP_MAX;
         if response.has_diverged {
+            if let Some(loaded) = self.registry.loaded() {
+                self.registry
+                    .before_loss
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .get_or_insert(loaded);
+            }
             tracing::warn!(offset = %from.offset, "_schemas was replaced or has lost records; the schema registry loads it again");
         }
         if response.has_diverged || (has_gap && from != Position::default()) {
@@ -102,8 +109,17 @@ impl Follower {
             return registry.read_log(from).await;
         }
         let Position { topic: topic_id, offset, last_epoch } = from;
-        let request =
-            RegistryRequest { topic_id, offset: offset.get(), last_epoch, ..RegistryRequest::default() };
+        // The leader must not reuse the IDs that this broker has seen, even if its log has lost them.
+        let seen = self.replayed.image.highest_ids().filter(|_| from == Position::default());
+        let body = serde_json::to_vec(&Vec::from_iter(seen.map(|it| (it.context, it.id))))
+            .expect("names and numbers serialize");
+        let request = RegistryRequest {
+            topic_id,
+            offset: offset.get(),
+            last_epoch,
+            body,
+            ..RegistryRequest::default()
+        };
         let request = peers::request(operation::READ_REGISTRY_LOG, request);
         registry
             .while_leading(leader, registry.send((&registry.connections.log, leader.node), &request))

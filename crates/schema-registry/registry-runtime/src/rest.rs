@@ -70,7 +70,8 @@ impl SchemaRegistry {
                 }
             }
             (operation::READ_REGISTRY_LOG, _) => {
-                let RegistryRequest { topic_id: topic, offset, last_epoch, .. } = request;
+                let RegistryRequest { topic_id: topic, offset, last_epoch, body, .. } = request;
+                self.reserve_ids(serde_json::from_slice(&body).unwrap_or_default());
                 let from = Position { topic, offset: Offset::new(offset.max(0)), last_epoch };
                 self.stop.run_until_cancelled(self.read_log(from)).await.unwrap_or_else(stopping)
             }
@@ -205,9 +206,11 @@ impl SchemaRegistry {
         }
         let replayed = self.catch_up(Instant::now() + REQUEST_TIMEOUT).await?;
         let read_only_reason = self.check_writable().await.err().map(|error| error.message);
+        let loss = self.loss().await;
         let report = self.compute(move || {
             let image = &replayed.image;
-            let findings: Vec<String> = registry::findings(image).iter().map(ToString::to_string).collect();
+            let stored = registry::findings(image);
+            let findings: Vec<String> = loss.into_iter().chain(stored.iter().map(ToString::to_string)).collect();
             let (versions, ids) = (image.version_count(), image.id_count());
             json!({ "versions": versions, "ids": ids, "read_only_reason": read_only_reason, "findings": findings })
         });

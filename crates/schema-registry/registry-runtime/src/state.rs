@@ -1,5 +1,6 @@
 //! The state that the parts of the registry share.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError};
 
@@ -13,7 +14,7 @@ use model::{ClusterId, Offset, TopicId};
 use net::task::Tasks;
 use net::{Blocking, Clock};
 use private_rpc::diagnosis::RegistryResponse;
-use registry::{CompatibilityLevel, Image, RegistryError};
+use registry::{CompatibilityLevel, Context, Image, RegistryError, SchemaId};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -44,6 +45,10 @@ pub struct SchemaRegistry {
     pub(crate) replayed: watch::Sender<Option<Arc<Replayed>>>,
     /// The reason why the last read of the log failed.
     follow_error: Mutex<Option<String>>,
+    /// The last image before the log lost records.
+    pub(crate) before_loss: Mutex<Option<Arc<Replayed>>>,
+    /// The highest IDs that other brokers knew when the log had lost records.
+    pub(crate) reported_ids: Mutex<BTreeMap<Context, SchemaId>>,
     /// Whether a wait for a current image has failed since the last read of the log.
     pub(crate) is_lagging: AtomicBool,
     /// The number of requests for the confirmed end that this broker has started.
@@ -99,6 +104,8 @@ impl SchemaRegistry {
             },
             replayed: watch::Sender::new(None),
             follow_error: Mutex::default(),
+            before_loss: Mutex::default(),
+            reported_ids: Mutex::default(),
             is_lagging: AtomicBool::new(false),
             confirmations: AtomicU64::new(0),
             confirmed: tokio::sync::Mutex::default(),

@@ -1,5 +1,7 @@
 //! The registry's state, for the metrics and for `kastle doctor`.
 
+use std::sync::PoisonError;
+
 use metadata::{ConfigResource, ResourceKind};
 use model::SCHEMAS_TOPIC;
 use private_rpc::diagnosis::RegistryFacts;
@@ -51,7 +53,10 @@ impl SchemaRegistry {
                 "schema.registry.compatibility.level={} schema.registry.group.id={}",
                 config.compatibility_level, config.group
             ),
-            error: self.error().unwrap_or_default(),
+            error: match self.error() {
+                Some(error) => format!("cannot read the schema registry's topic: {error}"),
+                None => self.loss().await.map(|loss| format!("reports that {loss}")).unwrap_or_default(),
+            },
             ..RegistryFacts::default()
         };
         if !self.validates() {
@@ -71,6 +76,16 @@ impl SchemaRegistry {
                 writable.err().filter(|it| it.code != NoLeader).map(|it| it.message).unwrap_or_default();
         }
         facts
+    }
+
+    /// Describes the schemas that this broker has served, and that the log has lost.
+    pub(crate) async fn loss(&self) -> Option<String> {
+        let earlier = self.before_loss.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+        let current = self.loaded()?;
+        let lost = self.compute(move || current.image.count_lost_ids(&earlier.image)).await;
+        (lost > 0).then(|| {
+            format!("_schemas has lost acknowledged schemas ({lost}), whose records cannot be decoded")
+        })
     }
 
     /// Returns the reason why this broker cannot follow a topic that it needs.

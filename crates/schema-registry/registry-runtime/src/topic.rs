@@ -37,10 +37,9 @@ pub(crate) struct Leadership {
 
 /// Returns the topic's leader. An error with the code `NoLeader` is temporary.
 pub(crate) fn leadership(image: &Image) -> Result<Leadership> {
-    let Some(topic) = image.topic(SCHEMAS_TOPIC) else {
-        check_trash(image)?;
-        return Err(NoLeader.error("the topic _schemas does not exist yet"));
-    };
+    check_trash(image)?;
+    let topic =
+        image.topic(SCHEMAS_TOPIC).ok_or_else(|| NoLeader.error("the topic _schemas does not exist yet"))?;
     let count = topic.partition_count();
     if count > 1 {
         return Err(Storage.error(format_args!(
@@ -54,24 +53,32 @@ pub(crate) fn leadership(image: &Image) -> Result<Leadership> {
     leadership.ok_or_else(|| NoLeader.error("the topic _schemas has no leader; run `kastle doctor`"))
 }
 
-/// Fails while a deleted `_schemas` can be restored, because a new topic would give its IDs to other schemas.
+/// Fails while the deleted topic of any registry can be restored, because another topic would give its IDs to other schemas.
 pub(crate) fn check_trash(image: &Image) -> Result {
-    match image.deleted_topics().any(|it| it.name == SCHEMAS_TOPIC && it.is_restorable()) {
-        true => Err(Storage.error(
-            "the topic _schemas was deleted, and new schemas would reuse its IDs; restore it with `kastle topics restore \
-             _schemas`. A new registry starts only once that topic has left the trash",
-        )),
-        false => Ok(()),
+    let mut deleted = image.deleted_topics().filter(|it| it.name == SCHEMAS_TOPIC && it.is_restorable());
+    // One that a client created by mistake has no cleanup policy.
+    if !deleted.any(|it| it.partitions.len() == 1 && it.configs.iter().any(|it| it.name == "cleanup.policy"))
+    {
+        return Ok(());
     }
+    let first = match image.topic(SCHEMAS_TOPIC) {
+        Some(_) => "if the new topic of that name is empty, delete it, and ",
+        None => "",
+    };
+    Err(Storage.error(format_args!(
+        "the topic _schemas was deleted, and new schemas would reuse its IDs; {first}restore it with `kastle topics restore \
+         _schemas`, under that name. A new registry starts only once it has left the trash"
+    )))
 }
 
 pub(crate) fn configs(image: &Image) -> Option<&Overrides> {
     image.configs(&ConfigResource::topic(SCHEMAS_TOPIC))
 }
 
-/// Whether the registry has taken over the topic. A user may have changed the values since, as before deleting it.
+/// Whether the registry has taken over the topic. A user may have lifted its protection since, in order to delete it.
 pub(crate) fn is_taken_over(image: &Image) -> bool {
-    configs(image).is_some_and(|it| CONFIGS.iter().all(|(key, _)| it.contains_key(*key)))
+    configs(image)
+        .is_some_and(|it| CONFIGS.iter().all(|(key, _)| *key == DELETION_PROTECTION || it.contains_key(*key)))
 }
 
 pub(crate) fn check_cleanup_policy(image: &Image) -> Result {

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a batch is decided on the image of the whole log, and is appended only directly after that log.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use data_plane::LeaderHandleError;
@@ -11,7 +11,10 @@ use net::faults::caught;
 use private_rpc::diagnosis::RegistryResponse;
 use records::batch::{BatchBuilder, NewRecord};
 use registry::RegistryErrorCode::{NoLeader, Storage, Timeout, TooLarge};
-use registry::{ClientFields, Decision, HttpResponse, PassedChecks, RegistryRecord, Response, WriteRequest};
+use registry::{
+    ClientFields, Context, Decision, HttpResponse, PassedChecks, RegistryRecord, Response, SchemaId,
+    WriteRequest,
+};
 use tokio::time::{Instant, timeout_at};
 
 use crate::caller::{AuditOutcome, AuditedAction, Caller};
@@ -81,6 +84,17 @@ impl SchemaRegistry {
         Ok(RegistryResponse { status: status.cast_signed(), body: body.into(), ..position.to_response() })
     }
 
+    /// Keeps new schemas from getting the IDs up to the given one of each context.
+    pub(crate) fn reserve_ids(&self, highest: Vec<(String, SchemaId)>) {
+        let mut reported = self.reported_ids.lock().unwrap_or_else(PoisonError::into_inner);
+        for (context, id) in highest {
+            reported
+                .entry(Context::parse(&context))
+                .and_modify(|known| *known = id.max(*known))
+                .or_insert(id);
+        }
+    }
+
     async fn execute(self: &Arc<Self>, write: &mut Write) -> Result<(Response, Position)> {
         // The first decision holds no lock. Most writes end here, because the schema is already registered.
         let replayed = self.catch_up(Instant::now() + STEP_TIMEOUT).await?;
@@ -115,18 +129,13 @@ impl SchemaRegistry {
     async fn decide(&self, write: &mut Write, replayed: &Arc<Replayed>) -> Result<Decided> {
         let (request, caller, mut passed) =
             (write.request.clone(), write.caller.clone(), std::mem::take(&mut write.passed));
-        let (replayed, position, now) = (replayed.clone(), replayed.position, self.options.clock.wall());
+        let (mut image, position, now) =
+            (replayed.image.clone(), replayed.position, self.options.clock.wall());
+        for (context, id) in self.reported_ids.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+            image.raise_highest_id(context, *id);
+        }
         let deciding = self.compute(move || {
-            (
-                registry::decide(
-                    &replayed.image,
-                    &request,
-                    &|access| caller.permits(access),
-                    now,
-                    &mut passed,
-                ),
-                passed,
-            )
+            (registry::decide(&image, &request, &|access| caller.permits(access), now, &mut passed), passed)
         });
         let decision;
         (decision, write.passed) = deciding.await;

@@ -79,6 +79,12 @@ impl<'a> Candidate<'a> {
                 let reason = format!("reference '{}' needs {}, which is deleted", reference.name, target.key);
                 return Err(RegistryError::invalid_schema(reason));
             }
+            let alias = self.image.resolve_alias(&target.key.subject);
+            if alias != target.key.subject {
+                let reason =
+                    format!("reference '{}' names an alias; refer to subject '{alias}'", reference.name);
+                return Err(RegistryError::invalid_schema(reason));
+            }
         }
         if self.config.validate_new_schemas != Some(false) {
             self.schema.validate()?;

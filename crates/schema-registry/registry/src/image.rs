@@ -80,6 +80,20 @@ impl Image {
         Self { highest_ids: self.highest_ids.clone(), ..Self::new(self.default_level) }
     }
 
+    /// Returns the highest ID that each context has ever had.
+    pub fn highest_ids(&self) -> impl Iterator<Item = ContextId> {
+        self.highest_ids.iter().map(|(context, id)| context.id(*id))
+    }
+
+    /// Returns the number of IDs that resolved in `earlier`, and that have lost their schema without being deleted.
+    pub fn count_lost_ids(&self, earlier: &Self) -> usize {
+        let is_lost = |id: &&ContextId| match self.schema(id) {
+            Some(schema) => earlier.schema(id) != Some(schema),
+            None => !self.pins.contains_key(*id),
+        };
+        earlier.claims.keys().filter(is_lost).count()
+    }
+
     /// Returns the number of IDs that several schemas claim, and that of the skipped records.
     pub fn problem_counts(&self) -> (usize, usize) {
         (self.conflicts().count(), self.skipped.len())

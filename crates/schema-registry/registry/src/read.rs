@@ -16,7 +16,7 @@ use crate::access::{Authorizer, Permission};
 use crate::body::SchemaBody;
 use crate::error::{RegistryError, RegistryErrorCode, Result};
 use crate::image::Image;
-use crate::request::{ReadRequest, SchemaPart};
+use crate::request::{ReadRequest, SchemaPart, VersionSelector};
 use crate::response::Response;
 use crate::subject::Subject;
 
@@ -63,7 +63,11 @@ impl Reader<'_> {
                 page.of(self.versions(&target(subject), *deleted, *deleted_as_negative)?),
             ),
             R::Version { subject, version, deleted, part, format } => {
-                let body = self.version(&target(subject), *version, *deleted, format.as_deref())?;
+                // Clients resolve references with this request, so an alias must not change their meaning.
+                let is_referenced = matches!(version, VersionSelector::Number(number)
+                    if self.image.referrers(&subject.version(*number)).next().is_some());
+                let subject = if is_referenced { subject.clone() } else { target(subject) };
+                let body = self.version(&subject, *version, *deleted, format.as_deref())?;
                 select_part(body, *part, Response::Version)
             }
             R::ReferencedBy { subject, version, page } => {

@@ -29,9 +29,8 @@ pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
         return;
     }
     for (error, nodes) in grouped(&brokers, |it| it.error.clone()) {
-        let message =
-            format!("broker {} cannot read the schema registry's topic: {error}", text::list(&nodes));
-        let fix = "make _schemas available; until then, only the schemas that a broker has loaded resolve";
+        let message = format!("broker {} {error}", text::list(&nodes));
+        let fix = "see \"Guarantees and failures\" in docs/guides/schema-registry.md";
         report.error((Check::Records, "schema-registry-unavailable"), &nodes, message, fix);
     }
     for reason in grouped(&brokers, |it| it.read_only_reason.clone()).into_keys() {

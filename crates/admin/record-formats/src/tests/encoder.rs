@@ -141,3 +141,31 @@ fn nested_input_and_recursive_defaults_cannot_exhaust_the_stack() {
         assert!(encode("AVRO", record, "{}").expect_err("it is endless").contains("default"));
     });
 }
+
+#[test]
+fn a_well_known_value_that_json_would_change_is_not_decoded_for_a_copy() {
+    let nan = [&[0x11][..], &f64::NAN.to_le_bytes()].concat();
+    let minus_one = [&[0x08, 1, 0x10][..], &[0xff; 9], &[1]].concat();
+    for (file, name, valid, changed) in [
+        ("struct", "Value", &[0x20, 1][..], &nan[..]),
+        ("struct", "Value", &[0x08, 0], &[]),
+        ("duration", "Duration", &[0x08, 1, 0x10, 1], &minus_one),
+        ("timestamp", "Timestamp", &[0x08, 1], &[0x08, 1, 0x18, 1]),
+        ("field_mask", "FieldMask", b"\x0a\x03a.b", b"\x0a\x03a,b"),
+        ("any", "Any", b"\x0a\x02/x\x12\x01\xff", b"\x0a\x1c/google.protobuf.StringValue\x12\x01\xff"),
+    ] {
+        let source = format!(
+            "syntax = 'proto3'; import 'google/protobuf/{file}.proto'; message M {{ repeated google.protobuf.{name} a = 1; }}"
+        );
+        let schema = crate::Schema::compile("PROTOBUF", &source, &[]).expect("a valid schema");
+        let decodes = |value: &[u8]| {
+            let bytes = [&[0, 0, 0, 0, 1, 0, 0x0a, value.len() as u8][..], value].concat();
+            schema
+                .to_json(&Framed::parse(RecordField::Value, &bytes, []).expect("an ID"))
+                .map(drop)
+                .map_err(|it| it.to_string())
+        };
+        assert_eq!(decodes(valid), Ok(()), "{name}");
+        assert!(decodes(changed).is_err_and(|it| it.contains("cannot represent")), "{name}");
+    }
+}

@@ -79,7 +79,6 @@ pub struct Encoders<'a> {
 /// An item of `/schemas/guids/GUID/ids`.
 #[derive(Deserialize)]
 struct IdInContext {
-    context: String,
     id: SchemaId,
 }
 
@@ -174,9 +173,9 @@ impl<'a> Encoders<'a> {
     async fn load(&mut self, part: Part, schema: &DataSchema) -> CommandResult {
         let action = format!("load the schema for the {}s", part.name());
         let subject = part.subject(self.topic, self.arguments.selection(part).subject);
-        let (id, hint) = match (schema.guid, schema.id) {
-            (Some(guid), preferred) => self.find_id(guid, preferred, &action).await?,
-            (None, Some(id)) => (id, subject),
+        let mut ids = match (schema.guid, schema.id) {
+            (Some(guid), _) => self.ids_of(guid, &action).await?,
+            (None, Some(id)) => vec![id],
             (None, None) => {
                 return Err(Failure::usage(format!(
                     "\"{}_schema\" has neither an id nor a guid",
@@ -184,8 +183,24 @@ impl<'a> Encoders<'a> {
                 )));
             }
         };
-        let resolver = SchemaResolver::for_encoding(schema_target(SchemaIdentifier::Id(id), Some(&hint)));
-        let resolver = self.registry.resolve(resolver, &action).await?;
+        ids.sort_by_key(|id| Some(*id) != schema.id);
+        let mut ids = ids.into_iter();
+        // Consumers find the schema by its ID and this subject, which may select another context than the GUID's.
+        let (id, resolver) = loop {
+            let id = ids.next().ok_or_else(|| {
+                Failure::rejected(format!(
+                    "cannot {action}: its ID means another schema for the subject {subject}; register the schema under that \
+                     subject, or give its own with --{}-subject to produce and consume",
+                    part.name()
+                ))
+            })?;
+            let resolver =
+                SchemaResolver::for_encoding(schema_target(SchemaIdentifier::Id(id), Some(&subject)));
+            let resolver = self.registry.resolve(resolver, &action).await?;
+            if schema.guid.is_none() || resolver.root().is_some_and(|it| it.guid == schema.guid) {
+                break (id, resolver);
+            }
+        };
         let encoder = resolver.encoder(id, schema.message.as_deref());
         let encoder =
             encoder.map_err(|error| Failure::rejected(format!("cannot encode with schema {id}: {error}")))?;
@@ -197,18 +212,10 @@ impl<'a> Encoders<'a> {
         Ok(())
     }
 
-    /// Returns the ID that a schema has in this cluster, with a hint that selects its context.
-    async fn find_id(
-        &self,
-        guid: Guid,
-        preferred: Option<SchemaId>,
-        action: &str,
-    ) -> CommandResult<(SchemaId, String)> {
+    /// Returns the IDs that a schema has in this cluster, in any context.
+    async fn ids_of(&self, guid: Guid, action: &str) -> CommandResult<Vec<SchemaId>> {
         let ids: Vec<IdInContext> =
             self.registry.get(&format!("/schemas/guids/{guid}/ids"), action).await?.parse()?;
-        let found = ids.iter().find(|it| Some(it.id) == preferred).or(ids.first());
-        let found =
-            found.ok_or_else(|| Failure::rejected(format!("cannot {action}: schema {guid} has no ID")))?;
-        Ok((found.id, format!(":{}:", found.context)))
+        Ok(ids.into_iter().map(|it| it.id).collect())
     }
 }

@@ -1,7 +1,7 @@
 //! `kastle schemas delete SUBJECT`. A permanent delete includes the soft delete that the registry requires first.
 
 use clap::Args;
-use registry::{SchemaBody, SchemaId, Version};
+use registry::{SchemaBody, SchemaId, Subject, Version};
 use serde_json::json;
 
 use super::versions;
@@ -16,7 +16,7 @@ pub struct Arguments {
     /// Subject to delete.
     #[arg(value_parser = parse_subject)]
     subject: String,
-    /// Delete only this version: a number, or latest.
+    /// Delete only this version: a number, or latest. With --permanent, latest may be a soft-deleted version.
     #[arg(long, value_parser = parse_version)]
     version: Option<String>,
     /// Remove the schemas, so that records with their IDs can no longer be decoded. This cannot be undone.
@@ -31,8 +31,15 @@ pub struct Arguments {
 pub async fn run(registry: RegistryClient, arguments: &Arguments) -> CommandResult {
     let Arguments { permanent, change, .. } = *arguments;
     let selected = select(&registry, arguments).await?;
-    // This is the target of an alias.
-    let subject = or_dash(selected[0].subject.as_ref());
+    let subject = Subject::parse(&arguments.subject).to_string();
+    // The registry would delete the target of an alias.
+    let latest = format!("{}/versions/latest?deleted=true", subject_path(&arguments.subject));
+    let target = or_dash(registry.get(&latest, "find the subject").await?.parse::<SchemaBody>()?.subject);
+    if target != subject {
+        return Err(Failure::rejected(format!(
+            "cannot delete {subject}: it is an alias of {target}; name that subject to delete it"
+        )));
+    }
     let numbers = Vec::from_iter(selected.iter().filter_map(|it| it.version));
     let description = format!(
         "{} of {subject}",
@@ -72,7 +79,7 @@ async fn select(
     Arguments { subject, version, permanent, .. }: &Arguments,
 ) -> CommandResult<Vec<SchemaBody>> {
     let is_latest = version.as_deref() == Some("latest");
-    let mut numbers = versions::numbers(registry, subject, !is_latest).await?;
+    let mut numbers = versions::numbers(registry, subject, *permanent || !is_latest).await?;
     let last = numbers.last().copied();
     numbers.retain(|it| {
         version.as_ref().is_none_or(|version| it.to_string() == *version || is_latest && Some(*it) == last)

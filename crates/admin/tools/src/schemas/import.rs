@@ -182,12 +182,18 @@ impl Import<'_> {
             self.soft_delete(key).await?;
         }
         let progress = Progress::items("importing", plan.copies.len() as u64);
+        let mut rejected = Vec::new();
         for (key, done) in plan.copies.iter().zip(1..) {
             let (entry, target) = (&source.versions[key], format!("{}/versions", subject_path(&key.subject)));
-            self.target
-                .send("POST", &target, Some(&entry.to_request(key.version)), format!("import {key}"))
-                .await?
-                .success()?;
+            let (request, action) = (entry.to_request(key.version), format!("import {key}"));
+            match self.target.send("POST", &target, Some(&request), action).await?.success() {
+                // The later versions are still copied, so that no new schema can take their IDs.
+                Err(failure) if failure.kind == FailureKind::Rejected => {
+                    rejected.push(failure);
+                    continue;
+                }
+                response => response?,
+            };
             // No referrer exists yet that could block this.
             if entry.is_deleted {
                 self.soft_delete(key).await?;
@@ -197,6 +203,12 @@ impl Import<'_> {
             if done % PROGRESS_INTERVAL == 0 && !progress.is_visible() {
                 print_note(format_args!("imported {done} of {} versions", plan.copies.len()));
             }
+        }
+        if !rejected.is_empty() {
+            let failure =
+                Failure::rejected(format!("cannot import {}", output::count(rejected.len(), "version")));
+            let causes = rejected.iter().take(CONFLICTS_MAX).map(ToString::to_string);
+            return Err(causes.fold(failure, |failure, it| failure.with_hint(&escape_controls(&it))));
         }
         self.put_configs(of_subjects).await
     }
@@ -222,18 +234,20 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Ends IMPORT mode, unless the copy failed for a reason that will pass. Copies the modes if it succeeded.
+    /// Ends IMPORT mode, unless the copy is partial or failed for a reason that will pass. Copies the modes if it succeeded.
     async fn finish(&self, copied: CommandResult, plan: &Plan, baseline: &Baseline) -> CommandResult {
         let mut modes = BTreeMap::from_iter(
             self.importing.iter().map(|it| (it.clone(), baseline.modes.get(it).copied())),
         );
         let unfinished = |failure: Failure| {
             failure.with_hint(
-                "the import is incomplete, and IMPORT mode may block new schemas; run the command again",
+                "the import is incomplete, and IMPORT mode may block new schemas; run the command again, or end the mode with `DELETE /mode`",
             )
         };
         match copied {
-            Err(failure) if failure.kind == FailureKind::Unreachable => return Err(unfinished(failure)),
+            Err(failure) if failure.kind == FailureKind::Unreachable || self.copied_versions > 0 => {
+                return Err(unfinished(failure));
+            }
             Err(_) => {}
             Ok(()) => modes.extend(plan.modes.clone()),
         }
@@ -242,12 +256,7 @@ impl Import<'_> {
         for (scope, mode) in modes.remove_entry(&global).into_iter().chain(modes) {
             self.restore_mode(&scope, mode).await.map_err(unfinished)?;
         }
-        copied.map_err(|failure| {
-            failure.with_hint(&format!(
-                "the import stopped after {}",
-                output::count(self.copied_versions, "version")
-            ))
-        })
+        copied
     }
 
     async fn restore_mode(&self, scope: &Subject, mode: Option<RegistryMode>) -> CommandResult {

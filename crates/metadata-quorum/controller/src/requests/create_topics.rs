@@ -9,10 +9,10 @@ use config::Overrides;
 use config::alter::AlterError;
 use metadata::ResourceKind;
 use model::{
-    ErrorCode, METADATA_TOPIC, NodeId, OFFSETS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC, TopicId,
-    TopicName, TopicNameError,
+    ErrorCode, METADATA_TOPIC, NodeId, OFFSETS_TOPIC, SCHEMAS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC,
+    TopicId, TopicName, TopicNameError,
 };
-use record_schemas::metadata::{ConfigRecord, MetadataRecord, TopicRecord};
+use record_schemas::metadata::{ConfigRecord, DeletedTopic, MetadataRecord, TopicRecord};
 use wire::messages::create_topics_request::CreatableTopic;
 use wire::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use wire::messages::{CreateTopicsRequest, CreateTopicsResponse, text, to_wire_uuid};
@@ -56,6 +56,12 @@ pub enum CreateTopicError {
     /// The name is that of the metadata topic.
     #[error("Creation of internal topic {METADATA_TOPIC} is prohibited.")]
     Internal,
+    /// The name is that of the schema registry's topic, which was deleted.
+    #[error(
+        "The schema registry's topic is in the trash, and a new one would give its IDs to other schemas. Restore it under its own \
+         name with `kastle topics restore _schemas`."
+    )]
+    RegistryInTrash,
     /// A config is invalid.
     #[error(transparent)]
     Config(#[from] AlterError),
@@ -102,7 +108,7 @@ impl CreateTopicError {
             Self::Partitions => ErrorCode::InvalidPartitions,
             Self::DuplicateAssignment(_) | Self::Gap => ErrorCode::InvalidReplicaAssignment,
             Self::Layout(error) => error.code(),
-            Self::TooMany => ErrorCode::PolicyViolation,
+            Self::TooMany | Self::RegistryInTrash => ErrorCode::PolicyViolation,
         }
     }
 }
@@ -171,6 +177,15 @@ fn requested_partitions(view: &ControllerView<'_>, request: &CreateTopicsRequest
     request.topics.iter().map(partition_count).fold(0, usize::saturating_add)
 }
 
+/// Whether a topic in the trash was that of the built-in schema registry. Its protection had to be lifted for the deletion,
+/// so other configs that the registry sets identify it.
+pub fn is_restorable_registry(topic: &DeletedTopic) -> bool {
+    let has = |key: &&str| topic.configs.iter().any(|it| it.name == *key);
+    topic.name == SCHEMAS_TOPIC
+        && topic.is_restorable()
+        && ["flush.messages", "max.message.bytes"].iter().all(has)
+}
+
 /// Returns the names that occur more than once.
 pub fn duplicates<'a>(names: impl Iterator<Item = &'a str>) -> BTreeSet<&'a str> {
     let mut seen = BTreeSet::new();
@@ -195,6 +210,9 @@ fn plan_topic(
     }
     if view.image.topic(name.as_str()).is_some() {
         return Err(CreateTopicError::Exists(name.to_string()));
+    }
+    if name.as_str() == SCHEMAS_TOPIC && view.image.deleted_topics().any(is_restorable_registry) {
+        return Err(CreateTopicError::RegistryInTrash);
     }
     if let Some(existing) = names.get(&name.collision_key()) {
         return Err(CreateTopicError::Collides { name: name.to_string(), existing: existing.to_string() });

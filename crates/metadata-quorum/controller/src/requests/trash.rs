@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use config::{Layers, Overrides};
+use config::{DELETION_PROTECTION, Layers, Overrides};
 use metadata::{ConfigResource, ResourceKind};
 use model::{
     ErrorCode, LeaderEpoch, Mutant, NodeId, PartitionIndex, TRASH_RETENTION_KEY, TopicId, private_tags,
@@ -154,6 +154,12 @@ fn restore_topic(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Vec<Me
         let message = format!("Topic '{}' has just expired, or was purged or restored.", plan.topic);
         return Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, message));
     }
+    if continued.is_some_and(create_topics::is_restorable_registry) && plan.target != plan.topic {
+        return Err(ApiError::new(
+            ErrorCode::PolicyViolation,
+            create_topics::CreateTopicError::RegistryInTrash,
+        ));
+    }
     let topic_id = new_topic_id(view, &plan.target)?;
     let origin = TopicOrigin {
         topic: plan.topic.clone(),
@@ -211,7 +217,11 @@ fn new_topic_id(view: &ControllerView<'_>, name: &str) -> Result<TopicId, ApiErr
 
 fn configs(view: &ControllerView<'_>, plan: &RestorePlan, continued: Option<&DeletedTopic>) -> Overrides {
     if let Some(deleted) = continued {
-        return deleted.configs.iter().map(|it| (it.name.clone(), it.value.clone())).collect();
+        let stored = deleted.configs.iter().map(|it| (it.name.clone(), it.value.clone()));
+        // The schema registry's topic is protected again.
+        let protection = create_topics::is_restorable_registry(deleted)
+            .then(|| (DELETION_PROTECTION.to_owned(), "true".to_owned()));
+        return stored.chain(protection).collect();
     }
     let live = view
         .image

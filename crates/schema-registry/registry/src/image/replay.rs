@@ -176,7 +176,8 @@ impl Image {
         self.pins.insert(id.clone(), pin);
     }
 
-    fn raise_highest_id(&mut self, context: &Context, id: SchemaId) {
+    /// Ensures that no new schema of `context` gets an ID up to `id`.
+    pub fn raise_highest_id(&mut self, context: &Context, id: SchemaId) {
         if self.highest_id(context) < Some(id) {
             self.highest_ids.insert(context.clone(), id);
         }

@@ -71,11 +71,13 @@ impl<'a> Reader<'a> {
         if others().next().is_some() {
             self.needs_catch_up.set(true);
         }
-        let hinted = others().find(|context| is_under(&hint.within(context))).map(|context| context.id(id));
         // A permanently deleted ID must not turn into the schema of another context.
-        let is_own = image.schema(&own).is_some() || image.pins.contains_key(&own);
+        if image.schema(&own).is_none() && image.pins.contains_key(&own) {
+            return Some(own);
+        }
+        let hinted = others().find(|context| is_under(&hint.within(context))).map(|context| context.id(id));
         hinted
-            .or(is_own.then_some(own))
+            .or(image.schema(&own).is_some().then_some(own))
             .or_else(|| others().map(|it| it.id(id)).find(|id| image.schema(id).is_some()))
     }
 

@@ -47,9 +47,7 @@ pub fn import(
 fn schema_for(candidate: &Candidate, id: &ContextId, guid: Option<Guid>) -> Result<Arc<StoredSchema>> {
     let (image, submitted) = (candidate.image, &candidate.submitted);
     let taken = |reason: &str| {
-        RegistryError::not_permitted(format_args!(
-            "cannot import a schema with {id}: {reason}; import into another context"
-        ))
+        RegistryError::not_permitted(format_args!("cannot import a schema with {id}: {reason}"))
     };
     if let Some(holder) = image.versions_with(id).find(|it| image.owns_id(it)) {
         let stored = &holder.schema.definition;

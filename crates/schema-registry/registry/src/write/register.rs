@@ -2,19 +2,23 @@
 
 use std::sync::Arc;
 
+use md5::{Digest, Md5};
+
 use super::batch::Batch;
 use super::import::import;
 use crate::access::Authorizer;
+use crate::body::SchemaBody;
 use crate::candidate::Candidate;
 use crate::compatibility::PassedChecks;
 use crate::definition::{SchemaDefinition, StoredSchema};
 use crate::error::{RegistryError, RegistryErrorCode, Result};
-use crate::ids::{SchemaId, SubjectVersion};
-use crate::image::StoredVersion;
+use crate::ids::{Guid, SchemaId, SubjectVersion};
+use crate::image::{Image, StoredVersion};
 use crate::metadata::VERSION_PROPERTY;
 use crate::request::{Submission, VersionSelector};
 use crate::response::{Response, version_body};
 use crate::settings::RegistryMode;
+use crate::subject::{Context, Subject};
 
 pub fn register(
     batch: &mut Batch,
@@ -101,9 +105,12 @@ fn add_version(
         let properties = &mut definition.metadata.get_or_insert_default().properties;
         properties.insert(VERSION_PROPERTY.to_owned(), key.version.to_string());
     }
-    let (id, schema) = match find_identical(candidate, &definition) {
+    let guid = unambiguous_guid(image, &subject.context, &definition);
+    let identical =
+        find_identical(candidate, &definition, guid).filter(|(id, _)| !shadows(image, subject, *id));
+    let (id, schema) = match identical {
         Some(found) => found,
-        None => (image.next_id(&subject.context)?, Arc::new(StoredSchema::new(definition, None))),
+        None => (new_id(image, subject)?, Arc::new(StoredSchema::new(definition, Some(guid)))),
     };
     batch.put_version(&key, id, &schema, false);
     for replaced in image.versions_under(subject, id).filter(|it| it.deleted && it.schema == schema) {
@@ -114,6 +121,42 @@ fn add_version(
     Ok(key)
 }
 
+fn new_id(image: &Image, subject: &Subject) -> Result<SchemaId> {
+    let mut free = (image.next_id(&subject.context)?.0..=i32::MAX).map(SchemaId);
+    let exhausted =
+        || RegistryError::not_permitted(format_args!("context '{}' has no ID left", subject.context));
+    free.find(|id| !shadows(image, subject, *id)).ok_or_else(exhausted)
+}
+
+/// Whether a lookup of `id` with the subject's unqualified name leads to another context now, and would lead here instead.
+fn shadows(image: &Image, subject: &Subject, id: SchemaId) -> bool {
+    let has_id = |context: &Context| {
+        let namesake = Subject { context: context.clone(), ..subject.clone() };
+        image.versions_under(&namesake, id).next().is_some()
+    };
+    image.used_contexts().find(|context| has_id(context)).is_some_and(|first| *first > subject.context)
+}
+
+/// Returns Confluent's GUID, unless that already stands for another schema. It omits the format and the referenced texts.
+fn unambiguous_guid(image: &Image, context: &Context, definition: &SchemaDefinition) -> Guid {
+    let referenced = |context, definition| {
+        let references = image.resolve_references(context, definition).unwrap_or_default();
+        references.into_iter().map(|it| it.text).collect::<Vec<_>>()
+    };
+    let guid = definition.guid();
+    let is_unambiguous = image.ids_of(guid).all(|id| {
+        image.schema(id).is_none_or(|holder| {
+            holder.definition == *definition
+                && referenced(&id.context, &holder.definition) == referenced(context, definition)
+        })
+    });
+    if is_unambiguous {
+        return guid;
+    }
+    let identity = serde_json::to_vec(&(context, SchemaBody::new(definition))).expect("all keys are strings");
+    Guid(Md5::digest(identity).into())
+}
+
 /// Finds the schema among the subject's soft-deleted versions, or by its GUID in the whole context.
 ///
 /// Other subjects are not reprinted, which would parse the whole context. A text from another printer is still found if
@@ -121,6 +164,7 @@ fn add_version(
 fn find_identical(
     candidate: &Candidate,
     definition: &SchemaDefinition,
+    guid: Guid,
 ) -> Option<(SchemaId, Arc<StoredSchema>)> {
     let (image, subject) = (candidate.image, &candidate.subject);
     let has_same_contract =
@@ -135,7 +179,10 @@ fn find_identical(
     let unchanged = is_only_reprinted
         .then(|| SchemaDefinition { text: candidate.submitted.text.clone(), ..definition.clone() });
     [definition].into_iter().chain(&unchanged).find_map(|definition| {
-        let ids = image.ids_of(definition.guid()).filter(|id| id.context == subject.context);
+        let ids = image
+            .ids_of(definition.guid())
+            .chain(image.ids_of(guid))
+            .filter(|id| id.context == subject.context);
         ids.filter_map(|id| Some((id.id, image.schema(id)?.clone())))
             .find(|(_, schema)| schema.definition == *definition)
     })

@@ -1,6 +1,8 @@
 //! Configs, aliases, modes, imports and contexts.
 
-use crate::support::check;
+use kastle_registry::Response;
+
+use crate::support::{ALLOW_ALL, check, load};
 
 #[test]
 fn each_field_of_a_config_is_inherited() {
@@ -247,4 +249,60 @@ fn unqualified_lookups_try_other_contexts() {
         GET /schemas/ids/1 => 40403
         "#,
     );
+}
+
+#[test]
+fn a_change_in_one_context_does_not_redirect_the_lookups_of_another() {
+    check(
+        r#"
+        POST /subjects/:.team:s/versions @A => {"id":1}
+        POST /subjects/:.team:s/versions @AB => {"id":2}
+        POST /subjects/other/versions @INT => {"id":1}
+        POST /subjects/s/versions @INT => {"id":3}
+        POST /subjects/:.a:s/versions @LONG => {"id":3}
+        GET /schemas/ids/1?subject=s => {"schema":$A}
+        GET /schemas/ids/2?subject=s => {"schema":$AB}
+        GET /schemas/ids/3?subject=s => {"schema":$INT}
+        DELETE /subjects/s => [1]
+        DELETE /subjects/s?permanent=true => [1]
+        GET /schemas/ids/3?subject=s => 40403
+        GET /schemas/ids/3?subject=:.a:s => {"schema":$LONG}
+        "#,
+    );
+}
+
+#[test]
+fn an_alias_does_not_change_a_reference() {
+    check(
+        r#"
+        POST /subjects/old/versions @A => {"id":1}
+        POST /subjects/new/versions @B => {"id":2}
+        POST /subjects/s/versions {"schema":$OUTER,"references":[{"name":"R","subject":"old","version":1}]} => {"id":3}
+        PUT /config/old {"alias":"new"} => {"alias":"new"}
+        GET /subjects/old/versions/1 => {"schema":$A}
+        GET /subjects/old/versions/latest => {"schema":$B}
+        POST /subjects/t/versions {"schema":$OUTER,"references":[{"name":"R","subject":"old","version":1}]} => 42201 names an alias
+        "#,
+    );
+}
+
+#[test]
+fn schemas_share_a_guid_only_if_their_formats_and_references_are_equal() {
+    let mut registry = load("");
+    let mut guid = |subject: &str, body: &str| {
+        let request = format!("POST /subjects/{subject}/versions {body}");
+        let Ok(Response::Registered(body)) = registry.call(&request, ALLOW_ALL) else { panic!("{request}") };
+        body.guid.expect("a GUID")
+    };
+    let outer = r#"{"schema":$OUTER,"references":[{"name":"R","subject":"r","version":1}]}"#;
+    let [team, default, same] = [(":.team:", "@A"), ("", "@B"), (":.same:", "@A")].map(|(context, part)| {
+        guid(&format!("{context}r"), part);
+        guid(&format!("{context}s"), outer)
+    });
+    assert!(team == same && team != default && default == guid("again", outer));
+    assert_ne!(guid("avro", "@XY"), guid("json", r#"{"schema":$XY,"schemaType":"JSON"}"#));
+    registry.run(&format!(
+        r#"GET /schemas/guids/{team}/ids => [{{"context":".same"}},{{"context":".team"}}]
+           GET /schemas/guids/{default}/ids => [{{"context":"."}}]"#
+    ));
 }

@@ -37,7 +37,7 @@ pub fn canonicalize(file: &mut File, symbols: &Symbols, qualifier: &mut Qualifie
 pub fn normalize(file: &mut File) {
     file.imports.sort_unstable();
     file.imports.dedup();
-    normalize_body(&mut file.body, &file.package);
+    normalize_body(&mut file.body);
     let methods = file.services.iter_mut().flat_map(|service| &mut service.methods);
     methods.flat_map(|method| &mut method.messages).for_each(|(name, _)| qualify(name));
 }
@@ -62,7 +62,7 @@ impl Canonicalizer<'_> {
             self.body(nested, "Message", &scope)?;
         }
         merge_extends(&mut body.extends);
-        collapse_map_entries(body, scope, true);
+        collapse_map_entries(body, scope);
         Ok(())
     }
 
@@ -101,17 +101,16 @@ fn merge_extends(extends: &mut Vec<Extend>) {
     });
 }
 
-/// Replaces the entry messages of a descriptor with `map<K, V>`. With `keeps_indexes`, an entry stays if another
-/// message follows it, because the serializers that send descriptors count it in that message's index.
-fn collapse_map_entries(body: &mut Message, scope: &str, keeps_indexes: bool) {
+/// Replaces the entry messages of a descriptor with `map<K, V>`. An entry stays if another message follows it,
+/// because the serializers that send descriptors count it in that message's index.
+fn collapse_map_entries(body: &mut Message, scope: &str) {
     let repeated =
         body.fields.iter_mut().filter(|field| field.label == Label::Repeated && field.map_key.is_none());
     let mut fields: BTreeMap<String, &mut Field> =
         repeated.map(|field| (field.entry_name(), field)).collect();
     let mut kept = Vec::new();
     while let Some(nested) = body.messages.pop() {
-        let is_entry =
-            nested.is_map_entry() && nested.options.len() == 1 && (kept.is_empty() || !keeps_indexes);
+        let is_entry = nested.is_map_entry() && nested.options.len() == 1 && kept.is_empty();
         let field = is_entry.then(|| fields.remove(&nested.name)).flatten();
         let field =
             field.filter(|field| field.field_type.target == Target::Message(join(scope, &nested.name)));
@@ -138,8 +137,7 @@ fn key_and_value(entry: &Message) -> Option<[TypeName; 2]> {
         .then(|| [key, value].map(|it| it.field_type.clone()))
 }
 
-fn normalize_body(body: &mut Message, scope: &str) {
-    collapse_map_entries(body, scope, false);
+fn normalize_body(body: &mut Message) {
     body.declared_fields_mut().for_each(|field| qualify(&mut field.field_type));
     body.extends.iter_mut().for_each(|extend| qualify(&mut extend.extendee));
     body.extends.sort_by(|a, b| a.extendee.written.cmp(&b.extendee.written));
@@ -159,8 +157,7 @@ fn normalize_body(body: &mut Message, scope: &str) {
         sort_reserved(&mut declared.reserved);
     }
     for nested in &mut body.messages {
-        let scope = join(scope, &nested.name);
-        normalize_body(nested, &scope);
+        normalize_body(nested);
     }
 }
 

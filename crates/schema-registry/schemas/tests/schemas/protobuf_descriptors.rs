@@ -130,7 +130,10 @@ fn a_descriptor_keeps_the_indexes_of_its_nested_messages() {
         FileDescriptorProto::decode(&*serialized(schema.canonical_text())).expect("a valid descriptor");
     let nested: Vec<&str> = file.message_type[0].nested_type.iter().map(DescriptorProto::name).collect();
     assert_eq!(nested, ["FirstEntry", "N", "LastEntry"]);
-    assert_eq!(schema.normalized_text(), valid(Protobuf, text, &[]).normalized_text());
+    let normalized =
+        FileDescriptorProto::decode(&*serialized(&schema.normalized_text())).expect("a valid descriptor");
+    assert_eq!(normalized.message_type[0].nested_type[1].name(), "N");
+    assert!(schema.normalized_text().contains("message FirstEntry"));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use model::{ErrorCode, LeaderEpoch, Offset, Timestamp};
+use private_rpc::diagnosis::{DiagnosisRequest, TrashQuery, operation};
 use records::batch::{BatchBuilder, NewRecord};
 use serde_json::json;
 use wire::messages::create_partitions_request::CreatePartitionsTopic;
@@ -10,7 +11,7 @@ use wire::messages::{
     CreatePartitionsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest, ResponseKind, text, topic,
 };
 
-use super::{ENABLED, assert_error, facts, get, register, schema, settle};
+use super::{ENABLED, assert_error, diagnose, facts, get, register, schema, settle};
 use crate::restored_offsets::{delete, restore};
 use crate::support::groups::TestGroup;
 use crate::support::records::{configure, create, create_on, next_leader, produce};
@@ -118,27 +119,37 @@ fn a_deleted_topic_is_not_replaced_while_it_can_be_restored() {
         assert_eq!(get(&client, "/schemas/ids/1").await["schema"], schema("a"));
         assert_error(&register(&client, "s", "b").await, 50001, "kastle topics restore _schemas");
         assert!(facts(&client).await.error.contains("was deleted"));
+        assert_eq!(crate::security::create(&client, "_schemas").await, ErrorCode::PolicyViolation);
+        let query =
+            TrashQuery { topic: "_schemas".to_owned(), target: "other".to_owned(), ..TrashQuery::default() };
+        let renamed =
+            DiagnosisRequest { trash: Some(query), ..DiagnosisRequest::new(operation::RESTORE_TOPIC) };
+        assert_eq!(diagnose(&client, renamed).await.error_code, ErrorCode::PolicyViolation.code());
         restore(&client, "_schemas", "").await;
         assert_eq!(register(&client, "s", "b").await["id"], 2);
         assert_eq!(get(&client, "/subjects/s/versions").await, json!([1, 2]));
+        assert_eq!((damage(&client).await, facts(&client).await.error), (REJECTED, String::new()));
         cluster.stop_all().await;
     });
 }
 
 #[test]
-fn a_topic_with_several_partitions_is_rejected() {
+fn a_topic_with_several_partitions_is_rejected_and_can_be_replaced() {
     run(async {
-        let cluster = Cluster::start_configured(1, 1, ENABLED).await;
+        let cluster = Cluster::start_configured(3, 3, ENABLED).await;
         let client = cluster.client(1).await;
         create(&client, "_schemas", 2, 1, &[]).await;
         assert_error(&register(&client, "s", "a").await, 50001, "has 2 partitions");
         assert_error(&get(&client, "/subjects").await, 50001, "has 2 partitions");
+        delete(&client, "_schemas").await;
+        settle().await;
+        assert_eq!(register(&client, "s", "a").await["id"], 1);
         cluster.stop_all().await;
     });
 }
 
 #[test]
-fn brokers_forget_a_schema_that_an_unclean_election_loses() {
+fn an_id_that_an_unclean_election_loses_is_reported_and_not_reused() {
     run(async {
         let mut cluster = Cluster::start_configured(1, 3, ENABLED).await;
         let client = cluster.client(1).await;
@@ -154,7 +165,8 @@ fn brokers_forget_a_schema_that_an_unclean_election_loses() {
         assert_eq!(next_leader(&client, "_schemas", 2).await, 3);
         settle().await;
         assert_eq!(get(&client, "/schemas/ids/2").await["error_code"], 40403);
-        assert_eq!(get(&client, "/subjects/s/versions").await, json!([1]));
+        assert_eq!(register(&client, "s", "c").await["id"], 3, "broker 1 has told the new leader");
+        assert!(facts(&client).await.error.contains("has lost acknowledged schemas (1)"));
         cluster.stop_all().await;
     });
 }
