@@ -65,7 +65,7 @@ fn clients_authenticate_with_a_password_a_token_or_a_certificate() {
     site.succeed(FORMAT);
     let _node = site.start("error");
     for (principal, topic) in [("alice", "a"), ("CN=bob", "b"), ("carol", "c")] {
-        site.succeed(&format!("acls add User:{principal} --operation Write --topic {topic}"));
+        site.succeed(&format!("acls add User:{principal} --allow Write --topic {topic}"));
     }
     await_output(&site, "acls list", "carol");
     let url = format!("https://localhost:{}/subjects", site.ports[4]);

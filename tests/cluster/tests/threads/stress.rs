@@ -26,6 +26,7 @@ const ROUNDS: usize = 3;
 fn a_cluster_keeps_responding_while_it_is_described_and_changed() -> Result<()> {
     let spec = ClusterSpec::new(3)
         .with("http.listener=127.0.0.1:0\noffsets.topic.num.partitions=3")
+        .with("schema.registry.listener=127.0.0.1:{port+3}")
         .with("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
         .with("super.users=User:ANONYMOUS");
     let mut cluster = Cluster::start(spec)?;
@@ -40,6 +41,9 @@ fn a_cluster_keeps_responding_while_it_is_described_and_changed() -> Result<()> 
     kastle(&produce)?;
     kastle("topics delete deleted --yes")?;
     kastle("consume t --group g --from-beginning --max 1")?;
+    let schema = tempfile::NamedTempFile::new()?;
+    fs::write(&schema, r#""string""#)?;
+    kastle(&format!("schemas register s {} --type avro", schema.path().display()))?;
 
     let is_done = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -94,6 +98,7 @@ fn query_of(route: &str) -> &'static str {
         "groups/of-topic" | "records" | "records/live" => "topic=t",
         "records/one" => "topic=t&partition=0&offset=0",
         "trash/restore" => "topic=deleted&cause=topic-deleted",
+        "subject" | "subject/version" => "name=s",
         "principal" => "name=User:ANONYMOUS",
         "acls/check" => "principal=User:alice&operation=Read&name=t",
         _ if route == "topic" || route.starts_with("topic/") => "name=t",

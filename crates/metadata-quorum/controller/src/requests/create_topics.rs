@@ -125,6 +125,15 @@ struct TopicPlan {
 
 /// Creates the valid topics in the request.
 pub fn decide(view: &ControllerView<'_>, request: &CreateTopicsRequest) -> Decision<CreateTopicsResponse> {
+    decide_restoring(view, request, None)
+}
+
+/// As [`decide`], but the deleted topic `restored` does not reserve its name.
+pub fn decide_restoring(
+    view: &ControllerView<'_>,
+    request: &CreateTopicsRequest,
+    restored: Option<&DeletedTopic>,
+) -> Decision<CreateTopicsResponse> {
     let mut rng = SplitMix64::new(view.seed);
     let too_many = requested_partitions(view, request) > PARTITIONS_PER_REQUEST_MAX;
     let duplicates = duplicates(request.topics.iter().map(|topic| topic.name.as_str()));
@@ -142,6 +151,12 @@ pub fn decide(view: &ControllerView<'_>, request: &CreateTopicsRequest) -> Decis
             Err(CreateTopicError::TooMany)
         } else if duplicates.contains(topic.name.as_str()) {
             Err(CreateTopicError::Duplicate)
+        } else if topic.name.as_str() == SCHEMAS_TOPIC
+            && view.image.topic(SCHEMAS_TOPIC).is_none()
+            && !restored.is_some_and(is_restorable_registry)
+            && view.image.deleted_topics().any(is_restorable_registry)
+        {
+            Err(CreateTopicError::RegistryInTrash)
         } else if let Some(other) = spellings.get(&topic.name.to_ascii_lowercase())
             && *other != topic.name.as_str()
             && view.image.topic(&topic.name).is_none()
@@ -210,9 +225,6 @@ fn plan_topic(
     }
     if view.image.topic(name.as_str()).is_some() {
         return Err(CreateTopicError::Exists(name.to_string()));
-    }
-    if name.as_str() == SCHEMAS_TOPIC && view.image.deleted_topics().any(is_restorable_registry) {
-        return Err(CreateTopicError::RegistryInTrash);
     }
     if let Some(existing) = names.get(&name.collision_key()) {
         return Err(CreateTopicError::Collides { name: name.to_string(), existing: existing.to_string() });

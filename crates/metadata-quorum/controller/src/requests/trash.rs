@@ -160,7 +160,7 @@ fn restore_topic(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Vec<Me
             create_topics::CreateTopicError::RegistryInTrash,
         ));
     }
-    let topic_id = new_topic_id(view, &plan.target)?;
+    let topic_id = new_topic_id(view, &plan.target, continued)?;
     let origin = TopicOrigin {
         topic: plan.topic.clone(),
         topic_id: plan.topic_id,
@@ -204,11 +204,15 @@ fn restore_topic(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Vec<Me
 }
 
 /// Validates the name of a new topic as CreateTopics does, and returns an ID for it.
-fn new_topic_id(view: &ControllerView<'_>, name: &str) -> Result<TopicId, ApiError> {
+fn new_topic_id(
+    view: &ControllerView<'_>,
+    name: &str,
+    restored: Option<&DeletedTopic>,
+) -> Result<TopicId, ApiError> {
     let creatable =
         CreatableTopic::default().with_name(topic(name)).with_num_partitions(1).with_replication_factor(1);
     let request = CreateTopicsRequest::default().with_topics(vec![creatable]).with_validate_only(true);
-    let result = create_topics::decide(view, &request).response.topics.remove(0);
+    let result = create_topics::decide_restoring(view, &request, restored).response.topics.remove(0);
     match ErrorCode::from_code(result.error_code) {
         ErrorCode::None => Ok(from_wire_uuid(result.topic_id)),
         code => Err(ApiError::new(code, result.error_message.unwrap_or_default())),
