@@ -216,4 +216,13 @@ fn an_import_can_be_repeated_and_replaces_nothing() {
     assert!(text.contains("subject 'taken'") && text.contains("permanently deleted"), "{text}");
     assert_eq!(rest(&target, "GET /subjects/unrelated/versions/1", Value::Null)["id"], 75);
     assert_eq!(rest(&target, "GET /mode", Value::Null)["mode"], "IMPORT");
+
+    // The manual's steps to abandon the import.
+    rest(&target, "POST /subjects/reserved/versions", json!({"id": 100_000, "schema": r#""null""#}));
+    rest(&target, "DELETE /mode", Value::Null);
+    assert_eq!(rest(&target, "POST /subjects/next/versions", json!({"schema": r#"["int"]"#}))["id"], 100_001);
+
+    register(&target, ":.z:same", r#""int""#);
+    register(&source, ":.y:same", r#""long""#);
+    check(import(source_port), 1, "subject ':.y:same' would hide version 1 of subject ':.z:same'");
 }

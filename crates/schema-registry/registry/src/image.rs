@@ -188,6 +188,13 @@ impl Image {
             .take_while(move |it| it.key.subject == subject)
     }
 
+    /// Whether a subject has an ID, or had it until the ID was permanently deleted.
+    pub(crate) fn has_or_had(&self, subject: &Subject, id: SchemaId) -> bool {
+        let pin = self.pins.get(&subject.context.id(id));
+        self.versions_under(subject, id).next().is_some()
+            || pin.is_some_and(|pin| pin.subjects.iter().any(|name| **name == *subject.name))
+    }
+
     /// Returns the versions of a subject, of a context, or of all contexts for the global one.
     pub(crate) fn versions_in<'a>(&'a self, scope: &'a Subject) -> impl Iterator<Item = &'a StoredVersion> {
         let start = if scope.is_context() && scope.context.is_global() { &Subject::default() } else { scope };

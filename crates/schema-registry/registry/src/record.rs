@@ -6,7 +6,7 @@
 //!
 //! ```text
 //! {"keytype":"NOOP","magic":0,"context":"."}         {"highestId":7}
-//! {"keytype":"NOOP","magic":0,"context":".","id":7}  {"schemaType":"AVRO","guid":"...","references":[3],"retired":true}
+//! {"keytype":"NOOP","magic":0,"context":".","id":7}  {"schemaType":"AVRO","guid":"...","references":[3],"retired":true,"subjects":["s"]}
 //! ```
 
 use base64::Engine;
@@ -72,6 +72,9 @@ pub struct Pin {
     pub fingerprint: Fingerprint,
     /// Whether the ID's last version was removed. Otherwise several schemas claim the ID.
     pub retired: bool,
+    /// The unqualified subjects of a retired ID's last versions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub subjects: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]

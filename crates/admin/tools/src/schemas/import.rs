@@ -241,7 +241,7 @@ impl Import<'_> {
         );
         let unfinished = |failure: Failure| {
             failure.with_hint(
-                "the import is incomplete, and IMPORT mode may block new schemas; run the command again, or end the mode with `DELETE /mode`",
+                "the import is incomplete, and IMPORT mode blocks new schemas, which could take the source's IDs; run the command again, or see \"Abandon an import\" in the manual",
             )
         };
         match copied {

@@ -59,11 +59,11 @@ impl<'a> Reader<'a> {
     }
 
     /// Selects the context of an ID: the hint's own, one where the hinted subject has the ID, or else the first that
-    /// has the ID.
+    /// has the ID. A permanently deleted ID counts, so that it does not turn into the schema of another context.
     fn locate(&self, id: SchemaId, hint: &Subject) -> Option<ContextId> {
         let image = self.image;
         let own = hint.context.id(id);
-        let is_under = |subject: &Subject| image.versions_under(subject, id).next().is_some();
+        let is_under = |subject: &Subject| image.has_or_had(subject, id);
         if !hint.context.is_default() || is_under(hint) || hint.is_context() && image.schema(&own).is_some() {
             return Some(own);
         }
@@ -71,13 +71,9 @@ impl<'a> Reader<'a> {
         if others().next().is_some() {
             self.needs_catch_up.set(true);
         }
-        // A permanently deleted ID must not turn into the schema of another context.
-        if image.schema(&own).is_none() && image.pins.contains_key(&own) {
-            return Some(own);
-        }
         let hinted = others().find(|context| is_under(&hint.within(context))).map(|context| context.id(id));
         hinted
-            .or(image.schema(&own).is_some().then_some(own))
+            .or((image.schema(&own).is_some() || image.pins.contains_key(&own)).then_some(own))
             .or_else(|| others().map(|it| it.id(id)).find(|id| image.schema(id).is_some()))
     }
 

@@ -85,7 +85,10 @@ impl<'a> Batch<'a> {
     /// Records the meaning that an ID had before this write.
     pub fn pin(&mut self, id: &ContextId, retired: bool) {
         let schema = self.before.schema(id).expect("only an ID that resolves is pinned");
-        let pin = Pin { fingerprint: self.before.fingerprint(&id.context, &schema.definition), retired };
+        let last_versions = self.before.versions_with(id).filter(|_| retired);
+        let subjects = last_versions.map(|it| it.key.subject.name.to_string()).collect();
+        let pin =
+            Pin { fingerprint: self.before.fingerprint(&id.context, &schema.definition), retired, subjects };
         // A retirement is always written, because it must follow the records of the versions that it ends.
         if retired || self.after.pins.get(id) != Some(&pin) {
             self.put(Key::Pin(id.clone()), &pin);

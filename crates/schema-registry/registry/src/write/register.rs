@@ -132,7 +132,7 @@ fn new_id(image: &Image, subject: &Subject) -> Result<SchemaId> {
 fn shadows(image: &Image, subject: &Subject, id: SchemaId) -> bool {
     let has_id = |context: &Context| {
         let namesake = Subject { context: context.clone(), ..subject.clone() };
-        image.versions_under(&namesake, id).next().is_some()
+        image.has_or_had(&namesake, id)
     };
     image.used_contexts().find(|context| has_id(context)).is_some_and(|first| *first > subject.context)
 }

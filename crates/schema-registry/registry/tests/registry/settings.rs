@@ -272,6 +272,28 @@ fn a_change_in_one_context_does_not_redirect_the_lookups_of_another() {
 }
 
 #[test]
+fn a_permanently_deleted_id_hides_only_the_lookups_that_it_served() {
+    check(
+        r#"
+        POST /subjects/test/versions @INT => {"id":1}
+        POST /subjects/kept/versions @LONG => {"id":2}
+        POST /subjects/:.team:live/versions @A => {"id":1}
+        POST /subjects/:.team:gone/versions @B => {"id":2}
+        DELETE /subjects/test => [1]
+        DELETE /subjects/test?permanent=true => [1]
+        GET /schemas/ids/1?subject=live => {"schema":$A}
+        GET /schemas/ids/1?subject=test => 40403
+        GET /schemas/ids/1 => 40403
+        DELETE /subjects/:.team:gone => [1]
+        DELETE /subjects/:.team:gone?permanent=true => [1]
+        POST /subjects/gone/versions @LONG => {"id":3}
+        GET /schemas/ids/2?subject=gone => 40403
+        GET /schemas/ids/2?subject=kept => {"schema":$LONG}
+        "#,
+    );
+}
+
+#[test]
 fn an_alias_does_not_change_a_reference() {
     check(
         r#"

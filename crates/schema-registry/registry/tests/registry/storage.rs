@@ -29,7 +29,7 @@ fn records_have_confluents_format() {
 {"keytype":"NOOP","magic":0,"context":".c"} {"highestId":1}
 {"keytype":"SCHEMA","subject":":.c:s","version":1,"magic":1} null
 {"keytype":"MODE","subject":":.c:s","magic":0} null
-{"keytype":"NOOP","magic":0,"context":".c","id":1} {"schemaType":"AVRO","guid":"ef524ea1-b91e-7317-3d93-8ade36c1db32","references":[],"retired":true}
+{"keytype":"NOOP","magic":0,"context":".c","id":1} {"schemaType":"AVRO","guid":"ef524ea1-b91e-7317-3d93-8ade36c1db32","references":[],"retired":true,"subjects":["s"]}
 {"keytype":"SCHEMA","subject":"\"é","version":1,"magic":1} {"subject":"\"é","version":1,"id":1,"schemaType":"JSON","schema":"true","deleted":false}
 "#;
     assert_eq!(registry.records_from(0), expected);

@@ -95,10 +95,24 @@ impl Plan {
 
     fn compare_ids(&mut self, source: &Snapshot, target: &Snapshot) {
         let mut holders: BTreeMap<ContextId, _> = BTreeMap::new();
+        let mut own_only: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (key, entry) in &target.versions {
             holders.entry(key.subject.context.id(entry.id)).or_insert((key, entry, "here"));
+            if !source.versions.contains_key(key) {
+                own_only.entry((&key.subject.name, entry.id)).or_default().push((key, entry));
+            }
         }
         for (key, entry) in &source.versions {
+            // A lookup without a context prefers the first context in which the subject's name has the ID.
+            let namesakes = own_only.get(&(&key.subject.name, entry.id)).into_iter().flatten();
+            let mut hidden =
+                namesakes.filter(|(own, it)| own.subject > key.subject && !it.has_same_schema(entry));
+            if let Some((own, _)) = hidden.next().filter(|_| !target.versions.contains_key(key)) {
+                self.conflicts.push(format!(
+                    "{key} would hide {own} from clients without a context: both have ID {}",
+                    entry.id
+                ));
+            }
             let id = key.subject.context.id(entry.id);
             let (holder, held, place) = holders.entry(id.clone()).or_insert((key, entry, "in the source"));
             if !held.has_same_schema(entry) {
