@@ -28,7 +28,7 @@ const FIRST_BACKOFF: Duration = Duration::from_millis(250);
 /// The address and credentials of another registry.
 #[derive(Args)]
 pub struct HttpArguments {
-    /// URL of the registry to copy, such as https://registry.example.com.
+    /// HTTP or HTTPS URL of the registry to copy.
     #[arg(long, value_name = "URL")]
     from: String,
     /// File with USER:PASSWORD for that registry. Defaults to the value of KASTLE_IMPORT_USER_INFO.
