@@ -149,9 +149,12 @@ async fn check_topics(cluster: &mut ClusterClient, topics: &[String]) -> Command
     // A deletion does not require the permission to describe configs.
     for (name, policy) in configs::topic_values(cluster, topics, "cleanup.policy").await? {
         if policy.is_ok_and(|policy| policy.contains("compact") && !policy.contains("delete")) {
+            let advice = match name.as_str() {
+                model::SCHEMAS_TOPIC => "delete schemas with `kastle schemas delete`",
+                _ => "produce tombstones, or add delete to the policy, which also enables retention",
+            };
             return Err(Failure::rejected(format!(
-                "cannot {ACTION} of {name}: its cleanup.policy is compact; produce tombstones, or add delete to \
-                 the policy, which also enables retention"
+                "cannot {ACTION} of {name}: its cleanup.policy is compact; {advice}"
             )));
         }
     }

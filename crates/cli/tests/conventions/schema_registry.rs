@@ -47,6 +47,24 @@ fn the_page_shows_the_actual_output() {
 }
 
 #[test]
+#[ignore = "needs curl"]
+fn doctor_reports_an_unprotected_topic_and_an_unfinished_import() {
+    let site = TestSite::new();
+    site.configure(&[], &settings(&site, 1));
+    site.succeed(FORMAT);
+    let _node = site.start("error");
+    let mode = format!(r#"curl -s -X PUT 127.0.0.1:{}/mode/:.team: -d '{{"mode":"IMPORT"}}'"#, site.ports[4]);
+    assert_eq!(shell(&site, &mode), r#"{"mode":"IMPORT"}"#);
+    site.succeed("configs set --topic _schemas deletion.protection.enable=false");
+    let report = shell(&site, "kastle doctor");
+    for problem in ["context '.team' of the schema registry is in IMPORT mode", "_schemas can be deleted"] {
+        assert!(report.contains(problem), "{report}");
+    }
+    let advice = shell(&site, "kastle records delete _schemas --all --yes");
+    assert!(advice.contains("kastle schemas delete"), "{advice}");
+}
+
+#[test]
 #[ignore = "needs curl and openssl"]
 fn clients_authenticate_with_a_password_a_token_or_a_certificate() {
     let site = TestSite::new();

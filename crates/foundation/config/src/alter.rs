@@ -91,6 +91,11 @@ pub enum AlterError {
     /// A change that would let retention delete schemas.
     #[error("The schema registry's topic must keep cleanup.policy=compact, or its schemas would be deleted.")]
     RegistryCleanupPolicy,
+    /// The removal of the config that marks the schema registry's topic.
+    #[error(
+        "The schema registry's topic must keep the config deletion.protection.enable. To delete the topic, set it to false."
+    )]
+    RegistryMarker,
     /// A broker resource whose name is not a number.
     #[error("Unable to parse broker name as a base 10 number.")]
     BrokerName,
@@ -125,14 +130,14 @@ pub fn topic(before: &Overrides, overrides: &Overrides, layers: &Layers<'_>) -> 
     unless_existing(tiered::validate(before, overrides, layers), || tiered::validate(before, before, layers))
 }
 
-/// Rejects a new cleanup policy for the topic of the schema registry.
+/// Rejects a new cleanup policy for the topic of the schema registry, and the removal of the config that marks it.
 pub fn registry_topic(name: &str, before: &Overrides, after: &Overrides) -> Result<(), AlterError> {
     let policy = after.get("cleanup.policy");
     let is_kept = policy == before.get("cleanup.policy") || policy.is_some_and(|it| it.trim() == "compact");
-    if is_kept || !crate::is_registry_topic(name, before) {
-        Ok(())
-    } else {
-        Err(AlterError::RegistryCleanupPolicy)
+    match [before, after].map(|configs| crate::is_registry_topic(name, configs.keys())) {
+        [true, _] if !is_kept => Err(AlterError::RegistryCleanupPolicy),
+        [true, false] => Err(AlterError::RegistryMarker),
+        _ => Ok(()),
     }
 }
 

@@ -43,7 +43,8 @@ pub fn has_deletion_protection(overrides: &Overrides) -> bool {
 
 /// Whether a topic is the one of the built-in registry, which must keep one partition and `cleanup.policy=compact`.
 ///
-/// The name alone does not decide, because the topic may belong to another registry.
-pub fn is_registry_topic(name: &str, overrides: &Overrides) -> bool {
-    name == SCHEMAS_TOPIC && has_deletion_protection(overrides)
+/// The name alone does not decide, because the topic may belong to another registry. The registry marks its topic with
+/// [`DELETION_PROTECTION`], which can be turned off but not removed.
+pub fn is_registry_topic<'a>(name: &str, mut keys: impl Iterator<Item = &'a String>) -> bool {
+    name == SCHEMAS_TOPIC && keys.any(|key| key == DELETION_PROTECTION)
 }

@@ -36,6 +36,8 @@ impl SchemaRegistry {
             let replayed = Replayed { image: self.empty_image(), position: Position::default() };
             let following = Follower { registry: self.clone(), replayed, read_at: Instant::now() }.run();
             self.tasks.spawn("the schema registry", self.stop.clone().run_until_cancelled_owned(following));
+            let protecting = self.stop.clone().run_until_cancelled_owned(self.clone().protect_ids());
+            self.tasks.spawn("the protection of schema IDs", protecting);
         }
     }
 }

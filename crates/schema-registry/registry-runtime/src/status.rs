@@ -57,6 +57,8 @@ impl SchemaRegistry {
                 Some(error) => format!("cannot read the schema registry's topic: {error}"),
                 None => self.loss().await.map(|loss| format!("reports that {loss}")).unwrap_or_default(),
             },
+            is_unprotected: topic::is_own(&versioned.image)
+                && !topic::configs(&versioned.image).is_some_and(config::has_deletion_protection),
             ..RegistryFacts::default()
         };
         if !self.validates() {
@@ -65,15 +67,18 @@ impl SchemaRegistry {
         }
         if let Some(loaded) = self.loaded() {
             let count = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
+            let importing = loaded.image.importing_contexts().next().map(|it| {
+                format!("context '{it}' of the schema registry is in IMPORT mode; complete or abandon the import, as in docs/guides/schema-tools.md")
+            });
             let (conflicts, skipped) = self.compute(move || loaded.image.problem_counts()).await;
             (facts.id_conflicts, facts.skipped_records) = (count(conflicts), count(skipped));
             let mut writable = Box::pin(self.check_writable()).await;
-            if writable.is_ok() && topic::is_taken_over(&versioned.image) {
+            if writable.is_ok() && topic::is_own(&versioned.image) {
                 writable = topic::check_cleanup_policy(&versioned.image);
             }
             // An unavailable coordinator has its own report.
-            facts.read_only_reason =
-                writable.err().filter(|it| it.code != NoLeader).map(|it| it.message).unwrap_or_default();
+            let reason = writable.err().filter(|it| it.code != NoLeader).map(|it| it.message);
+            facts.read_only_reason = reason.or(importing).unwrap_or_default();
         }
         facts
     }

@@ -75,10 +75,14 @@ pub(crate) fn configs(image: &Image) -> Option<&Overrides> {
     image.configs(&ConfigResource::topic(SCHEMAS_TOPIC))
 }
 
-/// Whether the registry has taken over the topic. A user may have lifted its protection since, in order to delete it.
-pub(crate) fn is_taken_over(image: &Image) -> bool {
-    configs(image)
-        .is_some_and(|it| CONFIGS.iter().all(|(key, _)| *key == DELETION_PROTECTION || it.contains_key(*key)))
+/// Whether the registry has created the topic or taken it over.
+pub(crate) fn is_own(image: &Image) -> bool {
+    configs(image).is_some_and(|it| config::is_registry_topic(SCHEMAS_TOPIC, it.keys()))
+}
+
+/// Whether the topic has all configs that the registry sets. A user may have changed their values.
+pub(crate) fn is_configured(image: &Image) -> bool {
+    configs(image).is_some_and(|it| CONFIGS.iter().all(|(key, _)| it.contains_key(*key)))
 }
 
 pub(crate) fn check_cleanup_policy(image: &Image) -> Result {
@@ -128,7 +132,7 @@ impl SchemaRegistry {
     pub(crate) async fn protect_topic(&self) -> Result {
         let versioned = self.options.published.get();
         let image = &versioned.image;
-        if is_taken_over(image) {
+        if is_configured(image) {
             return check_cleanup_policy(image);
         }
         let partition = image.topic(SCHEMAS_TOPIC).and_then(|it| it.partition(PartitionIndex::new(0)));
@@ -142,7 +146,7 @@ impl SchemaRegistry {
             .with_resource_name(text(SCHEMAS_TOPIC))
             .with_configs(changes.collect());
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-        self.change("protect the topic _schemas", (1, request.into()), is_taken_over).await?;
+        self.change("protect the topic _schemas", (1, request.into()), is_configured).await?;
         tracing::info!(
             "the schema registry has taken over the topic _schemas, and protects it from deletion"
         );

@@ -5,8 +5,7 @@ use std::sync::{Arc, Weak};
 use data_plane::{SchemaError, SchemaValidator, UnvalidatedBatch};
 use futures_util::future::BoxFuture;
 use log::ValidatedBatch;
-use model::SCHEMAS_TOPIC;
-use records::batch::{RECORD_ERRORS_MAX, Record};
+use records::batch::{Headers, RECORD_ERRORS_MAX, Record};
 use registry::{Image, InvalidRecord, RecordField, RecordValidator, SubjectNameStrategy};
 use tokio::time::Instant;
 
@@ -26,8 +25,7 @@ impl SchemaRegistry {
 
     /// Whether the topic configs have an effect. A migrated topic may have them while its registry runs elsewhere.
     pub(crate) fn validates(&self) -> bool {
-        let is_own = |configs| config::is_registry_topic(SCHEMAS_TOPIC, configs);
-        self.is_enabled() || topic::configs(&self.options.published.get().image).is_some_and(is_own)
+        self.is_enabled() || topic::is_own(&self.options.published.get().image)
     }
 
     async fn validate<'a>(
@@ -85,21 +83,43 @@ fn check<'a>(
             SubjectNameStrategy::from_name(strategy.as_deref()?).expect("the config has a valid strategy");
         Some(RecordValidator::new(image, batch.topic, field, strategy))
     };
-    let (mut keys, mut values) =
-        (validator(RecordField::Key, key_strategy), validator(RecordField::Value, value_strategy));
+    let mut validators =
+        [validator(RecordField::Key, key_strategy), validator(RecordField::Value, value_strategy)];
     let mut violations = Violations::new();
     let visit = |index, record: &Record<'_>| {
-        let check = |validator: &mut Option<RecordValidator<'_>>, field, payload| {
-            let headers = record.headers.map(|header| (header.key, header.value));
-            validator.as_mut()?.validate(payload, headers).err().map(|reason| (index, field, reason))
+        let is_valid = |validator: &Option<RecordValidator<'_>>, payload| {
+            validator.as_ref().is_none_or(|it| it.is_known_valid(payload))
         };
-        if violations.len() < RECORD_ERRORS_MAX
-            && let Some(violation) = check(&mut keys, RecordField::Key, record.key)
-                .or_else(|| check(&mut values, RecordField::Value, record.value))
+        if !(record.headers.is_empty()
+            && is_valid(&validators[0], record.key)
+            && is_valid(&validators[1], record.value))
         {
-            violations.push(violation);
+            check_record(
+                &mut validators,
+                (index, [record.key, record.value], record.headers),
+                &mut violations,
+            );
         }
     };
     let validated = ValidatedBatch::validate_and_visit(batch.origin, batch.bytes, &batch.rules, visit)?;
     Ok((validated, violations))
+}
+
+/// Validates the key and the value of a record. It is outside the loop over the records, which then fits the registers.
+#[inline(never)]
+fn check_record(
+    validators: &mut [Option<RecordValidator<'_>>; 2],
+    (index, payloads, headers): (i32, [Option<&[u8]>; 2], Headers<'_>),
+    violations: &mut Violations,
+) {
+    for ((validator, field), payload) in
+        validators.iter_mut().zip([RecordField::Key, RecordField::Value]).zip(payloads)
+    {
+        if violations.len() < RECORD_ERRORS_MAX
+            && let Some(validator) = validator
+            && let Err(reason) = validator.validate(payload, headers.map(|header| (header.key, header.value)))
+        {
+            return violations.push((index, field, reason));
+        }
+    }
 }

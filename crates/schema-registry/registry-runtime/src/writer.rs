@@ -12,7 +12,7 @@ use private_rpc::diagnosis::RegistryResponse;
 use records::batch::{BatchBuilder, NewRecord};
 use registry::RegistryErrorCode::{NoLeader, Storage, Timeout, TooLarge};
 use registry::{
-    ClientFields, Context, Decision, HttpResponse, PassedChecks, RegistryRecord, Response, SchemaId,
+    ClientFields, Context, Decision, HttpResponse, Image, PassedChecks, RegistryRecord, Response, SchemaId,
     WriteRequest,
 };
 use tokio::time::{Instant, timeout_at};
@@ -26,7 +26,7 @@ use crate::topic;
 const STEP_TIMEOUT: Duration = Duration::from_secs(4);
 /// The records in one batch of a takeover.
 const TAKEOVER_BATCH_RECORDS: usize = 1_000;
-const TAKEOVER_INTERVAL: Duration = Duration::from_secs(2);
+const PROTECTION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A write of one client.
 struct Write {
@@ -50,11 +50,6 @@ impl SchemaRegistry {
         self.register_validator();
         if self.is_enabled() {
             self.follow();
-            let takeover = self.clone().take_over();
-            self.tasks.spawn(
-                "the schema registry's takeover",
-                self.stop.clone().run_until_cancelled_owned(takeover),
-            );
         }
     }
 
@@ -85,7 +80,10 @@ impl SchemaRegistry {
     }
 
     /// Keeps new schemas from getting the IDs up to the given one of each context.
-    pub(crate) fn reserve_ids(&self, highest: Vec<(String, SchemaId)>) {
+    pub(crate) fn reserve_ids(self: &Arc<Self>, highest: Vec<(String, SchemaId)>) {
+        if !highest.is_empty() {
+            self.follow();
+        }
         let mut reported = self.reported_ids.lock().unwrap_or_else(PoisonError::into_inner);
         for (context, id) in highest {
             reported
@@ -129,17 +127,22 @@ impl SchemaRegistry {
     async fn decide(&self, write: &mut Write, replayed: &Arc<Replayed>) -> Result<Decided> {
         let (request, caller, mut passed) =
             (write.request.clone(), write.caller.clone(), std::mem::take(&mut write.passed));
-        let (mut image, position, now) =
-            (replayed.image.clone(), replayed.position, self.options.clock.wall());
-        for (context, id) in self.reported_ids.lock().unwrap_or_else(PoisonError::into_inner).iter() {
-            image.raise_highest_id(context, *id);
-        }
+        let (image, position, now) =
+            (self.with_reported_ids(replayed), replayed.position, self.options.clock.wall());
         let deciding = self.compute(move || {
             (registry::decide(&image, &request, &|access| caller.permits(access), now, &mut passed), passed)
         });
         let decision;
         (decision, write.passed) = deciding.await;
         Ok(Decided { decision: decision?, position, now })
+    }
+
+    fn with_reported_ids(&self, replayed: &Replayed) -> Image {
+        let mut image = replayed.image.clone();
+        for (context, id) in self.reported_ids.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+            image.raise_highest_id(context, *id);
+        }
+        image
     }
 
     /// Returns the image of the whole log. If another writer has appended since `written`, its IDs are protected first.
@@ -165,7 +168,7 @@ impl SchemaRegistry {
             if end == *written {
                 return Ok(replayed);
             }
-            let image = replayed.image.clone();
+            let image = self.with_reported_ids(&replayed);
             let records = self.compute(move || registry::takeover_records(&image)).await;
             let (mut end, now) = (Some(end), self.options.clock.wall());
             for records in records.chunks(TAKEOVER_BATCH_RECORDS) {
@@ -179,16 +182,27 @@ impl SchemaRegistry {
             .error("the last records of _schemas are not committed yet; check its ISR with `kastle doctor`"))
     }
 
-    /// Protects another registry's topic once that registry has stopped, even if no client writes.
-    async fn take_over(self: Arc<Self>) {
+    /// Protects another registry's topic once that registry has stopped, and records the IDs that the log has lost before
+    /// a restart forgets them. Neither waits for a client's write.
+    pub(crate) async fn protect_ids(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(TAKEOVER_INTERVAL).await;
-            if !topic::is_taken_over(&self.options.published.get().image)
-                && let Ok(leader) = self.local_leader()
+            tokio::time::sleep(PROTECTION_INTERVAL).await;
+            let Some(loaded) = self.loaded() else { continue };
+            let has_unrecorded_ids =
+                self.with_reported_ids(&loaded).contexts_with_unrecorded_ids().next().is_some();
+            let is_own = self.is_enabled() || topic::is_own(&self.options.published.get().image);
+            if !is_own || (!has_unrecorded_ids && topic::is_configured(&self.options.published.get().image)) {
+                continue;
+            }
+            // The next attempt or the next write reports a failure.
+            if loaded.image.highest_ids().next().is_some() {
+                drop(Box::pin(self.ensure_topic()).await);
+            }
+            if let Ok(leader) = self.local_leader()
                 && self.check_writable().await.is_ok()
             {
                 let mut written = self.written.lock().await;
-                // The next attempt or the next write reports a failure.
+                *written = Position::default();
                 if self.prepare_log(&leader, &mut written, Instant::now() + STEP_TIMEOUT).await.is_ok() {
                     drop(Box::pin(self.protect_topic()).await);
                 }

@@ -33,15 +33,23 @@ pub enum Resource {
     Topic(String),
 }
 
+/// Returns the topic whose ACLs apply to a subject, given its name with or without a context.
+pub fn subject_topic(subject: &str) -> String {
+    topic_of(&Subject::parse(subject))
+}
+
+fn topic_of(subject: &Subject) -> String {
+    let topic = subject.name.strip_suffix("-key").or_else(|| subject.name.strip_suffix("-value"));
+    topic.map_or_else(|| subject.to_string(), str::to_owned)
+}
+
 impl Permission {
     /// Returns this permission on T for `T-key` and `T-value` in any context, on the cluster for a context, and
     /// otherwise on the topic with the subject's qualified name.
     pub(crate) fn on(self, subject: &Subject) -> Access {
-        let topic = subject.name.strip_suffix("-key").or_else(|| subject.name.strip_suffix("-value"));
-        let resource = match topic {
-            Some(topic) => Resource::Topic(topic.to_owned()),
-            None if subject.is_context() && self != Self::ReadOrWrite => Resource::Cluster,
-            None => Resource::Topic(subject.to_string()),
+        let resource = match subject.is_context() && self != Self::ReadOrWrite {
+            true => Resource::Cluster,
+            false => Resource::Topic(topic_of(subject)),
         };
         Access { permission: self, resource }
     }

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use model::Offset;
 
-use crate::ids::{ContextId, SubjectVersion};
+use crate::ids::{ContextId, SchemaId, SubjectVersion};
 use crate::image::Image;
 use crate::metadata::ENCRYPTED_PROPERTY;
 use crate::record::SkipReason;
+use crate::subject::Context;
 
 /// A problem with the stored schemas.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -16,6 +17,10 @@ pub enum Finding {
         "{id} means the schema of {winner}, but {loser} has a different schema with this ID; register that one again"
     )]
     IdConflict { id: ContextId, winner: SubjectVersion, loser: SubjectVersion },
+    #[error(
+        "{hidden} has ID {id}, which a client without a context resolves in context '{context}'; give that subject's clients the URL of its context"
+    )]
+    HiddenId { id: SchemaId, hidden: SubjectVersion, context: Context },
     #[error("cannot parse {version}; it is served, but new versions cannot be compared with it: {reason}")]
     Unparsable { version: SubjectVersion, reason: String },
     #[error(
@@ -41,6 +46,14 @@ pub fn findings(image: &Image) -> Vec<Finding> {
             winner: winner.clone(),
             loser: it.key.clone(),
         }));
+    }
+    for version in image.all_versions().filter(|it| !it.context().is_default()) {
+        let (id, subject) = (version.id, &version.key.subject);
+        let mut earlier = image.used_contexts().take_while(|it| *it < version.context());
+        let first = earlier.find(|it| image.has_or_had(&subject.within(it), id));
+        if let Some(context) = first.filter(|it| image.schema(&it.id(id)) != Some(&version.schema)) {
+            found.push(Finding::HiddenId { id, hidden: version.key.clone(), context: context.clone() });
+        }
     }
     let mut seen = BTreeSet::new();
     for version in image.all_versions().filter(|it| seen.insert((it.context_id(), it.schema.guid))) {

@@ -85,6 +85,21 @@ impl Image {
         self.highest_ids.iter().map(|(context, id)| context.id(*id))
     }
 
+    /// Returns the contexts whose highest ID a new replay of the log might not find.
+    pub fn contexts_with_unrecorded_ids(&self) -> impl Iterator<Item = &Context> {
+        let is_unrecorded = |(context, id): &(&Context, &SchemaId)| {
+            self.schema(&context.id(**id)).is_none() && self.recorded_highest_ids.get(*context) != Some(*id)
+        };
+        self.highest_ids.iter().filter(is_unrecorded).map(|(context, _)| context)
+    }
+
+    /// Returns the contexts whose own mode is IMPORT.
+    pub fn importing_contexts(&self) -> impl Iterator<Item = &Context> {
+        let importing =
+            self.modes.iter().filter(|(it, mode)| it.is_context() && **mode == RegistryMode::Import);
+        importing.map(|(scope, _)| &scope.context)
+    }
+
     /// Returns the number of IDs that resolved in `earlier`, and that have lost their schema without being deleted.
     pub fn count_lost_ids(&self, earlier: &Self) -> usize {
         let is_lost = |id: &&ContextId| match self.schema(id) {

@@ -35,7 +35,7 @@ mod subject;
 mod validation;
 mod write;
 
-pub use access::{Access, Authorizer, Permission, Resource};
+pub use access::{Access, Authorizer, Permission, Resource, subject_topic};
 pub use body::SchemaBody;
 pub use compatibility::PassedChecks;
 pub use definition::{SchemaDefinition, SchemaReference, StoredSchema};

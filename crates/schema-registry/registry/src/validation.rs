@@ -9,6 +9,9 @@ use crate::ids::{Guid, SchemaId};
 use crate::image::{Image, StoredVersion};
 use crate::subject::Subject;
 
+/// The size of a validator's table of accepted IDs. A topic's producers rarely use more schemas at once.
+const RECENT_IDS: usize = 32;
+
 /// The part of a record that has a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordField {
@@ -53,8 +56,8 @@ pub struct RecordValidator<'a> {
     strategy: SubjectNameStrategy,
     /// The schemas that were accepted, so that each is looked up once.
     accepted: BTreeSet<SchemaIdentifier>,
-    /// The last of them. Most batches have only one.
-    last: Option<SchemaIdentifier>,
+    /// Valid IDs, each at its value modulo the length. Most records need only this table.
+    recent: [Option<SchemaId>; RECENT_IDS],
 }
 
 impl RecordField {
@@ -95,7 +98,22 @@ impl SchemaIdentifier {
 
 impl<'a> RecordValidator<'a> {
     pub fn new(image: &'a Image, topic: &'a str, field: RecordField, strategy: SubjectNameStrategy) -> Self {
-        Self { image, topic, field, strategy, accepted: BTreeSet::new(), last: None }
+        let mut this = Self { image, topic, field, strategy, accepted: BTreeSet::new(), recent: [None; _] };
+        if strategy == SubjectNameStrategy::TopicName {
+            // One scan of the subject is faster than a lookup for each ID.
+            let subject =
+                image.resolve_alias(&Subject { name: this.topic_subject().into(), ..Subject::default() });
+            for version in image.versions_of(&subject).rev().take(RECENT_IDS).filter(|it| !it.deleted) {
+                this.recent[slot(version.id)].get_or_insert(version.id);
+            }
+        }
+        this
+    }
+
+    /// Whether the key or value of a record without headers is already known to be valid.
+    #[inline]
+    pub fn is_known_valid(&self, payload: Option<&[u8]>) -> bool {
+        payload.is_none_or(|it| SchemaIdentifier::split(it).is_some_and(|(schema, _)| self.is_recent(schema)))
     }
 
     /// Validates a key or a value, given the record's headers as names and values. Null is valid.
@@ -111,11 +129,17 @@ impl<'a> RecordValidator<'a> {
         let header = headers.into_iter().filter(|(name, _)| *name == self.field.header()).last();
         let framed = header.and_then(|(_, value)| value).unwrap_or(payload);
         let (schema, _) = SchemaIdentifier::split(framed).ok_or(InvalidRecord::Unframed)?;
-        if self.last == Some(schema) { Ok(()) } else { self.validate_schema(schema) }
+        if self.is_recent(schema) { Ok(()) } else { self.validate_schema(schema) }
+    }
+
+    #[inline]
+    fn is_recent(&self, schema: SchemaIdentifier) -> bool {
+        matches!(schema, SchemaIdentifier::Id(id) if self.recent[slot(id)] == Some(id))
     }
 
     fn validate_schema(&mut self, schema: SchemaIdentifier) -> Result<(), InvalidRecord> {
-        if !self.accepted.contains(&schema) && !self.is_registered(schema) {
+        let is_new = !self.accepted.contains(&schema);
+        if is_new && !self.is_registered(schema) {
             let expected = match self.strategy {
                 SubjectNameStrategy::TopicName => format!("subject '{}'", self.topic_subject()),
                 SubjectNameStrategy::RecordName => "its record name".to_owned(),
@@ -123,7 +147,10 @@ impl<'a> RecordValidator<'a> {
             };
             return Err(InvalidRecord::NotRegistered { schema, expected });
         }
-        self.accepted.extend(self.last.replace(schema));
+        self.accepted.extend(is_new.then_some(schema));
+        if let SchemaIdentifier::Id(id) = schema {
+            self.recent[slot(id)] = Some(id);
+        }
         Ok(())
     }
 
@@ -161,6 +188,11 @@ impl<'a> RecordValidator<'a> {
     fn topic_subject(&self) -> String {
         format!("{}-{}", self.topic, if self.field == RecordField::Key { "key" } else { "value" })
     }
+}
+
+#[inline]
+fn slot(id: SchemaId) -> usize {
+    id.0.cast_unsigned() as usize % RECENT_IDS
 }
 
 impl fmt::Display for SchemaIdentifier {

@@ -67,11 +67,7 @@ pub fn decide(
 /// A leader appends them, in any number of batches, once it may write. They are empty for a log that only Kastle wrote.
 pub fn takeover_records(image: &Image) -> Vec<RegistryRecord> {
     let mut batch = Batch::new(image, Timestamp::default());
-    for context in image.used_contexts() {
-        if image.highest_id(context).is_some_and(|id| image.schema(&context.id(id)).is_none()) {
-            batch.record_highest_id(context);
-        }
-    }
+    image.contexts_with_unrecorded_ids().for_each(|context| batch.record_highest_id(context));
     image.conflicts().for_each(|id| batch.pin(id, false));
     for (key, bytes) in &image.foreign_keys {
         if matches!(key, Key::Schema(version) if image.version(version).is_none()) {

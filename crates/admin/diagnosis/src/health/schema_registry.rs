@@ -37,6 +37,11 @@ pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
         let fix = "follow that advice; until then, no new schema can be registered";
         report.warn((Check::Settings, "schema-registry-read-only"), &[], reason, fix);
     }
+    if brokers.iter().any(|(_, facts)| facts.is_unprotected) {
+        let message = "_schemas can be deleted, and records cannot be decoded without it".to_owned();
+        let fix = "run `kastle configs set --topic _schemas deletion.protection.enable=true`";
+        report.warn((Check::Settings, "schema-registry-unprotected"), &[], message, fix);
+    }
     let most = |count: fn(&RegistryFacts) -> i32| {
         brokers.iter().map(|(_, it)| count(it).unsigned_abs() as usize).max()
     };

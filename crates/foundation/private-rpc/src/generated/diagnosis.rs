@@ -367,10 +367,12 @@ pub struct RegistryFacts {
     pub skipped_records: i32,
     /// In every version.
     pub unvalidated_topics: Vec<String>,
+    /// In every version.
+    pub is_unprotected: bool,
 }
 
 impl Wire for RegistryFacts {
-    const SIZE_MIN: usize = <bool as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <Vec<String> as Wire>::SIZE_MIN;
+    const SIZE_MIN: usize = <bool as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <Vec<String> as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN;
 
     fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         self.is_enabled.put(form, out)?;
@@ -380,6 +382,7 @@ impl Wire for RegistryFacts {
         self.id_conflicts.put(form, out)?;
         self.skipped_records.put(form, out)?;
         self.unvalidated_topics.put(form, out)?;
+        self.is_unprotected.put(form, out)?;
         Tags::default().finish(form, out)
     }
 
@@ -392,6 +395,7 @@ impl Wire for RegistryFacts {
             id_conflicts: Wire::get(form, reader)?,
             skipped_records: Wire::get(form, reader)?,
             unvalidated_topics: Wire::get(form, reader)?,
+            is_unprotected: Wire::get(form, reader)?,
         };
         reader.tags(form, |_, _| Ok(false))?;
         Ok(record)

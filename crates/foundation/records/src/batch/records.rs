@@ -170,9 +170,18 @@ impl<'a> Iterator for RecordIter<'a> {
     }
 }
 
+impl Headers<'_> {
+    /// Whether the record has no headers.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+}
+
 impl<'a> Iterator for Headers<'a> {
     type Item = Header<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<Header<'a>> {
         self.count = self.count.checked_sub(1)?;
         let key = field(&mut self.bytes).ok()??;

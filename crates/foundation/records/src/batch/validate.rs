@@ -252,6 +252,7 @@ fn check_records(
 }
 
 /// Whether a record's timestamp is outside the allowed range, or the producer set the type to LogAppendTime.
+#[inline]
 fn is_invalid_timestamp(timestamp: Timestamp, header: &BatchHeader, rules: &ValidationRules) -> bool {
     let is_log_append_time = header.timestamp_type() == TimestampType::LogAppendTime;
     match rules.timestamps.filter(|_| timestamp != NO_TIMESTAMP) {

@@ -47,8 +47,8 @@ impl DesiredTopic {
         id: TopicId,
         actual: &BTreeMap<String, String>,
     ) -> ConfigPlan {
-        let is_adoption =
-            status.topic_id != Some(id.to_string()) || config::is_registry_topic(self.name.as_str(), actual);
+        let is_adoption = status.topic_id != Some(id.to_string())
+            || config::is_registry_topic(self.name.as_str(), actual.keys());
         let mut plan = ConfigPlan::default();
         for (key, value) in &self.config {
             if !actual.get(key).is_some_and(|actual| is_same(key, actual, value)) {

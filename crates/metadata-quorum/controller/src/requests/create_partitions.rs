@@ -130,7 +130,7 @@ fn add(
         return Err(CreatePartitionsError::Fewer { name, current, requested: topic.count });
     }
     let configs = view.image.configs(&ConfigResource::topic(&topic.name));
-    if configs.is_some_and(|configs| config::is_registry_topic(&topic.name, configs)) {
+    if configs.is_some_and(|configs| config::is_registry_topic(&topic.name, configs.keys())) {
         return Err(CreatePartitionsError::RegistryTopic);
     }
     let added = requested - current;

@@ -192,13 +192,9 @@ fn requested_partitions(view: &ControllerView<'_>, request: &CreateTopicsRequest
     request.topics.iter().map(partition_count).fold(0, usize::saturating_add)
 }
 
-/// Whether a topic in the trash was that of the built-in schema registry. Its protection had to be lifted for the deletion,
-/// so other configs that the registry sets identify it.
+/// Whether a topic in the trash was that of the built-in schema registry.
 pub fn is_restorable_registry(topic: &DeletedTopic) -> bool {
-    let has = |key: &&str| topic.configs.iter().any(|it| it.name == *key);
-    topic.name == SCHEMAS_TOPIC
-        && topic.is_restorable()
-        && ["flush.messages", "max.message.bytes"].iter().all(has)
+    topic.is_restorable() && config::is_registry_topic(&topic.name, topic.configs.iter().map(|it| &it.name))
 }
 
 /// Returns the names that occur more than once.

@@ -163,6 +163,20 @@ fn unparsable_schemas_and_encrypted_metadata_are_served_and_reported() {
     ));
 }
 
+#[test]
+fn an_id_that_another_context_hides_is_reported() {
+    let registry = load(
+        r#"
+        RECORD {"keytype":"SCHEMA","subject":"s","version":1,"magic":1} {"id":1,"schema":$A}
+        RECORD {"keytype":"SCHEMA","subject":":.same:s","version":1,"magic":1} {"id":1,"schema":$A}
+        RECORD {"keytype":"SCHEMA","subject":":.other:t","version":1,"magic":1} {"id":1,"schema":$AB}
+        RECORD {"keytype":"SCHEMA","subject":":.team:s","version":1,"magic":1} {"id":1,"schema":$AB}
+        "#,
+    );
+    let [finding] = &reported(&registry)[..] else { panic!("{:?}", reported(&registry)) };
+    assert!(finding.starts_with("version 1 of subject ':.team:s' has ID 1, which a client"), "{finding}");
+}
+
 const CONFLICT: &str = r#"
     RECORD {"keytype":"SCHEMA","subject":"z","version":1,"magic":1} {"id":1,"schema":$A}
     RECORD {"keytype":"SCHEMA","subject":"a","version":1,"magic":1} {"id":1,"schema":$AB}

@@ -33,7 +33,16 @@ fn an_id_must_be_live_under_the_strategys_subject() {
     let image = image();
     let accepted = |topic, field, strategy| {
         let mut validator = RecordValidator::new(&image, topic, field, strategy);
-        (0..8).filter(|&id| validator.validate(Some(&framed(id)), []).is_ok()).collect::<Vec<_>>()
+        let is_valid = |&id: &i32| {
+            let was_known = validator.is_known_valid(Some(&framed(id)));
+            let is_valid = validator.validate(Some(&framed(id)), []).is_ok();
+            assert!(
+                is_valid >= was_known && is_valid == validator.is_known_valid(Some(&framed(id))),
+                "ID {id}"
+            );
+            is_valid
+        };
+        (-70..70).filter(is_valid).collect::<Vec<_>>()
     };
     assert_eq!(accepted("orders", Value, TopicName), [1]);
     assert_eq!(accepted("orders", Key, TopicName), [2]);

@@ -35,36 +35,32 @@ fn stored(version: i32, id: i32, field: &str) -> Bytes {
     bytes.into()
 }
 
-/// Returns the results of deleting the topic, adding a partition, and deleting its cleanup policy.
+/// Returns the results of deleting the topic, adding a partition, and deleting its cleanup policy. It does that last to first.
 async fn damage(client: &Client) -> [ErrorCode; 3] {
+    let policy = unset(client, "cleanup.policy").await;
     let grown =
         CreatePartitionsTopic::default().with_name(topic("_schemas")).with_count(2).with_assignments(None);
-    let policy = AlterableConfig::default().with_name(text("cleanup.policy")).with_config_operation(1);
+    let grow = CreatePartitionsRequest::default().with_topics(vec![grown]).with_timeout_ms(5_000);
+    let grown = error_code(client.send(3, grow).await);
+    let delete =
+        DeleteTopicsRequest::default().with_topic_names(vec![topic("_schemas")]).with_timeout_ms(5_000);
+    [error_code(client.send(5, delete).await), grown, policy]
+}
+
+async fn unset(client: &Client, key: &'static str) -> ErrorCode {
     let resource = AlterConfigsResource::default()
         .with_resource_type(2)
         .with_resource_name(text("_schemas"))
-        .with_configs(vec![policy]);
-    let responses = [
-        client
-            .send(
-                5,
-                DeleteTopicsRequest::default()
-                    .with_topic_names(vec![topic("_schemas")])
-                    .with_timeout_ms(5_000),
-            )
-            .await,
-        client
-            .send(3, CreatePartitionsRequest::default().with_topics(vec![grown]).with_timeout_ms(5_000))
-            .await,
-        client.send(1, IncrementalAlterConfigsRequest::default().with_resources(vec![resource])).await,
-    ];
-    responses.map(|response| {
-        ErrorCode::from_code(match response {
-            ResponseKind::DeleteTopics(it) => it.responses[0].error_code,
-            ResponseKind::CreatePartitions(it) => it.results[0].error_code,
-            ResponseKind::IncrementalAlterConfigs(it) => it.responses[0].error_code,
-            other => panic!("{other:?}"),
-        })
+        .with_configs(vec![AlterableConfig::default().with_name(text(key)).with_config_operation(1)]);
+    error_code(client.send(1, IncrementalAlterConfigsRequest::default().with_resources(vec![resource])).await)
+}
+
+fn error_code(response: ResponseKind) -> ErrorCode {
+    ErrorCode::from_code(match response {
+        ResponseKind::DeleteTopics(it) => it.responses[0].error_code,
+        ResponseKind::CreatePartitions(it) => it.results[0].error_code,
+        ResponseKind::IncrementalAlterConfigs(it) => it.responses[0].error_code,
+        other => panic!("{other:?}"),
     })
 }
 
@@ -114,7 +110,10 @@ fn a_deleted_topic_is_not_replaced_while_it_can_be_restored() {
         assert_eq!(register(&client, "s", "a").await["id"], 1);
         assert_eq!(damage(&client).await, REJECTED);
         configure(&client, 2, "_schemas", "deletion.protection.enable", "false").await;
-        delete(&client, "_schemas").await;
+        assert!(facts(&client).await.is_unprotected);
+        let unmarked = unset(&client, "deletion.protection.enable").await;
+        assert_eq!(unmarked, ErrorCode::InvalidConfig, "the config marks the registry's topic");
+        assert_eq!(damage(&client).await, [ErrorCode::None, REJECTED[1], REJECTED[2]]);
         settle().await;
         assert_eq!(get(&client, "/schemas/ids/1").await["schema"], schema("a"));
         assert_error(&register(&client, "s", "b").await, 50001, "kastle topics restore _schemas");
@@ -172,15 +171,18 @@ fn an_id_that_an_unclean_election_loses_is_reported_and_not_reused() {
 }
 
 #[test]
-fn a_running_broker_does_not_reuse_the_ids_of_a_topic_that_is_gone() {
+fn the_ids_of_a_topic_that_is_gone_are_not_reused_after_a_restart() {
     run(async {
         let extra = format!("{ENABLED}offsets.topic.replication.factor=1\nlog.trash.retention.ms=0\n").leak();
-        let cluster = Cluster::start_configured(1, 1, extra).await;
+        let mut cluster = Cluster::start_configured(1, 1, extra).await;
         let client = cluster.client(1).await;
         assert_eq!(register(&client, "s", "a").await["id"], 1);
         configure(&client, 2, "_schemas", "deletion.protection.enable", "false").await;
         delete(&client, "_schemas").await;
         settle().await;
+        cluster.stop(1).await;
+        cluster.boot(1).await;
+        let client = cluster.client(1).await;
         assert_eq!(register(&client, "s", "b").await["id"], 2);
         assert_eq!(get(&client, "/schemas/ids/1").await["error_code"], 40403);
         cluster.stop_all().await;

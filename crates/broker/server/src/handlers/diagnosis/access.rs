@@ -34,9 +34,10 @@ fn is_visible(ctx: &RequestContext, entry: &AuditEntry) -> bool {
             Some(("Partition", name)) => {
                 Resource::topic(name.rsplit_once('-').map_or(name, |(topic, _)| topic))
             }
-            Some(("Subject", name)) => Resource::topic(
-                name.strip_suffix("-key").or_else(|| name.strip_suffix("-value")).unwrap_or(name),
-            ),
+            Some(("Subject", name)) => {
+                return ctx
+                    .authorize_silently(operation, Resource::topic(&registry_runtime::subject_topic(name)));
+            }
             Some(("Group", name)) => Resource::group(name),
             _ => return true,
         };
