@@ -141,6 +141,21 @@ groups:
           summary: "Uploads from {{ $labels.instance }} to remote storage are stalled"
           remedy: Run `kastle cluster check`, which names the partitions, the cause and the fix.
 
+      - alert: KastleMirrorFailed
+        expr: kastle_mirror_partitions{state="failed"} > 0 or kastle_mirror_missed_offsets > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} differs from its source on {{ $labels.instance }}"
+          remedy: Run `kastle mirrors describe`, which names the partitions, the cause and the fix.
+
+      - alert: KastleMirrorLags
+        expr: kastle_mirror_partitions{state="stalled"} > 0 or kastle_mirror_lag_seconds > 300 or time() - kastle_mirror_offsets_synced_timestamp_seconds > 300
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} on {{ $labels.instance }} lags behind its source; a failover would lose or repeat records"
+          remedy: Run `kastle mirrors describe`, and check the source, the network and the rate limit.
+
       - alert: KastleMetricsLeftOut
         expr: kastle_metrics_left_out > 0
         for: 5m

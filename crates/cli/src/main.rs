@@ -74,6 +74,9 @@ enum Command {
     /// List, register, compare, delete and import the schemas of the built-in schema registry.
     #[command(subcommand)]
     Schemas(tools::schemas::Command),
+    /// Copy topics and group offsets from another cluster, for a migration or disaster recovery.
+    #[command(subcommand, alias = "mirror")]
+    Mirrors(tools::mirrors::Command),
     /// Measure throughput and latency.
     #[command(subcommand)]
     Perf(tools::perf::Command),
@@ -177,6 +180,7 @@ fn main() -> ExitCode {
         Command::Produce(arguments) => produce::run(&arguments),
         Command::Consume(arguments) => consume::run(&arguments),
         Command::Schemas(command) => tools::schemas::run(command),
+        Command::Mirrors(command) => tools::mirrors::run(command),
         Command::Perf(command) => tools::perf::run(command),
         Command::Groups(command) => groups::run(command),
         Command::Quotas(command) => quotas::run(command),

@@ -10,6 +10,7 @@ mod groups;
 mod handover;
 mod kerberos;
 mod live;
+mod mirrors;
 mod mixed_cluster;
 mod quorum;
 mod quorum_recovery;

@@ -91,8 +91,18 @@ impl ClusterClient {
         security: &ClientSecurity,
         source: Option<&str>,
     ) -> Result<Self> {
+        Self::on_network(Arc::new(TcpNetwork), addresses, security, source)
+    }
+
+    /// Like [`Self::with_addresses`], for a node, whose network may be simulated.
+    pub fn on_network(
+        network: Arc<dyn Network>,
+        addresses: Vec<Address>,
+        security: &ClientSecurity,
+        source: Option<&str>,
+    ) -> Result<Self> {
         let settings = source.map_or("client settings".to_owned(), |source| format!("settings in {source}"));
-        let network = tls::secure_network(Arc::new(TcpNetwork), security)
+        let network = tls::secure_network(network, security)
             .map_err(|error| Error::Invalid(format!("cannot apply the {settings}: {error}")))?
             .network;
         Ok(Self {

@@ -8,7 +8,7 @@ mod aborted;
 mod batches;
 mod epochs;
 mod fetcher;
-pub(crate) mod request;
+pub mod request;
 mod topic_reader;
 
 pub use batches::{CorruptBatch, FetchedBatch, batches, for_each_record};

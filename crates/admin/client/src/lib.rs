@@ -26,6 +26,7 @@ pub mod schemas;
 // Topics, groups and transactions.
 pub mod configs;
 pub mod groups;
+pub mod mirrors;
 pub mod topics;
 pub mod transactions;
 pub mod trash;

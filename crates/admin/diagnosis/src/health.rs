@@ -6,6 +6,7 @@
 mod addresses;
 mod availability;
 mod clocks;
+mod mirrors;
 mod observation;
 mod partitions;
 mod records;
@@ -44,6 +45,7 @@ pub fn diagnose(cluster: &ClusterObservation, thresholds: &Thresholds) -> Health
     resources::check(cluster, thresholds, &mut report);
     settings::check(cluster, &mut report);
     schema_registry::check(cluster, &mut report);
+    mirrors::check(cluster, &mut report);
     report.problems.sort_by_key(|problem| (problem.severity, problem.check));
     report
 }

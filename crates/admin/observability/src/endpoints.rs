@@ -162,6 +162,7 @@ impl Endpoints {
             lags,
             shares: self.node.shares(),
             registry: self.node.schema_registry().map(|it| it.inspect()).unwrap_or_default(),
+            mirrors: self.node.mirrors(),
             quorum: self.node.describe_quorum().await,
             dirs: self.log_dirs().await,
             process: os::read_stats(),

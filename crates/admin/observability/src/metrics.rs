@@ -7,6 +7,7 @@
 mod cluster;
 mod consumer_lag;
 mod log_maintenance;
+mod mirrors;
 mod partitions;
 mod points;
 mod recent;
@@ -32,9 +33,9 @@ use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::registry::Registry;
 use server::{
-    ClientMetricsStats, CommittedOffset, ConsumerLag, GroupsInspection, LogMetricsInspection, NodeInspection,
-    QuorumDescription, RegistryInspection, ReplicationInspection, RequestInspection, SharesInspection,
-    TrafficByTopic,
+    ClientMetricsStats, CommittedOffset, ConsumerLag, GroupsInspection, LogMetricsInspection,
+    MirrorInspection, NodeInspection, QuorumDescription, RegistryInspection, ReplicationInspection,
+    RequestInspection, SharesInspection, TrafficByTopic,
 };
 
 pub(crate) use crate::metrics::points::OtlpMetrics;
@@ -75,6 +76,7 @@ pub(crate) struct Scrape {
     pub(crate) lags: Vec<ConsumerLag>,
     pub(crate) shares: SharesInspection,
     pub(crate) registry: RegistryInspection,
+    pub(crate) mirrors: Vec<MirrorInspection>,
     pub(crate) dirs: Vec<LogDirSpace>,
     pub(crate) process: ProcessStats,
 }
@@ -143,6 +145,7 @@ impl Scrape {
             client_telemetry(self.pushes, &mut writer)?;
             log_maintenance::cleaner(&self.log_work, &mut writer)?;
             schema_registry::schema_registry(&self.registry, &mut writer)?;
+            mirrors::mirrors(&self.mirrors, &mut writer)?;
             if let Some(remote_storage) = &self.log_work.remote {
                 remote::remote(remote_storage, &mut writer)?;
             }

@@ -27,8 +27,11 @@ impl<'a> Framed<'a> {
         let header = header.and_then(|(_, value)| value);
         let (schema, rest) = SchemaIdentifier::split(header.unwrap_or(data))?;
         let (header_suffix, payload) = if header.is_some() { (rest, data) } else { (&[][..], rest) };
-        // Registries count from 1.
-        let is_valid = !matches!(schema, SchemaIdentifier::Id(SchemaId(..=0)));
-        is_valid.then_some(Self { schema, data, header_suffix, payload })
+        Some(Self { schema, data, header_suffix, payload })
+    }
+
+    /// Whether data of an unknown format probably has a schema. Registries count from 1, but many numbers start with zeros.
+    pub fn is_plausible(&self) -> bool {
+        !matches!(self.schema, SchemaIdentifier::Id(SchemaId(..=0)))
     }
 }

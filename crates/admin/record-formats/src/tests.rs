@@ -12,7 +12,7 @@ use crate::{
 };
 
 fn schema_id(bytes: &[u8]) -> Option<SchemaIdentifier> {
-    Framed::parse(RecordField::Value, bytes, []).map(|framed| framed.schema)
+    Framed::parse(RecordField::Value, bytes, []).filter(Framed::is_plausible).map(|framed| framed.schema)
 }
 
 fn decode(bytes: &[u8], schema: &Schema) -> Decoded {

@@ -32,15 +32,20 @@ pub struct ClientConfig {
 impl ClientConfig {
     /// Reads a properties file.
     pub fn read(path: &Path) -> CommandResult<Self> {
+        Self::read_option("--command-config", path)
+    }
+
+    /// Reads the properties file that `option` names.
+    pub fn read_option(option: &str, path: &Path) -> CommandResult<Self> {
         let source = path.display().to_string();
         let bytes = read_bounded(path).map_err(|error| {
             Failure::usage(format!(
-                "cannot read --command-config: {source}: {error}; specify a readable properties file"
+                "cannot read {option}: {source}: {error}; specify a readable properties file"
             ))
         })?;
         let literal = librdkafka::to_java_syntax(&bytes);
         let properties = Properties::parse(&source, literal.as_deref().unwrap_or(&bytes))
-            .map_err(|error| Failure::usage(format!("cannot read --command-config: {error}")))?;
+            .map_err(|error| Failure::usage(format!("cannot read {option}: {error}")))?;
         Ok(Self::new(source, properties))
     }
 
@@ -70,10 +75,16 @@ impl ClientConfig {
 
     /// Resolves config providers, translates librdkafka's names, and validates the TLS and SASL settings.
     pub fn security(&self) -> CommandResult<ClientSecurity> {
+        self.resolve().map(|(_, security)| security)
+    }
+
+    /// Like [`Self::security`], and also returns the settings in Java's names.
+    pub fn resolve(&self) -> CommandResult<(Properties, ClientSecurity)> {
         let action = format!("read the client settings in {}", self.source);
         let mut properties = config_file::resolve_providers(self.properties.clone(), &action)?;
         librdkafka::translate(&mut properties, self.has_librdkafka_names)
             .and_then(|()| config::client_security(&properties))
+            .map(|security| (properties, security))
             .map_err(|cause| {
                 Failure::usage(format!("invalid client configuration in {}: {cause}", self.source))
             })

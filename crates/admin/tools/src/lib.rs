@@ -26,6 +26,7 @@ pub mod log_output;
 pub mod logs;
 pub mod metadata_history;
 pub mod migrate;
+pub mod mirrors;
 mod os;
 pub mod output;
 mod partition_selection;

@@ -1,6 +1,7 @@
 //! Sends REST requests to a schema registry: to the cluster's own over the Kafka protocol, or to another over HTTP.
 
 pub mod http;
+pub mod segments;
 
 use std::fmt::Display;
 
@@ -24,6 +25,8 @@ const LIST_ENTRIES_MAX: usize = 5_000_000;
 pub enum RegistryClient {
     BuiltIn(Box<Mutex<ClusterClient>>),
     Http(HttpRegistry),
+    /// The state that a copy of `_schemas` has.
+    Segments(Box<registry::Image>),
 }
 
 /// A response with any status.
@@ -71,6 +74,7 @@ impl RegistryClient {
                 assert_eq!(method, "GET", "a request would change another registry");
                 Box::pin(registry.get(target)).await?
             }
+            Self::Segments(image) => segments::get(image, target),
         };
         Ok(Reply { status, body, action: action.to_string() })
     }

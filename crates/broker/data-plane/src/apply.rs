@@ -8,6 +8,7 @@
 //! is a hosted partition, because checkpoints are written from those.
 
 mod backlog;
+mod mirror;
 mod new_replica;
 mod removal;
 mod restore;
@@ -127,6 +128,7 @@ impl MetadataApplier {
         }
         self.remove_deleted_loaded(image);
         self.restore_in_place(&retained).await;
+        mirror::truncate(&self.plane, image, &retained).await;
         self.assign(image, &retained, &mut fetcher_changes);
         self.fetchers.change(&self.plane, fetcher_changes, &changes.brokers);
         // The broker is unfenced after its first step, and coordinators look up their partitions after each
@@ -289,6 +291,7 @@ impl MetadataApplier {
     async fn start_replicas(&mut self, partitions: &[Arc<Partition>]) {
         let mut fetcher_changes = FetcherChanges::default();
         self.restore_in_place(partitions).await;
+        mirror::truncate(&self.plane, &self.versioned.image, partitions).await;
         self.assign(&self.versioned.image, partitions, &mut fetcher_changes);
         self.fetchers.change(&self.plane, fetcher_changes, &BTreeSet::new());
     }
@@ -327,7 +330,9 @@ impl MetadataApplier {
         } else {
             let named = changes.configs.iter().filter(|it: &&ConfigResource| it.kind == ResourceKind::TOPIC);
             let created = changes.topics_created.keys().filter_map(|id| image.topic_by_id(*id));
-            named.filter_map(|it| image.topic(&it.name)).chain(created).collect()
+            let mirrored = changes.mirrors.then(|| image.mirrors().topics()).into_iter().flatten();
+            let mirrored = mirrored.filter_map(|it| image.topic_by_id(it.topic_id));
+            named.filter_map(|it| image.topic(&it.name)).chain(created).chain(mirrored).collect()
         };
         for topic in topics {
             let (id, settings) = (topic.id, self.settings.for_topic(image, topic.name.as_str()));

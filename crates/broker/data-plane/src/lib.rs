@@ -53,7 +53,9 @@ pub use crate::partitions::batch_traces::{
     AppendTiming, BatchTrace, BatchTraceEvent, FetchRecipient, TraceStage,
 };
 pub use crate::partitions::isr_queue::IsrCounts;
-pub use crate::partitions::leader_handle::{LeaderAppendInfo, LeaderHandle, LeaderHandleError, LogOffsets};
+pub use crate::partitions::leader_handle::{
+    LeaderAppendInfo, LeaderHandle, LeaderHandleError, LogOffsets, MirrorWriteError, MirroredLog,
+};
 pub use crate::partitions::log_metrics::{CleanerBacklog, CleanerInspection, LogMetricsInspection};
 use crate::partitions::plane::PlaneState;
 pub use crate::partitions::remote::{RemoteInspection, RemoteLogTotals};

@@ -12,6 +12,7 @@ use log::deletion_hold::{DeletionKind, DeletionRule};
 use log::{LeaderAppendRules, LogConfig, RetentionLimits};
 use metadata::{ConfigResource, Image};
 use model::{Millis, NodeId, Offset, Timestamp};
+use record_schemas::metadata::MirrorState;
 use records::batch::ValidationRules;
 use records::codec::Codec;
 use replica::LeaderOptions;
@@ -39,6 +40,19 @@ pub struct TopicSettings {
     pub hold: Option<TopicHold>,
     /// Whether any dynamic config sets its retention.
     pub is_retention_dynamic: bool,
+    /// The mirror that writes the topic instead of clients.
+    pub mirror: Option<TopicMirror>,
+}
+
+/// The mirror of a read-only topic.
+#[derive(Clone, Debug)]
+pub struct TopicMirror {
+    /// Its name.
+    pub name: String,
+    /// The topic's state, which is not `Promoted`.
+    pub state: MirrorState,
+    /// Whether the source's log start offset replaces retention. Remote segments always expire by retention.
+    pub follows_start: bool,
 }
 
 impl TopicSettings {
@@ -67,6 +81,7 @@ impl TopicSettings {
             throttled_followers,
             hold: None,
             is_retention_dynamic: false,
+            mirror: None,
         }
     }
 
@@ -108,6 +123,11 @@ impl TopicSettings {
         let age = topic.retention.filter(|_| !self.holds(DeletionKind::Age));
         let bytes = topic.retention_bytes.filter(|_| !self.holds(DeletionKind::Size));
         (topic.cleanup.delete && (age.is_some() || bytes.is_some())).then_some(RetentionLimits { age, bytes })
+    }
+
+    /// Whether records are deleted only when a mirror's source has deleted them.
+    pub fn follows_source_start(&self) -> bool {
+        self.mirror.as_ref().is_some_and(|it| it.follows_start)
     }
 
     /// See [`TopicHold::holds`].
@@ -201,6 +221,18 @@ impl SettingsResolver {
 
     /// Returns the settings of `topic`.
     pub fn for_topic(&mut self, image: &Image, topic: &str) -> Arc<TopicSettings> {
+        let (settings, mirrors) = (self.for_configs(image, topic), image.mirrors());
+        let Some(mirrored) = image.topic(topic).and_then(|it| mirrors.read_only(it.id)) else {
+            return settings;
+        };
+        let has_own_retention = mirrors.get(&mirrored.mirror).is_some_and(|it| it.has_own_retention());
+        let follows_start = !has_own_retention && !settings.topic.remote.is_enabled;
+        let mirror =
+            Some(TopicMirror { name: mirrored.mirror.clone(), state: mirrored.state(), follows_start });
+        Arc::new(TopicSettings { mirror, ..TopicSettings::clone(&settings) })
+    }
+
+    fn for_configs(&mut self, image: &Image, topic: &str) -> Arc<TopicSettings> {
         let overrides = image.configs(&ConfigResource::topic(topic));
         if let Some(gate) = self.gate.as_ref().filter(|gate| gate.is_closed()) {
             let overrides = overrides.cloned().unwrap_or_default();

@@ -20,6 +20,7 @@ mod compact;
 mod compacted_end;
 mod leader_epochs;
 mod lookup;
+mod mirror;
 mod open;
 mod preallocate;
 mod prefetch;

@@ -115,6 +115,10 @@ impl ProducerStateManager {
     /// Applies an appended batch. `marker` is the content of a control batch. Returns the transaction that it
     /// completed, if any.
     pub fn apply(&mut self, header: &BatchHeader, marker: Option<EndMarker>) -> Option<CompletedTxn> {
+        if header.is_producer_reset() {
+            self.entries.clear();
+            self.ongoing_txns.clear();
+        }
         let batch = header.producer()?;
         if header.is_control() {
             // A control batch that compaction emptied has no marker and is ignored.
@@ -204,6 +208,11 @@ impl ProducerStateManager {
     /// Returns the first offset of the earliest open transaction.
     pub fn first_open_transaction(&self) -> Option<Offset> {
         self.ongoing_txns.first_key_value().map(|(first, _)| *first)
+    }
+
+    /// Returns the number of open transactions.
+    pub fn open_transaction_count(&self) -> usize {
+        self.ongoing_txns.len()
     }
 
     /// Returns the state of all producers, ordered by id.

@@ -1,4 +1,4 @@
-//! Sends a client's read requests to any broker, including this one, on behalf of the node itself.
+//! Sends a client's requests to any broker, including this one, on behalf of the node itself.
 //!
 //! Requests to this broker are handled in the process and skip authorization. The others use the inter-broker
 //! listener, on connections that carry no other traffic, and are authorized as this node's principal.
@@ -43,6 +43,10 @@ impl Node {
 }
 
 impl BrokerClient {
+    pub(crate) fn new(context: Arc<NodeContext>) -> Self {
+        Self { context }
+    }
+
     /// Sends a request to broker `node`, without retries. Every release of the cluster must support `version`.
     pub async fn send(
         &self,

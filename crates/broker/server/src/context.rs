@@ -20,6 +20,7 @@ use diagnosis::statistics::{LagHistory, TrafficHistory};
 use disk::Disk;
 use locks::{Mutex, MutexGuard, watch};
 use metrics::Counter;
+use mirror_runtime::Mirrors;
 use model::{ClusterId, NodeId};
 use net::{Blocking, Clock, Network};
 use quorum::{Quorum, QuorumStatus};
@@ -148,6 +149,8 @@ pub struct BrokerComponents {
     pub shares: Arc<ShareCoordinator>,
     /// The schema registry.
     pub registry: Arc<SchemaRegistry>,
+    /// The mirrors, which start once the node can send requests to itself.
+    pub mirrors: OnceLock<Arc<Mirrors>>,
     /// Creates the coordinators' internal topics.
     pub internal_topics: Arc<InternalTopics>,
     /// The broker's registration state.
@@ -157,6 +160,11 @@ pub struct BrokerComponents {
 }
 
 impl NodeContext {
+    /// Returns the mirrors of a broker.
+    pub fn mirrors(&self) -> Option<&Arc<Mirrors>> {
+        self.broker.as_ref()?.mirrors.get()
+    }
+
     /// Returns the id of the active controller, if known.
     pub fn active_controller(&self) -> Option<NodeId> {
         // On ZooKeeper, the link leads to this node's own event loop.

@@ -82,6 +82,11 @@ impl InspectionChanges {
 }
 
 impl Node {
+    /// Returns the state of each mirror on this broker.
+    pub fn mirrors(&self) -> Vec<crate::MirrorInspection> {
+        self.shared_context().mirrors().map(|it| it.inspect()).unwrap_or_default()
+    }
+
     /// Returns a snapshot of this node, with everything marked as changed.
     pub fn inspect(&self) -> NodeInspection {
         let mut inspection = NodeInspection {

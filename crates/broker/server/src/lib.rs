@@ -23,6 +23,7 @@ mod dispatch;
 mod handlers;
 mod inspect;
 pub mod loggers;
+mod mirrors;
 mod node;
 mod provision;
 mod quotas;
@@ -40,6 +41,7 @@ pub use data_plane::{
     PartitionRole, RemoteInspection, ShareCounter, ShareCounts, SharesInspection, Stall, StallCause,
     TrafficByTopic, TrafficCounter, TrafficCounts,
 };
+pub use mirror_runtime::MirrorInspection;
 pub use quorum::{QuorumDescription, VoterHealth};
 pub use registry_runtime::{RegistryInspection, RestCall};
 

@@ -341,6 +341,9 @@ impl Node {
         if let Some(controller) = self.context.controller.get().filter(|_| peers_remain) {
             resign_leadership(&controller.quorum).await;
         }
+        if let Some(mirrors) = self.context.mirrors() {
+            mirrors.stop().await;
+        }
         if let Some(broker) = &self.context.broker {
             // Stop the coordinators first: connections close only after their responses, and group requests
             // can wait for long.

@@ -5,6 +5,7 @@
 mod changes;
 mod connections;
 mod manual;
+mod mirrors;
 #[path = "../../../../tests/kafka/src/page.rs"]
 mod page;
 mod profiles;

@@ -226,3 +226,38 @@ fn an_import_can_be_repeated_and_replaces_nothing() {
     register(&source, ":.y:same", r#""long""#);
     check(import(source_port), 1, "subject ':.y:same' would hide version 1 of subject ':.z:same'");
 }
+
+#[test]
+fn lost_schemas_are_recovered_from_the_segments_of_a_backup() {
+    let ((backup, _backup), (target, _target)) = (start(), start());
+    for (subject, schema) in [("kept", r#""int""#), ("lost", r#""long""#), ("other", r#""string""#)] {
+        register(&backup, subject, schema);
+    }
+    register(&target, "kept", r#""int""#);
+    rest(&target, "PUT /mode/lost", json!({"mode": "IMPORT"}));
+    rest(&target, "POST /subjects/lost/versions", json!({"id": 4, "schema": r#""long""#}));
+    rest(&target, "DELETE /mode/lost", Value::Null);
+    let import = format!("schemas import --from {}", backup.path("data/_schemas-0").display());
+    let (code, text) = kastle(&target, &import);
+    assert!(code == 1 && text.contains("has ID 2 in the source, but ID 4 here; see --renumber"), "{text}");
+    for expected in ["imported 2 of", "imported 0 of"] {
+        let text = target.succeed(&format!("{import} --renumber"));
+        assert!(text.contains(expected), "{text}");
+    }
+    let schemas =
+        [2, 3, 4].map(|id| rest(&target, &format!("GET /schemas/ids/{id}"), Value::Null)["schema"].clone());
+    assert_eq!(schemas, [r#""long""#, r#""string""#, r#""long""#]);
+    assert_eq!(rest(&target, "GET /subjects/lost/versions/latest", Value::Null)["id"], 4);
+}
+
+#[test]
+fn an_import_that_copies_nothing_keeps_new_schemas_from_taking_the_sources_ids() {
+    let ((source, _source), (target, _target)) = (start(), start());
+    register(&source, "theirs", r#""long""#);
+    register(&target, "own", r#""int""#);
+    target.succeed("schemas delete own --permanent --yes");
+    let (code, text) =
+        kastle(&target, &format!("schemas import --from http://127.0.0.1:{}", source.ports[2]));
+    assert!(code == 1 && text.contains("Abandon an import"), "{text}");
+    assert_eq!(rest(&target, "GET /mode", Value::Null)["mode"], "IMPORT");
+}

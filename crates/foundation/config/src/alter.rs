@@ -96,6 +96,11 @@ pub enum AlterError {
         "The schema registry's topic must keep the config deletion.protection.enable. To delete the topic, set it to false."
     )]
     RegistryMarker,
+    /// Schema validation in a dead-letter queue.
+    #[error(
+        "A dead-letter queue cannot have schema validation, because the records that it rejected would be lost."
+    )]
+    ValidatedDeadLetterQueue,
     /// A broker resource whose name is not a number.
     #[error("Unable to parse broker name as a base 10 number.")]
     BrokerName,
@@ -127,6 +132,7 @@ pub fn topic(before: &Overrides, overrides: &Overrides, layers: &Layers<'_>) -> 
         key.parse(text)?;
     }
     unless_existing(compaction_lag(overrides), || compaction_lag(before))?;
+    unless_existing(dead_letter_queue(overrides), || dead_letter_queue(before))?;
     unless_existing(tiered::validate(before, overrides, layers), || tiered::validate(before, before, layers))
 }
 
@@ -147,6 +153,16 @@ fn unless_existing(
     before: impl FnOnce() -> Result<(), AlterError>,
 ) -> Result<(), AlterError> {
     if after.is_err() && after == before() { Ok(()) } else { after }
+}
+
+fn dead_letter_queue(overrides: &Overrides) -> Result<(), AlterError> {
+    let is_on = |key| overrides.get(key).is_some_and(|it: &String| it.trim().eq_ignore_ascii_case("true"));
+    let is_validated = is_on("confluent.key.schema.validation") || is_on("confluent.value.schema.validation");
+    if is_validated && is_on("errors.deadletterqueue.group.enable") {
+        Err(AlterError::ValidatedDeadLetterQueue)
+    } else {
+        Ok(())
+    }
 }
 
 fn compaction_lag(overrides: &Overrides) -> Result<(), AlterError> {

@@ -49,6 +49,10 @@ private_tags! {
     ];
     /// A restore or a purge. Its request is one that brokers forward to the active controller.
     TRASH_CHANGE: i32 = 0x4b54 in ["DeleteTopicsRequest"];
+    /// A change of a mirror, carried in the same way.
+    MIRROR_CHANGE: i32 = 0x4b4e in ["DeleteTopicsRequest"];
+    /// A reservation of schema IDs, carried in the same way.
+    SCHEMA_ID_RESERVATION: i32 = 0x4b4f in ["DeleteTopicsRequest"];
     /// The retention of the broker's trash.
     TRASH_RETENTION: i32 = 0x4b54 in ["BrokerRegistrationRequest"];
     /// The logs that a broker found when it started (`wire::inventory`).
@@ -90,6 +94,14 @@ private_tags! {
     DELETED_TOPIC: u32 = 9000 in ["NoOpRecord"];
     /// A purge of the trash.
     TRASH_PURGE: u32 = 9001 in ["NoOpRecord"];
+    /// The new definitions of mirrors.
+    MIRRORS: u32 = 9002 in ["NoOpRecord"];
+    /// The new states of mirrored topics.
+    MIRRORED_TOPICS: u32 = 9003 in ["NoOpRecord"];
+    /// The new states of mirrored partitions.
+    MIRRORED_PARTITIONS: u32 = 9004 in ["NoOpRecord"];
+    /// The highest IDs of the schema registry.
+    SCHEMA_IDS: u32 = 9005 in ["NoOpRecord"];
     /// The cause of a change.
     CAUSE: u32 = 9000 in ["PartitionChangeRecord", "BrokerRegistrationChangeRecord"];
     /// The broker that the cause refers to.

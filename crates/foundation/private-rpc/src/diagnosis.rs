@@ -80,6 +80,40 @@ pub mod operation {
     pub const REGISTRY_EPOCH: i8 = 34;
     /// Returns the status 409 from a group's coordinator if the group, which `target` names, has members.
     pub const CHECK_REGISTRY_GROUP: i8 = 35;
+    /// Returns this broker's view of one mirror, or of all.
+    pub const DESCRIBE_MIRRORS: i8 = 40;
+    /// Compares a part of a mirrored partition with its source.
+    pub const VERIFY_MIRROR: i8 = 41;
+    /// Checks a source, and creates a mirror of it.
+    pub const CREATE_MIRROR: i8 = 42;
+    /// Changes a mirror's options or its source's settings.
+    pub const ALTER_MIRROR: i8 = 43;
+    /// Stops copying topics.
+    pub const PAUSE_MIRROR: i8 = 44;
+    /// Continues copying topics, also after a failure.
+    pub const RESUME_MIRROR: i8 = 45;
+    /// Makes topics writable if they have all of their source, and otherwise returns what is missing.
+    pub const PROMOTE_MIRROR: i8 = 46;
+    /// Makes topics writable as they are.
+    pub const FAIL_OVER_MIRROR: i8 = 47;
+    /// Deletes a mirror that has no read-only topics.
+    pub const DELETE_MIRROR: i8 = 48;
+    /// Has the controller apply the source's topics, configs or ACLs. Only a `MirrorChange` has it.
+    pub const SYNC_MIRROR: i8 = 49;
+    /// Has the controller store leaders' reports. Only a `MirrorChange` has it.
+    pub const REPORT_MIRROR: i8 = 50;
+}
+
+/// The values of [`MirrorReport::kind`].
+pub mod report_kind {
+    /// The source has other records than the offsets `from..to`. An empty range says that the logs agree.
+    pub const DIVERGED: i8 = 0;
+    /// The source has another topic of the same name. The local log ends at `to`.
+    pub const RECREATED: i8 = 1;
+    /// The source deleted the offsets `from..to` before they were copied.
+    pub const MISSED: i8 = 2;
+    /// The partition is ready for clients. Its mirrored records end at `to`.
+    pub const PROMOTED: i8 = 3;
 }
 
 /// The values of [`ReplicaFault::kind`].
@@ -136,6 +170,30 @@ impl DiagnosisResponse {
 }
 
 impl TrashChange {
+    /// Encodes the tagged field.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        to_bytes(self)
+    }
+
+    /// Decodes the tagged field.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, DecodeError> {
+        Self::decode(VERSION, bytes)
+    }
+}
+
+impl MirrorChange {
+    /// Encodes the tagged field.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        to_bytes(self)
+    }
+
+    /// Decodes the tagged field.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, DecodeError> {
+        Self::decode(VERSION, bytes)
+    }
+}
+
+impl SchemaIdReservation {
     /// Encodes the tagged field.
     pub fn to_bytes(&self) -> Vec<u8> {
         to_bytes(self)

@@ -9,6 +9,7 @@
 
 mod cause;
 mod level;
+mod mirrors;
 mod trash;
 
 use std::ops::RangeInclusive;
@@ -22,10 +23,20 @@ use crate::codec::{
 };
 pub use cause::ChangeCause;
 pub use level::MetadataVersion;
+pub use mirrors::MirrorState;
 use model::Uuid;
 pub use trash::deleted_state;
 
 include!("generated/metadata.rs");
+
+/// The feature that a node lists in its registration if it knows mirrors and reserved schema IDs. It is never finalized.
+pub const PRIVATE_RECORDS_FEATURE: &str = "kastle.records";
+
+impl From<ReservedSchemaId> for MetadataRecord {
+    fn from(reserved: ReservedSchemaId) -> Self {
+        NoOpRecord { schema_ids: vec![reserved], ..NoOpRecord::default() }.into()
+    }
+}
 
 impl RecoveredLogs {
     /// The epoch of the last record and the end offset of a log that never had a record.

@@ -38,7 +38,7 @@ pub mod patch;
 
 pub use build::{BatchBuilder, NewRecord};
 pub use header::{BatchError, BatchHeader, BatchProducer, HEADER_BYTES, TimestampType};
-pub use marker::EndMarker;
+pub use marker::{EndMarker, producer_reset};
 pub use records::{
     DECOMPRESSED_BYTES_MAX, Header, Headers, Record, RecordError, RecordIter, Records, control_key,
     control_type,

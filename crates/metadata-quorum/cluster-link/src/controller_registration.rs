@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use model::{ErrorCode, IncarnationId, NodeId};
+use record_schemas::metadata::PRIVATE_RECORDS_FEATURE;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use wire::messages::controller_registration_request::{Feature, Listener};
@@ -98,9 +99,10 @@ fn request(description: &ControllerDescription) -> ControllerRegistrationRequest
             .with_min_supported_version(min)
             .with_max_supported_version(max)
     };
+    let mirroring = Feature::default().with_name(text(PRIVATE_RECORDS_FEATURE)).with_max_supported_version(1);
     ControllerRegistrationRequest::default()
         .with_controller_id(description.node.get())
         .with_incarnation_id(to_wire_uuid(description.incarnation))
         .with_listeners(description.listeners.iter().map(listener).collect())
-        .with_features(description.features.iter().map(feature).collect())
+        .with_features(description.features.iter().map(feature).chain([mirroring]).collect())
 }

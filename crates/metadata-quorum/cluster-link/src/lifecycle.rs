@@ -21,6 +21,7 @@ use locks::watch;
 use model::{BrokerEpoch, ClusterId, DirectoryId, ErrorCode, IncarnationId, NodeId, Offset, private_tags};
 use net::LogLimiter;
 use quorum::migration::KASTLE_BROKER_FEATURE;
+use record_schemas::metadata::PRIVATE_RECORDS_FEATURE;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use wire::inventory::Inventory;
@@ -374,6 +375,7 @@ impl BrokerLifecycle {
         };
         // A live migration tells Kastle's brokers from Kafka's by this feature. From level 1, they have a trash.
         let kastle = Feature::default().with_name(text(KASTLE_BROKER_FEATURE)).with_max_supported_version(1);
+        let mirroring = kastle.clone().with_name(text(PRIVATE_RECORDS_FEATURE));
         let offline = self.offline_dirs.borrow();
         let online = description.log_dirs.iter().copied().filter(|dir| !offline.contains(dir));
         let mut request = BrokerRegistrationRequest::default()
@@ -381,7 +383,7 @@ impl BrokerLifecycle {
             .with_cluster_id(text(description.cluster.as_str()))
             .with_incarnation_id(to_wire_uuid(description.incarnation))
             .with_listeners(description.listeners.iter().map(listener).collect())
-            .with_features(description.features.iter().map(feature).chain([kastle]).collect())
+            .with_features(description.features.iter().map(feature).chain([kastle, mirroring]).collect())
             .with_rack(description.rack.as_deref().map(text))
             .with_log_dirs(online.map(to_wire_uuid).collect())
             .with_previous_broker_epoch(description.previous_epoch.map_or(-1, BrokerEpoch::get));

@@ -39,6 +39,8 @@ pub struct MetadataDelta {
     pub producer_ids: bool,
     /// Whether a deleted topic or a purge changed.
     pub trash: bool,
+    /// Whether a mirror, or the state of one of its topics or partitions, changed.
+    pub mirrors: bool,
 }
 
 impl MetadataDelta {
@@ -64,6 +66,7 @@ impl MetadataDelta {
         self.delegation_tokens.extend(later.delegation_tokens);
         self.producer_ids |= later.producer_ids;
         self.trash |= later.trash;
+        self.mirrors |= later.mirrors;
     }
 
     /// Returns the changed partitions of one topic.

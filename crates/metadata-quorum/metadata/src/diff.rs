@@ -17,6 +17,7 @@ impl MetadataDelta {
         changes.delegation_tokens = changed_keys(&old.security.tokens, &new.security.tokens);
         changes.producer_ids = old.producer_ids != new.producer_ids;
         changes.trash = old.trash != new.trash;
+        changes.mirrors = old.mirrors != new.mirrors;
         changes
     }
 }

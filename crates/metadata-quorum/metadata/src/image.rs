@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use model::{NodeId, Offset, PartitionIndex, ProducerId, TopicId, Uuid};
 use record_schemas::metadata::{
-    AccessControlEntryRecord, DelegationTokenRecord, DeletedTopic, MetadataRecord, MetadataVersion,
-    TrashPurge, UserScramCredentialRecord,
+    AccessControlEntryRecord, DelegationTokenRecord, DeletedTopic, MetadataRecord, MetadataVersion, Mirror,
+    PRIVATE_RECORDS_FEATURE, TrashPurge, UserScramCredentialRecord,
 };
 
 use crate::acls::AclTable;
@@ -19,6 +19,7 @@ use crate::configs::{ConfigTable, Configs};
 use crate::delta::MetadataDelta;
 use crate::error::ReplayError;
 use crate::features::FeaturesImage;
+use crate::mirrors::MirrorsImage;
 use crate::partition::PartitionRegistration;
 use crate::producer_ids::ProducerIds;
 use crate::quotas::Quotas;
@@ -39,6 +40,9 @@ pub struct Image {
     pub(crate) producer_ids: ProducerIds,
     pub(crate) security: SecurityImage,
     pub(crate) trash: TrashImage,
+    pub(crate) mirrors: MirrorsImage,
+    /// The highest reserved ID of each context of the schema registry.
+    pub(crate) schema_ids: imbl::OrdMap<String, i32>,
     /// The records of the open metadata transaction.
     pub(crate) transaction: Option<MetadataTransaction>,
 }
@@ -93,6 +97,7 @@ impl Image {
                     self.trash.add(&topic, configs.map(Arc::as_ref), deletion, changes);
                 }
                 self.configs.remove_topic(topic.name.as_str(), changes);
+                self.mirrors.remove_topic(topic.id, changes);
             }
             R::Config(record) => self.configs.set(record, changes),
             R::ClientQuota(record) => self.quotas.set(record, changes),
@@ -105,7 +110,11 @@ impl Image {
             R::DelegationToken(record) => self.security.set_token(record, changes),
             R::RemoveDelegationToken(record) => self.security.remove_token(record, changes),
             R::ZkMigrationState(record) => self.features.zk_migration_state = record.zk_migration_state,
-            R::NoOp(record) => self.trash.apply(record, changes),
+            R::NoOp(record) => {
+                self.trash.apply(record, changes);
+                self.mirrors.apply(record, &self.topics, changes);
+                self.schema_ids.extend(record.schema_ids.iter().map(|it| (it.context.clone(), it.id)));
+            }
             R::BeginTransaction(_) | R::EndTransaction(_) | R::AbortTransaction(_) => {
                 unreachable!("`replay` handles transaction records, and they are never buffered")
             }
@@ -229,6 +238,33 @@ impl Image {
     /// Returns the purges that some broker may not have applied yet, oldest first.
     pub fn purges(&self) -> impl DoubleEndedIterator<Item = &TrashPurge> {
         self.trash.purges.values()
+    }
+
+    /// Returns the highest ID that the schema registry may have assigned in each context.
+    pub fn reserved_schema_ids(&self) -> impl Iterator<Item = (&str, i32)> {
+        self.schema_ids.iter().map(|(context, id)| (context.as_str(), *id))
+    }
+
+    /// Returns that ID for one context.
+    pub fn reserved_schema_id(&self, context: &str) -> Option<i32> {
+        self.schema_ids.get(context).copied()
+    }
+
+    /// Returns a registered node that would ignore mirrors and reserved schema IDs: Kafka, or an earlier release.
+    pub fn node_without_private_records(&self) -> Option<NodeId> {
+        let brokers = self.brokers().map(|it| (it.id, &it.features));
+        let mut nodes = brokers.chain(self.controllers().map(|it| (it.id, &it.features)));
+        nodes.find(|(_, features)| !features.contains_key(PRIVATE_RECORDS_FEATURE)).map(|(id, _)| id)
+    }
+
+    /// Returns the mirrors and their topics.
+    pub fn mirrors(&self) -> &MirrorsImage {
+        &self.mirrors
+    }
+
+    /// Returns the mirror that makes a topic read-only.
+    pub fn mirror_of(&self, topic: &str) -> Option<&Mirror> {
+        self.mirrors.get(&self.mirrors.read_only(self.topic(topic)?.id)?.mirror).map(Arc::as_ref)
     }
 
     /// Returns the number of topics.

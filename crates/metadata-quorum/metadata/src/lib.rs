@@ -17,6 +17,7 @@ mod digest;
 mod error;
 mod features;
 mod image;
+mod mirrors;
 mod partition;
 mod producer_ids;
 mod quotas;
@@ -33,6 +34,7 @@ pub use configs::Configs;
 pub use delta::MetadataDelta;
 pub use error::ReplayError;
 pub use image::Image;
+pub use mirrors::MirrorsImage;
 pub use partition::{
     DIRECTORY_LOST, DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED, LeaderRecoveryState, PartitionRegistration,
 };

@@ -27,6 +27,10 @@ impl Image {
         self.producer_ids.records(emit);
         self.security.records(emit);
         self.trash.records(emit);
+        self.mirrors.records(emit);
+        self.schema_ids.iter().for_each(|(context, id)| {
+            emit(record_schemas::metadata::ReservedSchemaId { context: context.clone(), id: *id }.into())
+        });
         // A snapshot preserves an open transaction. Kafka never takes a snapshot inside one.
         if let Some(transaction) = &self.transaction {
             emit(BeginTransactionRecord { name: transaction.name.clone() }.into());

@@ -83,7 +83,7 @@ impl RecoveryPlan {
         }
         let mut records = current.to_records();
         // The lost metadata may have restored a deleted topic, whose remote folder must then never expire.
-        records.retain(|record| !matches!(record, MetadataRecord::NoOp(_)));
+        records.retain(|record| !matches!(record, MetadataRecord::NoOp(it) if it.deleted_topic.is_some() || it.purge.is_some()));
         let partitions = repair_partitions(&current, &logs, &unread, &known, voter, &mut records)?;
         for record in &mut records {
             if let MetadataRecord::RegisterBroker(broker) = record {

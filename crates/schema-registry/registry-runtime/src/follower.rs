@@ -33,11 +33,9 @@ impl SchemaRegistry {
     /// Starts to follow the topic, unless that has happened.
     pub(crate) fn follow(self: &Arc<Self>) {
         if !self.is_started.load(Ordering::Relaxed) && !self.is_started.swap(true, Ordering::Relaxed) {
-            let replayed = Replayed { image: self.empty_image(), position: Position::default() };
+            let replayed = Replayed::new(self.empty_image());
             let following = Follower { registry: self.clone(), replayed, read_at: Instant::now() }.run();
             self.tasks.spawn("the schema registry", self.stop.clone().run_until_cancelled_owned(following));
-            let protecting = self.stop.clone().run_until_cancelled_owned(self.clone().protect_ids());
-            self.tasks.spawn("the protection of schema IDs", protecting);
         }
     }
 }
@@ -80,19 +78,19 @@ impl Follower {
             tracing::warn!(offset = %from.offset, "_schemas was replaced or has lost records; the schema registry loads it again");
         }
         if response.has_diverged || (has_gap && from != Position::default()) {
-            self.replayed = Replayed { image: self.replayed.image.emptied(), position: Position::default() };
+            self.replayed = Replayed::new(self.replayed.image.emptied());
             return Ok(());
         }
         let (position, is_at_end) = (Position::of(&response), response.status == AT_END);
-        if !response.body.is_empty() {
+        let RegistryResponse { body, start_offset, .. } = response;
+        if !body.is_empty() {
             let image = self.replayed.image.clone();
-            let replaying =
-                self.registry.options.blocking.run(move || replay(image, &response.body, from.offset));
+            let replaying = self.registry.options.blocking.run(move || replay(image, &body, from.offset));
             self.replayed.image = replaying.await.map_err(|error| {
                 Storage.error(format_args!("cannot read _schemas after offset {}: {error}", from.offset))
             })?;
         }
-        self.replayed.position = position;
+        (self.replayed.position, self.replayed.start_offset) = (position, start_offset);
         if is_at_end {
             self.registry.is_lagging.store(false, Ordering::Relaxed);
             let previous = self.registry.replayed.send_replace(Some(Arc::new(self.replayed.clone())));
@@ -111,17 +109,8 @@ impl Follower {
             return registry.read_log(from).await;
         }
         let Position { topic: topic_id, offset, last_epoch } = from;
-        // The leader must not reuse the IDs that this broker has seen, even if its log has lost them.
-        let seen = self.replayed.image.highest_ids().filter(|_| from == Position::default());
-        let body = serde_json::to_vec(&Vec::from_iter(seen.map(|it| (it.context, it.id))))
-            .expect("names and numbers serialize");
-        let request = RegistryRequest {
-            topic_id,
-            offset: offset.get(),
-            last_epoch,
-            body,
-            ..RegistryRequest::default()
-        };
+        let request =
+            RegistryRequest { topic_id, offset: offset.get(), last_epoch, ..RegistryRequest::default() };
         let request = peers::request(operation::READ_REGISTRY_LOG, request);
         registry
             .while_leading(leader, registry.send((&registry.connections.log, leader.node), &request))

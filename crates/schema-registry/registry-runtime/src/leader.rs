@@ -23,7 +23,7 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// This broker's leadership of `_schemas`, in one leader epoch.
 pub(crate) struct LocalLeader {
-    topic: TopicId,
+    pub(crate) topic: TopicId,
     pub(crate) handle: LeaderHandle,
 }
 
@@ -100,7 +100,7 @@ impl SchemaRegistry {
         // The position is that of this log only if the broker still leads.
         leader.offsets()?;
         let status = if next >= high_watermark { AT_END } else { 0 };
-        Ok(RegistryResponse { status, body, ..position.to_response() })
+        Ok(RegistryResponse { status, body, start_offset: start.get(), ..position.to_response() })
     }
 
     /// Returns a position after all writes that any leader acknowledged before the call.

@@ -18,6 +18,7 @@ mod catch_up;
 mod follower;
 mod leader;
 mod peers;
+mod reserved_ids;
 mod rest;
 mod state;
 mod status;

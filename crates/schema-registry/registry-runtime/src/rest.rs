@@ -70,8 +70,7 @@ impl SchemaRegistry {
                 }
             }
             (operation::READ_REGISTRY_LOG, _) => {
-                let RegistryRequest { topic_id: topic, offset, last_epoch, body, .. } = request;
-                self.reserve_ids(serde_json::from_slice(&body).unwrap_or_default());
+                let RegistryRequest { topic_id: topic, offset, last_epoch, .. } = request;
                 let from = Position { topic, offset: Offset::new(offset.max(0)), last_epoch };
                 self.stop.run_until_cancelled(self.read_log(from)).await.unwrap_or_else(stopping)
             }
@@ -132,9 +131,10 @@ impl SchemaRegistry {
             };
             async move { if is_quick { work() } else { self.compute(work).await } }
         };
-        let empty = || Arc::new(Replayed { image: self.empty_image(), position: Position::default() });
+        let empty = || Arc::new(Replayed::new(self.empty_image()));
         if let Some(loaded) = self.loaded().or_else(|| is_static.then(empty)) {
             // A client behind a load balancer expects to read its own writes, but must not fail with the leader.
+            let is_immutable = is_immutable && !registry::may_belong_to_new_context(&loaded.image, &request);
             if !is_immutable && !self.is_lagging.load(Ordering::Relaxed) {
                 match self.catch_up(Instant::now() + REFRESH_TIMEOUT).await {
                     Ok(current) => return evaluate(current).await.0,
@@ -206,11 +206,18 @@ impl SchemaRegistry {
         }
         let replayed = self.catch_up(Instant::now() + REQUEST_TIMEOUT).await?;
         let read_only_reason = self.check_writable().await.err().map(|error| error.message);
-        let loss = self.loss().await;
+        let deleted = (replayed.start_offset > 0).then(|| {
+            format!(
+                "the first {} offsets of _schemas were deleted, so schemas may be missing; if another registry still has them in \
+                 memory, keep it running and import it",
+                replayed.start_offset
+            )
+        });
+        let loss = self.loss().await.into_iter().chain(deleted);
         let report = self.compute(move || {
             let image = &replayed.image;
             let stored = registry::findings(image);
-            let findings: Vec<String> = loss.into_iter().chain(stored.iter().map(ToString::to_string)).collect();
+            let findings: Vec<String> = loss.chain(stored.iter().map(ToString::to_string)).collect();
             let (versions, ids) = (image.version_count(), image.id_count());
             json!({ "versions": versions, "ids": ids, "read_only_reason": read_only_reason, "findings": findings })
         });

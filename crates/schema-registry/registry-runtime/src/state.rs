@@ -1,6 +1,5 @@
 //! The state that the parts of the registry share.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError};
 
@@ -14,7 +13,7 @@ use model::{ClusterId, Offset, TopicId};
 use net::task::Tasks;
 use net::{Blocking, Clock};
 use private_rpc::diagnosis::RegistryResponse;
-use registry::{CompatibilityLevel, Context, Image, RegistryError, SchemaId};
+use registry::{CompatibilityLevel, Image, RegistryError};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -47,8 +46,6 @@ pub struct SchemaRegistry {
     follow_error: Mutex<Option<String>>,
     /// The last image before the log lost records.
     pub(crate) before_loss: Mutex<Option<Arc<Replayed>>>,
-    /// The highest IDs that other brokers knew when the log had lost records.
-    pub(crate) reported_ids: Mutex<BTreeMap<Context, SchemaId>>,
     /// Whether a wait for a current image has failed since the last read of the log.
     pub(crate) is_lagging: AtomicBool,
     /// The number of requests for the confirmed end that this broker has started.
@@ -79,6 +76,8 @@ pub(crate) struct Connections {
 pub(crate) struct Replayed {
     pub(crate) image: Image,
     pub(crate) position: Position,
+    /// The log start offset, which compaction does not change.
+    pub(crate) start_offset: i64,
 }
 
 /// A position in `_schemas`. The offset alone is ambiguous once the topic is recreated or has lost records.
@@ -105,7 +104,6 @@ impl SchemaRegistry {
             replayed: watch::Sender::new(None),
             follow_error: Mutex::default(),
             before_loss: Mutex::default(),
-            reported_ids: Mutex::default(),
             is_lagging: AtomicBool::new(false),
             confirmations: AtomicU64::new(0),
             confirmed: tokio::sync::Mutex::default(),
@@ -157,6 +155,13 @@ impl SchemaRegistry {
             work()
         };
         self.options.blocking.run(work).await
+    }
+}
+
+impl Replayed {
+    /// Returns the state before the first record.
+    pub(crate) fn new(image: Image) -> Self {
+        Self { image, position: Position::default(), start_offset: 0 }
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use auth::{Peer, RequestContext};
 use coordinator_runtime::internal_topics::InternalTopic;
-use model::{ErrorCode, OFFSETS_TOPIC};
+use model::{ErrorCode, OFFSETS_TOPIC, SCHEMAS_TOPIC};
 use net::{HandlerResult, Reply};
 use private_rpc::diagnosis::{RegistryRequest, RegistryResponse, operation};
 use registry::RegistryErrorCode::{NoLeader, NotPermitted};
@@ -25,6 +25,12 @@ impl SchemaRegistry {
     pub(crate) async fn check_writable(&self) -> Result {
         let (versioned, group) = (self.options.published.get(), &self.options.config.schema_registry.group);
         topic::check_trash(&versioned.image)?;
+        if let Some(mirror) = versioned.image.mirror_of(SCHEMAS_TOPIC) {
+            return Err(NotPermitted.error(format_args!(
+                "the schema registry is read-only while mirror '{}' copies _schemas; send writes to the source's registry",
+                mirror.name
+            )));
+        }
         if versioned.image.topic(OFFSETS_TOPIC).is_none() {
             return Ok(());
         }

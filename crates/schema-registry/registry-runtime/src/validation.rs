@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use data_plane::{SchemaError, SchemaValidator, UnvalidatedBatch};
 use futures_util::future::BoxFuture;
 use log::ValidatedBatch;
+use model::SCHEMAS_TOPIC;
 use records::batch::{Headers, RECORD_ERRORS_MAX, Record};
 use registry::{Image, InvalidRecord, RecordField, RecordValidator, SubjectNameStrategy};
 use tokio::time::Instant;
@@ -25,7 +26,11 @@ impl SchemaRegistry {
 
     /// Whether the topic configs have an effect. A migrated topic may have them while its registry runs elsewhere.
     pub(crate) fn validates(&self) -> bool {
-        self.is_enabled() || topic::is_own(&self.options.published.get().image)
+        self.is_enabled() || {
+            let image = &self.options.published.get().image;
+            topic::is_own(image)
+                || (image.topic(SCHEMAS_TOPIC).is_none() && image.reserved_schema_ids().next().is_some())
+        }
     }
 
     async fn validate<'a>(

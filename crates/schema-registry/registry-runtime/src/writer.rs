@@ -2,7 +2,7 @@
 //!
 //! Invariant: a batch is decided on the image of the whole log, and is appended only directly after that log.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use data_plane::LeaderHandleError;
@@ -11,10 +11,7 @@ use net::faults::caught;
 use private_rpc::diagnosis::RegistryResponse;
 use records::batch::{BatchBuilder, NewRecord};
 use registry::RegistryErrorCode::{NoLeader, Storage, Timeout, TooLarge};
-use registry::{
-    ClientFields, Context, Decision, HttpResponse, Image, PassedChecks, RegistryRecord, Response, SchemaId,
-    WriteRequest,
-};
+use registry::{ClientFields, Decision, HttpResponse, PassedChecks, RegistryRecord, Response, WriteRequest};
 use tokio::time::{Instant, timeout_at};
 
 use crate::caller::{AuditOutcome, AuditedAction, Caller};
@@ -26,7 +23,7 @@ use crate::topic;
 const STEP_TIMEOUT: Duration = Duration::from_secs(4);
 /// The records in one batch of a takeover.
 const TAKEOVER_BATCH_RECORDS: usize = 1_000;
-const PROTECTION_INTERVAL: Duration = Duration::from_secs(1);
+const TAKEOVER_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A write of one client.
 struct Write {
@@ -50,6 +47,8 @@ impl SchemaRegistry {
         self.register_validator();
         if self.is_enabled() {
             self.follow();
+            let takeover = self.stop.clone().run_until_cancelled_owned(self.clone().take_over());
+            self.tasks.spawn("the schema registry's takeover", takeover);
         }
     }
 
@@ -79,20 +78,6 @@ impl SchemaRegistry {
         Ok(RegistryResponse { status: status.cast_signed(), body: body.into(), ..position.to_response() })
     }
 
-    /// Keeps new schemas from getting the IDs up to the given one of each context.
-    pub(crate) fn reserve_ids(self: &Arc<Self>, highest: Vec<(String, SchemaId)>) {
-        if !highest.is_empty() {
-            self.follow();
-        }
-        let mut reported = self.reported_ids.lock().unwrap_or_else(PoisonError::into_inner);
-        for (context, id) in highest {
-            reported
-                .entry(Context::parse(&context))
-                .and_modify(|known| *known = id.max(*known))
-                .or_insert(id);
-        }
-    }
-
     async fn execute(self: &Arc<Self>, write: &mut Write) -> Result<(Response, Position)> {
         // The first decision holds no lock. Most writes end here, because the schema is already registered.
         let replayed = self.catch_up(Instant::now() + STEP_TIMEOUT).await?;
@@ -112,10 +97,11 @@ impl SchemaRegistry {
             if replayed.position != decided.position {
                 decided = self.decide(write, &replayed).await?;
             }
-            let Decision { records, response } = &decided.decision;
+            let Decision { records, response, highest_ids } = &decided.decision;
             if records.is_empty() {
                 return Ok((decided.decision.response, decided.position));
             }
+            Box::pin(self.reserve_ids(&leader, highest_ids.clone())).await?;
             if let Some(end) = append(&leader, records, decided.position, decided.now)? {
                 (write.appended, *written) = (Some(response.clone()), end);
                 commit(&leader, end).await?;
@@ -128,21 +114,13 @@ impl SchemaRegistry {
         let (request, caller, mut passed) =
             (write.request.clone(), write.caller.clone(), std::mem::take(&mut write.passed));
         let (image, position, now) =
-            (self.with_reported_ids(replayed), replayed.position, self.options.clock.wall());
+            (self.with_reserved_ids(&replayed.image), replayed.position, self.options.clock.wall());
         let deciding = self.compute(move || {
             (registry::decide(&image, &request, &|access| caller.permits(access), now, &mut passed), passed)
         });
         let decision;
         (decision, write.passed) = deciding.await;
         Ok(Decided { decision: decision?, position, now })
-    }
-
-    fn with_reported_ids(&self, replayed: &Replayed) -> Image {
-        let mut image = replayed.image.clone();
-        for (context, id) in self.reported_ids.lock().unwrap_or_else(PoisonError::into_inner).iter() {
-            image.raise_highest_id(context, *id);
-        }
-        image
     }
 
     /// Returns the image of the whole log. If another writer has appended since `written`, its IDs are protected first.
@@ -155,7 +133,7 @@ impl SchemaRegistry {
         while Instant::now() < deadline {
             let end = leader.position(leader.offsets()?.end);
             if let Some(stale) = self.loaded().filter(|_| Mutant::SchemaDecidedBeforeReplay.is_planted()) {
-                return Ok(Arc::new(Replayed { image: stale.image.clone(), position: end }));
+                return Ok(Arc::new(Replayed { position: end, ..Replayed::clone(&stale) }));
             }
             let Ok(committed) = timeout_at(deadline, leader.committed(end.offset)).await else { break };
             committed?;
@@ -168,7 +146,7 @@ impl SchemaRegistry {
             if end == *written {
                 return Ok(replayed);
             }
-            let image = self.with_reported_ids(&replayed);
+            let image = replayed.image.clone();
             let records = self.compute(move || registry::takeover_records(&image)).await;
             let (mut end, now) = (Some(end), self.options.clock.wall());
             for records in records.chunks(TAKEOVER_BATCH_RECORDS) {
@@ -182,27 +160,17 @@ impl SchemaRegistry {
             .error("the last records of _schemas are not committed yet; check its ISR with `kastle doctor`"))
     }
 
-    /// Protects another registry's topic once that registry has stopped, and records the IDs that the log has lost before
-    /// a restart forgets them. Neither waits for a client's write.
-    pub(crate) async fn protect_ids(self: Arc<Self>) {
+    /// Reserves the IDs of another registry, and protects its topic once it has stopped, even if no client writes.
+    async fn take_over(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(PROTECTION_INTERVAL).await;
-            let Some(loaded) = self.loaded() else { continue };
-            let has_unrecorded_ids =
-                self.with_reported_ids(&loaded).contexts_with_unrecorded_ids().next().is_some();
-            let is_own = self.is_enabled() || topic::is_own(&self.options.published.get().image);
-            if !is_own || (!has_unrecorded_ids && topic::is_configured(&self.options.published.get().image)) {
-                continue;
-            }
+            tokio::time::sleep(TAKEOVER_INTERVAL).await;
+            let (Ok(leader), Some(loaded)) = (self.local_leader(), self.loaded()) else { continue };
             // The next attempt or the next write reports a failure.
-            if loaded.image.highest_ids().next().is_some() {
-                drop(Box::pin(self.ensure_topic()).await);
-            }
-            if let Ok(leader) = self.local_leader()
+            drop(Box::pin(self.reserve_ids(&leader, loaded.image.highest_ids().collect())).await);
+            if !topic::is_configured(&self.options.published.get().image)
                 && self.check_writable().await.is_ok()
             {
                 let mut written = self.written.lock().await;
-                *written = Position::default();
                 if self.prepare_log(&leader, &mut written, Instant::now() + STEP_TIMEOUT).await.is_ok() {
                     drop(Box::pin(self.protect_topic()).await);
                 }

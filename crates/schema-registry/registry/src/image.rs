@@ -86,7 +86,7 @@ impl Image {
     }
 
     /// Returns the contexts whose highest ID a new replay of the log might not find.
-    pub fn contexts_with_unrecorded_ids(&self) -> impl Iterator<Item = &Context> {
+    pub(crate) fn contexts_with_unrecorded_ids(&self) -> impl Iterator<Item = &Context> {
         let is_unrecorded = |(context, id): &(&Context, &SchemaId)| {
             self.schema(&context.id(**id)).is_none() && self.recorded_highest_ids.get(*context) != Some(*id)
         };

@@ -44,7 +44,7 @@ pub use findings::{Finding, findings};
 pub use ids::{ContextId, Guid, SchemaId, SubjectVersion, Version};
 pub use image::{Image, StoredVersion};
 pub use metadata::Metadata;
-pub use read::{ReadOutcome, read};
+pub use read::{ReadOutcome, may_belong_to_new_context, read};
 pub use record::{RegistryRecord, SkipReason};
 pub use request::{
     Deleted, Page, ReadRequest, Request, SchemaPart, Submission, VersionSelector, WriteRequest,

@@ -45,6 +45,12 @@ pub fn read(image: &Image, request: &ReadRequest, authorizer: Authorizer) -> Rea
     ReadOutcome { needs_catch_up: result.is_err() || reader.needs_catch_up.get(), result }
 }
 
+/// Whether a lookup by ID names a subject that lacks the ID, so that a context which the image has not seen may have it.
+pub fn may_belong_to_new_context(image: &Image, request: &ReadRequest) -> bool {
+    matches!(request, ReadRequest::SchemaById { id, hint, .. }
+        if hint.context.is_default() && !hint.is_context() && !image.has_or_had(&image.resolve_alias(hint), *id))
+}
+
 impl Reader<'_> {
     fn serve(&self, request: &ReadRequest) -> Result<Response> {
         use ReadRequest as R;
@@ -70,8 +76,8 @@ impl Reader<'_> {
                 let body = self.version(&subject, *version, *deleted, format.as_deref())?;
                 select_part(body, *part, Response::Version)
             }
-            R::ReferencedBy { subject, version, page } => {
-                Response::Ids(page.of(self.referenced_by(&target(subject), *version)?))
+            R::ReferencedBy { subject, version, deleted, page } => {
+                Response::Ids(page.of(self.referenced_by(&target(subject), *version, *deleted)?))
             }
             R::LatestWithMetadata { subject, properties, deleted, format } => Response::Version(
                 self.latest_with(&target(subject), properties, *deleted, format.as_deref())?,

@@ -70,9 +70,9 @@ pub struct Fingerprint {
 pub struct Pin {
     #[serde(flatten)]
     pub fingerprint: Fingerprint,
-    /// Whether the ID's last version was removed. Otherwise several schemas claim the ID.
+    /// Whether the ID's last version was removed. Otherwise several schemas claim the ID, or a subject has lost it.
     pub retired: bool,
-    /// The unqualified subjects of a retired ID's last versions.
+    /// The unqualified subjects that had the ID until a permanent delete.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub subjects: Vec<String>,
 }

@@ -9,9 +9,9 @@ use sha2::{Digest, Sha256};
 use crate::access::{Authorizer, Permission};
 use crate::definition::{Reprint, SchemaDefinition, SchemaReference, StoredSchema};
 use crate::error::{RegistryError, Result};
-use crate::ids::{SubjectVersion, Version};
+use crate::ids::{ContextId, Guid, SubjectVersion, Version};
 use crate::image::{Image, StoredVersion};
-use crate::record::Fingerprint;
+use crate::record::{Fingerprint, Pin};
 use crate::subject::Context;
 
 impl Image {
@@ -96,6 +96,31 @@ impl Image {
             guid: definition.guid(),
             references: targets.map(|target| target.id).collect(),
         }
+    }
+
+    /// Whether a GUID stands for another schema than `definition`, or did so until a permanent delete.
+    pub(crate) fn has_other_meaning(
+        &self,
+        guid: Guid,
+        context: &Context,
+        definition: &SchemaDefinition,
+    ) -> bool {
+        let referenced = |context: &Context, definition: &SchemaDefinition| {
+            let references = self.resolve_references(context, definition).unwrap_or_default();
+            references.into_iter().map(|it| it.text.to_owned()).collect::<Vec<_>>()
+        };
+        let is_other = |id: &ContextId| {
+            let holder = &self.schema(id).expect("the ID has the GUID").definition;
+            holder != definition || referenced(&id.context, holder) != referenced(context, definition)
+        };
+        let own = self.fingerprint(context, definition);
+        // The IDs of references mean something else in each context.
+        let was_other = |(id, pin): (&ContextId, &Pin)| {
+            let is_same = pin.fingerprint == own && (id.context == *context || own.references.is_empty());
+            pin.retired && pin.fingerprint.guid == guid && !is_same
+        };
+        self.ids_of(guid).any(is_other)
+            || (self.ids_of(guid).next().is_none() && self.pins.iter().any(was_other))
     }
 
     /// Returns whether a principal may read a version's subject, or that of a direct or indirect referrer.

@@ -57,6 +57,8 @@ pub enum ReadRequest {
     ReferencedBy {
         subject: Subject,
         version: VersionSelector,
+        /// Whether soft-deleted referrers count. Confluent lacks this parameter.
+        deleted: bool,
         page: Page,
     },
     LatestWithMetadata {

@@ -80,7 +80,7 @@ impl Arguments<'_> {
                 format,
             },
             ["versions", number, "referencedby"] => {
-                ReadRequest::ReferencedBy { subject, version: version(number)?, page: self.page()? }
+                ReadRequest::ReferencedBy { subject, version: version(number)?, deleted, page: self.page()? }
             }
             ["metadata"] => {
                 let pairs = self.values("key").zip(self.values("value"));

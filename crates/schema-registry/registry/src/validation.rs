@@ -1,6 +1,6 @@
 //! Validation on the broker: checks that a record names a schema that is registered under its topic's subject.
 //!
-//! Payloads are not inspected. A subject with the expected name counts in any context, as it does for a lookup by ID.
+//! Payloads are not inspected. A subject with the expected name counts in any context, unless the default one has it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -165,9 +165,11 @@ impl<'a> RecordValidator<'a> {
             self.subject_names(version).iter().any(|name| {
                 // The subject may be an alias in the ID's context, or an alias in the default context that leads there.
                 let subject = Subject { name: name.as_str().into(), ..Subject::default() };
-                let targets =
-                    [subject.within(&id.context), subject].map(|subject| image.resolve_alias(&subject));
-                targets.iter().any(|it| {
+                let targets = [subject.clone(), subject.within(&id.context)]
+                    .map(|subject| image.resolve_alias(&subject));
+                // Whoever may write to the topic can create a context, and must not evade the default one's rules with it.
+                let eligible = if image.latest(&targets[0]).is_some() { &targets[..1] } else { &targets[..] };
+                eligible.iter().any(|it| {
                     it.context == id.context && image.versions_under(it, id.id).any(|it| !it.deleted)
                 })
             })

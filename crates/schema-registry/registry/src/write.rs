@@ -14,6 +14,7 @@ use self::batch::Batch;
 use crate::access::Authorizer;
 use crate::compatibility::PassedChecks;
 use crate::error::{RegistryError, Result};
+use crate::ids::ContextId;
 use crate::image::Image;
 use crate::record::{Key, RegistryRecord};
 use crate::request::WriteRequest;
@@ -25,6 +26,8 @@ pub struct Decision {
     /// The records of one batch. They are empty if nothing changes, as for a schema that is already registered.
     pub records: Vec<RegistryRecord>,
     pub response: Response,
+    /// The highest ID of each context in which the records raise it.
+    pub highest_ids: Vec<ContextId>,
 }
 
 /// Authorizes and decides a request. `now` must be the timestamp of the batch.
@@ -58,7 +61,9 @@ pub fn decide(
         }
         WriteRequest::DeleteContext { context } => delete::delete_context(&mut batch, context)?,
     };
-    Ok(Decision { records: batch.finish()?, response })
+    let highest_ids =
+        batch.after.highest_ids().filter(|it| image.highest_id(&it.context) < Some(it.id)).collect();
+    Ok(Decision { records: batch.finish()?, response, highest_ids })
 }
 
 /// Returns the records that protect another registry's IDs from compaction: each context's highest ID, the winner of each

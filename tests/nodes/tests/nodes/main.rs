@@ -25,6 +25,7 @@ mod lost_logs;
 mod lost_metadata;
 mod macos;
 mod malformed_batches;
+mod mirrors;
 mod missing_dirs;
 mod oauth;
 mod permissions;

@@ -21,19 +21,19 @@ use crate::{ClusterClient, Destination, Error, Resource, Result};
 const FIRST_BATCHED_VERSION: i16 = 8;
 const FETCH: &str = "fetch the offsets of";
 
-/// Receives a group, a partition, its offset, and the lag that a share group's coordinator reports.
-pub(super) type AddOffset<'a> = &'a mut (dyn FnMut(&str, NamedPartition, i64, Option<i64>) + Send);
+/// Receives a group, a partition, its offset, the lag that a share group's coordinator reports, and the commit's metadata.
+pub type AddOffset<'a> = &'a mut (dyn FnMut(&str, NamedPartition, i64, Option<i64>, &str) + Send);
 
 /// Returns all committed offsets of a group.
 pub async fn fetch(cluster: &mut ClusterClient, group: &str) -> Result<Offsets> {
     let mut found = Offsets::new();
-    let mut add = |_: &str, partition_id, offset, _| _ = found.insert(partition_id, offset);
+    let mut add = |_: &str, partition_id, offset, _, _: &str| _ = found.insert(partition_id, offset);
     let mut failures = for_each(cluster, &[group.to_owned()], &mut add).await?;
     failures.remove(group).map_or(Ok(found), Err)
 }
 
 /// Calls `add` with the group, partition and offset of all committed offsets. Returns the groups that failed.
-pub(super) async fn for_each(
+pub async fn for_each(
     cluster: &mut ClusterClient,
     groups: &[String],
     add: AddOffset<'_>,
@@ -64,7 +64,13 @@ pub(super) async fn for_each(
                 for it in topic.partitions.iter().filter(|it| it.error_code == 0 && it.committed_offset >= 0)
                 {
                     let partition_id = NamedPartition::new(topic.name.as_str(), it.partition_index);
-                    add(&group.group_id, partition_id, it.committed_offset, None);
+                    add(
+                        &group.group_id,
+                        partition_id,
+                        it.committed_offset,
+                        None,
+                        it.metadata.as_deref().unwrap_or_default(),
+                    );
                 }
             }
         }
@@ -85,6 +91,7 @@ async fn fetch_unbatched(cluster: &mut ClusterClient, group: &str, add: AddOffse
                 NamedPartition::new(topic.name.as_str(), it.partition_index),
                 it.committed_offset,
                 None,
+                it.metadata.as_deref().unwrap_or_default(),
             );
         }
     }

@@ -181,7 +181,7 @@ async fn committed_of(
 ) -> Result<FetchedOffsets> {
     let mut found: BTreeMap<String, Vec<PartitionLag>> =
         ids.iter().map(|id| (id.clone(), Vec::new())).collect();
-    let mut add = |group: &str, id: NamedPartition, committed: i64, share_lag: Option<i64>| {
+    let mut add = |group: &str, id: NamedPartition, committed: i64, share_lag: Option<i64>, _: &str| {
         if let Some(partitions) = found.get_mut(group) {
             partitions.push(PartitionLag { committed: Some(committed), share_lag, ..PartitionLag::new(id) });
         }

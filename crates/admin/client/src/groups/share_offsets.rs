@@ -25,13 +25,13 @@ use crate::{ClusterClient, Error, Resource, Result};
 /// Returns the start offset of each initialized share-partition of a group.
 pub async fn fetch(cluster: &mut ClusterClient, group: &str) -> Result<Offsets> {
     let mut found = Offsets::new();
-    let mut add = |_: &str, partition_id, start, _| _ = found.insert(partition_id, start);
+    let mut add = |_: &str, partition_id, start, _, _: &str| _ = found.insert(partition_id, start);
     let mut failures = for_each(cluster, &[group.to_owned()], &mut add).await?;
     failures.remove(group).map_or(Ok(found), Err)
 }
 
 /// Calls `add` for each initialized share-partition of the groups. Returns the groups that failed.
-pub(super) async fn for_each(
+pub async fn for_each(
     cluster: &mut ClusterClient,
     groups: &[String],
     add: AddOffset<'_>,
@@ -57,7 +57,7 @@ pub(super) async fn for_each(
                 for it in topic.partitions.iter().filter(|it| it.error_code == 0 && it.start_offset >= 0) {
                     let partition_id = NamedPartition::new(topic.topic_name.as_str(), it.partition_index);
                     let lag = Some(it.lag).filter(|lag| *lag >= 0);
-                    add(&group.group_id, partition_id, it.start_offset, lag);
+                    add(&group.group_id, partition_id, it.start_offset, lag, "");
                 }
             }
         }

@@ -153,6 +153,7 @@ fn empty_scrape(roles: Roles) -> Scrape {
         lags: Vec::new(),
         shares: Default::default(),
         registry: Default::default(),
+        mirrors: Vec::new(),
         dirs: Vec::new(),
         process,
     }

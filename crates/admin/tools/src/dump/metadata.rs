@@ -1,6 +1,6 @@
 //! Converts metadata records to JSON, and hides the secrets in them.
 //!
-//! Dumps end up in bug reports. The secrets are SCRAM credentials and sensitive broker configs. A delegation token's
+//! Dumps end up in bug reports. The secrets are SCRAM credentials, sensitive broker configs and mirrors. A delegation token's
 //! record has none: its HMAC is derived from `delegation.token.secret.key` and is never stored.
 
 use diagnosis::history::is_sensitive;
@@ -31,6 +31,7 @@ pub fn secret_fields(record: &MetadataRecord) -> &'static [&'static str] {
     match record {
         MetadataRecord::UserScramCredential(_) => &["salt", "stored_key", "server_key"],
         MetadataRecord::Config(config) if is_sensitive(config) => &["value"],
+        MetadataRecord::NoOp(record) if !record.mirrors.is_empty() => &["mirrors"],
         _ => &[],
     }
 }

@@ -28,9 +28,9 @@ const FIRST_BACKOFF: Duration = Duration::from_millis(250);
 /// The address and credentials of another registry.
 #[derive(Args)]
 pub struct HttpArguments {
-    /// HTTP or HTTPS URL of the registry to copy.
+    /// HTTP or HTTPS URL of the registry to copy, or a directory with the segments of its topic, such as _schemas-0 in a backup.
     #[arg(long, value_name = "URL")]
-    from: String,
+    pub from: String,
     /// File with USER:PASSWORD for that registry. Defaults to the value of KASTLE_IMPORT_USER_INFO.
     #[arg(long, value_name = "FILE", conflicts_with = "token_file")]
     user_info_file: Option<PathBuf>,
@@ -65,8 +65,9 @@ impl HttpRegistry {
         let is_plain =
             |url: &Url| ["http", "https"].contains(&url.scheme()) && url.query().or(url.fragment()).is_none();
         let url = Url::parse(&arguments.from).ok().filter(is_plain);
-        let url = url
-            .ok_or_else(|| invalid("expected a URL without a query, such as https://registry.example.com"))?;
+        let url = url.ok_or_else(|| {
+            invalid("expected a directory, or a URL without a query, such as https://registry.example.com")
+        })?;
 
         let mut settings = BTreeMap::from([("security.protocol".to_owned(), "SSL".to_owned())]);
         settings.extend(

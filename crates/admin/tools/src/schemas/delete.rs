@@ -46,7 +46,7 @@ pub async fn run(registry: RegistryClient, arguments: &Arguments) -> CommandResu
         describe_names("version", &Vec::from_iter(numbers.iter().map(Version::to_string)))
     );
     let action = format!("delete {description}");
-    require_unreferenced(&registry, &arguments.subject, &selected, &action).await?;
+    require_unreferenced(&registry, (&arguments.subject, permanent), &selected, &action).await?;
     if permanent {
         let question = format!("Records with these schemas may become unreadable. Permanently {action}?");
         change.require_confirmation(&format!("permanently {action}"), &question)?;
@@ -98,16 +98,25 @@ async fn select(
 /// Anticipates the registry's own check, so that a dry run fails too.
 async fn require_unreferenced(
     registry: &RegistryClient,
-    subject: &str,
+    (subject, permanent): (&str, bool),
     selected: &[SchemaBody],
     action: &str,
 ) -> CommandResult {
     for version in selected {
-        let target = format!("{}/versions/{}/referencedby", subject_path(subject), or_dash(version.version));
+        let target = format!(
+            "{}/versions/{}/referencedby?deleted={permanent}",
+            subject_path(subject),
+            or_dash(version.version)
+        );
         let referrers: Vec<SchemaId> = registry.get(&target, action).await?.parse()?;
         if let Some(id) = referrers.into_iter().find(|id| selected.iter().all(|it| it.id != Some(*id))) {
+            // The ID is one of the referrer's context, which the response does not name.
+            let lookup = match Subject::parse(subject).context {
+                context if context.is_default() => format!("`kastle schemas show --id {id}`"),
+                context => format!("`GET /contexts/{context}/schemas/ids/{id}/versions?deleted=true`"),
+            };
             return Err(Failure::rejected(format!(
-                "cannot {action}: the schema with ID {id} refers to it; see `kastle schemas show --id {id}`, and delete that one first"
+                "cannot {action}: the schema with ID {id} refers to it; see {lookup}, and delete that one first"
             )));
         }
     }

@@ -8,6 +8,7 @@ mod plan;
 mod snapshot;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use clap::Args;
 use model::escape_controls;
@@ -22,7 +23,7 @@ use crate::failure::{CommandResult, Failure, FailureKind, print_note};
 use crate::output;
 use crate::progress::Progress;
 use crate::registry_client::http::{HttpArguments, HttpRegistry};
-use crate::registry_client::{RegistryClient, parse_subject, subject_path};
+use crate::registry_client::{RegistryClient, parse_subject, segments, subject_path};
 
 /// The most passes that write. A source that changes during each of them is too busy to be copied completely.
 const PASSES_MAX: usize = 4;
@@ -38,6 +39,9 @@ pub struct Arguments {
     /// Also copy the config and mode of this subject, which no list has because it has no versions. Can be repeated.
     #[arg(long, value_name = "SUBJECT", value_parser = parse_subject)]
     settings_of: Vec<String>,
+    /// If a version's number has another ID here, add the source's schema as a soft-deleted version, so that its ID resolves.
+    #[arg(long)]
+    renumber: bool,
     #[command(flatten)]
     change: ChangeArguments,
     #[command(flatten)]
@@ -50,22 +54,29 @@ struct Import<'a> {
     target: RegistryClient,
     /// The scopes that this command has put into IMPORT mode.
     importing: BTreeSet<Subject>,
+    /// Whether any version was sent. Even a rejected one may be in the source's records.
+    has_started_copying: bool,
     copied_versions: usize,
     copied_configs: usize,
 }
 
 pub async fn run(target: RegistryClient, arguments: &Arguments) -> CommandResult {
-    let (change, source) = (arguments.change, RegistryClient::Http(HttpRegistry::new(&arguments.source)?));
+    let (change, directory) = (arguments.change, Path::new(&arguments.source.from));
+    let source = match directory.is_dir() {
+        true => RegistryClient::Segments(Box::new(segments::replay(directory)?)),
+        false => RegistryClient::Http(HttpRegistry::new(&arguments.source)?),
+    };
     let mut import = Import {
         arguments,
         source,
         target,
         importing: BTreeSet::new(),
+        has_started_copying: false,
         copied_versions: 0,
         copied_configs: 0,
     };
     let mut source = import.read_source().await?;
-    let target = import.read_target(&source).await?;
+    let target = import.read_target(&mut source).await?;
     let baseline = Baseline::new(&source, &target);
     let mut plan =
         checked_plan(&source, &target, &baseline).map_err(|it| it.with_hint("nothing was changed"))?;
@@ -127,8 +138,13 @@ impl Import<'_> {
         Box::pin(Snapshot::read(&self.source, "the source", scopes)).await
     }
 
-    async fn read_target(&self, source: &Snapshot) -> CommandResult<Snapshot> {
-        Box::pin(Snapshot::read(&self.target, "this cluster's registry", source.scopes.clone())).await
+    async fn read_target(&self, source: &mut Snapshot) -> CommandResult<Snapshot> {
+        let target =
+            Box::pin(Snapshot::read(&self.target, "this cluster's registry", source.scopes.clone())).await?;
+        if self.arguments.renumber {
+            plan::renumber(source, &target);
+        }
+        Ok(target)
     }
 
     /// Writes until the target has all of the source. Leaves the last snapshot and plan in the arguments.
@@ -144,11 +160,13 @@ impl Import<'_> {
             }
             if self.enter_import_mode(plan, baseline).await? {
                 // A producer may have registered a schema since the target was read.
-                *plan = checked_plan(source, &self.read_target(source).await?, baseline)?;
+                let target = self.read_target(source).await?;
+                *plan = checked_plan(source, &target, baseline)?;
             }
             self.write(source, plan).await?;
             *source = self.read_source().await?;
-            *plan = checked_plan(source, &self.read_target(source).await?, baseline)?;
+            let target = self.read_target(source).await?;
+            *plan = checked_plan(source, &target, baseline)?;
         }
         plan.is_complete().then_some(()).ok_or_else(|| {
             Failure::rejected("cannot complete the import: the source keeps changing; stop its clients' registrations, and run the command again")
@@ -186,6 +204,7 @@ impl Import<'_> {
         for (key, done) in plan.copies.iter().zip(1..) {
             let (entry, target) = (&source.versions[key], format!("{}/versions", subject_path(&key.subject)));
             let (request, action) = (entry.to_request(key.version), format!("import {key}"));
+            self.has_started_copying = true;
             match self.target.send("POST", &target, Some(&request), action).await?.success() {
                 // The later versions are still copied, so that no new schema can take their IDs.
                 Err(failure) if failure.kind == FailureKind::Rejected => {
@@ -245,7 +264,7 @@ impl Import<'_> {
             )
         };
         match copied {
-            Err(failure) if failure.kind == FailureKind::Unreachable || self.copied_versions > 0 => {
+            Err(failure) if failure.kind == FailureKind::Unreachable || self.has_started_copying => {
                 return Err(unfinished(failure));
             }
             Err(_) => {}

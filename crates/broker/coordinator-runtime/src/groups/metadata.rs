@@ -6,9 +6,10 @@ use std::sync::{Arc, OnceLock};
 
 use cluster_link::VersionedImage;
 use coordinator::groups::ClusterView;
-use coordinator::groups::cluster::{DeletedTopicState, TopicSummary};
+use coordinator::groups::cluster::{DeletedTopicState, OffsetSync, TopicSummary};
 use metadata::{ConfigResource, ResourceKind};
-use model::{Mutant, PartitionIndex, TopicId};
+use model::{Mutant, PartitionIndex, Timestamp, TopicId};
+use record_schemas::metadata::MirrorState;
 
 /// The feature that enables the consumer protocol (KIP-848).
 const GROUP_VERSION: &str = "group.version";
@@ -49,6 +50,19 @@ impl ClusterView for GroupMetadataView {
 
     fn has_consumer_protocol(&self) -> bool {
         self.versioned.image.feature(GROUP_VERSION).is_some_and(|level| level >= 1)
+    }
+
+    fn offset_sync(&self, topic: TopicId) -> Option<OffsetSync> {
+        let mirrored =
+            self.versioned.image.mirrors().topic(topic).filter(|it| it.state() < MirrorState::Promoting)?;
+        Some(OffsetSync { since: Timestamp::new(mirrored.syncs_offsets_from) })
+    }
+
+    fn truncation(&self, topic: &str, partition: i32) -> Option<(i64, Timestamp)> {
+        let (image, mirrors) = (&self.versioned.image, self.versioned.image.mirrors());
+        mirrors.topics().next()?;
+        let stored = mirrors.partition(image.topic(topic)?.id, PartitionIndex::new(partition));
+        (stored.truncated_to >= 0).then(|| (stored.truncated_to, Timestamp::new(stored.truncated_at)))
     }
 
     fn has_share_groups(&self) -> bool {

@@ -8,7 +8,7 @@
 
 use std::fmt::Debug;
 
-use model::TopicId;
+use model::{Timestamp, TopicId};
 
 /// The ID and partition count of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +27,16 @@ pub enum DeletedTopicState {
     /// The existing topic with this ID was restored from it.
     RestoredAs(TopicId),
 }
+
+/// The state of a topic whose offsets a mirror syncs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OffsetSync {
+    /// A group that has committed since then keeps its own offsets.
+    pub since: Timestamp,
+}
+
+/// The member ID with which a mirror commits the offsets of its source.
+pub const MIRROR_MEMBER_ID: &str = "kastle-mirror";
 
 /// Postpones the expiration of committed offsets, as after a migration.
 pub trait OffsetExpirationGate: Debug + Send + Sync {
@@ -63,6 +73,16 @@ pub trait ClusterView: Debug + Send + Sync {
 
     /// Returns the state of a deleted topic, or `None` if it was erased or never deleted.
     fn deleted_topic(&self, _id: TopicId) -> Option<DeletedTopicState> {
+        None
+    }
+
+    /// Returns the state of a topic that a mirror is copying.
+    fn offset_sync(&self, _topic: TopicId) -> Option<OffsetSync> {
+        None
+    }
+
+    /// Returns the offset to which a mirrored partition was last truncated, and the time of that.
+    fn truncation(&self, _topic: &str, _partition: i32) -> Option<(i64, Timestamp)> {
         None
     }
 

@@ -257,7 +257,7 @@ fn apply_untiered_retention(
     wall: model::Timestamp,
     is_paused: bool,
 ) -> Result<usize, LogError> {
-    let applies = state.as_leader().is_ok() || is_paused;
+    let applies = (state.as_leader().is_ok() || is_paused) && !state.settings.follows_source_start();
     let committed = state.replica.high_watermark();
     match (state.settings.retention().filter(|_| applies), &mut state.log) {
         (Some(retention), Some(log)) => {

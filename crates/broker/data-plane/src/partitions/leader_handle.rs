@@ -1,4 +1,4 @@
-//! Access to a partition that this broker leads, for its coordinators and the schema registry.
+//! Access to a partition that this broker leads, for its coordinators, the schema registry and mirrors.
 //!
 //! A coordinator appends to the partition, reads it from the start and waits for its high watermark, all in
 //! one leader epoch. A handle rejects every operation once its epoch has ended, which fences a deposed
@@ -6,6 +6,8 @@
 //!
 //! Only [`LeaderHandle::sync`], [`LeaderHandle::read`], [`LeaderHandle::delete_below`] and
 //! [`LeaderHandle::verify_txn`] wait.
+
+mod mirror;
 
 use std::sync::Arc;
 
@@ -18,6 +20,7 @@ use model::{
 use net::Blocking;
 use replica::ReplicaRole;
 
+pub use self::mirror::{MirrorWriteError, MirroredLog};
 use crate::partitions::durability;
 use crate::partitions::partition::{self, LeaderAppendError, Partition, PartitionError, PartitionState};
 use crate::partitions::plane::PlaneState;
@@ -312,6 +315,9 @@ impl LeaderHandle {
         match error {
             LeaderAppendError::Partition(cause) => LeaderHandleError::NotLeader(cause),
             LeaderAppendError::NotEnoughReplicas(cause) => LeaderHandleError::NotEnoughReplicas(cause),
+            LeaderAppendError::Mirrored(_) | LeaderAppendError::Promoting => {
+                LeaderHandleError::NotLeader(PartitionError::NotLeader)
+            }
             LeaderAppendError::Append(_) if size > allowed => LeaderHandleError::TooLarge { size, allowed },
             // A producer state error is the client's fault, so it is not logged.
             LeaderAppendError::Append(error @ AppendError::Producer(_)) => LeaderHandleError::Log(error),

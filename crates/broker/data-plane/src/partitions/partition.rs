@@ -19,6 +19,7 @@ use model::{
     BrokerEpoch, ErrorCode, LeaderEpoch, Millis, Mutant, NodeId, Offset, PartitionIndex, TopicId,
     TopicPartition,
 };
+use record_schemas::metadata::MirrorState;
 use replica::{
     EpochEnd, EpochValidation, IsrProposal, Leader, LeaderEffect, LeaderInput, PartitionAssignment, Replica,
     ReplicaRole, RoleTransition,
@@ -185,6 +186,14 @@ pub enum LeaderAppendError {
     /// The log rejected the batch.
     #[error(transparent)]
     Append(#[from] AppendError),
+    /// The topic is read-only.
+    #[error(
+        "The topic is read-only, because mirror '{0}' copies it from another cluster. See `kastle mirrors promote`."
+    )]
+    Mirrored(String),
+    /// The topic is about to become writable.
+    #[error("The topic is being promoted.")]
+    Promoting,
 }
 
 impl LeaderAppendError {
@@ -194,6 +203,9 @@ impl LeaderAppendError {
             Self::Partition(error) => error.code(),
             Self::NotEnoughReplicas(error) => error.code(),
             Self::Append(error) => error.code(),
+            Self::Mirrored(_) => ErrorCode::PolicyViolation,
+            // Every client retries it, and knows that the batch was not appended.
+            Self::Promoting => ErrorCode::NotEnoughReplicas,
         }
     }
 }
@@ -439,6 +451,7 @@ impl PartitionState {
 
     /// Checks that a client may append now. The append repeats the check.
     pub fn check_append(&mut self, is_acks_all: bool) -> Result<(), LeaderAppendError> {
+        self.check_writable()?;
         let (_, leader) = self.as_leader()?;
         if is_acks_all {
             leader.check_min_isr()?;
@@ -446,8 +459,29 @@ impl PartitionState {
         Ok(())
     }
 
+    /// Fails if only a mirror may change the log.
+    pub fn check_writable(&self) -> Result<(), LeaderAppendError> {
+        match &self.settings.mirror {
+            None => Ok(()),
+            Some(mirror) if mirror.state == MirrorState::Promoting => Err(LeaderAppendError::Promoting),
+            Some(mirror) => Err(LeaderAppendError::Mirrored(mirror.name.clone())),
+        }
+    }
+
     /// Runs `write` as the leader, in `epoch` if given. For `acks=all`, the ISR must be large enough.
     pub fn append_with<T>(
+        &mut self,
+        now: Millis,
+        epoch: Option<LeaderEpoch>,
+        is_acks_all: bool,
+        write: impl FnOnce(&mut Log, LeaderEpoch) -> Result<T, AppendError>,
+    ) -> Result<(T, LeaderEpoch, PartitionActions), LeaderAppendError> {
+        self.check_writable()?;
+        self.append_unchecked(now, epoch, is_acks_all, write)
+    }
+
+    /// Like [`Self::append_with`], but also for a read-only topic.
+    pub fn append_unchecked<T>(
         &mut self,
         now: Millis,
         epoch: Option<LeaderEpoch>,

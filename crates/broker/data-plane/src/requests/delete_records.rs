@@ -147,12 +147,13 @@ fn advance_start(
     offset: i64,
 ) -> Result<PendingDeletion, DeleteRecordsError> {
     let mut state = partition.write();
-    let deletes = state.settings.topic.cleanup.delete;
+    let deletes = state.settings.topic.cleanup.delete && state.check_writable().is_ok();
     let needs_manifest_update = needs_manifest_update(plane, &state);
     state.used_at = Some(plane.options.clock.now());
     let (log, leader) = state.as_leader()?;
     if !deletes {
-        // A compact-only topic holds the latest value of each key, so deleting a prefix would lose data.
+        // A compact-only topic holds the latest value of each key, so deleting a prefix would lose data. A mirrored
+        // one has the records of its source.
         return Err(DeleteRecordsError::Code(ErrorCode::PolicyViolation));
     }
     let high_watermark = leader.high_watermark();

@@ -123,6 +123,12 @@ fn append(
     leader_epoch: Option<LeaderEpoch>,
 ) -> Result<MarkerAppended, ErrorCode> {
     let mut state = partition.write();
+    if state.check_writable().is_err() {
+        // No local transaction is open in a mirrored log, but a mirrored one may have the same producer ID.
+        let (_, leader) = state.as_leader_in(leader_epoch).map_err(|error| error.code())?;
+        let last = leader.high_watermark().plus(-1);
+        return Ok(MarkerAppended { epoch: leader.leader_epoch(), last, needs_sync: false });
+    }
     // Read under the lock, so that the marker is not older than the batch before it.
     let (now, wall) = (plane.options.clock.now(), plane.options.clock.wall());
     let appended =

@@ -241,7 +241,7 @@ impl Log {
 
     /// Verifies the CRCs and the offset order of the complete batches in `bytes`. Returns their headers and
     /// total length.
-    fn validate_fetched(&self, bytes: &[u8]) -> Result<(Vec<BatchHeader>, usize), AppendError> {
+    pub(super) fn validate_fetched(&self, bytes: &[u8]) -> Result<(Vec<BatchHeader>, usize), AppendError> {
         let mut end = self.end_offset;
         let mut len = 0;
         let mut headers = Vec::new();

@@ -11,6 +11,7 @@
 //! | list, restore, purge the trash | Describe on each topic; Read on the old topic and Create on the new one; Delete |
 //! | summary | none; it covers the topics with Describe, and lists reassignments with Describe on the cluster |
 //! | schema registry | those of the REST request; between brokers, ClusterAction on a listener for nodes |
+//! | mirrors | DescribeConfigs on the cluster to describe them, and otherwise Alter on the cluster |
 //! | statistics | Describe on the cluster for the node's history, and otherwise on each topic and group |
 //!
 //! Apart from taking samples, all work is done on request, so that diagnosis costs an undisturbed node nothing.
@@ -35,7 +36,7 @@ use private_rpc::diagnosis::{
 use wire::messages::{DescribeClusterRequest, DescribeClusterResponse, text};
 
 use crate::context::NodeContext;
-use crate::{console_peers, restart_risk, schema_registry};
+use crate::{console_peers, mirrors, restart_risk, schema_registry};
 pub use facts::{release, set_release};
 
 /// An error code with its message.
@@ -117,6 +118,11 @@ async fn perform(
             response.registry = Box::pin(schema_registry::handle(context, &ctx, request)).await?;
             return Ok(());
         }
+        operation::DESCRIBE_MIRRORS..=operation::DELETE_MIRROR => {
+            let request = (request.operation, request.mirror.unwrap_or_default());
+            response.mirror = Box::pin(mirrors::handle(context, &ctx, request)).await?;
+            return Ok(());
+        }
         operation::FACTS | operation::PROBE if is_node() => {}
         operation::LIST_LOG | operation::READ_LOG if !request.topic.is_empty() => {
             let denied = |code| (code, "this needs Describe on the topic".to_owned());
@@ -132,8 +138,9 @@ async fn perform(
     match request.operation {
         operation::FACTS => {
             let registry = Box::pin(schema_registry::facts(context, &ctx)).await;
+            let mirror_problems = mirrors::problems(context, &ctx);
             let facts = context.blocking.run(move || facts::collect(&node, &ctx)).await;
-            response.facts = Some(NodeFacts { registry, ..facts });
+            response.facts = Some(NodeFacts { registry, mirror_problems, ..facts });
         }
         operation::PROBE => response.probe = Some(probe::run(context, &request).await?),
         operation::LIST_LOG => {

@@ -29,6 +29,8 @@ pub struct DiagnosisRequest {
     pub sender_secret: Option<String>,
     /// In every version, tag 14, default null.
     pub registry: Option<RegistryRequest>,
+    /// In every version, tag 15, default null.
+    pub mirror: Option<MirrorRequest>,
 }
 
 impl Message for DiagnosisRequest {
@@ -67,6 +69,9 @@ impl Wire for DiagnosisRequest {
         if self.registry.is_some() {
             tags.put(14, &self.registry, form)?;
         }
+        if self.mirror.is_some() {
+            tags.put(15, &self.mirror, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -85,6 +90,7 @@ impl Wire for DiagnosisRequest {
             trash: None,
             sender_secret: None,
             registry: None,
+            mirror: None,
         };
         reader.tags(form, |tag, reader| {
             match tag {
@@ -94,6 +100,7 @@ impl Wire for DiagnosisRequest {
                 12 => record.trash = Wire::get(form, reader)?,
                 13 => record.sender_secret = Wire::get(form, reader)?,
                 14 => record.registry = Wire::get(form, reader)?,
+                15 => record.mirror = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -143,6 +150,8 @@ pub struct DiagnosisResponse {
     pub sender: Option<SenderCheck>,
     /// In every version, tag 17, default null.
     pub registry: Option<RegistryResponse>,
+    /// In every version, tag 18, default null.
+    pub mirror: Option<MirrorResponse>,
 }
 
 impl Message for DiagnosisResponse {
@@ -203,6 +212,9 @@ impl Wire for DiagnosisResponse {
         if self.registry.is_some() {
             tags.put(17, &self.registry, form)?;
         }
+        if self.mirror.is_some() {
+            tags.put(18, &self.mirror, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -227,6 +239,7 @@ impl Wire for DiagnosisResponse {
             restore: None,
             sender: None,
             registry: None,
+            mirror: None,
         };
         reader.tags(form, |tag, reader| {
             match tag {
@@ -244,6 +257,7 @@ impl Wire for DiagnosisResponse {
                 15 => record.restore = Wire::get(form, reader)?,
                 16 => record.sender = Wire::get(form, reader)?,
                 17 => record.registry = Wire::get(form, reader)?,
+                18 => record.mirror = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -283,6 +297,8 @@ pub struct NodeFacts {
     pub console: Option<ConsoleFacts>,
     /// In every version, tag 3, default null.
     pub registry: Option<RegistryFacts>,
+    /// In every version, tag 4.
+    pub mirror_problems: Vec<MirrorProblem>,
 }
 
 impl Wire for NodeFacts {
@@ -312,6 +328,9 @@ impl Wire for NodeFacts {
         if self.registry.is_some() {
             tags.put(3, &self.registry, form)?;
         }
+        if !self.mirror_problems.is_empty() {
+            tags.put(4, &self.mirror_problems, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -331,6 +350,7 @@ impl Wire for NodeFacts {
             quorum: None,
             console: None,
             registry: None,
+            mirror_problems: Vec::new(),
         };
         reader.tags(form, |tag, reader| {
             match tag {
@@ -338,6 +358,7 @@ impl Wire for NodeFacts {
                 1 => record.quorum = Wire::get(form, reader)?,
                 2 => record.console = Wire::get(form, reader)?,
                 3 => record.registry = Wire::get(form, reader)?,
+                4 => record.mirror_problems = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -2380,10 +2401,12 @@ pub struct RegistryResponse {
     pub leader_epoch: i32,
     /// In every version.
     pub has_diverged: bool,
+    /// In every version.
+    pub start_offset: i64,
 }
 
 impl Wire for RegistryResponse {
-    const SIZE_MIN: usize = <i16 as Wire>::SIZE_MIN + <Vec<u8> as Wire>::SIZE_MIN + <Uuid as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN;
+    const SIZE_MIN: usize = <i16 as Wire>::SIZE_MIN + <Vec<u8> as Wire>::SIZE_MIN + <Uuid as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN;
 
     fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         self.status.put(form, out)?;
@@ -2392,6 +2415,7 @@ impl Wire for RegistryResponse {
         self.offset.put(form, out)?;
         self.leader_epoch.put(form, out)?;
         self.has_diverged.put(form, out)?;
+        self.start_offset.put(form, out)?;
         Tags::default().finish(form, out)
     }
 
@@ -2403,6 +2427,7 @@ impl Wire for RegistryResponse {
             offset: Wire::get(form, reader)?,
             leader_epoch: Wire::get(form, reader)?,
             has_diverged: Wire::get(form, reader)?,
+            start_offset: Wire::get(form, reader)?,
         };
         reader.tags(form, |_, _| Ok(false))?;
         Ok(record)
@@ -2411,4 +2436,695 @@ impl Wire for RegistryResponse {
 
 impl NullableStruct for RegistryResponse {
     const IS_TAGGED: bool = true;
+}
+
+/// A message, version 0.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SchemaIdReservation {
+    /// In every version.
+    pub topic_id: Uuid,
+    /// In every version.
+    pub leader_epoch: i32,
+    /// In every version.
+    pub ids: Vec<HighestSchemaId>,
+}
+
+impl Message for SchemaIdReservation {
+    const NAME: &'static str = "SchemaIdReservation";
+    const VERSIONS: RangeInclusive<i16> = 0..=0;
+    const FLEXIBLE_FROM: Option<i16> = Some(0);
+}
+
+impl Wire for SchemaIdReservation {
+    const SIZE_MIN: usize = <Uuid as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <Vec<HighestSchemaId> as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.topic_id.put(form, out)?;
+        self.leader_epoch.put(form, out)?;
+        self.ids.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            topic_id: Wire::get(form, reader)?,
+            leader_epoch: Wire::get(form, reader)?,
+            ids: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HighestSchemaId {
+    /// In every version.
+    pub context: String,
+    /// In every version.
+    pub id: i32,
+}
+
+impl Wire for HighestSchemaId {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.context.put(form, out)?;
+        self.id.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            context: Wire::get(form, reader)?,
+            id: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MirrorRequest {
+    /// In every version.
+    pub name: String,
+    /// In every version.
+    pub topics: Vec<String>,
+    /// In every version.
+    pub source: Vec<MirrorEntry>,
+    /// In every version.
+    pub options: Vec<MirrorEntry>,
+    /// In every version.
+    pub is_dry_run: bool,
+    /// In every version.
+    pub takes_over: bool,
+    /// In every version.
+    pub truncates: bool,
+    /// In every version.
+    pub partition: i32,
+    /// In every version.
+    pub offset: i64,
+}
+
+impl Wire for MirrorRequest {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <Vec<String> as Wire>::SIZE_MIN + <Vec<MirrorEntry> as Wire>::SIZE_MIN + <Vec<MirrorEntry> as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.name.put(form, out)?;
+        self.topics.put(form, out)?;
+        self.source.put(form, out)?;
+        self.options.put(form, out)?;
+        self.is_dry_run.put(form, out)?;
+        self.takes_over.put(form, out)?;
+        self.truncates.put(form, out)?;
+        self.partition.put(form, out)?;
+        self.offset.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            name: Wire::get(form, reader)?,
+            topics: Wire::get(form, reader)?,
+            source: Wire::get(form, reader)?,
+            options: Wire::get(form, reader)?,
+            is_dry_run: Wire::get(form, reader)?,
+            takes_over: Wire::get(form, reader)?,
+            truncates: Wire::get(form, reader)?,
+            partition: Wire::get(form, reader)?,
+            offset: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl NullableStruct for MirrorRequest {
+    const IS_TAGGED: bool = true;
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MirrorEntry {
+    /// In every version.
+    pub name: String,
+    /// In every version.
+    pub value: String,
+}
+
+impl Wire for MirrorEntry {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.name.put(form, out)?;
+        self.value.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            name: Wire::get(form, reader)?,
+            value: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MirrorResponse {
+    /// In every version.
+    pub mirrors: Vec<MirrorStatus>,
+    /// In every version.
+    pub topics: Vec<MirrorTopicSummary>,
+    /// In every version.
+    pub notes: Vec<String>,
+    /// In every version.
+    pub blockers: Vec<String>,
+    /// In every version.
+    pub verification: MirrorVerification,
+}
+
+impl Wire for MirrorResponse {
+    const SIZE_MIN: usize = <Vec<MirrorStatus> as Wire>::SIZE_MIN + <Vec<MirrorTopicSummary> as Wire>::SIZE_MIN + <Vec<String> as Wire>::SIZE_MIN + <Vec<String> as Wire>::SIZE_MIN + <MirrorVerification as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.mirrors.put(form, out)?;
+        self.topics.put(form, out)?;
+        self.notes.put(form, out)?;
+        self.blockers.put(form, out)?;
+        self.verification.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            mirrors: Wire::get(form, reader)?,
+            topics: Wire::get(form, reader)?,
+            notes: Wire::get(form, reader)?,
+            blockers: Wire::get(form, reader)?,
+            verification: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl NullableStruct for MirrorResponse {
+    const IS_TAGGED: bool = true;
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MirrorTopicSummary {
+    /// In every version.
+    pub name: String,
+    /// In every version.
+    pub partitions: i32,
+    /// In every version, default -1.
+    pub offsets: i64,
+}
+
+impl Default for MirrorTopicSummary {
+    fn default() -> Self {
+        Self {
+            name: String::new(),
+            partitions: 0,
+            offsets: -1,
+        }
+    }
+}
+
+impl Wire for MirrorTopicSummary {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.name.put(form, out)?;
+        self.partitions.put(form, out)?;
+        self.offsets.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            name: Wire::get(form, reader)?,
+            partitions: Wire::get(form, reader)?,
+            offsets: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MirrorVerification {
+    /// In every version.
+    pub next_offset: i64,
+    /// In every version.
+    pub end_offset: i64,
+    /// In every version.
+    pub records: i64,
+    /// In every version.
+    pub unmatched: i64,
+    /// In every version.
+    pub difference: String,
+}
+
+impl Wire for MirrorVerification {
+    const SIZE_MIN: usize = <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.next_offset.put(form, out)?;
+        self.end_offset.put(form, out)?;
+        self.records.put(form, out)?;
+        self.unmatched.put(form, out)?;
+        self.difference.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            next_offset: Wire::get(form, reader)?,
+            end_offset: Wire::get(form, reader)?,
+            records: Wire::get(form, reader)?,
+            unmatched: Wire::get(form, reader)?,
+            difference: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MirrorStatus {
+    /// In every version.
+    pub name: String,
+    /// In every version.
+    pub source_cluster_id: String,
+    /// In every version.
+    pub bootstrap_servers: String,
+    /// In every version.
+    pub options: Vec<MirrorEntry>,
+    /// In every version.
+    pub is_closed: bool,
+    /// In every version.
+    pub owner: i32,
+    /// In every version.
+    pub error: String,
+    /// In every version.
+    pub notes: Vec<String>,
+    /// In every version.
+    pub groups: i32,
+    /// In every version, default -1.
+    pub offsets_synced_at: i64,
+    /// In every version.
+    pub partitions: Vec<MirrorPartitionStatus>,
+}
+
+impl Default for MirrorStatus {
+    fn default() -> Self {
+        Self {
+            name: String::new(),
+            source_cluster_id: String::new(),
+            bootstrap_servers: String::new(),
+            options: Vec::new(),
+            is_closed: false,
+            owner: 0,
+            error: String::new(),
+            notes: Vec::new(),
+            groups: 0,
+            offsets_synced_at: -1,
+            partitions: Vec::new(),
+        }
+    }
+}
+
+impl Wire for MirrorStatus {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <Vec<MirrorEntry> as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <Vec<String> as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <Vec<MirrorPartitionStatus> as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.name.put(form, out)?;
+        self.source_cluster_id.put(form, out)?;
+        self.bootstrap_servers.put(form, out)?;
+        self.options.put(form, out)?;
+        self.is_closed.put(form, out)?;
+        self.owner.put(form, out)?;
+        self.error.put(form, out)?;
+        self.notes.put(form, out)?;
+        self.groups.put(form, out)?;
+        self.offsets_synced_at.put(form, out)?;
+        self.partitions.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            name: Wire::get(form, reader)?,
+            source_cluster_id: Wire::get(form, reader)?,
+            bootstrap_servers: Wire::get(form, reader)?,
+            options: Wire::get(form, reader)?,
+            is_closed: Wire::get(form, reader)?,
+            owner: Wire::get(form, reader)?,
+            error: Wire::get(form, reader)?,
+            notes: Wire::get(form, reader)?,
+            groups: Wire::get(form, reader)?,
+            offsets_synced_at: Wire::get(form, reader)?,
+            partitions: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MirrorPartitionStatus {
+    /// In every version.
+    pub topic: String,
+    /// In every version.
+    pub partition: i32,
+    /// In every version.
+    pub leader: i32,
+    /// In every version.
+    pub state: i8,
+    /// In every version.
+    pub needs_comparison: bool,
+    /// In every version.
+    pub failure: String,
+    /// In every version, default -1.
+    pub diverged_at: i64,
+    /// In every version.
+    pub missed_offsets: i64,
+    /// In every version, default -1.
+    pub promoted_end: i64,
+    /// In every version, default -1.
+    pub end_offset: i64,
+    /// In every version, default -1.
+    pub source_end_offset: i64,
+    /// In every version, default -1.
+    pub contact_at: i64,
+    /// In every version.
+    pub is_current: bool,
+    /// In every version, default -1.
+    pub lag_ms: i64,
+    /// In every version.
+    pub open_transactions: i32,
+    /// In every version.
+    pub error: String,
+}
+
+impl Default for MirrorPartitionStatus {
+    fn default() -> Self {
+        Self {
+            topic: String::new(),
+            partition: 0,
+            leader: 0,
+            state: 0,
+            needs_comparison: false,
+            failure: String::new(),
+            diverged_at: -1,
+            missed_offsets: 0,
+            promoted_end: -1,
+            end_offset: -1,
+            source_end_offset: -1,
+            contact_at: -1,
+            is_current: false,
+            lag_ms: -1,
+            open_transactions: 0,
+            error: String::new(),
+        }
+    }
+}
+
+impl Wire for MirrorPartitionStatus {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i8 as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.topic.put(form, out)?;
+        self.partition.put(form, out)?;
+        self.leader.put(form, out)?;
+        self.state.put(form, out)?;
+        self.needs_comparison.put(form, out)?;
+        self.failure.put(form, out)?;
+        self.diverged_at.put(form, out)?;
+        self.missed_offsets.put(form, out)?;
+        self.promoted_end.put(form, out)?;
+        self.end_offset.put(form, out)?;
+        self.source_end_offset.put(form, out)?;
+        self.contact_at.put(form, out)?;
+        self.is_current.put(form, out)?;
+        self.lag_ms.put(form, out)?;
+        self.open_transactions.put(form, out)?;
+        self.error.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            topic: Wire::get(form, reader)?,
+            partition: Wire::get(form, reader)?,
+            leader: Wire::get(form, reader)?,
+            state: Wire::get(form, reader)?,
+            needs_comparison: Wire::get(form, reader)?,
+            failure: Wire::get(form, reader)?,
+            diverged_at: Wire::get(form, reader)?,
+            missed_offsets: Wire::get(form, reader)?,
+            promoted_end: Wire::get(form, reader)?,
+            end_offset: Wire::get(form, reader)?,
+            source_end_offset: Wire::get(form, reader)?,
+            contact_at: Wire::get(form, reader)?,
+            is_current: Wire::get(form, reader)?,
+            lag_ms: Wire::get(form, reader)?,
+            open_transactions: Wire::get(form, reader)?,
+            error: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MirrorProblem {
+    /// In every version.
+    pub kind: String,
+    /// In every version.
+    pub is_error: bool,
+    /// In every version.
+    pub message: String,
+    /// In every version.
+    pub fix: String,
+}
+
+impl Wire for MirrorProblem {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.kind.put(form, out)?;
+        self.is_error.put(form, out)?;
+        self.message.put(form, out)?;
+        self.fix.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            kind: Wire::get(form, reader)?,
+            is_error: Wire::get(form, reader)?,
+            message: Wire::get(form, reader)?,
+            fix: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+/// A message, version 0.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MirrorChange {
+    /// In every version.
+    pub operation: i8,
+    /// In every version.
+    pub request: MirrorRequest,
+    /// In every version.
+    pub source_cluster_id: String,
+    /// In every version.
+    pub topics: Vec<SourceTopic>,
+    /// In every version.
+    pub has_acls: bool,
+    /// In every version.
+    pub acls: Vec<SourceAcl>,
+    /// In every version.
+    pub reports: Vec<MirrorReport>,
+}
+
+impl Message for MirrorChange {
+    const NAME: &'static str = "MirrorChange";
+    const VERSIONS: RangeInclusive<i16> = 0..=0;
+    const FLEXIBLE_FROM: Option<i16> = Some(0);
+}
+
+impl Wire for MirrorChange {
+    const SIZE_MIN: usize = <i8 as Wire>::SIZE_MIN + <MirrorRequest as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <Vec<SourceTopic> as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <Vec<SourceAcl> as Wire>::SIZE_MIN + <Vec<MirrorReport> as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.operation.put(form, out)?;
+        self.request.put(form, out)?;
+        self.source_cluster_id.put(form, out)?;
+        self.topics.put(form, out)?;
+        self.has_acls.put(form, out)?;
+        self.acls.put(form, out)?;
+        self.reports.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            operation: Wire::get(form, reader)?,
+            request: Wire::get(form, reader)?,
+            source_cluster_id: Wire::get(form, reader)?,
+            topics: Wire::get(form, reader)?,
+            has_acls: Wire::get(form, reader)?,
+            acls: Wire::get(form, reader)?,
+            reports: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SourceTopic {
+    /// In every version.
+    pub name: String,
+    /// In every version.
+    pub topic_id: Uuid,
+    /// In every version.
+    pub partitions: i32,
+    /// In every version.
+    pub replication_factor: i16,
+    /// In every version.
+    pub configs: Vec<MirrorEntry>,
+}
+
+impl Wire for SourceTopic {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <Uuid as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i16 as Wire>::SIZE_MIN + <Vec<MirrorEntry> as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.name.put(form, out)?;
+        self.topic_id.put(form, out)?;
+        self.partitions.put(form, out)?;
+        self.replication_factor.put(form, out)?;
+        self.configs.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            name: Wire::get(form, reader)?,
+            topic_id: Wire::get(form, reader)?,
+            partitions: Wire::get(form, reader)?,
+            replication_factor: Wire::get(form, reader)?,
+            configs: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SourceAcl {
+    /// In every version.
+    pub resource_type: i8,
+    /// In every version.
+    pub resource_name: String,
+    /// In every version.
+    pub pattern_type: i8,
+    /// In every version.
+    pub principal: String,
+    /// In every version.
+    pub host: String,
+    /// In every version.
+    pub operation: i8,
+    /// In every version.
+    pub permission_type: i8,
+}
+
+impl Wire for SourceAcl {
+    const SIZE_MIN: usize = <i8 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i8 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i8 as Wire>::SIZE_MIN + <i8 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.resource_type.put(form, out)?;
+        self.resource_name.put(form, out)?;
+        self.pattern_type.put(form, out)?;
+        self.principal.put(form, out)?;
+        self.host.put(form, out)?;
+        self.operation.put(form, out)?;
+        self.permission_type.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            resource_type: Wire::get(form, reader)?,
+            resource_name: Wire::get(form, reader)?,
+            pattern_type: Wire::get(form, reader)?,
+            principal: Wire::get(form, reader)?,
+            host: Wire::get(form, reader)?,
+            operation: Wire::get(form, reader)?,
+            permission_type: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MirrorReport {
+    /// In every version.
+    pub topic_id: Uuid,
+    /// In every version.
+    pub partition: i32,
+    /// In every version.
+    pub leader_epoch: i32,
+    /// In every version.
+    pub kind: i8,
+    /// In every version.
+    pub from: i64,
+    /// In every version.
+    pub to: i64,
+}
+
+impl Wire for MirrorReport {
+    const SIZE_MIN: usize = <Uuid as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i8 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.topic_id.put(form, out)?;
+        self.partition.put(form, out)?;
+        self.leader_epoch.put(form, out)?;
+        self.kind.put(form, out)?;
+        self.from.put(form, out)?;
+        self.to.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            topic_id: Wire::get(form, reader)?,
+            partition: Wire::get(form, reader)?,
+            leader_epoch: Wire::get(form, reader)?,
+            kind: Wire::get(form, reader)?,
+            from: Wire::get(form, reader)?,
+            to: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
 }

@@ -1824,6 +1824,14 @@ pub struct NoOpRecord {
     pub deleted_topic: Option<DeletedTopic>,
     /// In every version, tag 9001, default null.
     pub purge: Option<TrashPurge>,
+    /// In every version, tag 9002.
+    pub mirrors: Vec<Mirror>,
+    /// In every version, tag 9003.
+    pub mirrored_topics: Vec<MirroredTopic>,
+    /// In every version, tag 9004.
+    pub mirrored_partitions: Vec<MirroredPartition>,
+    /// In every version, tag 9005.
+    pub schema_ids: Vec<ReservedSchemaId>,
 }
 
 impl Message for NoOpRecord {
@@ -1843,6 +1851,18 @@ impl Wire for NoOpRecord {
         if self.purge.is_some() {
             tags.put(9001, &self.purge, form)?;
         }
+        if !self.mirrors.is_empty() {
+            tags.put(9002, &self.mirrors, form)?;
+        }
+        if !self.mirrored_topics.is_empty() {
+            tags.put(9003, &self.mirrored_topics, form)?;
+        }
+        if !self.mirrored_partitions.is_empty() {
+            tags.put(9004, &self.mirrored_partitions, form)?;
+        }
+        if !self.schema_ids.is_empty() {
+            tags.put(9005, &self.schema_ids, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -1850,11 +1870,19 @@ impl Wire for NoOpRecord {
         let mut record = Self {
             deleted_topic: None,
             purge: None,
+            mirrors: Vec::new(),
+            mirrored_topics: Vec::new(),
+            mirrored_partitions: Vec::new(),
+            schema_ids: Vec::new(),
         };
         reader.tags(form, |tag, reader| {
             match tag {
                 9000 => record.deleted_topic = Wire::get(form, reader)?,
                 9001 => record.purge = Wire::get(form, reader)?,
+                9002 => record.mirrors = Wire::get(form, reader)?,
+                9003 => record.mirrored_topics = Wire::get(form, reader)?,
+                9004 => record.mirrored_partitions = Wire::get(form, reader)?,
+                9005 => record.schema_ids = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -1870,6 +1898,308 @@ impl Arbitrary for NoOpRecord {
         Self {
             deleted_topic: Arbitrary::arbitrary(form, random),
             purge: Arbitrary::arbitrary(form, random),
+            mirrors: Arbitrary::arbitrary(form, random),
+            mirrored_topics: Arbitrary::arbitrary(form, random),
+            mirrored_partitions: Arbitrary::arbitrary(form, random),
+            schema_ids: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(serde::Serialize)]
+pub struct ReservedSchemaId {
+    /// In every version.
+    pub context: String,
+    /// In every version.
+    pub id: i32,
+}
+
+impl Wire for ReservedSchemaId {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.context.put(form, out)?;
+        self.id.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            context: Wire::get(form, reader)?,
+            id: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for ReservedSchemaId {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            context: Arbitrary::arbitrary(form, random),
+            id: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(serde::Serialize)]
+pub struct Mirror {
+    /// In every version.
+    pub name: String,
+    /// In every version.
+    pub source_cluster_id: String,
+    /// In every version.
+    pub source: Vec<MirrorSetting>,
+    /// In every version.
+    pub options: Vec<MirrorSetting>,
+    /// In every version.
+    pub is_closed: bool,
+    /// In every version.
+    pub is_deleted: bool,
+}
+
+impl Wire for Mirror {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <Vec<MirrorSetting> as Wire>::SIZE_MIN + <Vec<MirrorSetting> as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.name.put(form, out)?;
+        self.source_cluster_id.put(form, out)?;
+        self.source.put(form, out)?;
+        self.options.put(form, out)?;
+        self.is_closed.put(form, out)?;
+        self.is_deleted.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            name: Wire::get(form, reader)?,
+            source_cluster_id: Wire::get(form, reader)?,
+            source: Wire::get(form, reader)?,
+            options: Wire::get(form, reader)?,
+            is_closed: Wire::get(form, reader)?,
+            is_deleted: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for Mirror {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            name: Arbitrary::arbitrary(form, random),
+            source_cluster_id: Arbitrary::arbitrary(form, random),
+            source: Arbitrary::arbitrary(form, random),
+            options: Arbitrary::arbitrary(form, random),
+            is_closed: Arbitrary::arbitrary(form, random),
+            is_deleted: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(serde::Serialize)]
+pub struct MirrorSetting {
+    /// In every version.
+    pub name: String,
+    /// In every version.
+    pub value: String,
+}
+
+impl Wire for MirrorSetting {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.name.put(form, out)?;
+        self.value.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            name: Wire::get(form, reader)?,
+            value: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for MirrorSetting {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            name: Arbitrary::arbitrary(form, random),
+            value: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(serde::Serialize)]
+pub struct MirroredTopic {
+    /// In every version.
+    pub topic_id: Uuid,
+    /// In every version.
+    pub mirror: String,
+    /// In every version.
+    pub source_topic_id: Uuid,
+    /// In every version.
+    pub state: i8,
+    /// In every version.
+    pub syncs_offsets_from: i64,
+}
+
+impl Wire for MirroredTopic {
+    const SIZE_MIN: usize = <Uuid as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <Uuid as Wire>::SIZE_MIN + <i8 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.topic_id.put(form, out)?;
+        self.mirror.put(form, out)?;
+        self.source_topic_id.put(form, out)?;
+        self.state.put(form, out)?;
+        self.syncs_offsets_from.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            topic_id: Wire::get(form, reader)?,
+            mirror: Wire::get(form, reader)?,
+            source_topic_id: Wire::get(form, reader)?,
+            state: Wire::get(form, reader)?,
+            syncs_offsets_from: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for MirroredTopic {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            topic_id: Arbitrary::arbitrary(form, random),
+            mirror: Arbitrary::arbitrary(form, random),
+            source_topic_id: Arbitrary::arbitrary(form, random),
+            state: Arbitrary::arbitrary(form, random),
+            syncs_offsets_from: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(serde::Serialize)]
+pub struct MirroredPartition {
+    /// In every version.
+    pub topic_id: Uuid,
+    /// In every version.
+    pub partition: i32,
+    /// In every version.
+    pub needs_comparison: bool,
+    /// In every version.
+    pub failure: String,
+    /// In every version, default -1.
+    pub diverged_at: i64,
+    /// In every version.
+    pub missed_offsets: i64,
+    /// In every version.
+    pub missed_to: i64,
+    /// In every version, default -1.
+    pub truncated_to: i64,
+    /// In every version.
+    pub truncation_epoch: i32,
+    /// In every version.
+    pub truncated_at: i64,
+    /// In every version, default -1.
+    pub promoted_end: i64,
+}
+
+impl Default for MirroredPartition {
+    fn default() -> Self {
+        Self {
+            topic_id: Uuid::ZERO,
+            partition: 0,
+            needs_comparison: false,
+            failure: String::new(),
+            diverged_at: -1,
+            missed_offsets: 0,
+            missed_to: 0,
+            truncated_to: -1,
+            truncation_epoch: 0,
+            truncated_at: 0,
+            promoted_end: -1,
+        }
+    }
+}
+
+impl Wire for MirroredPartition {
+    const SIZE_MIN: usize = <Uuid as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.topic_id.put(form, out)?;
+        self.partition.put(form, out)?;
+        self.needs_comparison.put(form, out)?;
+        self.failure.put(form, out)?;
+        self.diverged_at.put(form, out)?;
+        self.missed_offsets.put(form, out)?;
+        self.missed_to.put(form, out)?;
+        self.truncated_to.put(form, out)?;
+        self.truncation_epoch.put(form, out)?;
+        self.truncated_at.put(form, out)?;
+        self.promoted_end.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            topic_id: Wire::get(form, reader)?,
+            partition: Wire::get(form, reader)?,
+            needs_comparison: Wire::get(form, reader)?,
+            failure: Wire::get(form, reader)?,
+            diverged_at: Wire::get(form, reader)?,
+            missed_offsets: Wire::get(form, reader)?,
+            missed_to: Wire::get(form, reader)?,
+            truncated_to: Wire::get(form, reader)?,
+            truncation_epoch: Wire::get(form, reader)?,
+            truncated_at: Wire::get(form, reader)?,
+            promoted_end: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for MirroredPartition {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            topic_id: Arbitrary::arbitrary(form, random),
+            partition: Arbitrary::arbitrary(form, random),
+            needs_comparison: Arbitrary::arbitrary(form, random),
+            failure: Arbitrary::arbitrary(form, random),
+            diverged_at: Arbitrary::arbitrary(form, random),
+            missed_offsets: Arbitrary::arbitrary(form, random),
+            missed_to: Arbitrary::arbitrary(form, random),
+            truncated_to: Arbitrary::arbitrary(form, random),
+            truncation_epoch: Arbitrary::arbitrary(form, random),
+            truncated_at: Arbitrary::arbitrary(form, random),
+            promoted_end: Arbitrary::arbitrary(form, random),
         }
     }
 }

@@ -51,12 +51,12 @@ impl TrashPurge {
 
 impl From<DeletedTopic> for MetadataRecord {
     fn from(topic: DeletedTopic) -> Self {
-        NoOpRecord { deleted_topic: Some(topic), purge: None }.into()
+        NoOpRecord { deleted_topic: Some(topic), ..NoOpRecord::default() }.into()
     }
 }
 
 impl From<TrashPurge> for MetadataRecord {
     fn from(purge: TrashPurge) -> Self {
-        NoOpRecord { deleted_topic: None, purge: Some(purge) }.into()
+        NoOpRecord { purge: Some(purge), ..NoOpRecord::default() }.into()
     }
 }

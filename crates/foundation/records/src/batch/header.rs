@@ -221,6 +221,11 @@ impl BatchHeader {
         self.attributes & CONTROL != 0
     }
 
+    /// Whether this batch of a partition's log is a [producer reset](crate::batch::producer_reset).
+    pub fn is_producer_reset(&self) -> bool {
+        self.is_control() && self.producer_id < 0
+    }
+
     /// Whether the base timestamp is a delete horizon: the time after which tombstones may be removed
     /// (KIP-534).
     pub fn has_delete_horizon(&self) -> bool {

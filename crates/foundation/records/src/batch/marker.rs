@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Readers skip other control records, such as those of the metadata log, and batches that compaction has
-//! emptied.
+//! emptied. That includes Kastle's producer reset, which ends the mirrored part of a log.
 
 use model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
@@ -18,6 +18,8 @@ use crate::batch::split::BatchRef;
 
 const ABORT: i16 = 0;
 const COMMIT: i16 = 1;
+/// Far from Kafka's types, which count from 0.
+const PRODUCER_RESET: i16 = 0x4b52;
 const VALUE_VERSION: i16 = 0;
 /// Markers have no sequence number.
 const NO_SEQUENCE: i32 = -1;
@@ -31,6 +33,15 @@ pub struct EndMarker {
     pub commit: bool,
     /// The epoch of the transaction coordinator that wrote the marker.
     pub coordinator_epoch: i32,
+}
+
+/// Encodes the control batch after which a log has no producer state. It is the only one without a producer ID.
+pub fn producer_reset(now: Timestamp, offset: Offset, epoch: LeaderEpoch) -> Vec<u8> {
+    let (mut builder, mut bytes) = (BatchBuilder::new(offset, epoch).control(), Vec::new());
+    let (key, value) = (control_key(PRODUCER_RESET), VALUE_VERSION.to_be_bytes());
+    builder.push(&NewRecord { timestamp: now, key: Some(&key), value: Some(&value), ..NewRecord::default() });
+    builder.finish(&mut bytes).expect("an uncompressed batch always encodes");
+    bytes
 }
 
 impl EndMarker {

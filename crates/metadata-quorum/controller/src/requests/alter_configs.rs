@@ -173,6 +173,14 @@ fn validate(
             TopicName::new(name)?;
             config::alter::topic(existing, after, &view.layers())?;
             config::alter::registry_topic(name, existing, after)?;
+            if let Some(mirror) = view.image.mirror_of(name) {
+                let options = mirror::MirrorOptions::parse(&mirror.options).unwrap_or_default();
+                let is_synced =
+                    |key: &&str| options.syncs_config(key) && existing.get(*key) != after.get(*key);
+                if let Some(key) = mirror::SYNCED_CONFIGS.into_iter().find(is_synced) {
+                    return Err(AlterConfigsError::Mirrored { key, mirror: mirror.name.clone() });
+                }
+            }
             let exists = view.image.topic(name);
             exists.map(drop).ok_or_else(|| AlterConfigsError::UnknownTopic(name.to_owned()))
         }

@@ -96,7 +96,7 @@ fn key(acl: &AccessControlEntryRecord) -> AclKey<'_> {
     (acl.resource_type, resource, acl.pattern_type, principal, host, acl.operation, acl.permission_type)
 }
 
-fn validate(
+pub(super) fn validate(
     creation: &AclCreation,
     level: MetadataVersion,
 ) -> Result<AccessControlEntryRecord, CreateAclError> {

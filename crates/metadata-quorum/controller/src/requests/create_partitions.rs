@@ -59,6 +59,9 @@ pub enum CreatePartitionsError {
     /// The topic is that of the schema registry.
     #[error("The schema registry's topic must keep its one partition.")]
     RegistryTopic,
+    /// The topic is read-only.
+    #[error("Mirror '{0}' copies the topic. Add the partitions at its source.")]
+    Mirrored(String),
 }
 
 impl CreatePartitionsError {
@@ -70,7 +73,7 @@ impl CreatePartitionsError {
             Self::Same(_) | Self::Fewer { .. } => ErrorCode::InvalidPartitions,
             Self::Assignments { .. } => ErrorCode::InvalidReplicaAssignment,
             Self::Layout(error) => error.code(),
-            Self::TooMany | Self::RegistryTopic => ErrorCode::PolicyViolation,
+            Self::TooMany | Self::RegistryTopic | Self::Mirrored(_) => ErrorCode::PolicyViolation,
         }
     }
 }
@@ -91,6 +94,8 @@ pub fn decide(
         }
         let added = if duplicates.contains(topic.name.as_str()) {
             Err(CreatePartitionsError::Duplicate)
+        } else if let Some(mirror) = view.image.mirror_of(&topic.name) {
+            Err(CreatePartitionsError::Mirrored(mirror.name.clone()))
         } else {
             add(view, topic, records.len(), rng.next_u64())
         };
@@ -113,7 +118,7 @@ pub fn decide(
     Decision::new(records, CreatePartitionsResponse::default().with_results(results))
 }
 
-fn add(
+pub(super) fn add(
     view: &ControllerView<'_>,
     topic: &CreatePartitionsTopic,
     already_added: usize,

@@ -27,6 +27,16 @@ pub enum DeleteTopicError {
     /// `deletion.protection.enable` is true.
     #[error("Topic '{0}' is protected. To delete it, first set {DELETION_PROTECTION}=false on the topic.")]
     Protected(String),
+    /// A restore would make the topic writable without a promotion.
+    #[error(
+        "Mirror '{mirror}' copies topic '{topic}'. To delete it, first run `kastle mirrors failover {mirror} --topic {topic}`."
+    )]
+    Mirrored {
+        /// The topic's name.
+        topic: String,
+        /// The mirror's name.
+        mirror: String,
+    },
     /// Both a name and an id were given.
     #[error("You may not specify both topic name and topic id.")]
     NameAndId,
@@ -55,7 +65,7 @@ impl DeleteTopicError {
     pub fn code(&self) -> ErrorCode {
         match self {
             Self::Disabled { has_code: true } => ErrorCode::TopicDeletionDisabled,
-            Self::Protected(_) => ErrorCode::PolicyViolation,
+            Self::Protected(_) | Self::Mirrored { .. } => ErrorCode::PolicyViolation,
             Self::UnknownName => ErrorCode::UnknownTopicOrPartition,
             Self::UnknownId => ErrorCode::UnknownTopicId,
             _ => ErrorCode::InvalidRequest,
@@ -137,6 +147,9 @@ impl Duplicates {
 
 fn check_protection(view: &ControllerView<'_>, id: TopicId) -> Result<TopicId, DeleteTopicError> {
     let name = view.image.topic_by_id(id).map_or("", |topic| topic.name.as_str());
+    if let Some(mirror) = view.image.mirror_of(name) {
+        return Err(DeleteTopicError::Mirrored { topic: name.to_owned(), mirror: mirror.name.clone() });
+    }
     match view.image.configs(&ConfigResource::topic(name)).is_some_and(has_deletion_protection) {
         true => Err(DeleteTopicError::Protected(name.to_owned())),
         false => Ok(id),

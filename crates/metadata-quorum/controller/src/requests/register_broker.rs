@@ -23,7 +23,8 @@ use std::collections::BTreeSet;
 use metadata::{BrokerRegistration, PartitionRegistration};
 use model::{BrokerEpoch, DirectoryId, ErrorCode, IncarnationId, Mutant, NodeId, private_tags};
 use record_schemas::metadata::{
-    BrokerEndpoint, BrokerFeature, ChangeCause, MetadataRecord, PartitionChangeRecord, RegisterBrokerRecord,
+    BrokerEndpoint, BrokerFeature, ChangeCause, MetadataRecord, PRIVATE_RECORDS_FEATURE,
+    PartitionChangeRecord, RegisterBrokerRecord,
 };
 use wire::inventory::{self, Coverage};
 use wire::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse, from_wire_uuid, to_wire_uuid};
@@ -322,7 +323,9 @@ fn check_features(
     if supported(METADATA_VERSION).is_none() {
         return Err(RegisterBrokerError::NoMetadataVersion);
     }
-    for (name, level) in view.image.features() {
+    // A broker without mirroring would let clients write to mirrored topics.
+    let mirroring = (!view.image.mirrors().is_empty()).then_some((PRIVATE_RECORDS_FEATURE, 1));
+    for (name, level) in view.image.features().chain(mirroring) {
         // A broker that does not list a feature supports only level 0.
         let (min, max) = supported(name)
             .map_or((0, 0), |feature| (feature.min_supported_version, feature.max_supported_version));

@@ -112,6 +112,10 @@ fn in_state(view: &ControllerView<'_>, topic: &DeletedTopic, state: i8) -> Delet
 }
 
 fn restore_in_place(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Vec<MetadataRecord>, ApiError> {
+    if view.image.mirrors().read_only(plan.topic_id).is_some() {
+        let message = format!("Topic '{}' is mirrored. Restore its records into a new topic.", plan.topic);
+        return Err(ApiError::new(ErrorCode::PolicyViolation, message));
+    }
     let change = |restored: &RestoredPartition| {
         let partition = view.image.partition(plan.topic_id, PartitionIndex::new(restored.partition))?;
         let can_lead =

@@ -71,7 +71,11 @@ impl<'a> Reader<'a> {
         if others().next().is_some() {
             self.needs_catch_up.set(true);
         }
-        let hinted = others().find(|context| is_under(&hint.within(context))).map(|context| context.id(id));
+        let hinted = others().find(|context| {
+            let (subject, target) = (hint.within(context), image.resolve_alias(&hint.within(context)));
+            is_under(&subject) || (target.context == **context && is_under(&target))
+        });
+        let hinted = hinted.map(|context| context.id(id));
         hinted
             .or((image.schema(&own).is_some() || image.pins.contains_key(&own)).then_some(own))
             .or_else(|| others().map(|it| it.id(id)).find(|id| image.schema(id).is_some()))

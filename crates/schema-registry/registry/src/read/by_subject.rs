@@ -45,10 +45,13 @@ impl<'a> Reader<'a> {
         &self,
         subject: &Subject,
         selector: VersionSelector,
+        deleted: bool,
     ) -> Result<BTreeSet<SchemaId>> {
         let target = selector.find(self.image, subject, selector != VersionSelector::Latest)?;
-        let referrers =
-            self.image.referrers(&target.key).filter(|it| !it.deleted && self.may_read(&it.key.subject));
+        let referrers = self
+            .image
+            .referrers(&target.key)
+            .filter(|it| (deleted || !it.deleted) && self.may_read(&it.key.subject));
         Ok(referrers.map(|referrer| referrer.id).collect())
     }
 

@@ -85,14 +85,22 @@ impl<'a> Batch<'a> {
     /// Records the meaning that an ID had before this write.
     pub fn pin(&mut self, id: &ContextId, retired: bool) {
         let schema = self.before.schema(id).expect("only an ID that resolves is pinned");
-        let last_versions = self.before.versions_with(id).filter(|_| retired);
-        let subjects = last_versions.map(|it| it.key.subject.name.to_string()).collect();
+        let earlier = self.before.pins.get(id).into_iter().flat_map(|it| it.subjects.iter().cloned());
+        let subjects = BTreeSet::from_iter(earlier.chain(self.former_subjects(id))).into_iter().collect();
         let pin =
             Pin { fingerprint: self.before.fingerprint(&id.context, &schema.definition), retired, subjects };
         // A retirement is always written, because it must follow the records of the versions that it ends.
         if retired || self.after.pins.get(id) != Some(&pin) {
             self.put(Key::Pin(id.clone()), &pin);
         }
+    }
+
+    /// Returns the names of the subjects that lose an ID in this write.
+    fn former_subjects(&self, id: &ContextId) -> impl Iterator<Item = String> {
+        let subjects = self.before.versions_with(id).map(|it| &it.key.subject);
+        subjects
+            .filter(|it| self.after.versions_under(it, id.id).next().is_none())
+            .map(|it| it.name.to_string())
     }
 
     pub fn append(&mut self, record: RegistryRecord) {
@@ -107,7 +115,9 @@ impl<'a> Batch<'a> {
             let (is_retired, had_conflict) =
                 (self.after.schema(&id).is_none(), self.before.has_conflict(&id));
             assert!(had_conflict || !self.after.has_conflict(&id), "a second schema got {id}");
-            if is_retired || had_conflict {
+            // Records name no context, so only the subject's name leads to this one.
+            let loses_subject = !id.context.is_default() && self.former_subjects(&id).next().is_some();
+            if is_retired || had_conflict || loses_subject {
                 self.pin(&id, is_retired);
             }
             if self.after.schema(&id).is_some_and(|now| now != schema) {

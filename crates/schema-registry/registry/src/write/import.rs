@@ -66,10 +66,12 @@ fn schema_for(candidate: &Candidate, id: &ContextId, guid: Option<Guid>) -> Resu
             "a different schema had this ID until it was permanently deleted, and records may still use it",
         ));
     }
-    let mut holders = image.ids_of(schema.guid).filter_map(|id| image.schema(id));
-    if schema.guid != submitted.guid() && holders.any(|holder| holder.definition != *submitted) {
+    // The source's GUID may be ambiguous there too, between its own contexts. One that the first context has wins.
+    let holder = image.ids_of(schema.guid).next().map(|it| &it.context);
+    let is_hidden = schema.guid == submitted.guid() && holder.is_some_and(|it| *it <= id.context);
+    if !is_hidden && image.has_other_meaning(schema.guid, &id.context, submitted) {
         return Err(RegistryError::not_permitted(format_args!(
-            "cannot import GUID {}: a different schema has it",
+            "cannot import GUID {}: a different schema has or had it",
             schema.guid
         )));
     }

@@ -139,22 +139,12 @@ fn shadows(image: &Image, subject: &Subject, id: SchemaId) -> bool {
 
 /// Returns Confluent's GUID, unless that already stands for another schema. It omits the format and the referenced texts.
 fn unambiguous_guid(image: &Image, context: &Context, definition: &SchemaDefinition) -> Guid {
-    let referenced = |context, definition| {
-        let references = image.resolve_references(context, definition).unwrap_or_default();
-        references.into_iter().map(|it| it.text).collect::<Vec<_>>()
-    };
     let guid = definition.guid();
-    let is_unambiguous = image.ids_of(guid).all(|id| {
-        image.schema(id).is_none_or(|holder| {
-            holder.definition == *definition
-                && referenced(&id.context, &holder.definition) == referenced(context, definition)
-        })
-    });
-    if is_unambiguous {
+    if !image.has_other_meaning(guid, context, definition) {
         return guid;
     }
-    let identity = serde_json::to_vec(&(context, SchemaBody::new(definition))).expect("all keys are strings");
-    Guid(Md5::digest(identity).into())
+    let identity = (context, SchemaBody::new(definition), image.fingerprint(context, definition));
+    Guid(Md5::digest(serde_json::to_vec(&identity).expect("all keys are strings")).into())
 }
 
 /// Finds the schema among the subject's soft-deleted versions, or by its GUID in the whole context.

@@ -7,6 +7,7 @@ mod contracts;
 mod deletes;
 mod faults;
 mod http;
+mod meanings;
 mod registration;
 mod settings;
 mod storage;

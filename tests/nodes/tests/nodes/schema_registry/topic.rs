@@ -14,7 +14,7 @@ use wire::messages::{
 use super::{ENABLED, assert_error, diagnose, facts, get, register, schema, settle};
 use crate::restored_offsets::{delete, restore};
 use crate::support::groups::TestGroup;
-use crate::support::records::{configure, create, create_on, next_leader, produce};
+use crate::support::records::{configure, create, create_on, delete_records, next_leader, produce};
 use crate::support::{Client, Cluster, run};
 
 /// Returns a version of the subject `old`, as Confluent's registry stores it.
@@ -164,8 +164,17 @@ fn an_id_that_an_unclean_election_loses_is_reported_and_not_reused() {
         assert_eq!(next_leader(&client, "_schemas", 2).await, 3);
         settle().await;
         assert_eq!(get(&client, "/schemas/ids/2").await["error_code"], 40403);
-        assert_eq!(register(&client, "s", "c").await["id"], 3, "broker 1 has told the new leader");
         assert!(facts(&client).await.error.contains("has lost acknowledged schemas (1)"));
+        // No broker remembers the ID.
+        for node in [3, 1] {
+            cluster.stop(node).await;
+        }
+        for node in [1, 3] {
+            cluster.boot(node).await;
+        }
+        cluster.ready(1).await;
+        cluster.ready(3).await;
+        assert_eq!(register(&cluster.client(1).await, "s", "c").await["id"], 3);
         cluster.stop_all().await;
     });
 }
@@ -179,12 +188,30 @@ fn the_ids_of_a_topic_that_is_gone_are_not_reused_after_a_restart() {
         assert_eq!(register(&client, "s", "a").await["id"], 1);
         configure(&client, 2, "_schemas", "deletion.protection.enable", "false").await;
         delete(&client, "_schemas").await;
-        settle().await;
         cluster.stop(1).await;
         cluster.boot(1).await;
+        cluster.ready(1).await;
         let client = cluster.client(1).await;
         assert_eq!(register(&client, "s", "b").await["id"], 2);
         assert_eq!(get(&client, "/schemas/ids/1").await["error_code"], 40403);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn records_that_were_deleted_before_the_takeover_are_reported() {
+    run(async {
+        let cluster = Cluster::start_configured(3, 3, ENABLED).await;
+        let (client, mut old) = (cluster.client(1).await, TestGroup::new("schema-registry"));
+        old.join(&cluster).await;
+        create_on(&client, "_schemas", &[1, 2, 3], &[]).await;
+        for (version, field) in [(1, "a"), (2, "b")] {
+            produce(&client, "_schemas", -1, stored(version, version, field)).await.expect("it is writable");
+        }
+        assert_eq!(delete_records(&client, "_schemas", 1, 5_000).await, "low 1");
+        settle().await;
+        let findings = get(&client, "/kastle/check").await["findings"].to_string();
+        assert!(findings.contains("the first 1 offsets of _schemas were deleted"), "{findings}");
         cluster.stop_all().await;
     });
 }

@@ -49,6 +49,8 @@ pub fn run(test: impl Future<Output = ()>) {
 /// Nodes 1 to `size`, on hosts `n1`, `n2` and so on.
 pub struct Cluster {
     pub network: PipeNetwork,
+    /// The first letter of its hosts, which also determines its cluster ID.
+    prefix: char,
     /// The number of voters. The other nodes are only brokers.
     voters: i32,
     size: i32,
@@ -95,9 +97,23 @@ impl Cluster {
         extra: &'static str,
         authorizer: Option<Arc<dyn Authorizer>>,
     ) -> Self {
-        let network = PipeNetwork::new();
+        Self::start_on((PipeNetwork::new(), 'n'), (voters, size), extra, authorizer).await
+    }
+
+    /// Starts another cluster of `size` combined nodes on the same network, on hosts `s1`, `s2` and so on.
+    pub async fn start_beside(&self, size: i32, extra: &'static str) -> Self {
+        Self::start_on((self.network.clone(), 's'), (size, size), extra, None).await
+    }
+
+    async fn start_on(
+        (network, prefix): (PipeNetwork, char),
+        (voters, size): (i32, i32),
+        extra: &'static str,
+        authorizer: Option<Arc<dyn Authorizer>>,
+    ) -> Self {
         let mut cluster = Self {
             network,
+            prefix,
             voters,
             size,
             disks: BTreeMap::new(),
@@ -114,8 +130,18 @@ impl Cluster {
         };
         cluster.shared.create_dir_all(Path::new(MOUNT)).expect("the directory is created");
         for id in 1..=size {
-            cluster.network.host(&format!("n{id}"));
-            cluster.disks.insert(id, formatted(id));
+            cluster.network.host(&cluster.host(id));
+            let disk = formatted(id);
+            if prefix != 'n' {
+                let directory = Uuid::from_u128(2_000 + u128::from(id.unsigned_abs()));
+                write_identity(
+                    &disk,
+                    (Uuid::from_u128(u128::from(prefix) << 64), id),
+                    Path::new("/data"),
+                    directory,
+                );
+            }
+            cluster.disks.insert(id, disk);
         }
         for id in 1..=size {
             cluster.boot(id).await;
@@ -124,6 +150,11 @@ impl Cluster {
             cluster.ready(id).await;
         }
         cluster
+    }
+
+    /// Returns the host of node `id`.
+    pub fn host(&self, id: i32) -> String {
+        format!("{}{id}", self.prefix)
     }
 
     /// Starts node `id` on its disk.
@@ -139,7 +170,7 @@ impl Cluster {
         let options = NodeOptions {
             config: self.config(id),
             disk: Arc::new(MountedDisk { local, shared, panics: panics.clone() }),
-            network: Arc::new(self.network.host(&format!("n{id}"))),
+            network: Arc::new(self.network.host(&self.host(id))),
             clock: Arc::new(FaultyClock { clock, panics }),
             seed: self.starts,
             boot: Some(format!(
@@ -189,7 +220,7 @@ impl Cluster {
 
     /// Simulates a crash of node `id`. Its tasks keep running, but without a network.
     pub fn kill(&mut self, id: i32) {
-        self.network.kill(&format!("n{id}"));
+        self.network.kill(&self.host(id));
         self.dead.push(self.nodes.remove(&id).expect("the node is running"));
     }
 
@@ -219,7 +250,7 @@ impl Cluster {
     /// Returns the id of the active controller.
     pub async fn controller(&self) -> i32 {
         let network = self.network.host("client");
-        let connection = Connection::connect(&network, "n1", 9093, &ConnectOptions::default()).await;
+        let connection = Connection::connect(&network, &self.host(1), 9093, &ConnectOptions::default()).await;
         let connection = connection.unwrap_or_else(|error| panic!("{error}"));
         match connection.send(1, DescribeClusterRequest::default().with_endpoint_type(2), TIMEOUT).await {
             Ok(ResponseKind::DescribeCluster(response)) => response.controller_id.0,
@@ -230,7 +261,7 @@ impl Cluster {
     /// Sends raw `bytes` to a port of node `id`. Returns the number of bytes received before the connection
     /// closes.
     pub async fn send_until_closed(&self, id: i32, port: u16, bytes: &[u8]) -> usize {
-        let stream = self.network.host("client").connect(&format!("n{id}"), port).await;
+        let stream = self.network.host("client").connect(&self.host(id), port).await;
         let (mut read, mut write) = stream.and_then(Stream::split).unwrap_or_else(|error| panic!("{error}"));
         // The node may close the connection before the write completes.
         let _ = write.write_all(bytes).await;
@@ -243,7 +274,7 @@ impl Cluster {
 
     /// Sends raw `bytes` to a port of node `id`, waits briefly for any response, and disconnects.
     pub async fn send_and_disconnect(&self, id: i32, port: u16, bytes: &[u8]) {
-        let stream = self.network.host("client").connect(&format!("n{id}"), port).await;
+        let stream = self.network.host("client").connect(&self.host(id), port).await;
         let (mut read, mut write) = stream.and_then(Stream::split).unwrap_or_else(|error| panic!("{error}"));
         let _ = write.write_all(bytes).await;
         let mut received = [0; 4096];
@@ -264,11 +295,13 @@ impl Cluster {
     }
 
     fn config(&self, id: i32) -> NodeConfig {
-        let voters: Vec<String> = (1..=self.voters).map(|id| format!("{id}@n{id}:9093")).collect();
+        let voters: Vec<String> =
+            (1..=self.voters).map(|id| format!("{id}@{}:9093", self.host(id))).collect();
+        let host = self.host(id);
         let (roles, listeners) = if id <= self.voters {
-            ("broker,controller", format!("PLAINTEXT://n{id}:9092,CONTROLLER://n{id}:9093"))
+            ("broker,controller", format!("PLAINTEXT://{host}:9092,CONTROLLER://{host}:9093"))
         } else {
-            ("broker", format!("PLAINTEXT://n{id}:9092"))
+            ("broker", format!("PLAINTEXT://{host}:9092"))
         };
         let text = format!(
             "process.roles={roles}\nnode.id={id}\nlog.dirs=/data\nlisteners={listeners}\n\
@@ -291,7 +324,7 @@ impl Cluster {
     pub async fn client_at(&self, id: i32, port: u16) -> Client {
         let network = self.network.host("client");
         let options = ConnectOptions::default();
-        let connection = Connection::connect(&network, &format!("n{id}"), port, &options).await;
+        let connection = Connection::connect(&network, &self.host(id), port, &options).await;
         Client { connection: connection.unwrap_or_else(|error| panic!("{error}")) }
     }
 
@@ -299,7 +332,7 @@ impl Cluster {
     pub async fn try_client(&self, id: i32) -> Option<Client> {
         let network = self.network.host("client");
         let options = ConnectOptions::default();
-        let connection = Connection::connect(&network, &format!("n{id}"), 9092, &options).await.ok()?;
+        let connection = Connection::connect(&network, &self.host(id), 9092, &options).await.ok()?;
         Some(Client { connection })
     }
 }
@@ -334,17 +367,22 @@ pub fn formatted(id: i32) -> MemDisk {
 
 /// Formats `disk` for node `id` with the directory id `directory`.
 pub fn format(disk: &MemDisk, id: i32, directory: Uuid) {
-    write_identity(disk, id, Path::new("/data"), directory);
+    write_identity(disk, (CLUSTER, id), Path::new("/data"), directory);
 }
 
 /// Formats another directory of node `id`. Each needs its own `number`, from 10 on.
 pub fn format_dir(disk: &MemDisk, id: i32, dir: &str, number: u128) {
-    write_identity(disk, id, Path::new(dir), Uuid::from_u128(number * 1_000 + u128::from(id.unsigned_abs())));
+    write_identity(
+        disk,
+        (CLUSTER, id),
+        Path::new(dir),
+        Uuid::from_u128(number * 1_000 + u128::from(id.unsigned_abs())),
+    );
 }
 
-fn write_identity(disk: &MemDisk, id: i32, dir: &Path, directory: Uuid) {
+fn write_identity(disk: &MemDisk, (cluster, id): (Uuid, i32), dir: &Path, directory: Uuid) {
     disk.create_dir_all(dir).expect("the directory is created");
-    let meta = MetaProperties { cluster: CLUSTER.into(), node: NodeId::new(id), directory };
+    let meta = MetaProperties { cluster: cluster.into(), node: NodeId::new(id), directory };
     let text = meta.to_text();
     write_atomically(disk, &dir.join(META_PROPERTIES), text.as_bytes()).expect("writable");
 }

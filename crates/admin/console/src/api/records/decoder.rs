@@ -58,7 +58,7 @@ impl<'a> FieldData<'a> {
         key: Option<&'a [u8]>,
         headers: impl IntoIterator<Item = (&'a [u8], Option<&'a [u8]>)>,
     ) -> Self {
-        Self { field, data, key, framed: Framed::parse(field, data, headers) }
+        Self { field, data, key, framed: Framed::parse(field, data, headers).filter(Framed::is_plausible) }
     }
 
     pub fn of_record(field: RecordField, data: &'a [u8], record: &Record<'a>) -> Self {

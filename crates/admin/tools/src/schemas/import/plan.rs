@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use registry::{ContextId, RegistryMode, SchemaDefinition, Subject, SubjectVersion};
+use registry::{ContextId, RegistryMode, SchemaDefinition, Subject, SubjectVersion, Version};
 use schemas::{Reference, Schema};
 use serde_json::json;
 
-use super::snapshot::{Config, Snapshot, describe, top_level};
+use super::snapshot::{Config, Entry, Snapshot, describe, top_level};
 
 /// The state of the target before this command changed it.
 pub struct Baseline {
@@ -143,8 +143,10 @@ impl Plan {
                 Err(cause) => self.conflicts.push(format!("{key} cannot be parsed: {cause}")),
             },
             Some(own) if own.id != entry.id => {
-                self.conflicts
-                    .push(format!("{key} has ID {} in the source, but ID {} here", entry.id, own.id));
+                self.conflicts.push(format!(
+                    "{key} has ID {} in the source, but ID {} here; see --renumber",
+                    entry.id, own.id
+                ));
             }
             Some(own) if own.is_deleted == entry.is_deleted => {}
             Some(_) if entry.is_deleted && !is_alias && !baseline.versions.contains(key) => {
@@ -193,6 +195,35 @@ impl Plan {
                 self.differences.push(format!("{} has another mode in the source: {mode}", describe(scope)));
             }
         }
+    }
+}
+
+/// Moves each version of the source whose number has another ID in the target to a free number, as soft-deleted.
+///
+/// A producer registers its schema again after the registry has lost it. The number then has the same schema, so its
+/// referrers stay valid. Any other referrer lacks its reference, which is a conflict.
+pub fn renumber(source: &mut Snapshot, target: &Snapshot) {
+    let is_taken = |(key, entry): &(&SubjectVersion, &Entry)| {
+        target.versions.get(key).is_some_and(|own| own.id != entry.id)
+    };
+    for key in Vec::from_iter(source.versions.iter().filter(is_taken).map(|(key, _)| key.clone())) {
+        let all = || key.subject.version(Version(0))..=key.subject.version(Version(i32::MAX));
+        let (entry, own) = (source.versions[&key].clone(), &target.versions[&key]);
+        let copied =
+            target.versions.range(all()).find(|(_, it)| it.id == entry.id).map(|(key, _)| key.clone());
+        let highest = source
+            .versions
+            .range(all())
+            .chain(target.versions.range(all()))
+            .map(|(key, _)| key.version)
+            .max();
+        let moved = copied
+            .unwrap_or_else(|| key.subject.version(Version(highest.unwrap_or_default().0.saturating_add(1))));
+        match own.definition == entry.definition {
+            true => source.versions.insert(key, own.clone()),
+            false => source.versions.remove(&key),
+        };
+        source.versions.entry(moved).or_insert(Entry { is_deleted: true, ..entry });
     }
 }
 

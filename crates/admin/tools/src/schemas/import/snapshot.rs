@@ -35,6 +35,7 @@ pub struct Snapshot {
     pub modes: BTreeMap<Subject, RegistryMode>,
 }
 
+#[derive(Clone)]
 pub struct Entry {
     pub id: SchemaId,
     pub guid: Option<Guid>,

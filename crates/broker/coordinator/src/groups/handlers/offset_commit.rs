@@ -10,6 +10,7 @@ use wire::messages::{OffsetCommitRequest, OffsetCommitResponse, from_wire_uuid};
 
 use crate::call::ShardRequest;
 use crate::groups::classic::{self, ClassicPhase};
+use crate::groups::cluster::MIRROR_MEMBER_ID;
 use crate::groups::consumer;
 use crate::groups::error::GroupError;
 use crate::groups::group::Group;
@@ -42,6 +43,10 @@ pub(crate) fn handle(op: &mut Operation<'_>, call: &ShardRequest, request: &Offs
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
             let allowed = allowed.clone().and_then(|()| topic_id.clone());
+            let allowed = allowed.and_then(|topic_id| match request.member_id.as_str() {
+                MIRROR_MEMBER_ID => check_sync(op, (&id, topic, partition.partition_index), topic_id),
+                _ => Ok(topic_id),
+            });
             let outcome = allowed.and_then(|topic_id| committed(op, request, topic_id, partition));
             let code = match outcome {
                 Ok(committed) => {
@@ -64,6 +69,24 @@ pub(crate) fn handle(op: &mut Operation<'_>, call: &ShardRequest, request: &Offs
         );
     }
     op.reply(call.caller, OffsetCommitResponse::default().with_topics(topics));
+}
+
+/// Keeps a mirror from replacing an offset that the group has committed in this cluster. The mirror's offsets never expire,
+/// which also tells them from others.
+fn check_sync(
+    op: &Operation<'_>,
+    (group, topic, partition): (&Arc<str>, &OffsetCommitRequestTopic, i32),
+    topic_id: TopicId,
+) -> Result<TopicId, GroupError> {
+    let offsets = op.state.hard.offsets();
+    let key = offsets.key(group, &topic.name, partition);
+    let own = offsets
+        .get(&key)
+        .filter(|it| it.is_for(Some(topic_id)) && it.expires_at != Some(Timestamp::new(i64::MAX)));
+    match op.cluster.offset_sync(topic_id) {
+        Some(sync) if own.is_none_or(|it| it.committed_at < sync.since) => Ok(topic_id),
+        _ => Err(GroupError::unknown_member(MIRROR_MEMBER_ID)),
+    }
 }
 
 /// The extra validation for a commit in an older member epoch, which may only cover partitions that the

@@ -148,6 +148,14 @@ impl OffsetReader<'_> {
         }
         match committed {
             None => response.with_committed_offset(NO_OFFSET),
+            // The records up to this offset were removed, and the group has not read those that replace them.
+            Some(committed)
+                if let Some((end, at)) = self.cluster.truncation(&key.topic, key.partition)
+                    && committed.offset > end
+                    && committed.committed_at <= at =>
+            {
+                response.with_committed_offset(end)
+            }
             Some(committed) => response
                 .with_committed_offset(committed.offset)
                 .with_committed_leader_epoch(committed.leader_epoch.map_or(-1, |epoch| epoch.get()))

@@ -58,6 +58,7 @@ pub(super) fn collect(context: &NodeContext, ctx: &RequestContext) -> NodeFacts 
             requires_authentication: config.requires_authentication(),
         }),
         registry: None,
+        mirror_problems: Vec::new(),
     }
 }
 

@@ -107,6 +107,7 @@ impl NodeStartup {
         let query_connections = self.peers("queries");
         let broker = BrokerComponents {
             registry: self.open_registry(&data, &groups, published, links),
+            mirrors: std::sync::OnceLock::new(),
             data,
             groups,
             transactions,

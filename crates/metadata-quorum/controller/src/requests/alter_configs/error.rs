@@ -55,6 +55,16 @@ pub enum AlterConfigsError {
     /// Without the cluster-wide `min.insync.replicas`, each broker would use its own static value.
     #[error("Cluster-level min.insync.replicas cannot be removed while ELR is enabled.")]
     ClusterMinIsr,
+    /// The config follows that of a mirror's source.
+    #[error(
+        "Mirror '{mirror}' copies {key} from its source. Change it there, or first run `kastle mirrors alter {mirror} --local-configs {key}`."
+    )]
+    Mirrored {
+        /// The config's key.
+        key: &'static str,
+        /// The mirror's name.
+        mirror: String,
+    },
     /// A key or value is invalid for the resource.
     #[error(transparent)]
     Invalid(#[from] AlterError),
@@ -73,6 +83,7 @@ impl AlterConfigsError {
             Self::NotList { .. } | Self::TooLong | Self::BrokerMinIsr | Self::ClusterMinIsr => {
                 ErrorCode::InvalidConfig
             }
+            Self::Mirrored { .. } => ErrorCode::PolicyViolation,
             Self::TopicName(_) => ErrorCode::InvalidTopicException,
             Self::UnknownTopic(_) => ErrorCode::UnknownTopicOrPartition,
             Self::UnknownNode(_) => ErrorCode::BrokerIdNotRegistered,

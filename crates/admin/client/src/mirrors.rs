@@ -1,0 +1,83 @@
+//! Manages mirrors. The brokers connect to the sources, so a client needs no access to them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use private_rpc::diagnosis::{DiagnosisRequest, MirrorRequest, MirrorResponse, MirrorStatus, operation};
+
+use crate::cluster_client::{ClusterClient, within};
+use crate::error::{Error, Resource, Result};
+use crate::nodes::{ClusterNodes, address_of};
+
+/// A broker may have to read a large source, and retries for 30 s when part of it is unavailable.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(180);
+/// The time after which a broker's partitions are shown without their progress.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Sends a request to broker `node`, or to any.
+pub async fn call(
+    cluster: &mut ClusterClient,
+    node: Option<i32>,
+    (operation, request): (i8, &MirrorRequest),
+    action: &str,
+) -> Result<MirrorResponse> {
+    match node {
+        Some(id) => {
+            send(&mut ClusterNodes::fetch(cluster).await?.client(cluster, id)?, (operation, request), action)
+                .await
+        }
+        None => send(cluster, (operation, request), action).await,
+    }
+}
+
+/// Returns the mirror `name`, or all for an empty name, with the progress that each leader reports.
+pub async fn describe(cluster: &mut ClusterClient, name: &str) -> Result<Vec<MirrorStatus>> {
+    let request = MirrorRequest { name: name.to_owned(), ..MirrorRequest::default() };
+    let (request, action) = ((operation::DESCRIBE_MIRRORS, &request), "describe the mirrors");
+    let mut mirrors = send(cluster, request, action).await?.mirrors;
+    if mirrors.is_empty() {
+        return Ok(mirrors);
+    }
+    let nodes = ClusterNodes::fetch(cluster).await?;
+    let views = nodes.nodes.iter().filter(|it| !it.is_fenced).map(|node| {
+        let (id, mut broker) = (node.broker_id.0, cluster.for_node(address_of(node)));
+        async move { (id, within(STATUS_TIMEOUT, send(&mut broker, request, action)).await) }
+    });
+    for (node, response) in join_all(views).await {
+        for view in response.into_iter().flat_map(|it| it.mirrors) {
+            if let Some(mirror) = mirrors.iter_mut().find(|it| it.name == view.name) {
+                merge(mirror, node, view);
+            }
+        }
+    }
+    Ok(mirrors)
+}
+
+fn merge(mirror: &mut MirrorStatus, node: i32, view: MirrorStatus) {
+    let MirrorStatus { error, notes, groups, offsets_synced_at, partitions, .. } = view;
+    if mirror.owner == node {
+        (mirror.error, mirror.notes, mirror.groups, mirror.offsets_synced_at) =
+            (error, notes, groups, offsets_synced_at);
+    }
+    let led = partitions.into_iter().filter(|it| it.leader == node);
+    let mut led: BTreeMap<_, _> = led.map(|it| ((it.topic.clone(), it.partition), it)).collect();
+    for partition in &mut mirror.partitions {
+        if let Some(reported) = led.remove(&(partition.topic.clone(), partition.partition)) {
+            *partition = reported;
+        }
+    }
+}
+
+async fn send(
+    broker: &mut ClusterClient,
+    (operation, request): (i8, &MirrorRequest),
+    action: &str,
+) -> Result<MirrorResponse> {
+    let request = DiagnosisRequest { mirror: Some(request.clone()), ..DiagnosisRequest::new(operation) };
+    let response =
+        broker.diagnose_once(&request, CHANGE_TIMEOUT).await?.supported(Resource::Cluster, action)?;
+    let unsupported =
+        || Error::Rejected(format!("cannot {action}: the node is not a Kastle broker with mirroring"));
+    response.mirror.ok_or_else(unsupported)
+}

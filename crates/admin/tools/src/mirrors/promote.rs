@@ -1,0 +1,134 @@
+//! `kastle mirrors promote` and `kastle mirrors failover`.
+
+use std::time::Duration;
+
+use clap::Args;
+use client::ClusterClient;
+use mirror::status::{by_topic, is_copying, lag, state, topics_with};
+use private_rpc::diagnosis::{MirrorPartitionStatus, MirrorStatus, operation};
+use record_schemas::metadata::MirrorState;
+use tokio::time::{Instant, sleep};
+
+use super::describe::duration;
+use super::selection::{POLL_INTERVAL, Selection};
+use super::state::print;
+use crate::change::{ChangeArguments, describe_names};
+use crate::failure::{CommandResult, Failure, print_note};
+use crate::output::count;
+use crate::progress::Progress;
+use crate::units::{now_ms, parse_duration_or_seconds};
+
+/// The wait for the leaders to make the topics writable, which goes on without the command.
+const COMPLETION_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Args)]
+pub struct Arguments {
+    /// Longest wait for the source's clients to stop and for the copy to complete. The mirror continues after it.
+    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = parse_duration_or_seconds)]
+    timeout: Duration,
+    #[command(flatten)]
+    change: ChangeArguments,
+    #[command(flatten)]
+    pub selection: Selection,
+}
+
+#[derive(Args)]
+pub struct FailoverArguments {
+    #[command(flatten)]
+    change: ChangeArguments,
+    #[command(flatten)]
+    pub selection: Selection,
+}
+
+pub async fn promote(
+    mut cluster: ClusterClient,
+    Arguments { timeout, change, selection }: &Arguments,
+) -> CommandResult {
+    let (mut status, name) = (selection.status(&mut cluster).await?, &selection.name);
+    change.confirm(&format!(
+        "Stop copying {}, and accept writes?",
+        describe_names("topic", &topics_with(&status, is_copying))
+    ))?;
+    let (request, action) = (selection.request(change.dry_run), format!("promote mirror {name}"));
+    let (progress, deadline) = (Progress::spinner("checking the source"), Instant::now() + *timeout);
+    let response = loop {
+        let owner = Some(status.owner).filter(|it| *it >= 0);
+        let response =
+            client::mirrors::call(&mut cluster, owner, (operation::PROMOTE_MIRROR, &request), &action)
+                .await?;
+        match response.blockers.first() {
+            Some(blocker) if !change.dry_run && Instant::now() < deadline => progress.set_message(blocker),
+            _ => break response,
+        }
+        sleep(POLL_INTERVAL).await;
+        status = selection.status(&mut cluster).await?;
+    };
+    drop(progress);
+    response.notes.iter().chain(&response.blockers).for_each(print_note);
+    if !response.blockers.is_empty() {
+        return Err(Failure::rejected(format!(
+            "cannot {action} yet; it continues to copy, and the topics stay read-only"
+        )));
+    }
+    complete(&mut cluster, selection, *change, &status).await
+}
+
+pub async fn fail_over(
+    mut cluster: ClusterClient,
+    FailoverArguments { change, selection }: &FailoverArguments,
+) -> CommandResult {
+    let status = selection.status(&mut cluster).await?;
+    by_topic(&status).filter(|all| is_copying(&all[0])).for_each(|all| print_note(losses(all)));
+    let topics = describe_names("topic", &topics_with(&status, is_copying));
+    let question =
+        format!("Records that are not copied yet stay behind. Stop copying {topics}, and accept writes?");
+    change.require_confirmation(&format!("fail over {topics}"), &question)?;
+    let action = format!("fail over mirror {}", selection.name);
+    client::mirrors::call(
+        &mut cluster,
+        None,
+        (operation::FAIL_OVER_MIRROR, &selection.request(change.dry_run)),
+        &action,
+    )
+    .await?;
+    complete(&mut cluster, selection, *change, &status).await
+}
+
+/// Describes what the failover of a topic leaves behind.
+fn losses(partitions: &[MirrorPartitionStatus]) -> String {
+    let contact = partitions.iter().map(|it| it.contact_at).min().filter(|it| *it >= 0);
+    let lag = match partitions.iter().map(lag).sum::<Option<i64>>().zip(contact) {
+        Some((lag, contact)) => format!(
+            "the lag was {} at the last contact, {} ago",
+            count(lag, "offset"),
+            duration(Some(now_ms() - contact))
+        ),
+        None => "the lag is unknown".to_owned(),
+    };
+    let aborted = match partitions.iter().map(|it| it.open_transactions).sum() {
+        0 => String::new(),
+        open => format!("; {} will be aborted", count(open, "open transaction")),
+    };
+    format!("{}: {lag}{aborted}", partitions[0].topic)
+}
+
+async fn complete(
+    cluster: &mut ClusterClient,
+    selection: &Selection,
+    change: ChangeArguments,
+    before: &MirrorStatus,
+) -> CommandResult {
+    let is_read_only = |it: &MirrorPartitionStatus| state(it) != MirrorState::Promoted;
+    if !change.dry_run {
+        let _progress = Progress::spinner("ending the source's transactions");
+        let status = selection.wait_for(cluster, COMPLETION_TIMEOUT, |it| !is_read_only(it)).await?;
+        let waiting = topics_with(&status, is_read_only);
+        if !waiting.is_empty() {
+            return Err(Failure::rejected(format!(
+                "the promotion of {} completes once each partition has a leader and min.insync.replicas; run `kastle doctor`",
+                describe_names("topic", &waiting)
+            )));
+        }
+    }
+    print(selection, change, change.verb("promoted", "would promote"), &topics_with(before, is_read_only))
+}

@@ -1,0 +1,150 @@
+//! `kastle mirrors pause`, `resume` and `delete`.
+
+use std::time::Duration;
+
+use clap::Args;
+use client::ClusterClient;
+use mirror::status::{is_copying, state, state_name, topics_with};
+use private_rpc::diagnosis::{MirrorPartitionStatus, MirrorRequest, MirrorStatus, operation};
+use record_schemas::metadata::MirrorState;
+use serde_json::json;
+
+use super::selection::Selection;
+use crate::change::{ChangeArguments, describe_names};
+use crate::connection::ConnectionArguments;
+use crate::failure::{CommandResult, Failure, print_note};
+
+/// The wait for the leaders to apply a change, or to compare their logs again.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(15);
+
+#[derive(Args)]
+pub struct Arguments {
+    #[command(flatten)]
+    change: ChangeArguments,
+    #[command(flatten)]
+    pub selection: Selection,
+}
+
+#[derive(Args)]
+pub struct ResumeArguments {
+    /// Move the records of failed partitions that the source lacks to the trash, and copy the source's instead.
+    #[arg(long)]
+    truncate: bool,
+    #[command(flatten)]
+    pub common: Arguments,
+}
+
+#[derive(Args)]
+pub struct DeleteArguments {
+    /// Name of the mirror.
+    name: String,
+    #[command(flatten)]
+    change: ChangeArguments,
+    #[command(flatten)]
+    pub target: ConnectionArguments,
+}
+
+pub async fn pause(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
+    let Arguments { change, selection } = arguments;
+    let topics = topics_with(&selection.status(&mut cluster).await?, is_copying);
+    send(&mut cluster, operation::PAUSE_MIRROR, "pause", &selection.request(change.dry_run)).await?;
+    selection
+        .wait_for(&mut cluster, APPLY_TIMEOUT, |it| change.dry_run || state(it) != MirrorState::Mirroring)
+        .await?;
+    print(selection, *change, change.verb("paused", "would pause"), &topics)
+}
+
+pub async fn resume(
+    mut cluster: ClusterClient,
+    ResumeArguments { truncate: may_truncate, common }: &ResumeArguments,
+) -> CommandResult {
+    let Arguments { change, selection } = common;
+    let status = selection.status(&mut cluster).await?;
+    let has_failed = |it: &MirrorPartitionStatus| state_name(it) == "failed";
+    if *may_truncate && status.partitions.iter().any(has_failed) {
+        print_diverged(&status);
+        truncate(&mut cluster, selection, &status, *change).await?;
+    }
+    send(&mut cluster, operation::RESUME_MIRROR, "resume", &selection.request(change.dry_run)).await?;
+    if !change.dry_run {
+        let is_decided = |it: &MirrorPartitionStatus| {
+            !is_copying(it) || (state_name(it) != "paused" && !it.needs_comparison)
+        };
+        let after = selection.wait_for(&mut cluster, APPLY_TIMEOUT, is_decided).await?;
+        if let Some(problem) =
+            mirror::problems::problems(&after).into_iter().find(|it| it.kind == "mirror-failed")
+        {
+            return Err(Failure::rejected(problem.message).with_hint(&problem.fix));
+        }
+    }
+    print(selection, *change, change.verb("resumed", "would resume"), &topics_with(&status, is_copying))
+}
+
+pub async fn delete(
+    mut cluster: ClusterClient,
+    DeleteArguments { name, change, target }: &DeleteArguments,
+) -> CommandResult {
+    let request =
+        MirrorRequest { name: name.clone(), is_dry_run: change.dry_run, ..MirrorRequest::default() };
+    change.confirm(&format!("Delete mirror {name}? Its topics stay."))?;
+    send(&mut cluster, operation::DELETE_MIRROR, "delete", &request).await?;
+    change.print_result(
+        &format!("{} mirror {name}", change.verb("deleted", "would delete")),
+        target.json.then(|| json!({"name": name})),
+    )
+}
+
+/// Names the records of the failed partitions that the source lacks.
+pub fn print_diverged(status: &MirrorStatus) {
+    for it in status.partitions.iter().filter(|it| state_name(it) == "failed") {
+        let last = if it.end_offset > it.diverged_at {
+            (it.end_offset - 1).to_string()
+        } else {
+            "the end".to_owned()
+        };
+        print_note(format_args!(
+            "{}-{}: offsets {} to {last} must be replaced by the source's",
+            it.topic, it.partition, it.diverged_at
+        ));
+    }
+}
+
+/// Has those records removed, after a confirmation.
+pub async fn truncate(
+    cluster: &mut ClusterClient,
+    selection: &Selection,
+    status: &MirrorStatus,
+    change: ChangeArguments,
+) -> CommandResult {
+    let question = "This may be the only copy of those records. Move them to the trash?";
+    change.require_confirmation("move those records to the trash", question)?;
+    let topics = topics_with(status, |it| state_name(it) == "failed");
+    let request = MirrorRequest { truncates: true, topics, ..selection.request(change.dry_run) };
+    send(cluster, operation::RESUME_MIRROR, "truncate the topics of", &request).await?;
+    selection
+        .wait_for(cluster, APPLY_TIMEOUT, |it| change.dry_run || state_name(it) != "failed")
+        .await
+        .map(drop)
+}
+
+/// Prints that a change has affected `topics`.
+pub fn print(selection: &Selection, change: ChangeArguments, verb: &str, topics: &[String]) -> CommandResult {
+    let line = if topics.is_empty() {
+        "no topic is left to change".to_owned()
+    } else {
+        format!("{verb} {}", describe_names("topic", topics))
+    };
+    change
+        .print_result(&line, selection.target.json.then(|| json!({"name": selection.name, "topics": topics})))
+}
+
+async fn send(
+    cluster: &mut ClusterClient,
+    operation: i8,
+    verb: &str,
+    request: &MirrorRequest,
+) -> CommandResult {
+    client::mirrors::call(cluster, None, (operation, request), &format!("{verb} mirror {}", request.name))
+        .await?;
+    Ok(())
+}

@@ -1,0 +1,85 @@
+//! Runs the commands of `docs/guides/mirroring.md`, and mirrors a source that requires TLS and SCRAM.
+
+use std::path::Path;
+use std::process::Command;
+
+use crate::support::{FORMAT, Node, TestSite, run};
+use crate::{await_output, check, kastle, page};
+
+const PAGE: &str = include_str!("../../../../docs/guides/mirroring.md");
+const SETTINGS: &str = "offsets.topic.replication.factor=1\noffsets.topic.num.partitions=1\ngroup.initial.rebalance.delay.ms=0\n";
+
+/// Starts a node. A source needs a cluster ID of its own.
+fn start(site: &TestSite, protocols: &[&str], settings: &str, is_source: bool) -> Node {
+    site.configure(protocols, &format!("{SETTINGS}{settings}"));
+    site.succeed(&if is_source { FORMAT.replace("JEXY", "SRCE") } else { FORMAT.to_owned() });
+    site.start("error")
+}
+
+fn produce(site: &TestSite, topic: &str, lines: &str) {
+    site.succeed(&format!("topics create {topic}"));
+    check(run(&mut site.command(&format!("produce {topic}")), lines), 0, "acknowledged");
+}
+
+#[test]
+fn the_page_shows_the_actual_output() {
+    let (source, site) = (TestSite::new(), TestSite::new());
+    let _nodes = [start(&source, &[], "", true), start(&site, &[], "", false)];
+    produce(&source, "orders", "first\nsecond\n");
+    produce(&source, "payments", "paid\n");
+    source.succeed("consume orders --group billing --from-beginning --max 1");
+    let page = PAGE
+        .replace(":19092", &format!(":{}", source.ports[1]))
+        .replace(":9092", &format!(":{}", site.ports[1]));
+    let (_, file) = page.split_once("```properties\n").expect("the page has a file");
+    site.write("source.properties", file.split("```").next().expect("the block ends"));
+    let binaries = Path::new(env!("CARGO_BIN_EXE_kastle")).parent().expect("a directory");
+    for step in page::steps(&page) {
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", &format!("exec 2>&1; {}", step.command)]).current_dir(site.path(""));
+        shell
+            .env_clear()
+            .env("PATH", binaries)
+            .env("KASTLE_BOOTSTRAP_SERVER", format!("localhost:{}", site.ports[1]));
+        assert_eq!(step.difference(&run(&mut shell, "").1), None);
+    }
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn the_brokers_need_none_of_the_commands_files_and_show_no_secret() {
+    let (source, site) = (TestSite::new(), TestSite::new());
+    ["server", "client"].into_iter().for_each(|name| source.certificate(name));
+    let security = "ssl.keystore.type=PEM\nssl.keystore.location=server.pem\nssl.truststore.type=PEM\nssl.truststore.location=client.crt\n\
+                    listener.name.sasl_ssl.ssl.client.auth=required\nsasl.enabled.mechanisms=SCRAM-SHA-512";
+    let _nodes = [start(&source, &["SASL_SSL"], security, true), start(&site, &[], "", false)];
+    check(run(&mut source.command("users set mirror"), "s3cret-word\n"), 0, "mirror");
+    produce(&source, "orders", "first\n");
+    let (ca, identity) = (source.path("server.crt"), source.path("client.pem"));
+    let settings = format!(
+        "bootstrap.servers=localhost:{}\nsecurity.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\n\
+         sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=mirror password=\"s3cret-word\";\n\
+         ssl.truststore.type=PEM\nssl.truststore.location={}\nssl.keystore.type=PEM\nssl.keystore.location={}\n",
+        source.ports[2],
+        ca.display(),
+        identity.display()
+    );
+    site.write("wrong.properties", &settings.replace("s3cret-word", "wrong-word"));
+    let denied =
+        check(kastle(&site, "mirrors create m --source-config wrong.properties"), 1, "cannot use the source");
+    site.write("source.properties", &settings);
+    site.succeed("mirrors create m --source-config source.properties");
+    [ca, identity].into_iter().for_each(|file| std::fs::remove_file(file).expect("it exists"));
+    site.succeed("mirrors alter m --rate 1MB/s");
+    await_output(&site, "consume orders --from-beginning --exit-at-end", "first");
+    site.succeed("mirrors verify m");
+    let dump = "log dump data/__cluster_metadata-0/00000000000000000000.log";
+    let shown = ["mirrors describe m --json", "mirrors list", "metadata history", "logs", dump]
+        .map(|it| site.succeed(it))
+        .concat()
+        + &denied;
+    assert!(
+        shown.contains("[hidden]") && !shown.contains("-word") && !shown.contains("PRIVATE KEY"),
+        "{shown}"
+    );
+}

@@ -1,0 +1,259 @@
+//! Creates mirrors, and changes the states of their topics.
+//!
+//! A broker authorizes the user and reads the source. It sends the change as a restore is sent, in a tagged field of
+//! DeleteTopics. The first result is that of the change, and each further one is a topic that could not be synced.
+//!
+//! Invariant: a topic becomes writable only after each of its leaders has ended the source's transactions.
+
+mod reports;
+mod sync;
+
+use std::collections::BTreeMap;
+
+use metadata::{ConfigResource, Image, Topic};
+use mirror::{MirrorOptions, SourceSettings};
+use model::{ErrorCode, private_tags};
+use private_rpc::diagnosis::{MirrorChange, MirrorEntry, MirrorRequest, operation};
+use record_schemas::metadata::{
+    MetadataRecord, Mirror, MirrorSetting, MirrorState, MirroredPartition, MirroredTopic,
+    PartitionChangeRecord,
+};
+use wire::messages::delete_topics_response::DeletableTopicResult;
+use wire::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
+
+use crate::decision::{ApiError, Decision};
+use crate::view::ControllerView;
+
+/// The limit for a mirror's settings, which may include a CA bundle. They must fit into one record.
+const SETTINGS_BYTES_MAX: usize = 512 << 10;
+
+type Records = Result<Vec<MetadataRecord>, ApiError>;
+
+/// Whether `request` carries a change of a mirror.
+pub fn is_requested(request: &DeleteTopicsRequest) -> bool {
+    request.unknown_tagged_fields.contains_key(&private_tags::MIRROR_CHANGE)
+}
+
+/// Decides the change.
+pub fn decide(view: &ControllerView<'_>, request: &DeleteTopicsRequest) -> Decision<DeleteTopicsResponse> {
+    let field = request.unknown_tagged_fields.get(&private_tags::MIRROR_CHANGE);
+    let change = field.and_then(|it| MirrorChange::from_bytes(it).ok()).unwrap_or_default();
+    let mut skipped = Vec::new();
+    let (mut records, first) = match decide_change(view, &change, &mut skipped) {
+        Ok(records) => (records, ApiError::new(ErrorCode::None, "")),
+        Err(error) => (Vec::new(), error),
+    };
+    if change.request.is_dry_run {
+        records.clear();
+    }
+    let results = [first].into_iter().chain(skipped).map(|it| {
+        DeletableTopicResult::default()
+            .with_name(None)
+            .with_error_code(it.code.code())
+            .with_error_message(it.error_message())
+    });
+    let decision = Decision::new(records, DeleteTopicsResponse::default().with_responses(results.collect()));
+    // A new topic must be read-only from its first record on, and a truncation needs its leader epoch.
+    if change.topics.is_empty() && !change.request.truncates { decision.divisible() } else { decision }
+}
+
+fn decide_change(view: &ControllerView<'_>, change: &MirrorChange, skipped: &mut Vec<ApiError>) -> Records {
+    let request = &change.request;
+    if change.operation == operation::CREATE_MIRROR {
+        return create(view.image, change);
+    }
+    let unknown =
+        || ApiError::new(ErrorCode::ResourceNotFound, format_args!("There is no mirror '{}'.", request.name));
+    let mirror = view.image.mirrors().get(&request.name).ok_or_else(unknown)?;
+    match change.operation {
+        operation::ALTER_MIRROR => Ok(vec![with_settings(mirror, request)?.into()]),
+        operation::DELETE_MIRROR => delete(view.image, mirror),
+        operation::SYNC_MIRROR => sync::decide(view, mirror, change, skipped),
+        operation::REPORT_MIRROR => Ok(reports::decide(view.image, mirror, &change.reports)),
+        operation::PAUSE_MIRROR => {
+            Ok(set_state(&select(view.image, request)?, MirrorState::Paused).collect())
+        }
+        operation::RESUME_MIRROR => resume(view, request),
+        operation::PROMOTE_MIRROR | operation::FAIL_OVER_MIRROR => {
+            // The source is obsolete, so a topic that is deleted here must not return from it.
+            let closed = (request.topics.is_empty() && !mirror.is_closed)
+                .then(|| Mirror { is_closed: true, ..Mirror::clone(mirror) });
+            let topics = select(view.image, request)?;
+            Ok(closed.map(Into::into).into_iter().chain(set_state(&topics, MirrorState::Promoting)).collect())
+        }
+        other => Err(ApiError::new(
+            ErrorCode::UnsupportedVersion,
+            format_args!("The mirror operation {other} is unknown."),
+        )),
+    }
+}
+
+fn create(image: &Image, change: &MirrorChange) -> Records {
+    let name = &change.request.name;
+    mirror::validate_name(name).map_err(invalid)?;
+    if let Some(node) = image.node_without_private_records() {
+        let message = format!(
+            "Node {node} runs Kafka or a release without mirroring. Upgrade it, or unregister it if it is gone."
+        );
+        return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
+    }
+    let empty = Mirror {
+        name: name.clone(),
+        source_cluster_id: change.source_cluster_id.clone(),
+        ..Mirror::default()
+    };
+    let mirror = with_settings(&empty, &change.request)?;
+    match image.mirrors().get(name) {
+        None => Ok(vec![mirror.into()]),
+        // The request was repeated.
+        Some(existing) if **existing == mirror => Ok(Vec::new()),
+        Some(_) => Err(ApiError::new(
+            ErrorCode::DuplicateResource,
+            format_args!(
+                "Mirror '{name}' already exists. Change it with `kastle mirrors alter`, or choose another name."
+            ),
+        )),
+    }
+}
+
+/// Returns the mirror with the request's options added, and with its source settings if it has any.
+fn with_settings(mirror: &Mirror, request: &MirrorRequest) -> Result<Mirror, ApiError> {
+    let merged = |base: &[MirrorSetting], changes: &[MirrorEntry]| {
+        let pairs =
+            base.iter().map(|it| (&it.name, &it.value)).chain(changes.iter().map(|it| (&it.name, &it.value)));
+        let sorted = BTreeMap::from_iter(pairs).into_iter();
+        Vec::from_iter(sorted.map(|(name, value)| MirrorSetting { name: name.clone(), value: value.clone() }))
+    };
+    let source = if request.source.is_empty() { mirror.source.clone() } else { merged(&[], &request.source) };
+    let options = merged(&mirror.options, &request.options);
+    if source.iter().chain(&options).map(|it| it.name.len() + it.value.len()).sum::<usize>()
+        > SETTINGS_BYTES_MAX
+    {
+        return Err(invalid(format_args!(
+            "a mirror's settings are limited to {} KiB",
+            SETTINGS_BYTES_MAX >> 10
+        )));
+    }
+    MirrorOptions::parse(&options).map_err(invalid)?;
+    SourceSettings::parse(&source).map_err(invalid)?;
+    Ok(Mirror { source, options, ..mirror.clone() })
+}
+
+fn delete(image: &Image, mirror: &Mirror) -> Records {
+    let name = &mirror.name;
+    if let Some((topic, _)) = mirror::topics::of_mirror(image, name).find(|(_, it)| it.is_read_only()) {
+        let message = format!(
+            "Mirror '{name}' still has read-only topics, such as '{}'. Make them writable with `kastle mirrors promote` or \
+             `kastle mirrors failover` first. They keep their records.",
+            topic.name
+        );
+        return Err(ApiError::new(ErrorCode::PolicyViolation, message));
+    }
+    // A later mirror of this name must not count them as its own.
+    let detached = image
+        .mirrors()
+        .topics_of(name)
+        .map(|it| MirroredTopic { mirror: String::new(), ..it.clone() }.into());
+    Ok(detached
+        .chain([Mirror { name: name.clone(), is_deleted: true, ..Mirror::default() }.into()])
+        .collect())
+}
+
+/// Returns the topics that a request names, or all, without those whose promotion has begun.
+fn select<'a>(
+    image: &'a Image,
+    request: &'a MirrorRequest,
+) -> Result<Vec<(&'a Topic, &'a MirroredTopic)>, ApiError> {
+    let mut topics: BTreeMap<_, _> =
+        mirror::topics::of_mirror(image, &request.name).map(|it| (it.0.name.as_str(), it)).collect();
+    if let Some(name) = request.topics.iter().find(|it| !topics.contains_key(it.as_str())) {
+        let message = format!("Mirror '{}' has no topic '{name}'.", request.name);
+        return Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, message));
+    }
+    topics.retain(|name, (_, it)| {
+        it.state() < MirrorState::Promoting
+            && (request.topics.is_empty() || request.topics.iter().any(|it| it == name))
+    });
+    Ok(topics.into_values().collect())
+}
+
+fn set_state(
+    topics: &[(&Topic, &MirroredTopic)],
+    state: MirrorState,
+) -> impl Iterator<Item = MetadataRecord> {
+    let changed = topics.iter().filter(move |(_, it)| it.state() != state);
+    changed.map(move |(_, it)| MirroredTopic { state: state as i8, ..(*it).clone() }.into())
+}
+
+/// Has the leaders compare and copy again. A failure returns unless its cause is gone, or its records are truncated.
+fn resume(view: &ControllerView<'_>, request: &MirrorRequest) -> Records {
+    let (mut records, now) = (Vec::new(), view.wall_clock.get());
+    for (topic, mirrored) in select(view.image, request)? {
+        let mut resumed = MirroredTopic { state: MirrorState::Mirroring as i8, ..mirrored.clone() };
+        for (index, partition) in topic.partitions() {
+            let before = view.image.mirrors().partition(topic.id, index);
+            let has_failed = !before.failure.is_empty();
+            let needs_comparison = before.needs_comparison || has_failed;
+            let mut after = MirroredPartition {
+                failure: String::new(),
+                diverged_at: -1,
+                missed_offsets: 0,
+                needs_comparison,
+                ..before.clone()
+            };
+            if has_failed && request.truncates {
+                check_truncation(view.image, topic, partition.leader.is_some())?;
+                let (truncated_to, truncation_epoch) =
+                    (before.diverged_at, partition.leader_epoch.next().get());
+                after = MirroredPartition {
+                    truncated_to,
+                    truncation_epoch,
+                    truncated_at: now,
+                    missed_to: 0,
+                    needs_comparison: false,
+                    ..after
+                };
+                let leader = partition.leader.map_or(-1, |it| it.get());
+                records.push(
+                    PartitionChangeRecord {
+                        topic_id: topic.id,
+                        partition_id: index.get(),
+                        leader,
+                        ..Default::default()
+                    }
+                    .into(),
+                );
+                // The source may have another topic of this name, which the next sync then adopts.
+                (resumed.source_topic_id, resumed.syncs_offsets_from) = (model::TopicId::ZERO, now);
+            }
+            records.extend((after != before).then(|| after.into()));
+        }
+        records.extend((resumed != *mirrored).then(|| resumed.into()));
+    }
+    Ok(records)
+}
+
+fn check_truncation(image: &Image, topic: &Topic, has_leader: bool) -> Result<(), ApiError> {
+    let configs = image.configs(&ConfigResource::topic(topic.name.as_str()));
+    let is_tiered = configs
+        .and_then(|it| it.get("remote.storage.enable"))
+        .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
+    match (is_tiered, has_leader) {
+        (true, _) => Err(ApiError::new(
+            ErrorCode::PolicyViolation,
+            format_args!(
+                "Topic '{}' is tiered, and cannot be truncated. See \"Copy a topic again\" in docs/guides/mirroring.md.",
+                topic.name
+            ),
+        )),
+        (_, false) => Err(ApiError::new(
+            ErrorCode::LeaderNotAvailable,
+            format_args!("A partition of '{}' has no leader.", topic.name),
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn invalid(error: impl ToString) -> ApiError {
+    ApiError::new(ErrorCode::InvalidConfig, error)
+}

@@ -1,0 +1,117 @@
+//! Promotes topics if that loses nothing: the source is still, and its records and group offsets are here.
+
+use std::time::Duration;
+
+use client::offsets::LATEST;
+use mirror::offsets::{OffsetSnapshot, Offsets, Partition};
+use mirror::topics::of_mirror;
+use private_rpc::diagnosis::{MirrorRequest, MirrorResponse};
+use record_schemas::metadata::MirrorState;
+
+use crate::source::SourceMetadata;
+use crate::syncer::{Syncer, live_partitions};
+
+/// The time for which the source's high watermarks must not change.
+const QUIET: Duration = Duration::from_secs(2);
+const BLOCKERS_MAX: usize = 20;
+
+/// Syncs the offsets for the last time, unless the response has blockers. The caller then changes the states.
+pub(crate) async fn prepare(syncer: &mut Syncer, request: &MirrorRequest) -> MirrorResponse {
+    let mut response = MirrorResponse::default();
+    if let Err(error) = check(syncer, request, &mut response).await {
+        response.blockers.push(format!("cannot read the source: {error}"));
+    }
+    response.blockers.truncate(BLOCKERS_MAX);
+    response
+}
+
+async fn check(
+    syncer: &mut Syncer,
+    request: &MirrorRequest,
+    response: &mut MirrorResponse,
+) -> Result<(), String> {
+    let context = syncer.context.clone();
+    let is_pending = |it: &record_schemas::metadata::MirroredTopic| it.state() < MirrorState::Promoting;
+    if context.mirror.is_closed
+        && !context.node.published.get().image.mirrors().topics_of(&context.mirror.name).any(is_pending)
+    {
+        return Ok(());
+    }
+    let metadata = syncer.source()?.metadata(None, false).await?;
+    if !request.is_dry_run && !syncer.sync_topics(&metadata, true, &mut response.notes).await? {
+        response.blockers.push("the source has new topics or partitions".to_owned());
+    }
+    let (topics, partitions) = select(syncer, request, &metadata, &mut response.blockers);
+    let (source, time) = (syncer.source()?, context.now());
+    let before = source.offsets(partitions.clone(), LATEST).await?;
+    let ids = Vec::from_iter(source.groups(&context.options).await?.into_keys());
+    let consuming = source.consuming(&ids, &topics).await?;
+    response
+        .blockers
+        .extend(consuming.iter().map(|id| format!("group '{id}' still has members at the source")));
+    tokio::time::sleep(QUIET).await;
+    let groups = source.groups(&context.options).await?;
+    let ends = source.offsets(partitions.clone(), LATEST).await?;
+    let stable = context.node.last_stable_offsets(&context.node.published.get().image, &partitions).await;
+    response.blockers.extend(partitions.iter().filter_map(|it| blocker(it, [&before, &ends, &stable])));
+    if response.blockers.is_empty() && !request.is_dry_run {
+        let groups = OffsetSnapshot::new(groups, ends, time).applicable(&stable).expect("no partition lags");
+        syncer.forget_offsets();
+        let commits = syncer.commit(groups, time).await;
+        response.blockers = commits.failures;
+        let kept =
+            commits.in_use.iter().map(|id| format!("group '{id}' is in use here, and keeps its own offsets"));
+        response.notes.extend(kept);
+    }
+    Ok(())
+}
+
+/// Returns the topics to promote, and those of their partitions that are being copied. The others are blockers.
+fn select(
+    syncer: &Syncer,
+    request: &MirrorRequest,
+    metadata: &SourceMetadata,
+    blockers: &mut Vec<String>,
+) -> (Vec<String>, Vec<Partition>) {
+    let (versioned, mirror) = (syncer.context.node.published.get(), &syncer.context.mirror.name);
+    let (live, mut topics, mut partitions) =
+        (live_partitions(&versioned.image, mirror, metadata), Vec::new(), Vec::new());
+    for (topic, mirrored) in
+        of_mirror(&versioned.image, mirror).filter(|(_, it)| it.state() < MirrorState::Promoting)
+    {
+        let name = topic.name.to_string();
+        if !request.topics.is_empty() && !request.topics.contains(&name) {
+            continue;
+        }
+        let all = Vec::from_iter(topic.partitions().map(|(index, _)| (name.clone(), index.get())));
+        let cause = match metadata.topics.get(&name) {
+            _ if mirrored.state() == MirrorState::Paused => Some("is paused"),
+            None => Some("is missing at the source, so only a failover can make it writable"),
+            Some(source) if source.leaders.len() > all.len() => Some("has more partitions at the source"),
+            Some(_) if all.iter().any(|it| live.binary_search(it).is_err()) => {
+                Some("has a partition that has failed or is not compared yet")
+            }
+            Some(_) => None,
+        };
+        match cause {
+            Some(cause) => blockers.push(format!("topic '{name}' {cause}")),
+            None => partitions.extend(all),
+        }
+        topics.push(name);
+    }
+    (topics, partitions)
+}
+
+/// Takes the source's high watermarks before and after the wait, and the local last stable offsets.
+fn blocker(partition: &Partition, offsets: [&Offsets; 3]) -> Option<String> {
+    let cause = match offsets.map(|it| it.get(partition)) {
+        [before, end, _] if before != end || end.is_none() => "still gets records at the source".to_owned(),
+        [_, _, None] => "has no responsive local leader".to_owned(),
+        [_, Some(end), Some(stable)] if stable < end => {
+            format!("has {} offsets that are not copied, or are in an open transaction", end - stable)
+        }
+        [_, end, stable] if stable != end => "has records that the source lacks".to_owned(),
+        _ => return None,
+    };
+    Some(format!("{}-{} {cause}", partition.0, partition.1))
+}

@@ -1,0 +1,69 @@
+//! Keeps the highest schema IDs in the metadata log too.
+//!
+//! Invariant: the controller has stored an ID before `_schemas` has it. So no ID is assigned twice, whatever that topic loses
+//! by an unclean election, a damaged disk or a deletion. A write that fails after the reservation leaves an ID unused.
+
+use std::time::Duration;
+
+use model::{ErrorCode, Mutant, private_tags};
+use private_rpc::diagnosis::{HighestSchemaId, SchemaIdReservation};
+use registry::RegistryErrorCode::NoLeader;
+use registry::{Context, ContextId, Image, SchemaId};
+use tokio::time::Instant;
+use wire::messages::{DeleteTopicsRequest, ResponseKind};
+
+use crate::leader::LocalLeader;
+use crate::state::{Result, SchemaRegistry};
+
+const DELETE_TOPICS_VERSION: i16 = 6;
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+impl SchemaRegistry {
+    /// Returns an image in which no new schema gets a reserved ID.
+    pub(crate) fn with_reserved_ids(&self, image: &Image) -> Image {
+        let (mut image, versioned) = (image.clone(), self.options.published.get());
+        for (context, id) in
+            versioned.image.reserved_schema_ids().filter(|_| !Mutant::HighestSchemaIdForgotten.is_planted())
+        {
+            image.raise_highest_id(&Context::parse(context), SchemaId(id));
+        }
+        image
+    }
+
+    /// Reserves the IDs up to these. During a migration or an upgrade, the cluster cannot store them yet.
+    pub(crate) async fn reserve_ids(&self, leader: &LocalLeader, highest: Vec<ContextId>) -> Result {
+        let versioned = self.options.published.get();
+        let ids =
+            highest.into_iter().map(|it| HighestSchemaId { context: it.context.to_string(), id: it.id.0 });
+        let ids =
+            Vec::from_iter(ids.filter(|it| versioned.image.reserved_schema_id(&it.context) < Some(it.id)));
+        let has_kastle_controllers =
+            versioned.zookeeper.is_none() && versioned.image.controllers().next().is_some();
+        if ids.is_empty()
+            || !has_kastle_controllers
+            || versioned.image.node_without_private_records().is_some()
+        {
+            return Ok(());
+        }
+        let reservation =
+            SchemaIdReservation { topic_id: leader.topic, leader_epoch: leader.handle.epoch().get(), ids };
+        let request = DeleteTopicsRequest::default()
+            .with_unknown_tagged_field(private_tags::SCHEMA_ID_RESERVATION, reservation.to_bytes().into());
+        let failed = |cause: &dyn std::fmt::Display| {
+            NoLeader.error(format_args!("cannot reserve an ID at the controller: {cause}"))
+        };
+        let code = match self
+            .options
+            .controllers
+            .request(DELETE_TOPICS_VERSION, request, Instant::now() + TIMEOUT)
+            .await
+        {
+            Ok(ResponseKind::DeleteTopics(response)) if !response.responses.is_empty() => {
+                ErrorCode::from_code(response.responses[0].error_code)
+            }
+            Ok(_) => ErrorCode::NotController,
+            Err(error) => return Err(failed(&error)),
+        };
+        if code.is_error() { Err(failed(&code.name())) } else { Ok(()) }
+    }
+}

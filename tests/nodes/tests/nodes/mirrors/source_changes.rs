@@ -1,0 +1,292 @@
+//! A source that loses, deletes or replaces records, and the failback to one that has more.
+
+use std::time::Duration;
+
+use model::ErrorCode;
+use private_rpc::diagnosis::{MirrorRequest, operation};
+use tokio::time::sleep;
+
+use super::{
+    Sites, await_partitions, call, change, creation, eventually, make_writable, named, status, values, write,
+};
+use crate::restored_offsets::delete;
+use crate::support::content::{RecordWriter, latest_values, read_committed};
+use crate::support::groups::TestGroup;
+use crate::support::records::{batch, create, delete_records, fetch, leader, offset_at, produce};
+use crate::support::transactions::{TxnProducer, TxnProtocol};
+use crate::support::{Cluster, run, trash};
+
+const EARLIEST: i64 = -2;
+
+async fn truncate(cluster: &Cluster) {
+    call(cluster, operation::RESUME_MIRROR, MirrorRequest { truncates: true, ..named() })
+        .await
+        .expect("it is accepted");
+}
+
+async fn start(cluster: &Cluster) -> i64 {
+    offset_at(&cluster.client(1).await, "t", EARLIEST).await
+}
+
+async fn verify(cluster: &Cluster) -> (i64, String) {
+    let request = MirrorRequest { topics: vec!["t".to_owned()], ..named() };
+    let verified = call(cluster, operation::VERIFY_MIRROR, request).await.expect("a response").verification;
+    (verified.records, verified.difference)
+}
+
+/// Mirrors `a b c d`, and then restores the source to `a b` and writes `replacements` there.
+async fn restore_source(replacements: &[&str]) -> Sites {
+    let mut sites = Sites::single(&[]).await;
+    write(&sites.source, &["a", "b"]).await;
+    let backup = sites.source.disk(1).deep_copy();
+    write(&sites.source, &["c", "d"]).await;
+    sites.mirror(&[]).await;
+    sites.await_copy().await;
+    sites.source.network.partition("n1", "s1");
+    sites.source.stop(1).await;
+    sites.source.replace_disk(1, backup);
+    sites.source.boot(1).await;
+    sites.source.ready(1).await;
+    write(&sites.source, replacements).await;
+    sites.source.network.heal_partition("n1", "s1");
+    sites
+}
+
+#[test]
+fn a_source_that_has_lost_records_fails_the_partition_and_deletes_nothing() {
+    for replacements in [&[][..], &["X", "Y"], &["X", "Y", "Z"]] {
+        run(async {
+            let sites = restore_source(replacements).await;
+            let failed = await_partitions(&sites.local, |it| !it.failure.is_empty()).await;
+            assert_eq!(
+                (failed.diverged_at, failed.failure.as_str()),
+                (2, "the source has lost or replaced the offsets 2 to 3")
+            );
+            assert_eq!(verify(&sites.local).await.0, 2);
+            change(&sites.local, operation::RESUME_MIRROR).await;
+            await_partitions(&sites.local, |it| it.diverged_at == 2).await;
+            write(&sites.source, &["1", "2", "3"]).await;
+            delete_records(&sites.source.client(1).await, "t", -1, 1_000).await;
+            sleep(Duration::from_secs(20)).await;
+            make_writable(&sites.local, operation::FAIL_OVER_MIRROR).await;
+            assert_eq!(values(&sites.local).await, "a b c d");
+            sites.stop().await;
+        });
+    }
+}
+
+#[test]
+fn a_truncation_moves_the_records_to_the_trash_and_lowers_the_groups_offsets() {
+    run(async {
+        let sites = restore_source(&["X", "Y", "Z"]).await;
+        let group = TestGroup::new("local");
+        group.commit(&sites.local, "t", &[(0, 4)]).await;
+        await_partitions(&sites.local, |it| !it.failure.is_empty()).await;
+        truncate(&sites.local).await;
+        sites.await_copy().await;
+        assert_eq!(
+            (values(&sites.local).await.as_str(), verify(&sites.local).await),
+            ("a b X Y Z", (5, String::new()))
+        );
+        assert_eq!(trash::describe(&sites.local.client(1).await).await, ["1 truncated 2..4"]);
+        assert_eq!(group.offsets(&sites.local, "t", &[0]).await, "2");
+        sites.stop().await;
+    });
+}
+
+#[test]
+fn a_deleted_and_a_recreated_topic_keep_their_copy() {
+    run(async {
+        let sites = Sites::single(&[]).await;
+        write(&sites.source, &["a", "b"]).await;
+        sites.mirror(&[]).await;
+        sites.await_copy().await;
+        let client = sites.source.client(1).await;
+        delete(&client, "t").await;
+        assert_eq!(await_partitions(&sites.local, |it| it.error.contains("no such topic")).await.failure, "");
+        create(&client, "t", 1, 1, &[("retention.ms", "1000000")]).await;
+        write(&sites.source, &["a", "b", "c"]).await;
+        await_partitions(&sites.local, |it| it.failure.contains("a new one of the same name")).await;
+        sleep(Duration::from_secs(40)).await;
+        assert_eq!(
+            [values(&sites.local).await, super::config(&sites.local, "retention.ms").await],
+            ["a b", "604800000"]
+        );
+        truncate(&sites.local).await;
+        sites.await_copy().await;
+        sites.stop().await;
+    });
+}
+
+#[test]
+fn a_copy_starts_where_the_source_does_and_follows_its_start_while_idle() {
+    run(async {
+        let sites = Sites::single(&[]).await;
+        let client = sites.source.client(1).await;
+        write(&sites.source, &["a"]).await;
+        produce(&client, "t", -1, batch(&["b", "c", "d"], None)).await.expect("writable");
+        assert_eq!(delete_records(&client, "t", 2, 1_000).await, "low 2");
+        sites.mirror(&[]).await;
+        eventually(
+            async || await_partitions(&sites.local, |it| it.is_current).await.end_offset,
+            |it| *it == 4,
+        )
+        .await;
+        eventually(async || start(&sites.local).await, |it| *it == 2).await;
+        assert_eq!(delete_records(&client, "t", 4, 1_000).await, "low 4");
+        eventually(async || start(&sites.local).await, |it| *it == 4).await;
+        assert_eq!(status(&sites.local).await.partitions[0].missed_offsets, 0);
+        assert!(trash::describe(&sites.local.client(1).await).await.iter().any(|it| it.ends_with(" 2..4")));
+        sites.stop().await;
+    });
+}
+
+#[test]
+fn an_empty_source_keeps_its_end_offset() {
+    run(async {
+        let sites = Sites::single(&[]).await;
+        write(&sites.source, &["a", "b"]).await;
+        delete_records(&sites.source.client(1).await, "t", -1, 1_000).await;
+        sites.mirror(&[]).await;
+        await_partitions(&sites.local, |it| it.end_offset == 2).await;
+        make_writable(&sites.local, operation::PROMOTE_MIRROR).await;
+        let offset = produce(&sites.local.client(1).await, "t", -1, batch(&["c"], None)).await;
+        assert!(offset >= Ok(2), "{offset:?}");
+        sites.stop().await;
+    });
+}
+
+#[test]
+fn offsets_that_the_source_deletes_first_are_reported_and_leave_no_transaction_open() {
+    run(async {
+        let sites = Sites::single(&[]).await;
+        let mut producer = TxnProducer::new("p", TxnProtocol::V2);
+        producer.init(&sites.source).await;
+        write(&sites.source, &["a"]).await;
+        producer.send(&sites.source, "t", 0, "aborted").await;
+        sites.mirror(&[("own.retention", "true")]).await;
+        await_partitions(&sites.local, |it| it.open_transactions == 1).await;
+        change(&sites.local, operation::PAUSE_MIRROR).await;
+        producer.end(&sites.source, false).await;
+        write(&sites.source, &["missed", "missed", "b"]).await;
+        let end = offset_at(&sites.source.client(1).await, "t", -1).await;
+        delete_records(&sites.source.client(1).await, "t", end - 1, 1_000).await;
+        change(&sites.local, operation::RESUME_MIRROR).await;
+        assert_eq!(await_partitions(&sites.local, |it| it.end_offset == end).await.missed_offsets, end - 3);
+        assert_eq!(values(&sites.local).await, "a b", "its own retention keeps the older record");
+        change(&sites.local, operation::RESUME_MIRROR).await;
+        assert_eq!(status(&sites.local).await.partitions[0].missed_offsets, 0);
+        sites.stop().await;
+    });
+}
+
+#[test]
+fn retention_deletes_nothing_while_the_source_is_gone() {
+    run(async {
+        let local = Cluster::start_configured(
+            1,
+            1,
+            format!("{}log.retention.check.interval.ms=1000", super::SINGLE).leak(),
+        )
+        .await;
+        let mut sites = Sites { source: local.start_beside(1, super::SINGLE).await, local };
+        create(&sites.source.client(1).await, "t", 1, 1, &[("retention.ms", "1000")]).await;
+        write(&sites.source, &["a"]).await;
+        sites.mirror(&[]).await;
+        sites.await_copy().await;
+        sites.source.kill(1);
+        sleep(Duration::from_secs(60)).await;
+        assert_eq!((start(&sites.local).await, values(&sites.local).await.as_str()), (0, "a"));
+        sites.stop().await;
+    });
+}
+
+#[test]
+fn the_gaps_of_a_compacted_source_survive_a_kill() {
+    run(async {
+        let local =
+            Cluster::start_configured(1, 1, format!("{}log.cleaner.enable=false", super::SINGLE).leak())
+                .await;
+        let source = local
+            .start_beside(
+                1,
+                format!(
+                    "{}log.cleaner.backoff.ms=100\ntransaction.partition.verification.enable=false",
+                    super::SINGLE
+                )
+                .leak(),
+            )
+            .await;
+        let (client, mut sites) = (source.client(1).await, Sites { source, local });
+        let configs = [
+            ("cleanup.policy", "compact"),
+            ("internal.segment.bytes", "2000"),
+            ("min.cleanable.dirty.ratio", "0.01"),
+            ("segment.ms", "1"),
+        ];
+        create(&client, "t", 1, 1, &configs).await;
+        let (id, mut writer) = (leader(&client, "t").await.1, RecordWriter::new(&client, "t"));
+        writer.fill(&mut fastrand::Rng::with_seed(1), 200, 10).await;
+        let expected =
+            eventually(async || read_committed(&client, id, 0).await.records, |it| it.len() < 60).await;
+        sites.mirror(&[]).await;
+        let end = offset_at(&client, "t", -1).await;
+        await_partitions(&sites.local, |it| it.end_offset == end).await;
+        sites.source.kill(1);
+        sites.local.kill_for_restart(1);
+        sites.local.boot(1).await;
+        sites.local.ready(1).await;
+        let client = sites.local.client(1).await;
+        let copy = read_committed(&client, leader(&client, "t").await.1, 0).await;
+        assert_eq!((latest_values(&copy.records), copy.high_watermark), (latest_values(&expected), end));
+        assert!(copy.records.len() <= expected.len(), "the gaps were copied");
+        sites.stop().await;
+    });
+}
+
+#[test]
+fn a_failback_replaces_only_the_records_after_the_failover() {
+    run(async {
+        let sites = Sites::single(&[]).await;
+        write(&sites.source, &["a", "b"]).await;
+        sites.mirror(&[]).await;
+        sites.await_copy().await;
+        make_writable(&sites.local, operation::FAIL_OVER_MIRROR).await;
+        change(&sites.local, operation::DELETE_MIRROR).await;
+        write(&sites.source, &["behind"]).await;
+        let mut open = TxnProducer::new("p", TxnProtocol::V2);
+        open.init(&sites.source).await;
+        open.send(&sites.source, "t", 0, "open").await;
+        write(&sites.local, &["c", "d"]).await;
+        let group = TestGroup::new("g");
+        group.commit(&sites.source, "t", &[(0, 3)]).await;
+        group.commit(&sites.local, "t", &[(0, 4)]).await;
+        let back = Sites { source: sites.local, local: sites.source };
+        call(
+            &back.local,
+            operation::CREATE_MIRROR,
+            MirrorRequest { takes_over: true, ..creation(&back.source, &[]) },
+        )
+        .await
+        .expect("it is accepted");
+        assert_eq!(await_partitions(&back.local, |it| !it.needs_comparison).await.diverged_at, 2);
+        let client = back.local.client(1).await;
+        assert_eq!(produce(&client, "t", -1, batch(&["x"], None)).await, Err(ErrorCode::PolicyViolation));
+        assert!(
+            fetch(&client, leader(&client, "t").await.1, 2, 0).await.contains("behind"),
+            "nothing is removed unconfirmed"
+        );
+        truncate(&back.local).await;
+        back.await_copy().await;
+        assert_eq!(open.end(&back.local, false).await, ErrorCode::None);
+        open.wait_for_state(&back.local, "CompleteAbort").await;
+        assert_eq!(trash::describe(&client).await, ["1 truncated 2..4"]);
+        make_writable(&back.local, operation::PROMOTE_MIRROR).await;
+        write(&back.local, &["e"]).await;
+        assert_eq!(
+            [values(&back.local).await, group.offsets(&back.local, "t", &[0]).await],
+            ["a b c d e", "4"]
+        );
+        back.stop().await;
+    });
+}
