@@ -57,7 +57,7 @@ fn check(mut source: KafkaCluster) -> Result<()> {
     eventually(Wait::secs(120), || require(compacted()? < 100, "Kafka has compacted the topic"))?;
     kastle(&format!("mirrors create m --source {theirs} --replication-factor 3"))?;
     write(&theirs, "events", "first")?;
-    source.kill(1);
+    source.stop(1)?;
     source.start_kafka([1])?;
     write(&theirs, "events", "second")?;
     for group in ["librdkafka", "java"] {

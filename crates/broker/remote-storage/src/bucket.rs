@@ -8,6 +8,7 @@ mod checksum;
 mod client;
 mod failure;
 mod http;
+mod msk;
 mod response;
 mod transport;
 mod upload;
@@ -36,6 +37,7 @@ use crate::bucket::client::ObjectClient;
 pub use crate::bucket::failure::OpenError;
 use crate::bucket::failure::io_error;
 use crate::bucket::http::{Clients, Environment};
+pub use crate::bucket::msk::MskTokens;
 use crate::bucket::upload::Upload;
 
 /// Each thread hashes and encrypts about 1 GB/s.

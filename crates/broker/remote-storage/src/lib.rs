@@ -17,7 +17,7 @@ use config::StoreLocation;
 use disk::Disk;
 use net::{Blocking, Chunk};
 
-pub use bucket::{Bucket, OpenError};
+pub use bucket::{Bucket, MskTokens, OpenError};
 pub use directory::Directory;
 
 /// The largest object that [`RemoteStorage::read_all`] returns. A manifest of 100,000 segments has 8 MiB.

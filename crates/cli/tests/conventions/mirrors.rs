@@ -1,7 +1,8 @@
-//! Runs the commands of `docs/guides/mirroring.md`, and mirrors a source that requires TLS and SCRAM.
+//! Runs the commands of `docs/guides/mirroring.md`, and mirrors sources that require authentication.
 
+use std::io::Read;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use crate::support::{FORMAT, Node, TestSite, run};
 use crate::{await_output, check, kastle, page};
@@ -82,4 +83,62 @@ fn the_brokers_need_none_of_the_commands_files_and_show_no_secret() {
         shown.contains("[hidden]") && !shown.contains("-word") && !shown.contains("PRIVATE KEY"),
         "{shown}"
     );
+}
+
+#[test]
+#[ignore = "needs openssl, and Python with botocore"]
+fn aws_own_library_accepts_the_iam_login() {
+    let (source, site) = (TestSite::new(), TestSite::new());
+    source.certificate("server");
+    let [_, plain, behind, login, _] = source.ports;
+    let listeners = format!(
+        "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,IAM:PLAINTEXT\n\
+         advertised.listeners=PLAINTEXT://localhost:{plain},IAM://localhost:{login}"
+    );
+    let _source = start(&source, &["IAM"], &listeners, true);
+    produce(&source, "orders", "first\n");
+    let python = std::env::var_os("KASTLE_PYTHON").unwrap_or("python3".into());
+    needs::program(python.as_ref(), &["-c", "import botocore"], "pip install botocore").expect("botocore");
+    let mut mock = Command::new(python);
+    mock.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/conventions/msk_login.py"))
+        .args([login, behind].map(|it| it.to_string()));
+    let mut mock = mock
+        .arg(source.path("server.pem"))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("Python runs");
+    mock.stdout.as_mut().expect("piped").read_exact(&mut [0; 10]).expect("it listens");
+    // As in AWS's documentation.
+    let settings = format!(
+        "bootstrap.servers=localhost:{login}\nsecurity.protocol=SASL_SSL\nsasl.mechanism=AWS_MSK_IAM\n\
+         sasl.jaas.config=software.amazon.msk.auth.iam.IAMLoginModule required;\n\
+         sasl.client.callback.handler.class=software.amazon.msk.auth.iam.IAMClientCallbackHandler\n\
+         ssl.truststore.type=PEM\nssl.truststore.location={}\n",
+        source.path("server.crt").display()
+    );
+    site.write("msk.properties", &settings);
+    site.configure(&[], SETTINGS);
+    site.succeed(FORMAT);
+    let start_with = |secret| {
+        let mut command = site.command("start server.properties");
+        command.envs([
+            ("AWS_REGION", "eu-west-1"),
+            ("AWS_ACCESS_KEY_ID", "key"),
+            ("AWS_SECRET_ACCESS_KEY", secret),
+        ]);
+        site.try_start(
+            command.envs([("AWS_SESSION_TOKEN", "session/token+="), ("AWS_EC2_METADATA_DISABLED", "true")]),
+        )
+        .0
+    };
+    let node = start_with("wrong-key");
+    check(kastle(&site, "mirrors create m --source-config msk.properties"), 1, "rejected the OAuth token");
+    drop(node);
+    let _node = start_with("s3cret-key");
+    site.succeed("mirrors create m --source-config msk.properties");
+    await_output(&site, "consume orders --from-beginning --exit-at-end", "first");
+    site.succeed("mirrors promote m --yes");
+    drop(mock.stdin.take());
+    mock.wait().expect("it ends");
 }

@@ -1,15 +1,18 @@
 //! Reads the metadata, configs and groups of a mirror's source. A mirror never writes there.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use client::groups::{committed, description, observe, share_offsets};
 use client::offsets::NamedPartition;
 use client::{Address, ClusterClient, Destination, FanOut};
 use mirror::offsets::{GroupOffsets, Offsets, Partition};
-use mirror::{MirrorOptions, SYNCED_CONFIGS, SourceSettings};
+use mirror::{MirrorOptions, SYNCED_CONFIGS, SourceSettings, iam};
 use model::{ErrorCode, TopicId};
+use net::SaslNetwork;
 use private_rpc::diagnosis::{MirrorEntry, SourceTopic};
 use record_schemas::metadata::Mirror;
+use remote_storage::MskTokens;
 use wire::messages::metadata_request::MetadataRequestTopic;
 use wire::messages::{MetadataRequest, from_wire_uuid, topic};
 
@@ -49,11 +52,24 @@ pub(crate) struct TopicMetadata {
 impl Source {
     /// Loads the key stores. Does not connect yet.
     pub(crate) fn open(node: &MirrorDependencies, mirror: &Mirror) -> Result<Self, String> {
-        let SourceSettings { bootstrap_servers, security } = SourceSettings::parse(&mirror.source)?;
+        let SourceSettings { bootstrap_servers, mut security, uses_iam } =
+            SourceSettings::parse(&mirror.source)?;
+        let mut network = node.network.clone();
+        if uses_iam {
+            let environment = |name: &str| std::env::var(name).ok();
+            let region =
+                iam::region(&bootstrap_servers).map(str::to_owned).or_else(|| environment("AWS_REGION"));
+            let region =
+                region.ok_or("the source's host names have no AWS region; set AWS_REGION for the brokers")?;
+            let tokens = Arc::new(MskTokens::open(&region, &environment).map_err(text)?);
+            let encrypted =
+                tls::secure_network(network, &std::mem::take(&mut security)).map_err(text)?.network;
+            network = Arc::new(SaslNetwork::with_tokens(encrypted, tokens));
+        }
         let (addresses, _) =
             client::parse_addresses(&bootstrap_servers, "bootstrap server of the source").map_err(text)?;
         let client = ClusterClient::on_network(
-            node.network.clone(),
+            network,
             addresses,
             &security,
             Some("the mirror's source configuration"),

@@ -8,6 +8,8 @@ pub struct SourceSettings {
     /// `HOST:PORT,...`
     pub bootstrap_servers: String,
     pub security: ClientSecurity,
+    /// Whether connections log in with Amazon MSK's IAM, which `security` does not include.
+    pub uses_iam: bool,
 }
 
 impl SourceSettings {
@@ -16,7 +18,8 @@ impl SourceSettings {
 
     /// Parses settings in Java's names. An error quotes no secret.
     pub fn parse(settings: &[MirrorSetting]) -> Result<Self, String> {
-        let values = settings.iter().map(|it| (it.name.clone(), it.value.clone())).collect();
+        let mut values = settings.iter().map(|it| (it.name.clone(), it.value.clone())).collect();
+        let uses_iam = crate::iam::remove_login(&mut values)?;
         let properties = Properties::from_overrides("the source's settings", &values);
         let servers =
             properties.get(Self::BOOTSTRAP_SERVERS).ok_or("the source's settings lack bootstrap.servers")?;
@@ -30,7 +33,7 @@ impl SourceSettings {
                 Err("a mirror cannot use Kerberos; set sasl.mechanism to PLAIN, SCRAM or OAUTHBEARER"
                     .to_owned())
             }
-            _ => Ok(Self { bootstrap_servers: servers.value.trim().to_owned(), security }),
+            _ => Ok(Self { bootstrap_servers: servers.value.trim().to_owned(), security, uses_iam }),
         }
     }
 }

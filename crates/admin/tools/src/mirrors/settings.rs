@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use config::units::parse_bytes_per_second;
-use mirror::option;
+use mirror::{iam, option};
 use private_rpc::diagnosis::MirrorEntry;
 
 use crate::client_config::{BOOTSTRAP_SERVERS, ClientConfig, is_connection_key, read_bounded};
@@ -75,10 +75,19 @@ impl SettingArguments {
     pub fn source(&self) -> CommandResult<Vec<MirrorEntry>> {
         let (mut settings, mut servers) = (BTreeMap::new(), self.source.clone());
         if let Some(path) = &self.source_config {
-            let config = ClientConfig::read_option("--source-config", path)?;
+            let mut config = ClientConfig::read_option("--source-config", path)?;
+            let mut values = config.values();
+            let uses_iam = iam::remove_login(&mut values)
+                .map_err(|cause| Failure::usage(format!("{}: {cause}", path.display())))?;
+            if uses_iam {
+                config = ClientConfig::from_values(&config.source, &values);
+            }
             settings = config.resolve()?.0.to_overrides();
             settings.retain(|key, _| is_connection_key(key) && !key.starts_with("config.providers"));
             inline_pem_files(&mut settings)?;
+            if uses_iam {
+                iam::add_login(&mut settings);
+            }
             let missing = || {
                 Failure::usage(format!(
                     "{} has no {BOOTSTRAP_SERVERS}; add it, or give --source",

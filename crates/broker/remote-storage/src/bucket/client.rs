@@ -48,6 +48,18 @@ pub fn build(
     }
 }
 
+/// Returns the credentials of the role that the environment gives this process.
+pub fn aws_role_credentials(
+    config: &BucketConfig,
+    s3: &S3Config,
+    environment: Environment<'_>,
+) -> Result<AwsCredentialProvider, OpenError> {
+    let clients = &Clients::new(config, environment)?;
+    let builder = AmazonS3Builder::new().with_bucket_name(&config.bucket).with_region(&s3.region);
+    let settings = ClientSettings { config, environment, clients, retry: retry_config() };
+    settings.aws_credentials(builder.with_retry(retry_config()), s3)
+}
+
 struct ClientSettings<'a> {
     config: &'a BucketConfig,
     environment: Environment<'a>,

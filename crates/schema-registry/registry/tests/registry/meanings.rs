@@ -104,5 +104,7 @@ fn an_import_cannot_take_over_the_guid_of_another_context() {
         "#,
     );
     registry.run(&format!(r#"POST /subjects/:.c:pay/versions {PAY}}} => {{"id":2}}"#));
-    registry.run(&format!(r#"POST /subjects/pay/versions {PAY},"id":3}} => {{"error_code":42205}}"#));
+    registry.run(&format!(
+        r#"POST /subjects/pay/versions {PAY},"id":3}} => 42205 a different schema has or had it"#
+    ));
 }
