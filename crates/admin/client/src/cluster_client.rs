@@ -60,6 +60,7 @@ pub struct ClusterClient {
     bootstrap: Vec<Address>,
     nodes: BTreeMap<i32, Address>,
     connections: BTreeMap<Address, NodeConnection>,
+    opened_connections: u64,
     route: Route,
 }
 
@@ -111,6 +112,7 @@ impl ClusterClient {
             bootstrap: addresses,
             nodes: BTreeMap::new(),
             connections: BTreeMap::new(),
+            opened_connections: 0,
             route: Route::new(source),
         })
     }
@@ -128,6 +130,7 @@ impl ClusterClient {
             bootstrap: brokers.iter().map(|(_, address)| address.clone()).collect(),
             nodes: brokers.into_iter().collect(),
             connections: BTreeMap::new(),
+            opened_connections: 0,
             route: Route::default(),
         }
     }
@@ -143,6 +146,11 @@ impl ClusterClient {
         self.timeouts.retry
     }
 
+    /// Returns the number of connections so far. One that was closed while idle is replaced without an error.
+    pub fn opened_connections(&self) -> u64 {
+        self.opened_connections
+    }
+
     /// Returns a client for a single node, with the same security settings.
     pub fn for_node(&self, node: Address) -> Self {
         Self {
@@ -151,6 +159,7 @@ impl ClusterClient {
             bootstrap: vec![node],
             nodes: BTreeMap::new(),
             connections: BTreeMap::new(),
+            opened_connections: 0,
             route: self.route.for_node(),
         }
     }
@@ -386,6 +395,7 @@ impl ClusterClient {
             };
             self.note_connected(address);
             self.connections.insert(address.clone(), link);
+            self.opened_connections += 1;
         }
         Ok(&self.connections[address])
     }

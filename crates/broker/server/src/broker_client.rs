@@ -16,7 +16,6 @@ use wire::server::Body;
 
 use crate::context::NodeContext;
 use crate::dispatch::dispatch;
-use crate::node::Node;
 
 /// The time after which a broker counts as unresponsive.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,13 +32,6 @@ pub struct QueryError {
 #[derive(Clone)]
 pub struct BrokerClient {
     context: Arc<NodeContext>,
-}
-
-impl Node {
-    /// Returns a client for the brokers of the cluster. Its requests fail unless this node is a broker.
-    pub fn broker_client(&self) -> BrokerClient {
-        BrokerClient { context: self.shared_context() }
-    }
 }
 
 impl BrokerClient {

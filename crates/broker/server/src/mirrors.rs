@@ -1,41 +1,15 @@
-//! Connects the mirrors to the node: to its brokers, its authorizer and its audit log.
-
-use std::sync::{Arc, Weak};
+//! Authorizes and audits the requests about mirrors.
 
 use auth::audit::{Event, EventKind};
 use auth::{Operation, RequestContext, Resource};
-use coordinator_runtime::internal_topics::InternalTopic;
-use futures_util::future::BoxFuture;
-use mirror_runtime::{LocalBrokers, MirrorDependencies, Mirrors, Rejection};
-use model::{ErrorCode, NodeId};
+use mirror_runtime::Rejection;
+use model::ErrorCode;
 use private_rpc::diagnosis::{MirrorProblem, MirrorRequest, MirrorResponse, MirrorStatus, operation};
-use wire::messages::{RequestKind, ResponseKind};
 
-use crate::broker_client::BrokerClient;
 use crate::context::NodeContext;
 
 /// The most problems that one broker reports to `kastle doctor`.
 const PROBLEMS_MAX: usize = 20;
-
-/// The node owns its mirrors.
-struct Brokers(Weak<NodeContext>);
-
-/// Starts the mirrors, if the node is a broker.
-pub(crate) fn start(context: &Arc<NodeContext>) {
-    let Some(broker) = &context.broker else { return };
-    broker.mirrors.get_or_init(|| {
-        Mirrors::start(MirrorDependencies {
-            node: context.node,
-            cluster: context.cluster.clone(),
-            published: context.published.clone(),
-            controllers: context.controllers.clone(),
-            data: broker.data.clone(),
-            brokers: Box::new(Brokers(Arc::downgrade(context))),
-            network: context.diagnosis.network.clone(),
-            clock: context.clock.clone(),
-        })
-    });
-}
 
 /// Handles an operator's request. A controller returns no response.
 pub(crate) async fn handle(
@@ -119,27 +93,4 @@ fn audit_detail(request: &MirrorRequest) -> String {
         .filter(|(is_set, _)| *is_set);
     let topics = request.topics.iter().map(|it| format!("Topic:{it}"));
     Vec::from_iter(flags.map(|(_, name)| name.to_owned()).chain(topics).chain(settings)).join(" ")
-}
-
-impl LocalBrokers for Brokers {
-    fn coordinator(&self, group: String) -> BoxFuture<'static, Option<NodeId>> {
-        let topics = self.0.upgrade().and_then(|it| Some(it.broker.as_ref()?.internal_topics.clone()));
-        Box::pin(async move {
-            let versioned = topics?.ensure(InternalTopic::Offsets).await.ok()?;
-            InternalTopic::Offsets.coordinator(&versioned.image, &group)
-        })
-    }
-
-    fn send(
-        &self,
-        node: NodeId,
-        version: i16,
-        request: RequestKind,
-    ) -> BoxFuture<'static, Result<ResponseKind, String>> {
-        let client = self.0.upgrade().map(BrokerClient::new);
-        Box::pin(async move {
-            let client = client.ok_or("the broker is stopping")?;
-            client.send(node, version, request).await.map_err(|error| error.to_string())
-        })
-    }
 }

@@ -41,6 +41,7 @@ use tokio_util::sync::CancellationToken;
 pub use self::check::check_startup;
 pub(crate) use self::security::listener_configs;
 pub use self::setup::bind_error;
+use crate::broker_client::BrokerClient;
 use crate::context::NodeContext;
 use crate::server::SocketServer;
 
@@ -207,6 +208,11 @@ pub struct Node {
 }
 
 impl Node {
+    /// Returns a client for the brokers of the cluster. Its requests fail unless this node is a broker.
+    pub fn broker_client(&self) -> BrokerClient {
+        BrokerClient::new(self.shared_context())
+    }
+
     /// Starts a node. Returns once it has bound its listeners and joined the quorum; use [`Node::ready`] to
     /// wait until it serves clients.
     ///

@@ -142,3 +142,43 @@ fn aws_own_library_accepts_the_iam_login() {
     drop(mock.stdin.take());
     mock.wait().expect("it ends");
 }
+
+#[test]
+fn a_failback_keeps_older_records_and_a_failover_assigns_no_schema_id_again() {
+    let (main, standby) = (TestSite::new(), TestSite::new());
+    let settings = |site: &TestSite| format!("schema.registry.listener=127.0.0.1:{}", site.ports[2]);
+    let _nodes =
+        [start(&main, &[], &settings(&main), true), start(&standby, &[], &settings(&standby), false)];
+    let register = |site: &TestSite, kind: &str| {
+        run(&mut site.command(&format!("schemas register {kind} --type avro")), &format!("\"{kind}\""))
+    };
+    check(register(&main, "int"), 0, "with ID 1");
+    produce(&main, "orders", "old\nnew\n");
+    standby.succeed(&format!("mirrors create dr --source localhost:{} --wait", main.ports[1]));
+    standby.succeed("mirrors pause dr");
+    check(register(&main, "long"), 0, "with ID 2");
+    standby.succeed("mirrors failover dr --yes");
+    check(register(&standby, "string"), 0, "with ID 1000");
+    standby.succeed("records delete orders --before-offset 1 --yes");
+    main.succeed(&format!(
+        "mirrors reverse back --source localhost:{} --topics orders --wait --yes",
+        standby.ports[1]
+    ));
+    main.succeed("mirrors promote back --yes");
+    assert!(main.succeed("consume orders --from-beginning --exit-at-end").starts_with("old\nnew\n"));
+}
+
+#[test]
+fn a_truncation_makes_a_share_group_read_the_new_records() {
+    let (source, site) = (TestSite::new(), TestSite::new());
+    let shares = "share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\nshare.coordinator.state.topic.num.partitions=1";
+    let _nodes = [start(&source, &[], "", true), start(&site, &[], shares, false)];
+    produce(&source, "orders", "theirs\n");
+    produce(&site, "orders", "a\nb\n");
+    site.succeed("groups reset-offsets workers --type share --topic orders --to-latest --execute");
+    site.succeed(&format!(
+        "mirrors reverse back --source localhost:{} --truncate --wait --yes",
+        source.ports[1]
+    ));
+    assert!(site.succeed("consume orders --share-group workers --max 1 --timeout 60s").starts_with("theirs"));
+}

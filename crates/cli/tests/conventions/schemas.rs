@@ -251,6 +251,65 @@ fn lost_schemas_are_recovered_from_the_segments_of_a_backup() {
 }
 
 #[test]
+fn a_recovery_keeps_references_and_the_latest_version_and_reads_past_damage() {
+    let ((backup, _backup), (target, _target)) = (start(), start());
+    let money = |kind: &str| {
+        json!({"type": "record", "name": "Money", "fields": [{"name": "units", "type": kind}]}).to_string()
+    };
+    register(&backup, "damaged", r#""boolean""#);
+    register(&backup, "money", &money("int"));
+    let references = json!([{"name": "Money", "subject": "money", "version": 1}]);
+    rest(&backup, "POST /subjects/pay/versions", json!({"schema": r#"["Money"]"#, "references": references}));
+    register(&backup, "money", &money("long"));
+    rest(&backup, "PUT /config/money", json!({"alias": "pay"}));
+    rest(&target, "PUT /mode/money", json!({"mode": "IMPORT"}));
+    rest(&target, "POST /subjects/money/versions", json!({"id": 9, "schema": money("double")}));
+    rest(&target, "DELETE /mode/money", Value::Null);
+    let mut segment =
+        std::fs::read(backup.path("data/_schemas-0/00000000000000000000.log")).expect("a segment");
+    segment[..30].fill(0);
+    std::fs::write(target.path("copy.log"), segment).expect("writable");
+    for expected in ["imported 3 of", "imported 0 of"] {
+        let text = target.succeed("schemas import --from . --renumber");
+        assert!(
+            [expected, "has damaged batches", r#""alias":"pay""#].iter().all(|it| text.contains(it)),
+            "{text}"
+        );
+    }
+    let get = |path: &str| rest(&target, &format!("GET {path}"), Value::Null);
+    let version = &get("/schemas/ids/3")["references"][0]["version"];
+    assert_eq!(get(&format!("/subjects/money/versions/{version}?deleted=true"))["id"], 2);
+    assert_eq!(get("/subjects/money/versions/latest")["id"], 9);
+    assert_eq!(
+        get("/subjects/pay/versions/1")["guid"],
+        rest(&backup, "GET /subjects/pay/versions/1", Value::Null)["guid"]
+    );
+}
+
+#[test]
+fn an_import_rejects_a_guid_that_has_another_reference_here() {
+    let ((source, _source), (target, _target)) = (start(), start());
+    for (site, context, size) in [(&source, ":.team:", 1), (&target, "", 2)] {
+        register(
+            site,
+            &format!("{context}money"),
+            &json!({"type": "fixed", "name": "Money", "size": size}).to_string(),
+        );
+        let references = json!([{"name": "Money", "subject": "money", "version": 1}]);
+        rest(
+            site,
+            &format!("POST /subjects/{context}pay{size}/versions"),
+            json!({"schema": r#"["Money"]"#, "references": references}),
+        );
+    }
+    check(
+        kastle(&target, &format!("schemas import --from http://127.0.0.1:{}", source.ports[2])),
+        1,
+        "has that GUID here",
+    );
+}
+
+#[test]
 fn an_import_that_copies_nothing_keeps_new_schemas_from_taking_the_sources_ids() {
     let ((source, _source), (target, _target)) = (start(), start());
     register(&source, "theirs", r#""long""#);

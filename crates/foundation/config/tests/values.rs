@@ -18,6 +18,15 @@ fn check(change: &str, expected: &str) {
     assert_eq!(outcome, expected, "{change}");
 }
 
+#[test]
+fn a_dead_letter_queue_cannot_have_schema_validation() {
+    check("errors.deadletterqueue.group.enable=true;confluent.key.schema.validation=false", "ok");
+    check(
+        "errors.deadletterqueue.group.enable=true;confluent.value.schema.validation=TRUE",
+        "A dead-letter queue cannot have schema validation, because the records that it rejected would be lost.",
+    );
+}
+
 /// Quadratic deduplication would take minutes.
 #[test]
 fn a_very_long_list_is_parsed_in_one_pass() {

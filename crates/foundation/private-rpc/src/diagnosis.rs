@@ -114,6 +114,8 @@ pub mod report_kind {
     pub const MISSED: i8 = 2;
     /// The partition is ready for clients. Its mirrored records end at `to`.
     pub const PROMOTED: i8 = 3;
+    /// The ISR has applied the last truncation, because the high watermark has passed it.
+    pub const TRUNCATED: i8 = 4;
 }
 
 /// The values of [`ReplicaFault::kind`].

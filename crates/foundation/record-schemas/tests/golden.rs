@@ -45,7 +45,7 @@ fn check_metadata(sample: &Sample<'_>) {
         ", restore: None",
         ", deletion: None",
         ", trash_retention_ms: -1",
-        " { deleted_topic: None, purge: None }",
+        " { deleted_topic: None, purge: None, mirrors: [], mirrored_topics: [], mirrored_partitions: [], schema_ids: [] }",
     ];
     let fields = own.iter().fold(format!("{record:?}"), |fields, field| fields.replace(field, ""));
     assert_eq!(inner(&fields), sample.fields);

@@ -121,6 +121,7 @@ impl Copier {
                         .unwrap_or_else(|| CopiedPartition::new(topic.topic_id, handle));
                     (partition.source_topic_id, partition.needs_comparison) =
                         (topic.source_topic_id, stored.needs_comparison);
+                    partition.pending_truncation = stored.pending_truncation();
                     self.idle.insert(leadership, partition);
                 }
             }

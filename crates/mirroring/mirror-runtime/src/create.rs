@@ -31,6 +31,9 @@ pub(crate) async fn create(
     let options = MirrorOptions::parse(&mirror.options).map_err(invalid)?;
     let (mut source, metadata) = connect(node, &mirror).await?;
     let mut topics = select(node, (&mirror, &options), &metadata, request.takes_over)?;
+    if request.takes_over {
+        check_promoted(node, &mut source, &topics).await?;
+    }
     let config_notes = source.add_configs(&mut topics).await.map_err(invalid)?;
     config_notes.failures.into_iter().next().map_or(Ok(()), |failure| Err(invalid(failure)))?;
     let mut response = MirrorResponse {
@@ -97,6 +100,22 @@ async fn connect(node: &MirrorDependencies, mirror: &Mirror) -> Result<(Source, 
         }
     }
     Ok((source, metadata))
+}
+
+/// Rejects topics that the source still copies from this cluster. Kafka has no mirrors, and a principal may not see them.
+async fn check_promoted(
+    node: &MirrorDependencies,
+    source: &mut Source,
+    topics: &[SourceTopic],
+) -> Result<(), Rejection> {
+    let mirrors = client::mirrors::describe(&mut source.brokers.client, "").await.unwrap_or_default();
+    let own = mirrors.iter().filter(|it| it.source_cluster_id == node.cluster.as_str());
+    let mut copied = own.flat_map(|it| mirror::status::topics_with(it, mirror::status::is_copying));
+    copied.find(|name| topics.iter().any(|it| it.name == *name)).map_or(Ok(()), |name| {
+        Err(invalid(format_args!(
+            "the source's topic '{name}' is still a copy of this cluster's; leave it out with --topics"
+        )))
+    })
 }
 
 fn select(

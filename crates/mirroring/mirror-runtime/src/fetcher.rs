@@ -1,7 +1,7 @@
 //! Fetches from one broker of the source as a consumer with `read_uncommitted`, and appends the batches.
 //!
-//! Invariant: nothing is appended or deleted unless the source has had the last local batch since the last error. A fetch
-//! names the source's leader epoch, so each election there is such an error.
+//! Invariant: nothing is appended or deleted unless the source has had the last local batch on the same connection
+//! and in the same leader epoch. So no restart or election there goes unnoticed.
 
 mod apply;
 mod divergence;
@@ -88,6 +88,12 @@ impl Fetcher {
             }
             done.extend(special.into_iter().map(|(partition, ..)| partition));
         }
+        // A failed report is repeated after the next fetch.
+        drop(
+            self.context
+                .report(&Vec::from_iter(done.iter().filter_map(CopiedPartition::truncation_report)))
+                .await,
+        );
         done
     }
 
@@ -139,11 +145,14 @@ impl Fetcher {
             let mut used_until = lock(&self.context.rate_used_until);
             *used_until = started.max(*used_until) + Duration::from_secs_f64(bytes as f64 / rate as f64);
         }
-        let context = self.context.clone();
+        let (context, connection) = (self.context.clone(), self.source.brokers.client.opened_connections());
         let apply_all = move || {
             let applied =
                 partitions.into_iter().zip(responses).map(|((mut partition, route, position), data)| {
-                    let outcome = apply::apply(&context, &mut partition, &position, data);
+                    let outcome = match partition.accepts_response_from(&route, connection) {
+                        true => apply::apply(&context, &mut partition, &position, data),
+                        false => Outcome::Copied,
+                    };
                     (partition, route, outcome)
                 });
             applied.collect()
@@ -156,9 +165,10 @@ impl Fetcher {
         let starts = self.start_offsets(partitions).await?;
         let (mut reports, mut skips) = (Vec::new(), Vec::new());
         for (index, (partition, route, outcome)) in partitions.iter_mut().enumerate() {
-            let (Some(offsets), Some(start)) = (partition.handle.offsets(), starts.get(&partition.name()))
+            let (Some(offsets), Some(start)) =
+                (partition.handle.offsets_with_remote(), starts.get(&partition.name()))
             else {
-                partition.fail(&self.context, "the source does not return its log start offset");
+                partition.fail(&self.context, "the log start offset is unknown, here or at the source");
                 continue;
             };
             match (&*outcome, Offset::new(*start)) {

@@ -27,21 +27,20 @@ const READ_COMMITTED: i8 = 1;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Commit {
     Done,
-    /// The group has members here, or has committed some of these offsets itself.
+    /// The group has committed some of these offsets itself, or is a share group with members.
     InUse,
 }
 
 impl MirrorDependencies {
-    /// Returns the last stable offsets of those partitions whose leaders respond.
-    pub(crate) async fn last_stable_offsets(&self, image: &Image, partitions: &[Partition]) -> Offsets {
+    /// Returns the first or the last stable offsets of those partitions whose leaders respond.
+    pub(crate) async fn offsets(&self, image: &Image, partitions: &[Partition], timestamp: i64) -> Offsets {
         let mut leaders: BTreeMap<NodeId, BTreeMap<&str, Vec<_>>> = BTreeMap::new();
         for (name, index) in partitions {
             if let Some(leader) =
                 image.topic(name).and_then(|it| it.partition(PartitionIndex::new(*index))?.leader)
             {
-                let listed = ListOffsetsPartition::default()
-                    .with_partition_index(*index)
-                    .with_timestamp(client::offsets::LATEST);
+                let listed =
+                    ListOffsetsPartition::default().with_partition_index(*index).with_timestamp(timestamp);
                 leaders.entry(leader).or_default().entry(name).or_default().push(listed);
             }
         }

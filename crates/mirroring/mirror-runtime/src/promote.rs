@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use client::offsets::LATEST;
 use mirror::offsets::{OffsetSnapshot, Offsets, Partition};
-use mirror::topics::of_mirror;
+use mirror::topics::{TopicRelation, of_mirror, relation};
 use private_rpc::diagnosis::{MirrorRequest, MirrorResponse};
 use record_schemas::metadata::MirrorState;
 
@@ -52,8 +52,15 @@ async fn check(
     tokio::time::sleep(QUIET).await;
     let groups = source.groups(&context.options).await?;
     let ends = source.offsets(partitions.clone(), LATEST).await?;
-    let stable = context.node.last_stable_offsets(&context.node.published.get().image, &partitions).await;
+    let stable = context.node.offsets(&context.node.published.get().image, &partitions, LATEST).await;
     response.blockers.extend(partitions.iter().filter_map(|it| blocker(it, [&before, &ends, &stable])));
+    response.blockers.extend(syncer.restored_partitions(partitions).await?);
+    let shared = groups
+        .iter()
+        .filter(|(_, it)| it.is_share && it.offsets.keys().any(|(topic, _)| topics.contains(topic)));
+    response.notes.extend(shared.map(|(id, _)| {
+        format!("the configs of share group '{id}', such as share.isolation.level, are not copied")
+    }));
     if response.blockers.is_empty() && !request.is_dry_run {
         let groups = OffsetSnapshot::new(groups, ends, time).applicable(&stable).expect("no partition lags");
         syncer.forget_offsets();
@@ -98,6 +105,16 @@ fn select(
             None => partitions.extend(all),
         }
         topics.push(name);
+    }
+    // The mirror adds no topics afterwards.
+    for source in metadata.source_topics().filter(|_| request.topics.is_empty()) {
+        let found = relation(&versioned.image, &syncer.context.mirror, &syncer.context.options, &source);
+        if matches!(found, TopicRelation::New | TopicRelation::Conflicting(_)) {
+            blockers.push(format!(
+                "topic '{}' has no copy; see the mirror's warnings, or add it to --exclude-topics",
+                source.name
+            ));
+        }
     }
     (topics, partitions)
 }

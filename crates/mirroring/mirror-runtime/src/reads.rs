@@ -64,7 +64,7 @@ pub(crate) async fn compare_once(
     range: Range<Offset>,
     bytes_max: usize,
 ) -> Result<Comparison, String> {
-    let local = handle.read(range.start, bytes_max).await.map_err(text)?.unwrap_or_default();
+    let local = handle.read_with_remote(range.start, bytes_max).await?;
     let reads = [Read { name: handle.name(), route, offset: range.start }];
     for _ in 0..COMPARISON_ATTEMPTS {
         let Some(data) = read(source, &reads, bytes_max, Duration::ZERO).await?.pop().flatten() else {

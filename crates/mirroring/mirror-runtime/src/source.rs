@@ -258,7 +258,7 @@ impl Source {
     }
 }
 
-/// What [`Source::add_configs`] has left out.
+/// The topics and configs that [`Source::add_configs`] has left out.
 #[derive(Default)]
 pub(crate) struct ConfigNotes {
     pub(crate) failures: Vec<String>,
@@ -299,7 +299,7 @@ impl SourceMetadata {
 }
 
 /// The leader of a partition at the source.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Route {
     pub(crate) address: Address,
     pub(crate) topic_id: TopicId,

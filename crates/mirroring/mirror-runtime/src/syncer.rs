@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::offsets::LATEST;
-use metadata::Image;
+use client::offsets::{EARLIEST, LATEST};
+use metadata::{ConfigResource, Image};
 use mirror::offsets::{GroupOffsets, OffsetSnapshot, Partition};
 use mirror::topics::{TopicRelation, changed_configs, copied_partitions, of_mirror, relation};
 use private_rpc::diagnosis::{MirrorChange, SourceTopic, operation};
@@ -126,7 +126,16 @@ impl Syncer {
         if is_full {
             (self.full_sync_at, self.full_notes) = (Instant::now() + FULL_INTERVAL, notes.clone());
             self.committed.clear();
-            let outcomes = [self.sync_acls().await.map(|()| Vec::new()), self.grown_topics(&metadata).await];
+            let live = live_partitions(
+                &self.context.node.published.get().image,
+                &self.context.mirror.name,
+                &metadata,
+            );
+            let outcomes = [
+                self.sync_acls().await.map(|()| Vec::new()),
+                self.grown_topics(&metadata).await,
+                self.restored_partitions(live).await,
+            ];
             self.full_notes
                 .extend(outcomes.into_iter().flat_map(|it| it.unwrap_or_else(|error| vec![error])));
         }
@@ -224,6 +233,34 @@ impl Syncer {
             .collect())
     }
 
+    /// Names the partitions whose source has older records than the copy, which happens if it has restored them.
+    pub(crate) async fn restored_partitions(
+        &mut self,
+        mut partitions: Vec<Partition>,
+    ) -> Result<Vec<String>, String> {
+        let (context, versioned) = (self.context.clone(), self.context.node.published.get());
+        partitions.retain(|(topic, _)| {
+            let configs = versioned.image.configs(&ConfigResource::topic(topic));
+            let has = |key, word| {
+                configs.and_then(|it| it.get(key)).is_some_and(|it| it.to_ascii_lowercase().contains(word))
+            };
+            !context.options.has_own_retention
+                && !has("cleanup.policy", "compact")
+                && !has("remote.storage.enable", "true")
+        });
+        // In this order, a deletion between the two is no difference.
+        let own = context.node.offsets(&versioned.image, &partitions, EARLIEST).await;
+        let theirs = self.source()?.offsets(own.keys().cloned().collect(), EARLIEST).await?;
+        let restored = own.iter().filter_map(|(partition @ (topic, index), start)| {
+            let from = theirs.get(partition).filter(|it| *it < start)?;
+            Some(format!(
+                "{topic}-{index} lacks the offsets {from} to {}, which the source has; copy the topic again",
+                start - 1
+            ))
+        });
+        Ok(restored.collect())
+    }
+
     async fn sync_offsets(
         &mut self,
         metadata: &SourceMetadata,
@@ -255,7 +292,7 @@ impl Syncer {
             // After a truncation, the snapshot may have offsets of records that are gone.
             let live = Vec::from_iter(live.into_iter().filter(is_older));
             snapshot.retain(|it| live.binary_search(it).is_ok());
-            match snapshot.applicable(&context.node.last_stable_offsets(&versioned.image, &live).await) {
+            match snapshot.applicable(&context.node.offsets(&versioned.image, &live, LATEST).await) {
                 Ok(groups) => {
                     let failures = self.commit(groups, snapshot.time).await.failures;
                     notes.extend(failures);

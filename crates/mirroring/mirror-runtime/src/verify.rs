@@ -33,8 +33,9 @@ pub(crate) async fn verify(
         .filter(|it| it.mirror == context.mirror.name)
         .ok_or("the topic is not mirrored")?;
     let handle = context.node.data.leaders(topic.id).into_iter().find(|it| it.index() == index);
-    let (offsets, handle) =
-        handle.and_then(|it| Some((it.offsets()?, it))).ok_or("its leader has changed; try again")?;
+    let (offsets, handle) = handle
+        .and_then(|it| Some((it.offsets_with_remote()?, it)))
+        .ok_or("its leader has changed; try again")?;
     let end = Offset::from_wire(versioned.image.mirrors().partition(topic.id, index).promoted_end)
         .unwrap_or(offsets.high_watermark);
     let (mut source, partition) =

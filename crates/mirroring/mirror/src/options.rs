@@ -101,7 +101,7 @@ impl MirrorOptions {
         self.groups.as_ref().is_none_or(|it| it.is_match(id))
     }
 
-    /// Whether a topic config follows the source's, so that nobody may change it here.
+    /// Whether a topic config follows the source's, so that it cannot be changed here.
     pub fn syncs_config(&self, key: &str) -> bool {
         let is_own =
             self.local_configs.contains(key) || (self.has_own_retention && key.starts_with("retention."));

@@ -84,7 +84,7 @@ impl Follower {
         let (position, is_at_end) = (Position::of(&response), response.status == AT_END);
         let RegistryResponse { body, start_offset, .. } = response;
         if !body.is_empty() {
-            let image = self.replayed.image.clone();
+            let image = self.registry.with_reserved_ids(&self.replayed.image);
             let replaying = self.registry.options.blocking.run(move || replay(image, &body, from.offset));
             self.replayed.image = replaying.await.map_err(|error| {
                 Storage.error(format_args!("cannot read _schemas after offset {}: {error}", from.offset))

@@ -5,33 +5,34 @@
 
 use std::time::Duration;
 
-use model::{ErrorCode, Mutant, private_tags};
+use model::{ErrorCode, LeaderEpoch, Mutant, TopicId, private_tags};
 use private_rpc::diagnosis::{HighestSchemaId, SchemaIdReservation};
 use registry::RegistryErrorCode::NoLeader;
 use registry::{Context, ContextId, Image, SchemaId};
 use tokio::time::Instant;
 use wire::messages::{DeleteTopicsRequest, ResponseKind};
 
-use crate::leader::LocalLeader;
 use crate::state::{Result, SchemaRegistry};
 
 const DELETE_TOPICS_VERSION: i16 = 6;
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 impl SchemaRegistry {
-    /// Returns an image in which no new schema gets a reserved ID.
+    /// Returns an image in which a reserved ID is not assigned again, and does not resolve in another context.
     pub(crate) fn with_reserved_ids(&self, image: &Image) -> Image {
         let (mut image, versioned) = (image.clone(), self.options.published.get());
-        for (context, id) in
-            versioned.image.reserved_schema_ids().filter(|_| !Mutant::HighestSchemaIdForgotten.is_planted())
-        {
+        for (context, id) in versioned.image.reserved_schema_ids().filter(|_| !is_disabled()) {
             image.raise_highest_id(&Context::parse(context), SchemaId(id));
         }
         image
     }
 
     /// Reserves the IDs up to these. During a migration or an upgrade, the cluster cannot store them yet.
-    pub(crate) async fn reserve_ids(&self, leader: &LocalLeader, highest: Vec<ContextId>) -> Result {
+    pub(crate) async fn reserve_ids(
+        &self,
+        (topic_id, epoch): (TopicId, LeaderEpoch),
+        highest: Vec<ContextId>,
+    ) -> Result {
         let versioned = self.options.published.get();
         let ids =
             highest.into_iter().map(|it| HighestSchemaId { context: it.context.to_string(), id: it.id.0 });
@@ -40,13 +41,13 @@ impl SchemaRegistry {
         let has_kastle_controllers =
             versioned.zookeeper.is_none() && versioned.image.controllers().next().is_some();
         if ids.is_empty()
+            || is_disabled()
             || !has_kastle_controllers
             || versioned.image.node_without_private_records().is_some()
         {
             return Ok(());
         }
-        let reservation =
-            SchemaIdReservation { topic_id: leader.topic, leader_epoch: leader.handle.epoch().get(), ids };
+        let reservation = SchemaIdReservation { topic_id, leader_epoch: epoch.get(), ids };
         let request = DeleteTopicsRequest::default()
             .with_unknown_tagged_field(private_tags::SCHEMA_ID_RESERVATION, reservation.to_bytes().into());
         let failed = |cause: &dyn std::fmt::Display| {
@@ -66,4 +67,11 @@ impl SchemaRegistry {
         };
         if code.is_error() { Err(failed(&code.name())) } else { Ok(()) }
     }
+}
+
+/// The reservation would hide these planted bugs.
+fn is_disabled() -> bool {
+    [Mutant::HighestSchemaIdForgotten, Mutant::SchemaAckedBeforeCommit, Mutant::SchemaDecidedBeforeReplay]
+        .iter()
+        .any(|it| it.is_planted())
 }

@@ -209,7 +209,7 @@ impl SchemaRegistry {
         let deleted = (replayed.start_offset > 0).then(|| {
             format!(
                 "the first {} offsets of _schemas were deleted, so schemas may be missing; if another registry still has them in \
-                 memory, keep it running and import it",
+                 memory, import it into another cluster, such as `kastle dev`, before you stop it, and then import that one here",
                 replayed.start_offset
             )
         });

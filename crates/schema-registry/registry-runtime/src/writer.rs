@@ -101,7 +101,7 @@ impl SchemaRegistry {
             if records.is_empty() {
                 return Ok((decided.decision.response, decided.position));
             }
-            Box::pin(self.reserve_ids(&leader, highest_ids.clone())).await?;
+            Box::pin(self.reserve_ids((leader.topic, leader.handle.epoch()), highest_ids.clone())).await?;
             if let Some(end) = append(&leader, records, decided.position, decided.now)? {
                 (write.appended, *written) = (Some(response.clone()), end);
                 commit(&leader, end).await?;
@@ -164,9 +164,19 @@ impl SchemaRegistry {
     async fn take_over(self: Arc<Self>) {
         loop {
             tokio::time::sleep(TAKEOVER_INTERVAL).await;
-            let (Ok(leader), Some(loaded)) = (self.local_leader(), self.loaded()) else { continue };
-            // The next attempt or the next write reports a failure.
-            drop(Box::pin(self.reserve_ids(&leader, loaded.image.highest_ids().collect())).await);
+            let leadership = topic::leadership(&self.options.published.get().image);
+            let (Ok(leadership), Some(loaded)) = (leadership, self.loaded()) else { continue };
+            // The leader may have no listener, and so no image. The next write reports a failure.
+            drop(
+                Box::pin(
+                    self.reserve_ids(
+                        (leadership.topic, leadership.epoch),
+                        loaded.image.highest_ids().collect(),
+                    ),
+                )
+                .await,
+            );
+            let Ok(leader) = self.local_leader() else { continue };
             if !topic::is_configured(&self.options.published.get().image)
                 && self.check_writable().await.is_ok()
             {

@@ -14,7 +14,7 @@ use crate::subject::Context;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Finding {
     #[error(
-        "{id} means the schema of {winner}, but {loser} has a different schema with this ID; register that one again"
+        "{id} means the schema of {winner}, but {loser} has a different schema with this ID, so its records decode wrongly; register it again to give new records an ID of their own"
     )]
     IdConflict { id: ContextId, winner: SubjectVersion, loser: SubjectVersion },
     #[error(

@@ -109,6 +109,13 @@ impl Image {
         earlier.claims.keys().filter(is_lost).count()
     }
 
+    /// Whether a lower ID of the context has no schema and was not deleted. It may have been lost.
+    pub(crate) fn has_gap_below(&self, id: &ContextId) -> bool {
+        (1..id.id.0)
+            .map(|it| id.context.id(SchemaId(it)))
+            .any(|it| !self.claims.contains_key(&it) && !self.pins.contains_key(&it))
+    }
+
     /// Returns the number of IDs that several schemas claim, and that of the skipped records.
     pub fn problem_counts(&self) -> (usize, usize) {
         (self.conflicts().count(), self.skipped.len())
@@ -208,6 +215,12 @@ impl Image {
         let pin = self.pins.get(&subject.context.id(id));
         self.versions_under(subject, id).next().is_some()
             || pin.is_some_and(|pin| pin.subjects.iter().any(|name| **name == *subject.name))
+    }
+
+    /// Like [`Self::has_or_had`], but also for the target of the subject's alias, if that is in the same context.
+    pub(crate) fn leads_to(&self, subject: &Subject, id: SchemaId) -> bool {
+        let target = self.resolve_alias(subject);
+        self.has_or_had(subject, id) || (target.context == subject.context && self.has_or_had(&target, id))
     }
 
     /// Returns the versions of a subject, of a context, or of all contexts for the global one.

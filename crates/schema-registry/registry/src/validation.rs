@@ -167,7 +167,7 @@ impl<'a> RecordValidator<'a> {
                 let subject = Subject { name: name.as_str().into(), ..Subject::default() };
                 let targets = [subject.clone(), subject.within(&id.context)]
                     .map(|subject| image.resolve_alias(&subject));
-                // Whoever may write to the topic can create a context, and must not evade the default one's rules with it.
+                // A principal that may write to the topic can create a context, and must not evade the default one's rules with it.
                 let eligible = if image.latest(&targets[0]).is_some() { &targets[..1] } else { &targets[..] };
                 eligible.iter().any(|it| {
                     it.context == id.context && image.versions_under(it, id.id).any(|it| !it.deleted)

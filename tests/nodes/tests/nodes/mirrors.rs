@@ -195,6 +195,7 @@ fn only_the_mirror_changes_a_topic_until_it_is_promoted() {
                 .is_err_and(|it| it.contains("read-only topics"))
         );
         make_writable(&sites.local, operation::PROMOTE_MIRROR).await;
+        assert_eq!(status(&sites.local).await.partitions[0].promoted_end, 2);
         change(&sites.local, operation::DELETE_MIRROR).await;
         write(&sites.source, &["late"]).await;
         write(&sites.local, &["c"]).await;

@@ -27,7 +27,7 @@ use crate::support::records::{
 };
 use crate::support::{Client, Cluster, formatted, run};
 
-const TIERED: &str = "remote.log.storage.system.enable=true\nremote.log.storage.location=/store\n\
+pub const TIERED: &str = "remote.log.storage.system.enable=true\nremote.log.storage.location=/store\n\
                       remote.log.manager.task.interval.ms=100\nlog.retention.check.interval.ms=100\n";
 /// Tiered storage with transaction verification disabled, for tests without a transaction coordinator.
 const UNVERIFIED: &str = "remote.log.storage.system.enable=true\nremote.log.storage.location=/store\n\

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use clap::Args;
-use client::ClusterClient;
+use client::{ClusterClient, FanOut};
+use mirror::option;
 use mirror::status::{state_name, topics_with};
-use private_rpc::diagnosis::{MirrorRequest, MirrorResponse, operation};
+use private_rpc::diagnosis::{MirrorEntry, MirrorRequest, MirrorResponse, operation};
 use serde_json::json;
 
 use super::describe::wait_for_copy;
@@ -64,12 +65,19 @@ pub async fn create(mut cluster: ClusterClient, arguments: &Arguments) -> Comman
 }
 
 pub async fn reverse(
-    mut cluster: ClusterClient,
+    cluster: ClusterClient,
     ReverseArguments { common, truncate: may_truncate }: &ReverseArguments,
 ) -> CommandResult {
-    let (request, change) = (common.request(true)?, common.change);
+    let mut brokers = FanOut::sequential(cluster);
+    let (mut request, change) = (common.request(true)?, common.change);
+    // These topics may have more history than their source. The options that were given come later, and win.
+    let defaults = [(option::OWN_RETENTION, "true"), (option::LOCAL_CONFIGS, "retention.bytes,retention.ms")];
+    request.options.splice(
+        ..0,
+        defaults.map(|(name, value)| MirrorEntry { name: name.to_owned(), value: value.to_owned() }),
+    );
     let mut response =
-        send(&mut cluster, common, &MirrorRequest { is_dry_run: true, ..request.clone() }).await?;
+        send(&mut brokers.client, common, &MirrorRequest { is_dry_run: true, ..request.clone() }).await?;
     if !change.dry_run {
         let topics =
             describe_names("topic", &Vec::from_iter(response.topics.iter().map(|it| it.name.clone())));
@@ -77,14 +85,15 @@ pub async fn reverse(
             &format!("make {topics} read-only"),
             &format!("Make {topics} read-only in this cluster?"),
         )?;
-        response = send(&mut cluster, common, &request).await?;
+        response = send(&mut brokers.client, common, &request).await?;
     }
     common.print(&response)?;
     if change.dry_run {
         return Ok(());
     }
     let (selection, progress) = (common.selection(), Progress::spinner("comparing the logs"));
-    let status = selection.wait_for(&mut cluster, COMPARISON_TIMEOUT, |it| !it.needs_comparison).await?;
+    let status =
+        selection.wait_for(&mut brokers.client, COMPARISON_TIMEOUT, |it| !it.needs_comparison).await?;
     drop(progress);
     if status.partitions.iter().any(|it| it.needs_comparison) {
         return Err(Failure::rejected(format!(
@@ -103,11 +112,11 @@ pub async fn reverse(
             return Err(Failure::rejected(advice));
         }
         let change = ChangeArguments { yes: *may_truncate, ..change };
-        truncate(&mut cluster, &selection, &status, change)
+        truncate(&mut brokers, &selection, &status, change)
             .await
             .map_err(|failure| failure.with_hint(&advice))?;
     }
-    common.finish(&mut cluster).await
+    common.finish(&mut brokers.client).await
 }
 
 pub async fn alter(

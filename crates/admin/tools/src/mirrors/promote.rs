@@ -79,6 +79,11 @@ pub async fn fail_over(
 ) -> CommandResult {
     let status = selection.status(&mut cluster).await?;
     by_topic(&status).filter(|all| is_copying(&all[0])).for_each(|all| print_note(losses(all)));
+    print_note(match status.offsets_synced_at {
+        ..0 => "group offsets may not have been synced; a group without any starts at its auto.offset.reset"
+            .to_owned(),
+        time => format!("the group offsets are those of {} ago", duration(Some(now_ms() - time))),
+    });
     let topics = describe_names("topic", &topics_with(&status, is_copying));
     let question =
         format!("Records that are not copied yet stay behind. Stop copying {topics}, and accept writes?");

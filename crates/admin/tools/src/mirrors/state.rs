@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use clap::Args;
-use client::ClusterClient;
+use client::groups::{observe, reset};
+use client::offsets::{NamedPartition, Offsets};
+use client::{ClusterClient, FanOut};
 use mirror::status::{is_copying, state, state_name, topics_with};
 use private_rpc::diagnosis::{MirrorPartitionStatus, MirrorRequest, MirrorStatus, operation};
 use record_schemas::metadata::MirrorState;
@@ -55,22 +57,23 @@ pub async fn pause(mut cluster: ClusterClient, arguments: &Arguments) -> Command
 }
 
 pub async fn resume(
-    mut cluster: ClusterClient,
+    cluster: ClusterClient,
     ResumeArguments { truncate: may_truncate, common }: &ResumeArguments,
 ) -> CommandResult {
+    let mut brokers = FanOut::sequential(cluster);
     let Arguments { change, selection } = common;
-    let status = selection.status(&mut cluster).await?;
+    let status = selection.status(&mut brokers.client).await?;
     let has_failed = |it: &MirrorPartitionStatus| state_name(it) == "failed";
     if *may_truncate && status.partitions.iter().any(has_failed) {
         print_diverged(&status);
-        truncate(&mut cluster, selection, &status, *change).await?;
+        truncate(&mut brokers, selection, &status, *change).await?;
     }
-    send(&mut cluster, operation::RESUME_MIRROR, "resume", &selection.request(change.dry_run)).await?;
+    send(&mut brokers.client, operation::RESUME_MIRROR, "resume", &selection.request(change.dry_run)).await?;
     if !change.dry_run {
         let is_decided = |it: &MirrorPartitionStatus| {
             !is_copying(it) || (state_name(it) != "paused" && !it.needs_comparison)
         };
-        let after = selection.wait_for(&mut cluster, APPLY_TIMEOUT, is_decided).await?;
+        let after = selection.wait_for(&mut brokers.client, APPLY_TIMEOUT, is_decided).await?;
         if let Some(problem) =
             mirror::problems::problems(&after).into_iter().find(|it| it.kind == "mirror-failed")
         {
@@ -111,7 +114,7 @@ pub fn print_diverged(status: &MirrorStatus) {
 
 /// Has those records removed, after a confirmation.
 pub async fn truncate(
-    cluster: &mut ClusterClient,
+    brokers: &mut FanOut,
     selection: &Selection,
     status: &MirrorStatus,
     change: ChangeArguments,
@@ -120,11 +123,40 @@ pub async fn truncate(
     change.require_confirmation("move those records to the trash", question)?;
     let topics = topics_with(status, |it| state_name(it) == "failed");
     let request = MirrorRequest { truncates: true, topics, ..selection.request(change.dry_run) };
-    send(cluster, operation::RESUME_MIRROR, "truncate the topics of", &request).await?;
+    if !change.dry_run {
+        send(
+            &mut brokers.client,
+            operation::RESUME_MIRROR,
+            "truncate the topics of",
+            &MirrorRequest { is_dry_run: true, ..request.clone() },
+        )
+        .await?;
+        lower_share_offsets(brokers, status).await?;
+    }
+    send(&mut brokers.client, operation::RESUME_MIRROR, "truncate the topics of", &request).await?;
     selection
-        .wait_for(cluster, APPLY_TIMEOUT, |it| change.dry_run || state_name(it) != "failed")
+        .wait_for(&mut brokers.client, APPLY_TIMEOUT, |it| change.dry_run || state_name(it) != "failed")
         .await
         .map(drop)
+}
+
+/// Makes share groups read the records that replace those of the failed partitions. The coordinator does that for other groups.
+async fn lower_share_offsets(brokers: &mut FanOut, status: &MirrorStatus) -> CommandResult {
+    let failed = status.partitions.iter().filter(|it| state_name(it) == "failed");
+    let limits =
+        Offsets::from_iter(failed.map(|it| (NamedPartition::new(&it.topic, it.partition), it.diverged_at)));
+    let groups = observe::listing(brokers).await?;
+    brokers.check()?;
+    for (id, _) in groups.iter().filter(|(_, (_, it))| it.protocol_type.as_str() == "share") {
+        let mut starts = reset::current_offsets(&mut brokers.client, id, true).await?;
+        starts.retain(|partition, start| {
+            limits.get(partition).inspect(|limit| *start = (*start).min(**limit)).is_some()
+        });
+        if !starts.is_empty() {
+            reset::apply(&mut brokers.client, id, true, &starts).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Prints that a change has affected `topics`.

@@ -10,8 +10,11 @@ use registry::{ClientFields, CompatibilityLevel, HttpResponse, Image, RegistryEr
 
 use crate::failure::{CommandResult, Failure, print_note};
 
-/// A batch's offset and length.
-const PREFIX_BYTES: usize = 12;
+/// A batch's offset, length, leader epoch and magic byte.
+const PREFIX_BYTES: u64 = 17;
+/// The position from which that length counts.
+const LENGTH_END: u64 = 12;
+const MAGIC: u8 = 2;
 
 /// Replays the `.log` files of a directory, and changes none. Corrupt batches are reported and skipped.
 pub fn replay(directory: &Path) -> CommandResult<Image> {
@@ -43,28 +46,33 @@ pub fn get(image: &Image, target: &str) -> RegistryReply {
     RegistryReply { status, body: body.into() }
 }
 
+/// After damage, it tries each later position as the start of a batch.
 fn replay_file(image: &mut Image, path: &Path) -> io::Result<()> {
-    let (mut file, mut bytes) = (BufReader::new(File::open(path)?), Vec::new());
+    let (mut file, mut bytes, mut is_damaged) = (BufReader::new(File::open(path)?), Vec::new(), false);
     loop {
         bytes.clear();
-        file.by_ref().take(PREFIX_BYTES as u64).read_to_end(&mut bytes)?;
-        // Preallocated space has zeros.
-        let length = bytes
-            .last_chunk()
-            .filter(|_| bytes.len() == PREFIX_BYTES)
-            .map_or(0, |it| u32::from_be_bytes(*it));
-        if length == 0 {
-            return Ok(());
-        }
-        file.by_ref().take(u64::from(length).min(DECOMPRESSED_BYTES_MAX as u64)).read_to_end(&mut bytes)?;
-        if let Err(error) = replay_batch(image, &bytes) {
-            print_note(format_args!("{}: skipping a batch, whose schemas are lost: {error}", path.display()));
-            if BatchRef::parse(&bytes).is_err() {
-                print_note(format_args!("{}: the rest of the file cannot be read", path.display()));
-                return Ok(());
+        file.by_ref().take(PREFIX_BYTES).read_to_end(&mut bytes)?;
+        // No log has 2^40 offsets, and no batch of this topic 16 MiB.
+        let length = match bytes[..] {
+            [] => break,
+            [0, 0, 0, _, _, _, _, _, 0, high, middle, low, _, _, _, _, MAGIC] => {
+                u32::from_be_bytes([0, high, middle, low])
             }
+            _ => 0,
+        };
+        file.by_ref()
+            .take(u64::from(length).saturating_sub(PREFIX_BYTES - LENGTH_END))
+            .read_to_end(&mut bytes)?;
+        if length == 0 || replay_batch(image, &bytes).is_err() {
+            // Preallocated space has zeros.
+            is_damaged |= bytes.iter().any(|it| *it != 0);
+            file.seek_relative(1 - bytes.len() as i64)?;
         }
     }
+    if is_damaged {
+        print_note(format_args!("{} has damaged batches; their schemas are left out", path.display()));
+    }
+    Ok(())
 }
 
 fn replay_batch(image: &mut Image, bytes: &[u8]) -> Result<(), Box<dyn std::error::Error>> {

@@ -5,6 +5,7 @@
 //! again after it has written, which verifies the copy and finds what the source has registered since.
 
 mod plan;
+mod recovery;
 mod snapshot;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,7 +40,7 @@ pub struct Arguments {
     /// Also copy the config and mode of this subject, which no list has because it has no versions. Can be repeated.
     #[arg(long, value_name = "SUBJECT", value_parser = parse_subject)]
     settings_of: Vec<String>,
-    /// If a version's number has another ID here, add the source's schema as a soft-deleted version, so that its ID resolves.
+    /// Recover lost schemas: add the versions of subjects that have changed here as soft-deleted ones, so that their IDs resolve.
     #[arg(long)]
     renumber: bool,
     #[command(flatten)]
@@ -54,8 +55,8 @@ struct Import<'a> {
     target: RegistryClient,
     /// The scopes that this command has put into IMPORT mode.
     importing: BTreeSet<Subject>,
-    /// Whether any version was sent. Even a rejected one may be in the source's records.
-    has_started_copying: bool,
+    /// Whether new schemas could take IDs that records have, even rejected ones. Those of a recovery are reserved.
+    needs_protection: bool,
     copied_versions: usize,
     copied_configs: usize,
 }
@@ -71,7 +72,7 @@ pub async fn run(target: RegistryClient, arguments: &Arguments) -> CommandResult
         source,
         target,
         importing: BTreeSet::new(),
-        has_started_copying: false,
+        needs_protection: false,
         copied_versions: 0,
         copied_configs: 0,
     };
@@ -138,11 +139,12 @@ impl Import<'_> {
         Box::pin(Snapshot::read(&self.source, "the source", scopes)).await
     }
 
+    /// Also replaces `source`, with what the import makes of it.
     async fn read_target(&self, source: &mut Snapshot) -> CommandResult<Snapshot> {
         let target =
             Box::pin(Snapshot::read(&self.target, "this cluster's registry", source.scopes.clone())).await?;
         if self.arguments.renumber {
-            plan::renumber(source, &target);
+            recovery::adapt(source, &target);
         }
         Ok(target)
     }
@@ -160,6 +162,9 @@ impl Import<'_> {
             }
             if self.enter_import_mode(plan, baseline).await? {
                 // A producer may have registered a schema since the target was read.
+                if self.arguments.renumber {
+                    *source = self.read_source().await?;
+                }
                 let target = self.read_target(source).await?;
                 *plan = checked_plan(source, &target, baseline)?;
             }
@@ -204,7 +209,8 @@ impl Import<'_> {
         for (key, done) in plan.copies.iter().zip(1..) {
             let (entry, target) = (&source.versions[key], format!("{}/versions", subject_path(&key.subject)));
             let (request, action) = (entry.to_request(key.version), format!("import {key}"));
-            self.has_started_copying = true;
+            self.needs_protection =
+                !(self.arguments.renumber && matches!(self.source, RegistryClient::Segments(_)));
             match self.target.send("POST", &target, Some(&request), action).await?.success() {
                 // The later versions are still copied, so that no new schema can take their IDs.
                 Err(failure) if failure.kind == FailureKind::Rejected => {
@@ -213,10 +219,6 @@ impl Import<'_> {
                 }
                 response => response?,
             };
-            // No referrer exists yet that could block this.
-            if entry.is_deleted {
-                self.soft_delete(key).await?;
-            }
             self.copied_versions += 1;
             progress.advance(1);
             if done % PROGRESS_INTERVAL == 0 && !progress.is_visible() {
@@ -264,7 +266,7 @@ impl Import<'_> {
             )
         };
         match copied {
-            Err(failure) if failure.kind == FailureKind::Unreachable || self.has_started_copying => {
+            Err(failure) if failure.kind == FailureKind::Unreachable || self.needs_protection => {
                 return Err(unfinished(failure));
             }
             Err(_) => {}

@@ -64,7 +64,7 @@ pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandRe
             }
             Err(error) if topics::is_protected(&error) => {
                 let text = format!(
-                    "cannot delete {name}: it is protected (POLICY_VIOLATION); if you mean to delete it, run `kastle configs unset --topic {name} {PROTECTION_KEY}`"
+                    "cannot delete {name}: it is protected (POLICY_VIOLATION); if you mean to delete it, run `kastle configs set --topic {name} {PROTECTION_KEY}=false`"
                 );
                 record_failure(&mut outcome, Failure::rejected(text));
             }

@@ -58,11 +58,11 @@ impl ClusterView for GroupMetadataView {
         Some(OffsetSync { since: Timestamp::new(mirrored.syncs_offsets_from) })
     }
 
-    fn truncation(&self, topic: &str, partition: i32) -> Option<(i64, Timestamp)> {
+    fn truncation(&self, topic: &str, partition: i32, since: Timestamp) -> Option<i64> {
         let (image, mirrors) = (&self.versioned.image, self.versioned.image.mirrors());
         mirrors.topics().next()?;
         let stored = mirrors.partition(image.topic(topic)?.id, PartitionIndex::new(partition));
-        (stored.truncated_to >= 0).then(|| (stored.truncated_to, Timestamp::new(stored.truncated_at)))
+        stored.truncations.iter().find(|it| it.time >= since.get()).map(|it| it.offset)
     }
 
     fn has_share_groups(&self) -> bool {

@@ -81,8 +81,8 @@ pub trait ClusterView: Debug + Send + Sync {
         None
     }
 
-    /// Returns the offset to which a mirrored partition was last truncated, and the time of that.
-    fn truncation(&self, _topic: &str, _partition: i32) -> Option<(i64, Timestamp)> {
+    /// Returns the lowest offset to which a mirrored partition was truncated since a time.
+    fn truncation(&self, _topic: &str, _partition: i32, _since: Timestamp) -> Option<i64> {
         None
     }
 

@@ -18,7 +18,7 @@ pub(super) async fn truncate(plane: &Arc<PlaneState>, image: &Image, partitions:
     let truncation = |partition: &Arc<Partition>| {
         let (topic, index) = partition.key;
         let stored = image.mirrors().topic(topic).map(|_| image.mirrors().partition(topic, index))?;
-        let offset = Offset::from_wire(stored.truncated_to)?;
+        let offset = Offset::new(stored.pending_truncation()?);
         let state = partition.peek();
         let log = state.log.as_ref()?;
         let is_pending = image.partition(topic, index)?.leader == Some(plane.options.node)

@@ -5,10 +5,9 @@
 
 use std::io::IoSlice;
 
-use model::{LeaderEpoch, Offset, Timestamp};
-use records::batch::{BatchHeader, patch, producer_reset};
+use model::{LeaderEpoch, Offset, Timestamp, TopicId};
+use records::batch::{BatchHeader, BatchRef, patch, producer_reset};
 
-use crate::error::LogError;
 use crate::partition::{AppendError, Log};
 use crate::producers::TransactionEnd;
 
@@ -41,20 +40,58 @@ impl Log {
         Ok(())
     }
 
+    /// Moves the log end offset over offsets that the source has deleted, and aborts the open transactions. If their markers
+    /// fill the gap, no producer is forgotten, because the records of a forgotten transaction would count as committed.
+    pub fn skip_mirrored(
+        &mut self,
+        new_end: Offset,
+        epoch: LeaderEpoch,
+        now: Timestamp,
+    ) -> Result<(), AppendError> {
+        assert!(new_end > self.end_offset, "a gap needs an offset");
+        self.abort_transactions(new_end, epoch, now)?;
+        if self.end_offset == new_end {
+            return Ok(());
+        }
+        // Older records may follow, and a search by time must find them.
+        self.append_reset(&producer_reset(Timestamp::new(0), new_end.plus(-1), epoch, &[]), now)
+    }
+
     /// Aborts the open transactions, and makes every replica forget the producers, whose IDs belong to another cluster.
     ///
-    /// With `new_end`, the log ends exactly there afterwards. Transactions whose markers do not fit are only forgotten.
-    pub fn reset_producers(
+    /// Returns the offset after the mirrored records. The reset stores it with the local topic's ID, for a repeated call.
+    pub fn end_mirroring(
         &mut self,
-        new_end: Option<Offset>,
+        topic: TopicId,
+        epoch: LeaderEpoch,
+        now: Timestamp,
+    ) -> Result<Offset, AppendError> {
+        let end = self.end_offset;
+        let stored = self
+            .last_reset_value()
+            .and_then(|it| it.get(2..)?.strip_prefix(topic.as_bytes())?.try_into().ok());
+        if let Some(stored) = stored {
+            return Ok(Offset::new(i64::from_be_bytes(stored)));
+        }
+        if end > Offset::ZERO {
+            self.abort_transactions(Offset::new(i64::MAX), epoch, now)?;
+            let cause = [&topic.as_bytes()[..], &end.get().to_be_bytes()].concat();
+            self.append_reset(&producer_reset(now, self.end_offset, epoch, &cause), now)?;
+        }
+        Ok(end)
+    }
+
+    /// Appends markers as far as they fit below `limit`.
+    fn abort_transactions(
+        &mut self,
+        limit: Offset,
         epoch: LeaderEpoch,
         now: Timestamp,
     ) -> Result<(), AppendError> {
         self.prepare_write()?;
-        assert!(new_end.is_none_or(|it| it > self.end_offset), "a producer reset needs an offset");
         let open: Vec<_> = self.producers.states().filter(|it| it.transaction_start.is_some()).collect();
         for it in open {
-            if new_end == Some(self.end_offset.next()) {
+            if self.end_offset == limit {
                 break;
             }
             let (producer, coordinator_epoch) = (it.id, it.coordinator_epoch.max(0) + 1);
@@ -68,15 +105,21 @@ impl Log {
             };
             self.append_marker(&abort, epoch, now)?;
         }
-        let batch = producer_reset(now, new_end.map_or(self.end_offset, |it| it.plus(-1)), epoch);
-        self.write(&mut [IoSlice::new(&batch)], &[BatchHeader::parse(&batch)?], now)?;
+        Ok(())
+    }
+
+    fn append_reset(&mut self, batch: &[u8], now: Timestamp) -> Result<(), AppendError> {
+        self.write(&mut [IoSlice::new(batch)], &[BatchHeader::parse(batch)?], now)?;
         self.check_invariants();
         Ok(())
     }
 
-    /// Returns the header of the last batch.
-    pub fn last_batch(&mut self) -> Result<Option<BatchHeader>, LogError> {
-        if self.start_offset == self.end_offset { Ok(None) } else { self.batch_at(self.end_offset.plus(-1)) }
+    /// Returns the value of the last record, if that is a producer reset. After a failed read, another reset is harmless.
+    fn last_reset_value(&mut self) -> Option<Vec<u8>> {
+        let last = self.end_offset.plus(-1);
+        let bytes = self.read(last, 1, self.end_offset, true).ok()??.read().ok()?;
+        let batch = BatchRef::parse(&bytes).ok().filter(|it| it.header.is_producer_reset())?;
+        batch.records(bytes.len()).ok()?.iter().next()?.ok()?.value.map(<[u8]>::to_vec)
     }
 
     /// Returns the offset to which a log must be truncated so that the records from `offset` on can be replaced. In the

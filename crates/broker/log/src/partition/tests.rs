@@ -18,6 +18,7 @@ mod coalesce;
 mod corruption;
 mod descriptors;
 mod disk_full;
+mod mirror;
 mod no_timestamp;
 mod offsets;
 mod old_formats;

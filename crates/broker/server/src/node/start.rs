@@ -5,6 +5,7 @@ mod controller;
 mod dirs;
 mod founding;
 mod metadata;
+mod mirrors;
 mod zookeeper;
 
 use std::net::SocketAddr;
@@ -193,7 +194,7 @@ impl NodeStartup {
         let context = self.new_context(published, links, broker, control_queue, unclean_elections);
         started.into_iter().for_each(|started| self.attach_quorum(&context, started));
         let server = self.open_server(&context);
-        crate::mirrors::start(&context);
+        mirrors::start(&context);
         let data = context.broker.as_ref().map(|broker| broker.data.clone());
         self.guard_dirs(Arc::downgrade(&guard), data, failed.clone());
         Ok(Node {

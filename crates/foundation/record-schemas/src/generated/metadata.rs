@@ -2119,12 +2119,10 @@ pub struct MirroredPartition {
     pub missed_offsets: i64,
     /// In every version.
     pub missed_to: i64,
-    /// In every version, default -1.
-    pub truncated_to: i64,
+    /// In every version.
+    pub truncations: Vec<MirrorTruncation>,
     /// In every version.
     pub truncation_epoch: i32,
-    /// In every version.
-    pub truncated_at: i64,
     /// In every version, default -1.
     pub promoted_end: i64,
 }
@@ -2139,16 +2137,15 @@ impl Default for MirroredPartition {
             diverged_at: -1,
             missed_offsets: 0,
             missed_to: 0,
-            truncated_to: -1,
+            truncations: Vec::new(),
             truncation_epoch: 0,
-            truncated_at: 0,
             promoted_end: -1,
         }
     }
 }
 
 impl Wire for MirroredPartition {
-    const SIZE_MIN: usize = <Uuid as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN;
+    const SIZE_MIN: usize = <Uuid as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <Vec<MirrorTruncation> as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN;
 
     fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         self.topic_id.put(form, out)?;
@@ -2158,9 +2155,8 @@ impl Wire for MirroredPartition {
         self.diverged_at.put(form, out)?;
         self.missed_offsets.put(form, out)?;
         self.missed_to.put(form, out)?;
-        self.truncated_to.put(form, out)?;
+        self.truncations.put(form, out)?;
         self.truncation_epoch.put(form, out)?;
-        self.truncated_at.put(form, out)?;
         self.promoted_end.put(form, out)?;
         Tags::default().finish(form, out)
     }
@@ -2174,9 +2170,8 @@ impl Wire for MirroredPartition {
             diverged_at: Wire::get(form, reader)?,
             missed_offsets: Wire::get(form, reader)?,
             missed_to: Wire::get(form, reader)?,
-            truncated_to: Wire::get(form, reader)?,
+            truncations: Wire::get(form, reader)?,
             truncation_epoch: Wire::get(form, reader)?,
-            truncated_at: Wire::get(form, reader)?,
             promoted_end: Wire::get(form, reader)?,
         };
         reader.tags(form, |_, _| Ok(false))?;
@@ -2196,10 +2191,49 @@ impl Arbitrary for MirroredPartition {
             diverged_at: Arbitrary::arbitrary(form, random),
             missed_offsets: Arbitrary::arbitrary(form, random),
             missed_to: Arbitrary::arbitrary(form, random),
-            truncated_to: Arbitrary::arbitrary(form, random),
+            truncations: Arbitrary::arbitrary(form, random),
             truncation_epoch: Arbitrary::arbitrary(form, random),
-            truncated_at: Arbitrary::arbitrary(form, random),
             promoted_end: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(serde::Serialize)]
+pub struct MirrorTruncation {
+    /// In every version.
+    pub offset: i64,
+    /// In every version.
+    pub time: i64,
+}
+
+impl Wire for MirrorTruncation {
+    const SIZE_MIN: usize = <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.offset.put(form, out)?;
+        self.time.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            offset: Wire::get(form, reader)?,
+            time: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for MirrorTruncation {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            offset: Arbitrary::arbitrary(form, random),
+            time: Arbitrary::arbitrary(form, random),
         }
     }
 }

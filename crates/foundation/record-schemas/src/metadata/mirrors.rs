@@ -53,6 +53,13 @@ impl Mirror {
     }
 }
 
+impl MirroredPartition {
+    /// Returns the offset of a truncation that some replicas may not have applied yet.
+    pub fn pending_truncation(&self) -> Option<i64> {
+        self.truncations.last().filter(|_| self.truncation_epoch > 0).map(|it| it.offset)
+    }
+}
+
 impl MirroredTopic {
     /// Returns the decoded state.
     pub fn state(&self) -> MirrorState {

@@ -36,9 +36,10 @@ pub struct EndMarker {
 }
 
 /// Encodes the control batch after which a log has no producer state. It is the only one without a producer ID.
-pub fn producer_reset(now: Timestamp, offset: Offset, epoch: LeaderEpoch) -> Vec<u8> {
+/// Its value is a version and `cause`.
+pub fn producer_reset(now: Timestamp, offset: Offset, epoch: LeaderEpoch, cause: &[u8]) -> Vec<u8> {
     let (mut builder, mut bytes) = (BatchBuilder::new(offset, epoch).control(), Vec::new());
-    let (key, value) = (control_key(PRODUCER_RESET), VALUE_VERSION.to_be_bytes());
+    let (key, value) = (control_key(PRODUCER_RESET), [&VALUE_VERSION.to_be_bytes(), cause].concat());
     builder.push(&NewRecord { timestamp: now, key: Some(&key), value: Some(&value), ..NewRecord::default() });
     builder.finish(&mut bytes).expect("an uncompressed batch always encodes");
     bytes

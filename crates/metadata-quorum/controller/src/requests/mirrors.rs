@@ -12,16 +12,17 @@ use std::collections::BTreeMap;
 
 use metadata::{ConfigResource, Image, Topic};
 use mirror::{MirrorOptions, SourceSettings};
-use model::{ErrorCode, private_tags};
+use model::{ErrorCode, SCHEMAS_TOPIC, private_tags};
 use private_rpc::diagnosis::{MirrorChange, MirrorEntry, MirrorRequest, operation};
 use record_schemas::metadata::{
-    MetadataRecord, Mirror, MirrorSetting, MirrorState, MirroredPartition, MirroredTopic,
+    MetadataRecord, Mirror, MirrorSetting, MirrorState, MirrorTruncation, MirroredPartition, MirroredTopic,
     PartitionChangeRecord,
 };
 use wire::messages::delete_topics_response::DeletableTopicResult;
 use wire::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
 use crate::decision::{ApiError, Decision};
+use crate::requests::schema_ids;
 use crate::view::ControllerView;
 
 /// The limit for a mirror's settings, which may include a CA bundle. They must fit into one record.
@@ -79,7 +80,13 @@ fn decide_change(view: &ControllerView<'_>, change: &MirrorChange, skipped: &mut
             let closed = (request.topics.is_empty() && !mirror.is_closed)
                 .then(|| Mirror { is_closed: true, ..Mirror::clone(mirror) });
             let topics = select(view.image, request)?;
-            Ok(closed.map(Into::into).into_iter().chain(set_state(&topics, MirrorState::Promoting)).collect())
+            let may_lack_schemas = change.operation == operation::FAIL_OVER_MIRROR
+                && topics.iter().any(|(it, _)| it.name.as_str() == SCHEMAS_TOPIC);
+            let reserved = schema_ids::skip_after_failover(view.image).filter(|_| may_lack_schemas);
+            Ok(reserved
+                .chain(closed.map(Into::into))
+                .chain(set_state(&topics, MirrorState::Promoting))
+                .collect())
         }
         other => Err(ApiError::new(
             ErrorCode::UnsupportedVersion,
@@ -203,16 +210,11 @@ fn resume(view: &ControllerView<'_>, request: &MirrorRequest) -> Records {
             };
             if has_failed && request.truncates {
                 check_truncation(view.image, topic, partition.leader.is_some())?;
-                let (truncated_to, truncation_epoch) =
-                    (before.diverged_at, partition.leader_epoch.next().get());
-                after = MirroredPartition {
-                    truncated_to,
-                    truncation_epoch,
-                    truncated_at: now,
-                    missed_to: 0,
-                    needs_comparison: false,
-                    ..after
-                };
+                after.truncations.retain(|it| it.offset < before.diverged_at);
+                after.truncations.push(MirrorTruncation { offset: before.diverged_at, time: now });
+                let truncation_epoch = partition.leader_epoch.next().get();
+                after =
+                    MirroredPartition { truncation_epoch, missed_to: 0, needs_comparison: false, ..after };
                 let leader = partition.leader.map_or(-1, |it| it.get());
                 records.push(
                     PartitionChangeRecord {
@@ -238,6 +240,17 @@ fn check_truncation(image: &Image, topic: &Topic, has_leader: bool) -> Result<()
     let is_tiered = configs
         .and_then(|it| it.get("remote.storage.enable"))
         .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
+    let is_recreated = |(index, _)| image.mirrors().partition(topic.id, index).failure == reports::RECREATED;
+    if topic.partitions().any(is_recreated) && !topic.partitions().all(is_recreated) {
+        return Err(ApiError::new(
+            ErrorCode::PolicyViolation,
+            format_args!(
+                "Only some partitions of '{}' have found the source's new topic. Try again, or if that has fewer partitions, \
+                 see \"Copy a topic again\" in docs/guides/mirroring.md.",
+                topic.name
+            ),
+        ));
+    }
     match (is_tiered, has_leader) {
         (true, _) => Err(ApiError::new(
             ErrorCode::PolicyViolation,

@@ -2,14 +2,21 @@
 //!
 //! The leader of that topic sends them as a restore is sent, in a tagged field of DeleteTopics.
 
+use std::collections::BTreeMap;
+
+use metadata::Image;
 use model::{ErrorCode, PartitionIndex, private_tags};
 use private_rpc::diagnosis::SchemaIdReservation;
-use record_schemas::metadata::ReservedSchemaId;
+use record_schemas::metadata::{MetadataRecord, ReservedSchemaId};
 use wire::messages::delete_topics_response::DeletableTopicResult;
 use wire::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
 use crate::decision::Decision;
 use crate::view::ControllerView;
+
+/// Far more IDs than a source assigns while its mirror lags.
+const FAILOVER_GAP: i32 = 10_000;
+const DEFAULT_CONTEXT: &str = ".";
 
 /// Whether `request` carries a reservation.
 pub fn is_requested(request: &DeleteTopicsRequest) -> bool {
@@ -32,4 +39,12 @@ pub fn decide(view: &ControllerView<'_>, request: &DeleteTopicsRequest) -> Decis
     let result =
         DeletableTopicResult::default().with_name(None).with_error_code(code.code()).with_error_message(None);
     Decision::new(records, DeleteTopicsResponse::default().with_responses(vec![result])).divisible()
+}
+
+/// Reserves the IDs that the source of a mirrored `_schemas` may have assigned, and that copied records may have.
+pub fn skip_after_failover(image: &Image) -> impl Iterator<Item = MetadataRecord> {
+    let highest = BTreeMap::from_iter([(DEFAULT_CONTEXT, 0)].into_iter().chain(image.reserved_schema_ids()));
+    highest.into_iter().filter_map(|(context, id)| {
+        Some(ReservedSchemaId { context: context.to_owned(), id: id.checked_add(FAILOVER_GAP)? }.into())
+    })
 }

@@ -26,6 +26,7 @@ pub fn check_kraft_metadata(
     release: KafkaRelease,
 ) -> Vec<Finding> {
     let mut findings = check_tiered_topics(image);
+    findings.extend(check_mirrors(image));
     for (name, level) in image.features() {
         let before = levels.get(name).copied().unwrap_or(0);
         if let Some(since) = first_release(name, level).filter(|since| level > before && *since > release) {
@@ -53,6 +54,7 @@ pub fn check_kraft_metadata(
 /// Checks what a rollback to ZooKeeper does not write.
 pub(super) fn check_zookeeper_metadata(image: &Image) -> Vec<Finding> {
     let mut findings = check_tiered_topics(image);
+    findings.extend(check_mirrors(image));
     for (name, level) in image.features().filter(|(name, _)| COORDINATOR_FEATURES.contains(name)) {
         let description = format!("ZooKeeper mode does not have it, so its level {level} is dropped");
         findings.push(Finding::warning(
@@ -121,6 +123,16 @@ fn check_tiered_topics(image: &Image) -> Vec<Finding> {
         )
     };
     tiered.map(|(resource, _)| finding(&resource.name)).collect()
+}
+
+fn check_mirrors(image: &Image) -> impl Iterator<Item = Finding> {
+    image.mirrors().iter().map(|mirror| {
+        Finding::blocker(
+            format!("mirror {}", mirror.name),
+            "Kafka would stop copying, and accept writes to its read-only topics",
+            "start Kastle, promote the topics or fail over, and delete the mirror",
+        )
+    })
 }
 
 /// Reports the dynamic configs that stay in the metadata log, although `release` does not know them.

@@ -9,7 +9,8 @@ use model::{ClusterId, LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
 use quorum::migration::{InitialQuorumState, write_initial_state};
 use quorum::{Voter, Voters};
 use record_schemas::metadata::{
-    ConfigRecord, FeatureLevelRecord, MetadataRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
+    ConfigRecord, FeatureLevelRecord, MetadataRecord, Mirror, PartitionRecord, RegisterBrokerRecord,
+    TopicRecord,
 };
 use record_schemas::offsets::Key;
 use records::batch::{BatchBuilder, NewRecord};
@@ -324,4 +325,11 @@ fn raised_features_need_a_kraft_release_that_has_them() {
     let expected = ["error feature group.version", "error feature metadata.version", "warning group g"];
     check(&check_kraft_metadata(&image, &levels, KafkaRelease::new(3, 9)), &expected);
     check(&check_kraft_metadata(&image, &levels, KafkaRelease::new(4, 0)), &[]);
+}
+
+#[test]
+fn a_mirror_blocks_a_rollback() {
+    let (mut image, mirror) = (Image::default(), Mirror { name: "m".to_owned(), ..Mirror::default() });
+    image.replay(Offset::ZERO, &mirror.into(), &mut MetadataDelta::default()).expect("a valid record");
+    check(&check_kraft_metadata(&image, &[].into(), KafkaRelease::new(4, 4)), &["error mirror m"]);
 }

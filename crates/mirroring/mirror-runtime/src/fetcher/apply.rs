@@ -1,6 +1,6 @@
 //! Applies the source's response to one local log.
 
-use data_plane::MirrorWriteError;
+use data_plane::{LogOffsets, MirrorWriteError};
 use mirror::compare::{compare, complete_batches};
 use model::{ErrorCode, Offset};
 use wire::messages::fetch_response::PartitionData;
@@ -38,12 +38,15 @@ impl Position {
         if !log.has_min_isr {
             return Err("the local ISR is smaller than min.insync.replicas".to_owned());
         }
-        let (start, end) = (offsets.start, offsets.end);
+        let LogOffsets { start, end, .. } = match !partition.is_verified && offsets.start == offsets.end {
+            true => partition.handle.offsets_with_remote().ok_or("the remote segments are not listed yet")?,
+            false => offsets,
+        };
         if partition.is_verified || start == end {
             return Ok(Self { fetch_offset: partition.skip_to.unwrap_or(end), start, end, last_batch: None });
         }
-        let last_batch = partition.handle.read(end.plus(-1), 1).await.map_err(text)?;
-        Ok(Self { fetch_offset: end.plus(-1), start, end, last_batch: Some(last_batch.unwrap_or_default()) })
+        let last_batch = partition.handle.read_with_remote(end.plus(-1), 1).await?;
+        Ok(Self { fetch_offset: end.plus(-1), start, end, last_batch: Some(last_batch) })
     }
 }
 

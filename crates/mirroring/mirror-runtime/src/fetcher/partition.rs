@@ -6,10 +6,11 @@ use std::time::Duration;
 use client::offsets::NamedPartition;
 use data_plane::LeaderHandle;
 use model::{Offset, TopicId};
-use private_rpc::diagnosis::MirrorReport;
+use private_rpc::diagnosis::{MirrorReport, report_kind};
 use tokio::time::Instant;
 
 use crate::context::{MirrorContext, PartitionKey};
+use crate::source::Route;
 
 /// The delay after a first failure, and after failures that have lasted for [`PERSISTENT`].
 const BACKOFFS: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(2)];
@@ -24,9 +25,13 @@ pub(crate) struct CopiedPartition {
     pub(crate) source_topic_id: TopicId,
     /// Whether the log had records of its own, which must be compared before any is added.
     pub(crate) needs_comparison: bool,
+    /// The offset of a truncation that the controller does not know to be complete.
+    pub(crate) pending_truncation: Option<i64>,
     pub(crate) retry_at: Instant,
     /// Whether the source is known to continue the local log.
     pub(super) is_verified: bool,
+    /// The route of the last response, and the number of its connection.
+    origin: Option<(Route, u64)>,
     /// The source's log start offset, while it is above the local log end offset.
     pub(super) skip_to: Option<Offset>,
     /// The offset of the last fetch.
@@ -44,8 +49,10 @@ impl CopiedPartition {
             handle,
             source_topic_id: TopicId::ZERO,
             needs_comparison: false,
+            pending_truncation: None,
             retry_at: Instant::now(),
             is_verified: false,
+            origin: None,
             skip_to: None,
             fetch_offset: Offset::ZERO,
             previous_end: Offset::ZERO,
@@ -76,6 +83,15 @@ impl CopiedPartition {
         }
     }
 
+    /// Returns false if a response relies on a comparison with what may have been another log. The next fetch repeats that.
+    pub(super) fn accepts_response_from(&mut self, route: &Route, connection: u64) -> bool {
+        if self.origin.as_ref().is_some_and(|it| (&it.0, it.1) == (route, connection)) {
+            return true;
+        }
+        (self.origin, self.skip_to) = (Some((route.clone(), connection)), None);
+        !std::mem::take(&mut self.is_verified)
+    }
+
     pub(super) fn succeed(&mut self) {
         (self.is_verified, self.skip_to, self.failing_since, self.suspect_since) = (true, None, None, None);
     }
@@ -88,6 +104,11 @@ impl CopiedPartition {
     /// Notes a sign that the source has lost the log. Returns whether there has been no success for a while since the first.
     pub(super) fn is_persistently_suspect(&mut self) -> bool {
         self.suspect_since.get_or_insert_with(Instant::now).elapsed() >= PERSISTENT
+    }
+
+    pub(super) fn truncation_report(&self) -> Option<MirrorReport> {
+        let offsets = Offset::new(self.pending_truncation?)..self.handle.offsets()?.high_watermark;
+        (!offsets.is_empty()).then(|| self.report(report_kind::TRUNCATED, offsets))
     }
 
     pub(super) fn name(&self) -> NamedPartition {

@@ -59,26 +59,24 @@ impl<'a> Reader<'a> {
     }
 
     /// Selects the context of an ID: the hint's own, one where the hinted subject has the ID, or else the first that
-    /// has the ID. A permanently deleted ID counts, so that it does not turn into the schema of another context.
+    /// has the ID. A deleted or lost ID counts, so that it does not turn into the schema of another context.
     fn locate(&self, id: SchemaId, hint: &Subject) -> Option<ContextId> {
         let image = self.image;
         let own = hint.context.id(id);
-        let is_under = |subject: &Subject| image.has_or_had(subject, id);
-        if !hint.context.is_default() || is_under(hint) || hint.is_context() && image.schema(&own).is_some() {
+        if !hint.context.is_default()
+            || image.has_or_had(hint, id)
+            || hint.is_context() && image.schema(&own).is_some()
+        {
             return Some(own);
         }
         let others = || image.used_contexts().filter(|context| !context.is_default());
         if others().next().is_some() {
             self.needs_catch_up.set(true);
         }
-        let hinted = others().find(|context| {
-            let (subject, target) = (hint.within(context), image.resolve_alias(&hint.within(context)));
-            is_under(&subject) || (target.context == **context && is_under(&target))
-        });
-        let hinted = hinted.map(|context| context.id(id));
+        let hinted = others().find(|context| image.leads_to(&hint.within(context), id));
         hinted
-            .or((image.schema(&own).is_some() || image.pins.contains_key(&own)).then_some(own))
-            .or_else(|| others().map(|it| it.id(id)).find(|id| image.schema(id).is_some()))
+            .or_else(|| image.used_contexts().find(|it| image.highest_id(it) >= Some(id)))
+            .map(|it| it.id(id))
     }
 
     fn first_readable(

@@ -83,9 +83,9 @@ impl<'a> Reader<'a> {
             let candidate = Candidate::new(self.image, subject.clone(), submission, self.authorizer)?;
             let find = |deleted: bool| {
                 let contracts = [&candidate.submitted, &candidate.effective];
-                contracts
-                    .into_iter()
-                    .find_map(|contract| candidate.find(contract, |it| it.deleted == deleted))
+                contracts.into_iter().find_map(|contract| {
+                    candidate.find(contract, |it| it.deleted == deleted && self.image.owns_id(it))
+                })
             };
             let found = find(false).or_else(|| deleted.then(|| find(true))?);
             found.ok_or_else(|| {

@@ -38,7 +38,8 @@ pub fn import(
             )));
         }
         Some(existing) if !existing.deleted => {}
-        _ => batch.put_version(&key, id, &schema, false),
+        // Kastle's own import adds a soft-deleted version in one write, so that it is never the latest.
+        _ => batch.put_version(&key, id, &schema, submission.body.deleted == Some(true)),
     }
     Ok(key)
 }

@@ -48,7 +48,7 @@ pub fn register(
         },
     };
     let version = batch.after.version(&key).expect("the registered version exists");
-    assert!(!version.deleted, "a registration returned a deleted version");
+    assert!(!version.deleted || imported_id.is_some(), "a registration returned a deleted version");
     assert!(batch.after.owns_id(version), "a registration returned the ID of another schema");
     Ok(Response::Registered(version_body(&batch.after, version, format)))
 }
@@ -132,15 +132,19 @@ fn new_id(image: &Image, subject: &Subject) -> Result<SchemaId> {
 fn shadows(image: &Image, subject: &Subject, id: SchemaId) -> bool {
     let has_id = |context: &Context| {
         let namesake = Subject { context: context.clone(), ..subject.clone() };
-        image.has_or_had(&namesake, id)
+        image.leads_to(&namesake, id)
     };
     image.used_contexts().find(|context| has_id(context)).is_some_and(|first| *first > subject.context)
 }
 
-/// Returns Confluent's GUID, unless that already stands for another schema. It omits the format and the referenced texts.
+/// Returns Confluent's GUID, unless that may stand for another schema. It omits the format and the referenced texts.
 fn unambiguous_guid(image: &Image, context: &Context, definition: &SchemaDefinition) -> Guid {
     let guid = definition.guid();
-    if !image.has_other_meaning(guid, context, definition) {
+    // After a loss, a referenced version may have had another schema, and that a referrer with this GUID.
+    let targets = definition.references.iter().filter_map(|it| image.referenced(context, it).ok());
+    let may_be_reused =
+        targets.map(StoredVersion::context_id).max().is_some_and(|id| image.has_gap_below(&id));
+    if !may_be_reused && !image.has_other_meaning(guid, context, definition) {
         return guid;
     }
     let identity = (context, SchemaBody::new(definition), image.fingerprint(context, definition));

@@ -2,7 +2,9 @@
 
 use kastle_registry::RecordField::Value;
 use kastle_registry::SubjectNameStrategy::TopicName;
-use kastle_registry::{ReadRequest, RecordValidator, Request, Subject, Version, may_belong_to_new_context};
+use kastle_registry::{
+    Context, ReadRequest, RecordValidator, Request, SchemaId, Subject, Version, may_belong_to_new_context,
+};
 
 use crate::support::{Registry, check};
 
@@ -107,4 +109,27 @@ fn an_import_cannot_take_over_the_guid_of_another_context() {
     registry.run(&format!(
         r#"POST /subjects/pay/versions {PAY},"id":3}} => 42205 a different schema has or had it"#
     ));
+}
+
+#[test]
+fn a_lost_id_resolves_in_no_other_context_and_a_new_referrer_gets_no_guid_that_may_be_lost() {
+    let mut before = check(r#"POST /subjects/money/versions @A => {"id":1}"#);
+    before.run(&format!(r#"POST /subjects/pay/versions {PAY}}} => {{"id":2}}"#));
+    let mut after = check(r#"POST /subjects/:.c:other/versions @INT => {"id":1}"#);
+    after.image.raise_highest_id(&Context::default(), SchemaId(2));
+    assert!(after.read("GET /schemas/ids/1").result.is_err());
+    assert!(after.call("POST /subjects/money/versions @AB", &|_| true).is_ok());
+    assert!(after.call(&format!("POST /subjects/pay/versions {PAY}}}"), &|_| true).is_ok());
+    assert_ne!(guid(&after, "pay"), guid(&before, "pay"));
+}
+
+#[test]
+fn a_new_subject_does_not_hide_the_id_behind_an_alias() {
+    check(
+        r#"
+        POST /subjects/:.c:shared/versions @A => {"id":1}
+        PUT /config/:.c:t-value {"alias":"shared"} => {"alias":"shared"}
+        POST /subjects/t-value/versions @INT => {"id":2}
+        "#,
+    );
 }

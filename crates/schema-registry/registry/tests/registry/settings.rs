@@ -317,14 +317,14 @@ fn schemas_share_a_guid_only_if_their_formats_and_references_are_equal() {
         body.guid.expect("a GUID")
     };
     let outer = r#"{"schema":$OUTER,"references":[{"name":"R","subject":"r","version":1}]}"#;
-    let [team, default, same] = [(":.team:", "@A"), ("", "@B"), (":.same:", "@A")].map(|(context, part)| {
+    let [team, default, same] = [(":.team:", "@A"), ("", "@B"), (":.zone:", "@A")].map(|(context, part)| {
         guid(&format!("{context}r"), part);
         guid(&format!("{context}s"), outer)
     });
     assert!(team == same && team != default && default == guid("again", outer));
     assert_ne!(guid("avro", "@XY"), guid("json", r#"{"schema":$XY,"schemaType":"JSON"}"#));
     registry.run(&format!(
-        r#"GET /schemas/guids/{team}/ids => [{{"context":".same"}},{{"context":".team"}}]
+        r#"GET /schemas/guids/{team}/ids => [{{"context":".team"}},{{"context":".zone"}}]
            GET /schemas/guids/{default}/ids => [{{"context":"."}}]"#
     ));
 }

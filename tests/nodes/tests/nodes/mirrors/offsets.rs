@@ -71,10 +71,11 @@ fn a_group_that_has_moved_keeps_its_own_offsets() {
             TestGroup::new(id).commit(&sites.source, "t", &[(0, 3)]).await;
         }
         let notes = call(&sites.local, operation::PROMOTE_MIRROR, named()).await.expect("a response").notes;
-        assert_eq!(notes.iter().filter(|it| it.contains("keeps its own offsets")).count(), 2, "{notes:?}");
+        assert_eq!(notes.iter().filter(|it| it.contains("keeps its own offsets")).count(), 1, "{notes:?}");
         assert_eq!(
             [member.offsets(&sites.local, "t", &[0]).await, committer.offsets(&sites.local, "t", &[0]).await],
-            ["1", "2"]
+            ["3", "2"],
+            "a member without a commit may have moved for another topic"
         );
         sites.stop().await;
     });

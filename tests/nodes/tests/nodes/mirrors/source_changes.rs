@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use disk::MemDisk;
 use model::ErrorCode;
 use private_rpc::diagnosis::{MirrorRequest, operation};
 use tokio::time::sleep;
@@ -12,11 +13,13 @@ use super::{
 use crate::restored_offsets::delete;
 use crate::support::content::{RecordWriter, latest_values, read_committed};
 use crate::support::groups::TestGroup;
-use crate::support::records::{batch, create, delete_records, fetch, leader, offset_at, produce};
+use crate::support::records::{batch, configure, create, delete_records, fetch, leader, offset_at, produce};
 use crate::support::transactions::{TxnProducer, TxnProtocol};
 use crate::support::{Cluster, run, trash};
+use crate::tiered::TIERED;
 
 const EARLIEST: i64 = -2;
+const EARLIEST_LOCAL: i64 = -4;
 
 async fn truncate(cluster: &Cluster) {
     call(cluster, operation::RESUME_MIRROR, MirrorRequest { truncates: true, ..named() })
@@ -37,11 +40,21 @@ async fn verify(cluster: &Cluster) -> (i64, String) {
 /// Mirrors `a b c d`, and then restores the source to `a b` and writes `replacements` there.
 async fn restore_source(replacements: &[&str]) -> Sites {
     let mut sites = Sites::single(&[]).await;
+    let backup = mirror_with_backup(&sites).await;
+    restore(&mut sites, backup, replacements).await;
+    sites
+}
+
+async fn mirror_with_backup(sites: &Sites) -> MemDisk {
     write(&sites.source, &["a", "b"]).await;
     let backup = sites.source.disk(1).deep_copy();
     write(&sites.source, &["c", "d"]).await;
     sites.mirror(&[]).await;
     sites.await_copy().await;
+    backup
+}
+
+async fn restore(sites: &mut Sites, backup: MemDisk, replacements: &[&str]) {
     sites.source.network.partition("n1", "s1");
     sites.source.stop(1).await;
     sites.source.replace_disk(1, backup);
@@ -49,7 +62,129 @@ async fn restore_source(replacements: &[&str]) -> Sites {
     sites.source.ready(1).await;
     write(&sites.source, replacements).await;
     sites.source.network.heal_partition("n1", "s1");
-    sites
+}
+
+#[test]
+fn a_source_that_is_replaced_between_two_fetches_is_compared_again() {
+    run(async {
+        let mut sites = Sites::single(&[]).await;
+        write(&sites.source, &["a"]).await;
+        sites.source.stop(1).await;
+        // Both starts from this state have the same leader epoch.
+        let backup = sites.source.disk(1).deep_copy();
+        sites.source.boot(1).await;
+        sites.source.ready(1).await;
+        write(&sites.source, &["x".repeat(20_000).as_str()]).await;
+        sites.mirror(&[("rate.bytes", "1000")]).await;
+        sites.await_copy().await;
+        restore(&mut sites, backup, &["X", "Y"]).await;
+        assert_eq!(await_partitions(&sites.local, |it| !it.failure.is_empty()).await.diverged_at, 1);
+        sites.stop().await;
+    });
+}
+
+#[test]
+fn a_copy_that_has_only_remote_segments_is_compared_too() {
+    run(async {
+        let local = Cluster::start_configured(1, 1, format!("{}{TIERED}", super::SINGLE).leak()).await;
+        let mut sites = Sites { source: local.start_beside(1, super::SINGLE).await, local };
+        create(&sites.source.client(1).await, "t", 1, 1, &[("segment.ms", "1000")]).await;
+        let (backup, client) = (mirror_with_backup(&sites).await, sites.local.client(1).await);
+        configure(&client, 2, "t", "remote.storage.enable", "true").await;
+        configure(&client, 2, "t", "local.retention.ms", "1000").await;
+        eventually(async || offset_at(&client, "t", EARLIEST_LOCAL).await, |it| *it == 4).await;
+        assert_eq!(verify(&sites.local).await, (4, String::new()));
+        restore(&mut sites, backup, &["X", "Y", "Z"]).await;
+        assert_eq!(await_partitions(&sites.local, |it| !it.failure.is_empty()).await.diverged_at, 2);
+        sites.stop().await;
+    });
+}
+
+#[test]
+fn a_truncation_is_not_repeated_and_a_later_one_does_not_raise_a_groups_offset() {
+    run(async {
+        let mut sites = restore_source(&["X", "Y", "Z"]).await;
+        let group = TestGroup::new("local");
+        group.commit(&sites.local, "t", &[(0, 4)]).await;
+        let backup = sites.source.disk(1).deep_copy();
+        write(&sites.source, &["lost", "lost"]).await;
+        for backup in [None, Some(backup)] {
+            if let Some(backup) = backup {
+                restore(&mut sites, backup, &["1", "2"]).await;
+            }
+            await_partitions(&sites.local, |it| !it.failure.is_empty()).await;
+            truncate(&sites.local).await;
+            sites.await_copy().await;
+        }
+        assert_eq!(group.offsets(&sites.local, "t", &[0]).await, "2");
+        delete_records(&sites.source.client(1).await, "t", -1, 1_000).await;
+        eventually(async || start(&sites.local).await, |it| *it == 7).await;
+        sites.source.kill(1);
+        sites.local.stop(1).await;
+        sites.local.boot(1).await;
+        sites.local.ready(1).await;
+        assert_eq!(await_partitions(&sites.local, |it| it.end_offset >= 0).await.end_offset, 7);
+        sites.stop().await;
+    });
+}
+
+#[test]
+fn older_records_that_return_at_the_source_block_a_promotion() {
+    run(async {
+        let mut sites = Sites::single(&[]).await;
+        write(&sites.source, &["a", "b"]).await;
+        let backup = sites.source.disk(1).deep_copy();
+        delete_records(&sites.source.client(1).await, "t", 1, 1_000).await;
+        sites.mirror(&[]).await;
+        await_partitions(&sites.local, |it| it.end_offset == 2).await;
+        restore(&mut sites, backup, &[]).await;
+        let expected = ["t-0 lacks the offsets 0 to 0, which the source has; copy the topic again"];
+        eventually(async || status(&sites.local).await.notes, |it| *it == expected).await;
+        assert_eq!(
+            call(&sites.local, operation::PROMOTE_MIRROR, named()).await.expect("a response").blockers,
+            expected
+        );
+        sites.stop().await;
+    });
+}
+
+#[test]
+fn a_transaction_whose_marker_is_the_only_missed_offset_is_aborted() {
+    run(async {
+        let sites = Sites::single(&[]).await;
+        let mut producer = TxnProducer::new("p", TxnProtocol::V2);
+        producer.init(&sites.source).await;
+        producer.send(&sites.source, "t", 0, "aborted").await;
+        sites.mirror(&[("own.retention", "true")]).await;
+        await_partitions(&sites.local, |it| it.open_transactions == 1).await;
+        change(&sites.local, operation::PAUSE_MIRROR).await;
+        producer.end(&sites.source, false).await;
+        producer.wait_for_state(&sites.source, "CompleteAbort").await;
+        write(&sites.source, &["a"]).await;
+        delete_records(&sites.source.client(1).await, "t", 2, 1_000).await;
+        change(&sites.local, operation::RESUME_MIRROR).await;
+        await_partitions(&sites.local, |it| it.end_offset == 3).await;
+        assert_eq!(values(&sites.local).await, "a");
+        sites.stop().await;
+    });
+}
+
+#[test]
+fn a_failback_needs_a_source_that_is_promoted_and_a_promotion_needs_every_topic() {
+    run(async {
+        let sites = Sites::single(&[]).await;
+        sites.mirror(&[]).await;
+        let reverse = MirrorRequest { takes_over: true, ..creation(&sites.local, &[]) };
+        let error = call(&sites.source, operation::CREATE_MIRROR, reverse).await.expect_err("it is a copy");
+        assert!(error.contains("still a copy of this cluster's"), "{error}");
+        for cluster in [&sites.local, &sites.source] {
+            create(&cluster.client(1).await, "both", 1, 1, &[]).await;
+        }
+        let blockers =
+            call(&sites.local, operation::PROMOTE_MIRROR, named()).await.expect("a response").blockers;
+        assert!(blockers.iter().any(|it| it.starts_with("topic 'both' has no copy")), "{blockers:?}");
+        sites.stop().await;
+    });
 }
 
 #[test]

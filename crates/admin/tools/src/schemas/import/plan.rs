@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use registry::{ContextId, RegistryMode, SchemaDefinition, Subject, SubjectVersion, Version};
+use registry::{ContextId, RegistryMode, SchemaDefinition, Subject, SubjectVersion};
 use schemas::{Reference, Schema};
 use serde_json::json;
 
@@ -59,8 +59,9 @@ impl Baseline {
 
 impl Plan {
     pub fn new(source: &Snapshot, target: &Snapshot, baseline: &Baseline) -> Self {
-        let mut plan = Self::default();
+        let mut plan = Self { differences: source.left_out.clone(), ..Self::default() };
         plan.compare_ids(source, target);
+        plan.compare_guids(source, target);
         let mut visited = BTreeSet::new();
         for key in source.versions.keys().flat_map(|key| references_first(source, key, &mut visited)) {
             plan.compare_version(key, source, target, baseline);
@@ -102,7 +103,11 @@ impl Plan {
                 own_only.entry((&key.subject.name, entry.id)).or_default().push((key, entry));
             }
         }
-        for (key, entry) in &source.versions {
+        // A conflict that the target has already is none of the import's.
+        let is_copied = |key, entry: &Entry| {
+            target.versions.get(key).is_some_and(|own| own.id == entry.id && own.has_same_schema(entry))
+        };
+        for (key, entry) in source.versions.iter().filter(|(key, entry)| !is_copied(*key, entry)) {
             // A lookup without a context prefers the first context in which the subject's name has the ID.
             let namesakes = own_only.get(&(&key.subject.name, entry.id)).into_iter().flatten();
             let mut hidden =
@@ -118,6 +123,26 @@ impl Plan {
             if !held.has_same_schema(entry) {
                 self.conflicts.push(format!(
                     "{key} has {id} in the source, but {holder} has that ID {place} for another schema"
+                ));
+            }
+        }
+    }
+
+    /// A GUID omits the context and the referenced texts. The target accepts a second meaning, which a source may have too.
+    fn compare_guids(&mut self, source: &Snapshot, target: &Snapshot) {
+        let own = target.versions.iter().filter(|(key, _)| !source.versions.contains_key(key));
+        let holders = BTreeMap::from_iter(own.filter_map(|(key, it)| Some((it.guid?, key))));
+        for (key, entry) in source.versions.iter().filter(|(key, _)| !target.versions.contains_key(key)) {
+            let Some((guid, holder)) = entry.guid.and_then(|it| holders.get_key_value(&it)) else { continue };
+            let [theirs, ours] = [(source, key), (target, holder)].map(|(snapshot, root)| {
+                let all = references_first(snapshot, root, &mut BTreeSet::new())
+                    .into_iter()
+                    .map(|it| &snapshot.versions[it].definition);
+                Vec::from_iter(all.map(|it| (it.schema_type, &it.text)))
+            });
+            if theirs != ours {
+                self.conflicts.push(format!(
+                    "{key} has GUID {guid} in the source, but {holder} has that GUID here for another schema"
                 ));
             }
         }
@@ -198,37 +223,8 @@ impl Plan {
     }
 }
 
-/// Moves each version of the source whose number has another ID in the target to a free number, as soft-deleted.
-///
-/// A producer registers its schema again after the registry has lost it. The number then has the same schema, so its
-/// referrers stay valid. Any other referrer lacks its reference, which is a conflict.
-pub fn renumber(source: &mut Snapshot, target: &Snapshot) {
-    let is_taken = |(key, entry): &(&SubjectVersion, &Entry)| {
-        target.versions.get(key).is_some_and(|own| own.id != entry.id)
-    };
-    for key in Vec::from_iter(source.versions.iter().filter(is_taken).map(|(key, _)| key.clone())) {
-        let all = || key.subject.version(Version(0))..=key.subject.version(Version(i32::MAX));
-        let (entry, own) = (source.versions[&key].clone(), &target.versions[&key]);
-        let copied =
-            target.versions.range(all()).find(|(_, it)| it.id == entry.id).map(|(key, _)| key.clone());
-        let highest = source
-            .versions
-            .range(all())
-            .chain(target.versions.range(all()))
-            .map(|(key, _)| key.version)
-            .max();
-        let moved = copied
-            .unwrap_or_else(|| key.subject.version(Version(highest.unwrap_or_default().0.saturating_add(1))));
-        match own.definition == entry.definition {
-            true => source.versions.insert(key, own.clone()),
-            false => source.versions.remove(&key),
-        };
-        source.versions.entry(moved).or_insert(Entry { is_deleted: true, ..entry });
-    }
-}
-
 /// Returns `root` and the versions that it depends on, each after its references, except those that were `visited`.
-fn references_first<'a>(
+pub fn references_first<'a>(
     source: &'a Snapshot,
     root: &'a SubjectVersion,
     visited: &mut BTreeSet<&'a SubjectVersion>,

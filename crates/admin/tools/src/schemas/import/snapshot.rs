@@ -33,6 +33,8 @@ pub struct Snapshot {
     /// For the [top level](top_level), these are the settings in effect, whether or not they were set.
     pub configs: BTreeMap<Subject, Config>,
     pub modes: BTreeMap<Subject, RegistryMode>,
+    /// Describes the settings that a recovery does not copy.
+    pub left_out: Vec<String>,
 }
 
 #[derive(Clone)]
@@ -120,6 +122,7 @@ impl Entry {
             id: Some(self.id),
             version: Some(version),
             guid: self.guid,
+            deleted: self.is_deleted.then_some(true),
             ..SchemaBody::new(&self.definition)
         })
     }

@@ -1,16 +1,24 @@
-//! The writes of a mirror to a partition that this broker leads.
+//! A mirror's access to a partition that this broker leads.
 //!
-//! Each checks the topic's state under the partition's lock, so that none follows a pause or a promotion. They do disk IO,
+//! Each write checks the topic's state under the partition's lock, so that none follows a pause or a promotion. They do disk IO,
 //! and belong on a blocking thread.
+
+use std::time::Duration;
 
 use log::{AppendError, Log};
 use model::{LeaderEpoch, Offset, Timestamp};
 use record_schemas::metadata::MirrorState;
 
-use super::LeaderHandle;
-use crate::partitions::partition::{LeaderAppendError, PartitionActions, PartitionError};
+use tokio::time::{Instant, timeout_at};
+
+use super::{LeaderHandle, LogOffsets};
+use crate::partitions::partition::{LeaderAppendError, PartitionActions, PartitionError, ReadParams};
 use crate::partitions::traffic::TrafficCounter;
+use crate::partitions::waiters::{Waiter, WakeOn};
 use crate::storage::disk_space::LowDiskSpace;
+
+/// The longest wait for a download from the remote storage.
+const REMOTE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The reason why a mirror's write had no effect.
 #[derive(Debug, thiserror::Error)]
@@ -47,6 +55,54 @@ impl LeaderHandle {
         Some(MirroredLog { open_transactions, is_compacted, has_min_isr: leader.check_min_isr().is_ok() })
     }
 
+    /// Like [`Self::offsets`], but the start includes remote records. `None` until their manifest is loaded.
+    pub fn offsets_with_remote(&self) -> Option<LogOffsets> {
+        let start = self.partition.peek().known_log_start_offset()?;
+        Some(LogOffsets { start, ..self.offsets()? })
+    }
+
+    /// Like [`Self::read`], but also from the remote storage. The result is empty at the end of the log.
+    pub async fn read_with_remote(&self, offset: Offset, bytes_max: usize) -> Result<Vec<u8>, String> {
+        if self.offsets().is_none_or(|it| offset >= it.start) {
+            return self
+                .read(offset, bytes_max)
+                .await
+                .map(Option::unwrap_or_default)
+                .map_err(|error| error.to_string());
+        }
+        let deadline = Instant::now() + REMOTE_TIMEOUT;
+        loop {
+            let (waiter, this) = (Waiter::new(), self.clone());
+            self.partition.waiters.register(&waiter, WakeOn::Commits);
+            if let Some(batches) = self.blocking().run(move || this.read_cached(offset, bytes_max)).await? {
+                return Ok(batches);
+            }
+            timeout_at(deadline, waiter.progress())
+                .await
+                .map_err(|_| "the remote storage does not respond")?;
+        }
+    }
+
+    /// Returns `None` while a download is pending.
+    fn read_cached(&self, offset: Offset, bytes_max: usize) -> Result<Option<Vec<u8>>, String> {
+        let params = ReadParams {
+            offset,
+            current_epoch: Some(self.epoch),
+            last_epoch: None,
+            log_start: None,
+            bytes_max,
+            at_least_one: true,
+            is_read_committed: false,
+            may_block: true,
+        };
+        let read = self.partition.peek().read_as_consumer(self.now().0, &params, false);
+        read.map_err(|error| error.to_string())?
+            .records
+            .map(|it| it.read())
+            .transpose()
+            .map_err(|error| error.to_string())
+    }
+
     /// Appends the source's complete batches, if the log ends at `end`.
     pub fn append_mirrored(&self, end: Offset, batches: &mut [u8]) -> Result<(), MirrorWriteError> {
         let (dir, bytes) = (self.partition.peek().dir, batches.len());
@@ -71,19 +127,14 @@ impl LeaderHandle {
     /// transactions may have been among them, so those are aborted.
     pub fn skip_mirrored(&self, end: Offset, new_end: Offset) -> Result<(), MirrorWriteError> {
         self.write_as_mirror(MirrorState::Mirroring, Some(end), |log, epoch, now| {
-            log.reset_producers(Some(new_end), epoch, now)
+            log.skip_mirrored(new_end, epoch, now)
         })
     }
 
-    /// Prepares the log of a promoting topic for local producers. Returns the log end offset before that.
+    /// Prepares the log of a promoting topic for local producers. Returns the offset after the mirrored records.
     pub fn end_mirroring(&self) -> Result<Offset, MirrorWriteError> {
         self.write_as_mirror(MirrorState::Promoting, None, |log, epoch, now| {
-            let end = log.end_offset();
-            // An empty log has no producers, and one that ends in a reset has none on any replica.
-            if end > Offset::ZERO && !log.last_batch()?.is_some_and(|it| it.is_producer_reset()) {
-                log.reset_producers(None, epoch, now)?;
-            }
-            Ok(end)
+            log.end_mirroring(self.partition.key.0, epoch, now)
         })
     }
 

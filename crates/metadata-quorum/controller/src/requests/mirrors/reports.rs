@@ -7,6 +7,9 @@ use model::PartitionIndex;
 use private_rpc::diagnosis::{MirrorReport, report_kind};
 use record_schemas::metadata::{MetadataRecord, Mirror, MirrorState, MirroredPartition, MirroredTopic};
 
+/// The failure of a partition whose source is another topic now.
+pub(super) const RECREATED: &str = "the source has deleted the topic, and has a new one of the same name";
+
 /// Returns the records for the reports of current leaders. A report can be repeated.
 pub(super) fn decide(image: &Image, mirror: &Mirror, reports: &[MirrorReport]) -> Vec<MetadataRecord> {
     let (mirrors, mut changed, mut promoting) = (image.mirrors(), BTreeMap::new(), BTreeSet::new());
@@ -40,8 +43,9 @@ fn apply(mut partition: MirroredPartition, state: MirrorState, report: &MirrorRe
     let MirrorReport { from, to, .. } = *report;
     match (report.kind, state) {
         (report_kind::PROMOTED, MirrorState::Promoting) if partition.promoted_end < 0 => {
-            partition.promoted_end = to
+            (partition.promoted_end, partition.truncation_epoch) = (to, 0);
         }
+        (report_kind::TRUNCATED, _) => partition.truncation_epoch = 0,
         (_, MirrorState::Promoting | MirrorState::Promoted) => {}
         (report_kind::DIVERGED, _) if from >= to => partition.needs_comparison = false,
         (report_kind::DIVERGED, _) => {
@@ -49,8 +53,7 @@ fn apply(mut partition: MirroredPartition, state: MirrorState, report: &MirrorRe
             (partition.diverged_at, partition.needs_comparison) = (from, false);
         }
         (report_kind::RECREATED, _) => {
-            partition.failure =
-                "the source has deleted the topic, and has a new one of the same name".to_owned();
+            RECREATED.clone_into(&mut partition.failure);
             (partition.diverged_at, partition.needs_comparison) = (0, false);
         }
         (report_kind::MISSED, _) if to > partition.missed_to => {

@@ -78,7 +78,7 @@ pub(super) fn decide(
 }
 
 fn creatable(view: &ControllerView<'_>, options: &MirrorOptions, source: &SourceTopic) -> CreatableTopic {
-    // The cluster's default is often 1, which nobody wants for a copy that may become the only one.
+    // The cluster's default is often 1, which is too low for a copy that may become the only one.
     let brokers = i16::try_from(view.usable_brokers().len()).unwrap_or(i16::MAX);
     let factor = options
         .replication_factor
@@ -124,17 +124,15 @@ fn take_over(view: &ControllerView<'_>, mirror: &Mirror, source: &SourceTopic, t
         ));
     }
     let partitions = topic.partitions().map(|(index, _)| {
-        let MirroredPartition { truncated_to, truncation_epoch, truncated_at, .. } =
-            view.image.mirrors().partition(topic.id, index);
-        let (topic_id, partition) = (topic.id, index.get());
+        let before = view.image.mirrors().partition(topic.id, index);
         MirroredPartition {
-            topic_id,
-            partition,
             needs_comparison: true,
-            truncated_to,
-            truncation_epoch,
-            truncated_at,
-            ..Default::default()
+            failure: String::new(),
+            diverged_at: -1,
+            missed_offsets: 0,
+            missed_to: 0,
+            promoted_end: -1,
+            ..before
         }
         .into()
     });
