@@ -5,6 +5,7 @@ mod enable_security;
 mod groups;
 mod kcat;
 mod manual;
+mod mirrors;
 mod python;
 mod quotas;
 mod racks;

@@ -1,4 +1,5 @@
-//! Finds Kafka's jars in the directory that an environment variable names, or downloads them once. Also has Avro's.
+//! Finds Kafka's jars in the directory that an environment variable names, or downloads them once. Also has those of
+//! Avro and MirrorMaker 2.
 //!
 //! Each `.artifacts` file lists the SHA-256 and the Maven Central path of every jar that the broker and the tools
 //! of a release need. Downloads are verified against it.
@@ -74,6 +75,10 @@ pub const FAST_STARTUP_FLAGS: &[&str] = &[
 /// The reference for the schema registry's Avro support, and its download directory.
 const AVRO: &str = include_str!("../avro.artifacts");
 const AVRO_DIR: &str = "target/avro-1.12.2";
+
+/// The jars for the benchmark of mirroring.
+const MIRROR_MAKER: &str = include_str!("../mirror-maker.artifacts");
+const MIRROR_MAKER_DIR: &str = "target/mirror-maker-4.3.1";
 
 const CENTRAL: &str = "https://repo1.maven.org/maven2";
 /// Install commands for the jars and for Java.
@@ -191,6 +196,13 @@ impl Release {
     fn list(self) -> impl Iterator<Item = Artifact> {
         artifacts(self.list)
     }
+}
+
+/// Downloads any missing jars of MirrorMaker 2, and returns their directory. Fails if Java is missing.
+pub fn fetch_mirror_maker() -> Result<PathBuf> {
+    crate::program(Path::new("java"), &["-version"], INSTALL_JAVA)?;
+    let dir = workspace().join(MIRROR_MAKER_DIR);
+    download_missing(MIRROR_MAKER, &dir, &format!("copy the jars to {MIRROR_MAKER_DIR}")).map(|()| dir)
 }
 
 /// Returns the directory with the jars of Java's Avro library. Fails if they or Java are missing.

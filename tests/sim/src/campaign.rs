@@ -12,6 +12,7 @@ use model::Mutant;
 
 use crate::faults::FaultKind;
 use crate::migration::MigrationFault;
+use crate::mirroring::PromotionStep;
 use crate::operator::OperatorAction;
 use crate::run::{RunOptions, RunOutcome, run};
 
@@ -140,6 +141,7 @@ pub fn test_mutants(
             actions: campaign.options.actions.clone().or(needed.map(|action| vec![action])),
             mutant: Some(mutant),
             schemas: campaign.options.schemas || REGISTRY_MUTANTS.contains(&mutant),
+            mirror: campaign.options.mirror || MIRROR_MUTANTS.contains(&mutant),
             zookeeper,
             migration_faults,
             faults,
@@ -164,6 +166,15 @@ pub const REGISTRY_MUTANTS: [Mutant; 5] = [
     Mutant::SchemaMissingUnchecked,
     Mutant::RegistryLeaderUnconfirmed,
     Mutant::HighestSchemaIdForgotten,
+];
+
+/// The mutants that only a mirror can expose.
+pub const MIRROR_MUTANTS: [Mutant; 5] = [
+    Mutant::MirrorSkipsComparison,
+    Mutant::OffsetsSyncedEarly,
+    Mutant::PromotionKeepsProducers,
+    Mutant::PromotionForgetsTransactions,
+    Mutant::PromotedBeforeCommit,
 ];
 
 /// Whether voter changes alone can expose the mutant, without any client.
@@ -363,6 +374,21 @@ pub fn schema_minimums(seeds: u64) -> MinimumCoverage {
         [(Event::SchemaRegistered, 20), (Event::PartitionElection, 1), (Event::RecordCompacted, 5)];
     MinimumCoverage {
         events: per_seed.iter().map(|&(event, rate)| (event, rate * seeds)).collect(),
+        ..MinimumCoverage::default()
+    }
+}
+
+/// Like [`minimums`], for a campaign with a mirror.
+pub fn mirror_minimums(seeds: u64) -> MinimumCoverage {
+    let per_seed = [
+        (Event::RecordMirrored, 200.0),
+        (Event::OffsetMirrored, 1.0),
+        (Event::MirrorTruncated, 0.3),
+        (Event::PromotionAborted, 0.1),
+    ];
+    MinimumCoverage {
+        events: per_seed.iter().map(|&(event, rate)| (event, (rate * seeds as f64) as u64)).collect(),
+        faults: PromotionStep::ALL.iter().filter(|_| seeds >= 10).map(ToString::to_string).collect(),
         ..MinimumCoverage::default()
     }
 }

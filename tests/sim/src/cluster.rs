@@ -27,8 +27,10 @@ pub use crate::layout::DATA_DIR;
 use crate::layout::DiskLayout;
 use crate::spec::{CONTROLLER_PORTS, SimClusterSpec};
 
-/// The ID of every simulated cluster.
+/// The ID of the first cluster of a run.
 pub const CLUSTER_ID: Uuid = Uuid::from_u128(0x6b61_7374_6c65);
+/// The ID of the cluster that mirrors it.
+const STANDBY_ID: Uuid = Uuid::from_u128(0x6d69_7272_6f72);
 
 /// Number of client hosts, `c1` and up, that a client partition affects.
 const CLIENTS_MAX: usize = 8;
@@ -110,7 +112,7 @@ impl SimCluster {
     /// Creates formatted machines, none of which is running.
     pub fn new(seed: u64, spec: SimClusterSpec, network: SimNetwork, on_step: StepHook) -> Self {
         let machines = spec.nodes().map(|id| {
-            let name = SimClusterSpec::host(id);
+            let name = spec.own_host(id);
             let disk = SimDisk::new(seed ^ u64::from(id.get().unsigned_abs()) << 32);
             let machine = Machine {
                 id,
@@ -160,7 +162,8 @@ impl SimCluster {
         let (disk, dir) = (machine.disk.raw(), Path::new(dir));
         disk.create_dir_all(dir).expect("an empty disk accepts directories");
         disk.sync_dir(Path::new("/")).expect("an empty disk syncs");
-        let meta = MetaProperties { cluster: ClusterId::from(CLUSTER_ID), node: id, directory };
+        let cluster = ClusterId::from(if self.spec.is_standby { STANDBY_ID } else { CLUSTER_ID });
+        let meta = MetaProperties { cluster, node: id, directory };
         write_atomically(disk, &dir.join(META_PROPERTIES), meta.to_text().as_bytes())
             .expect("the disk is empty");
     }
@@ -189,6 +192,11 @@ impl SimCluster {
     /// Returns every error with which a node has exited.
     pub fn exits(&self) -> Vec<(NodeId, String)> {
         self.exits.borrow().clone()
+    }
+
+    /// Returns the host names of the nodes.
+    pub fn hosts(&self) -> Vec<String> {
+        self.machines.values().map(|machine| machine.name.clone()).collect()
     }
 
     /// Returns the machine of node `id`.

@@ -36,7 +36,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub struct FaultLog {
     /// The events with their times.
     pub events: Vec<(Millis, FaultRecord)>,
-    /// The faults and steps of a migration with their times, for the report.
+    /// The faults and steps of a migration or a mirror with their times, for the report.
     pub notes: Vec<(Millis, String)>,
 }
 

@@ -9,6 +9,7 @@ mod kinds;
 pub mod layout;
 pub mod logs;
 pub mod migration;
+pub mod mirroring;
 mod monitor;
 pub mod observe;
 pub mod operator;

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use kastle_sim::campaign::{
-    Campaign, CampaignProgress, MutantResult, migration_minimums, minimums, operator_minimums,
-    schema_minimums, test_mutants,
+    Campaign, CampaignProgress, MutantResult, migration_minimums, minimums, mirror_minimums,
+    operator_minimums, schema_minimums, test_mutants,
 };
 use kastle_sim::faults::FaultKind;
 use kastle_sim::operator::OperatorAction;
@@ -44,6 +44,9 @@ struct Args {
     /// Run only clients of the schema registry.
     #[arg(long, conflicts_with_all = ["shares", "tiered", "idle", "zookeeper", "operator"])]
     schemas: bool,
+    /// Mirror every cluster to a second one, and promote that.
+    #[arg(long, conflicts_with_all = ["shares", "tiered", "idle", "zookeeper", "operator", "schemas"])]
+    mirror: bool,
     /// Start every cluster in ZooKeeper mode, and migrate it live.
     #[arg(long, conflicts_with_all = ["shares", "tiered", "idle"])]
     zookeeper: bool,
@@ -122,6 +125,7 @@ fn campaign(args: &Args) -> Result<Campaign, String> {
             shares: args.shares,
             tiered: args.tiered,
             schemas: args.schemas,
+            mirror: args.mirror,
             is_idle: args.idle,
             is_traced: args.trace,
             ..RunOptions::default()
@@ -184,6 +188,7 @@ fn run_seeds(campaign: &Campaign, trace: bool) -> bool {
         RunOptions { zookeeper: true, .. } => migration_minimums(report.seeds),
         RunOptions { operator: true, .. } => operator_minimums(report.seeds),
         RunOptions { schemas: true, .. } => schema_minimums(report.seeds),
+        RunOptions { mirror: true, .. } => mirror_minimums(report.seeds),
         _ => minimums(report.seeds),
     };
     let shortfalls = match report.coverage.require(&required) {

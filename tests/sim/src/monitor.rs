@@ -15,7 +15,7 @@ use server::Node;
 use tokio::time::Instant;
 use world::trace;
 
-use crate::cluster::SimCluster;
+use crate::cluster::{SimCluster, StepHook};
 use crate::faults::{FaultKind, FaultLog};
 use crate::logs;
 use crate::observe::{NodeLogs, NodeObserver};
@@ -90,6 +90,12 @@ impl RunMonitor {
             failure_views: Vec::new(),
             steps: (start_time, 0),
         }
+    }
+
+    /// Returns the hook by which a cluster's nodes are observed.
+    pub fn hook(monitor: &Rc<RefCell<Self>>) -> StepHook {
+        let monitor = monitor.clone();
+        Rc::new(move |id: NodeId, node: Option<&Node>| monitor.borrow_mut().on_step(id, node))
     }
 
     /// Also passes every view to `checker`.
@@ -185,6 +191,11 @@ impl RunMonitor {
     pub fn has_lost_disk(&self, node: NodeId) -> bool {
         let mut events = self.durability_faults.damage_events.iter();
         events.any(|event| event.node == node && event.damage == DiskDamage::DiskLost)
+    }
+
+    /// Whether the faults so far permit a loss of the partition's records.
+    pub fn may_have_lost(&self, partition: &TopicPartition) -> bool {
+        !self.guarantees().loss_windows(partition).is_empty()
     }
 
     /// Permits the loss of a partition's records from now on, as after an unclean election.

@@ -12,12 +12,10 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use checker::coverage::{Coverage, Event};
 use model::{Mutant, NodeId};
-use net::{Network, VirtualClock};
 use server::{Stall, StallCause};
 use tokio::runtime::{Builder, RngSeed};
 use tokio::task::LocalSet;
@@ -31,6 +29,7 @@ use crate::cluster::{Machine, MachineState, SimCluster};
 use crate::faults::{FaultKind, FaultLog, Nemesis};
 use crate::logs;
 use crate::migration::{Migration, MigrationFault};
+use crate::mirroring::{self, Standby};
 use crate::monitor::{RunMonitor, RunVerdict};
 use crate::operator::{Operator, OperatorAction};
 use crate::panics;
@@ -73,6 +72,8 @@ pub struct RunOptions {
     pub tiered: bool,
     /// Whether the only clients are those of the schema registry.
     pub schemas: bool,
+    /// Whether a second cluster mirrors the first, and is promoted in the end.
+    pub mirror: bool,
     /// Whether the cluster starts in ZooKeeper mode and is migrated.
     pub zookeeper: bool,
     /// The faults of such a migration, or `None` to choose them from the seed.
@@ -97,6 +98,7 @@ impl Default for RunOptions {
             shares: false,
             tiered: false,
             schemas: false,
+            mirror: false,
             zookeeper: false,
             migration_faults: None,
             operator: false,
@@ -224,6 +226,9 @@ fn choose_spec(seed: u64, options: &RunOptions, rng: &mut fastrand::Rng) -> SimC
     if options.schemas {
         return spec.with_registry();
     }
+    if options.mirror {
+        return spec.with_mirror();
+    }
     if options.operator || options.is_unconstrained() && SimClusterSpec::has_operator_by_default(seed) {
         spec = spec.with_operator(rng);
         spec.uses_trash = match &options.actions {
@@ -268,6 +273,7 @@ struct SimRun {
     monitor: Rc<RefCell<RunMonitor>>,
     nemesis: Nemesis,
     migration: Option<Migration>,
+    standby: Option<Standby>,
     faults: Rc<RefCell<FaultLog>>,
     workload: Workload,
     schemas: SharedSchemas,
@@ -278,25 +284,22 @@ impl SimRun {
         let mut rng = fastrand::Rng::with_seed(seed);
         let start_time = Instant::now();
         let spec = choose_spec(seed, options, &mut rng);
-        let kinds = options.faults.clone().or_else(|| choose_faults(&spec, &mut rng));
+        let kinds = options.faults.clone().or_else(|| match options.mirror {
+            true => Some(mirroring::choose_faults(&mut rng)),
+            false => choose_faults(&spec, &mut rng),
+        });
         let network = SimNetwork::new(rng.u64(..), spec.links);
         let monitor = Rc::new(RefCell::new(RunMonitor::new(start_time, &spec)));
-        let on_step = {
-            let monitor = monitor.clone();
-            Rc::new(move |id: NodeId, node: Option<&server::Node>| monitor.borrow_mut().on_step(id, node))
-        };
-        let cluster = Rc::new(SimCluster::new(rng.u64(..), spec, network.clone(), on_step));
+        let cluster = Rc::new(SimCluster::new(rng.u64(..), spec, network, RunMonitor::hook(&monitor)));
         let faults = Rc::new(RefCell::new(FaultLog::default()));
         let nemesis =
             Nemesis::new(cluster.clone(), monitor.clone(), rng.fork(), kinds.as_deref(), faults.clone());
         let only = options.migration_faults.as_deref();
         let migration = Migration::new(cluster.clone(), monitor.clone(), faults.clone(), only);
-        let env = ClientEnv {
-            network: Arc::new(move |host| Arc::new(network.host(host)) as Arc<dyn Network>),
-            bootstrap: cluster.spec.nodes().map(|id| (SimClusterSpec::host(id), 9092)).collect(),
-            clock: Arc::new(VirtualClock::starting_at(cluster.spec.wall_at_start)),
-            history: monitor.borrow().history(),
-        };
+        let standby = options.mirror.then(|| {
+            Standby::new(seed, options.faults.clone(), cluster.clone(), monitor.clone(), faults.clone())
+        });
+        let env = ClientEnv::of(&cluster, monitor.borrow().history());
         let keyed = if cluster.spec.compacts { 2 } else { 0 };
         let share_members = if cluster.spec.shares { SHARE_MEMBERS } else { 0 };
         let tiered = cluster.spec.tiered;
@@ -322,6 +325,7 @@ impl SimRun {
             monitor,
             nemesis,
             migration,
+            standby,
             faults,
             workload,
             schemas: SharedSchemas::default(),
@@ -363,9 +367,10 @@ impl SimRun {
             false => self.workload.start(&stop),
         };
         sleep(WARM_UP).await;
-        match &mut self.migration {
-            Some(migration) => Box::pin(migration.run(&mut self.nemesis, self.length)).await,
-            None => self.nemesis.run(Instant::now() + self.length).await,
+        match (&mut self.migration, &mut self.standby) {
+            (Some(migration), _) => Box::pin(migration.run(&mut self.nemesis, self.length)).await,
+            (_, Some(standby)) => Box::pin(standby.run(&mut self.nemesis, self.length)).await,
+            _ => self.nemesis.run(Instant::now() + self.length).await,
         }
         self.give_up_lost_partitions().await;
         let is_healthy = self.await_healthy(CONVERGE_TIMEOUT, "a healed cluster").await;
@@ -378,7 +383,7 @@ impl SimRun {
             }
         }
         if is_healthy && self.cluster.spec.has_registry {
-            let brokers = self.cluster.spec.nodes().map(SimClusterSpec::host).collect();
+            let brokers = self.cluster.hosts();
             let final_read = schemas::final_read(&self.workload, &self.schemas, brokers).await;
             final_read.unwrap_or_else(|failure| self.monitor.borrow_mut().report(failure));
         }
@@ -388,6 +393,9 @@ impl SimRun {
             self.monitor.borrow_mut().check_final_read(&final_read);
             self.await_healthy(CONVERGE_TIMEOUT, "the idle cluster").await;
             self.await_store_cleanup().await;
+            if let Some(standby) = &mut self.standby {
+                Box::pin(standby.complete()).await;
+            }
         }
         self.monitor.borrow_mut().check_images(&self.cluster);
         let history = self.monitor.borrow().history();
@@ -514,6 +522,7 @@ impl SimRun {
 
     fn finish(self) -> RunOutcome {
         self.migration.iter().for_each(Migration::finish);
+        self.standby.iter().for_each(Standby::finish);
         let trace = trace::finish();
         let mut monitor = self.monitor.borrow_mut();
         for panic in panics::collected() {

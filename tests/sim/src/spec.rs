@@ -146,6 +146,8 @@ pub struct SimClusterSpec {
     pub has_operator: bool,
     /// Whether that operator deletes and restores records, and does nothing else.
     pub uses_trash: bool,
+    /// Whether this is the second cluster of a run, which mirrors the first.
+    pub is_standby: bool,
     /// The initial directories of every node.
     pub layout: DiskLayout,
     /// Link quality without faults.
@@ -181,6 +183,7 @@ impl SimClusterSpec {
             has_registry: false,
             has_operator: false,
             uses_trash: false,
+            is_standby: false,
             layout: DiskLayout::default(),
             links: LinkQuality {
                 latency_min: Duration::ZERO,
@@ -224,6 +227,13 @@ impl SimClusterSpec {
     pub fn with_registry(self) -> Self {
         let (shares, tiered, removes_logs) = (false, false, false);
         Self { has_registry: true, compacts: true, shares, tiered, removes_logs, ..self }
+    }
+
+    /// Returns this cluster as the source of a mirror. The other cluster's faults also affect its links.
+    pub fn with_mirror(self) -> Self {
+        let (has_default_timeouts, is_dynamic, shares, tiered, removes_logs, has_slow_links) =
+            Default::default();
+        Self { has_default_timeouts, is_dynamic, shares, tiered, removes_logs, has_slow_links, ..self }
     }
 
     /// Returns this cluster in ZooKeeper mode, without the features that need the quorum.
@@ -276,7 +286,12 @@ impl SimClusterSpec {
         (1..=self.voters).map(NodeId::new)
     }
 
-    /// Returns a node's host name.
+    /// Returns the host name of one of this cluster's nodes.
+    pub fn own_host(&self, id: NodeId) -> String {
+        if self.is_standby { format!("m{id}") } else { Self::host(id) }
+    }
+
+    /// Returns the host name of a node in the first cluster of a run.
     pub fn host(id: NodeId) -> String {
         format!("n{id}")
     }
@@ -299,13 +314,13 @@ impl SimClusterSpec {
 
     /// Returns a node's configuration.
     pub fn config(&self, id: NodeId, controller_port: u16, layout: &DiskLayout) -> NodeConfig {
-        let host = Self::host(id);
+        let host = self.own_host(id);
         let voters: Vec<String> =
-            self.voters().map(|voter| format!("{voter}@{}:9093", Self::host(voter))).collect();
+            self.voters().map(|voter| format!("{voter}@{}:9093", self.own_host(voter))).collect();
         let voters = match self.is_dynamic {
             true => {
                 let servers_on =
-                    |port| self.voters().map(move |voter| format!("{}:{port}", Self::host(voter)));
+                    |port| self.voters().map(move |voter| format!("{}:{port}", self.own_host(voter)));
                 let servers: Vec<String> = CONTROLLER_PORTS.into_iter().flat_map(servers_on).collect();
                 let joins = id.get() <= self.voters;
                 format!(

@@ -4,6 +4,7 @@
 mod invariants;
 mod kinds;
 mod migration;
+mod mirrors;
 mod mutants;
 mod operator;
 mod regions;

@@ -3,6 +3,7 @@
 mod access;
 mod groups;
 mod history;
+mod mirrors;
 mod overview;
 mod records;
 mod session;
@@ -25,6 +26,7 @@ pub(crate) fn router(console: Console) -> Router {
         .merge(subjects::routes())
         .merge(groups::routes())
         .merge(transactions::routes())
+        .merge(mirrors::routes())
         .merge(access::routes())
         .merge(trash::routes())
         .merge(history::routes())

@@ -182,3 +182,22 @@ fn a_truncation_makes_a_share_group_read_the_new_records() {
     ));
     assert!(site.succeed("consume orders --share-group workers --max 1 --timeout 60s").starts_with("theirs"));
 }
+
+#[test]
+fn a_topic_is_copied_again_beside_its_old_copy() {
+    let (source, site) = (TestSite::new(), TestSite::new());
+    let _nodes = [start(&source, &[], "", true), start(&site, &[], "", false)];
+    produce(&source, "orders", "old\n");
+    site.succeed(&format!("mirrors create dr --source localhost:{} --wait", source.ports[1]));
+    source.succeed("topics delete orders --yes");
+    produce(&source, "orders", "new\n");
+    for step in [
+        "mirrors failover dr --topic orders --yes",
+        "topics delete orders --yes",
+        "topics restore orders --as orders-old --yes",
+    ] {
+        site.succeed(step);
+    }
+    await_output(&site, "consume orders --from-beginning --exit-at-end", "new");
+    await_output(&site, "consume orders-old --from-beginning --exit-at-end", "old");
+}

@@ -167,11 +167,21 @@ pub enum Mutant {
     RegistryLeaderUnconfirmed,
     /// The schema registry does not store the highest ID when it deletes that ID's schema.
     HighestSchemaIdForgotten,
+    /// A mirror continues without comparing its last batch with the source's.
+    MirrorSkipsComparison,
+    /// A mirror applies group offsets before it has the records that the source had at that time.
+    OffsetsSyncedEarly,
+    /// A promoted log remembers the source's producers.
+    PromotionKeepsProducers,
+    /// A promoted log forgets the source's open transactions instead of aborting them.
+    PromotionForgetsTransactions,
+    /// A partition is reported as promoted before its followers have the end of the mirrored records.
+    PromotedBeforeCommit,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 79] = [
+    pub const ALL: [Self; 84] = [
         Self::PartitionSyncSkipped,
         Self::QuorumSyncSkipped,
         Self::VoteNotPersisted,
@@ -251,6 +261,11 @@ impl Mutant {
         Self::SchemaMissingUnchecked,
         Self::RegistryLeaderUnconfirmed,
         Self::HighestSchemaIdForgotten,
+        Self::MirrorSkipsComparison,
+        Self::OffsetsSyncedEarly,
+        Self::PromotionKeepsProducers,
+        Self::PromotionForgetsTransactions,
+        Self::PromotedBeforeCommit,
     ];
 
     /// Whether this mutant is planted on the current thread.

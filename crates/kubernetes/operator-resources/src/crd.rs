@@ -7,6 +7,7 @@ use kube::CustomResourceExt;
 use serde_json::{Value, json};
 
 use crate::cluster::Kastle;
+use crate::mirror::KastleMirror;
 use crate::topic::KastleTopic;
 use crate::user::KastleUser;
 
@@ -126,7 +127,12 @@ const COLUMNS: [(&str, &str, &str, bool); 9] = [
 
 /// Returns the definitions of all resources, as JSON.
 pub fn definitions() -> Vec<Value> {
-    let mut definitions = vec![cluster(), json!(KastleTopic::definition()), json!(KastleUser::crd())];
+    let mut definitions = vec![
+        cluster(),
+        json!(KastleTopic::definition()),
+        json!(KastleUser::crd()),
+        json!(KastleMirror::crd()),
+    ];
     for definition in &mut definitions {
         tidy(schema_of(definition), true);
     }

@@ -1,4 +1,4 @@
-//! The parts that topics and users share: their cluster, their status, and the claim on a name in Kafka.
+//! The parts that topics, users and mirrors share: their cluster, their status, and the claim on a name in Kafka.
 
 mod claims;
 mod status;
@@ -17,10 +17,10 @@ pub(crate) use claims::Scope;
 pub use claims::{Claim, claims};
 pub use status::{EntityStatus, Problem, Severity};
 
-/// Holds a resource until the operator has removed its topic or user from the cluster.
+/// Holds a resource until the operator has removed its topic, user or mirror from the cluster.
 pub const FINALIZER: &str = "kastle.io/cleanup";
 
-/// A resource that stands for something inside a cluster: a topic or a user.
+/// A resource that stands for something inside a cluster: a topic, a user or a mirror.
 pub trait Entity:
     Resource<DynamicType = (), Scope = NamespaceResourceScope>
     + Clone

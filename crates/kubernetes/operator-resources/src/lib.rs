@@ -8,6 +8,7 @@ mod config_keys;
 mod config_value;
 pub mod crd;
 pub mod entity;
+pub mod mirror;
 pub mod names;
 pub mod quantity;
 pub mod render;

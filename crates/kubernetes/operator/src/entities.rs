@@ -1,18 +1,19 @@
-//! Reconciles KastleTopics and KastleUsers.
+//! Reconciles KastleTopics, KastleUsers and KastleMirrors.
 //!
 //! ```text
 //!   watches --> store --> one worker for each cluster and kind --> pass: claims, Kafka requests, status
 //! ```
 //!
-//! A pass handles all topics or all users of a cluster, so its Kafka requests are batched, and it writes to Kubernetes
+//! A pass handles all resources of one kind in a cluster, so its Kafka requests are batched, and it writes to Kubernetes
 //! only what has changed. A change of a resource starts a pass, and a timer starts one to correct drift. Workers run
 //! concurrently, so an unreachable cluster delays no other.
 //!
-//! Invariant: a topic or user without a resource is never changed.
+//! Invariant: a topic, user or mirror without a resource is never changed.
 
 mod binding;
 mod context;
 mod item;
+mod mirrors;
 mod pass;
 mod publish;
 mod secrets;
@@ -28,6 +29,7 @@ use std::time::Duration;
 use futures_util::future::OptionFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use operator_resources::mirror::KastleMirror;
 use operator_resources::topic::KastleTopic;
 use operator_resources::user::KastleUser;
 use tokio::sync::Notify;
@@ -45,7 +47,7 @@ const BACKOFF_MIN: Duration = Duration::from_millis(500);
 /// A worker pauses for as long as its pass took, up to this time, so that a stream of changes is batched.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Reconciles the topics and users in `namespaces`, or in all if it is empty. Runs until it is dropped.
+/// Reconciles the topics, users and mirrors in `namespaces`, or in all if it is empty. Runs until it is dropped.
 pub async fn run(client: kube::Client, namespaces: Vec<String>, cleanup: Option<CleanupBinding>) {
     let context = Context::new(client, namespaces);
     let bindings = OptionFuture::from(cleanup.as_ref().map(|it| it.run(&context).boxed()));
@@ -68,6 +70,7 @@ async fn supervise(context: &Context) {
             workers.push(match key.kind {
                 EntityKind::Topic => work::<KastleTopic>(context, key, waker).boxed(),
                 EntityKind::User => work::<KastleUser>(context, key, waker).boxed(),
+                EntityKind::Mirror => work::<KastleMirror>(context, key, waker).boxed(),
             });
         }
         tokio::select! {

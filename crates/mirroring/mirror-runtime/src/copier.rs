@@ -1,7 +1,7 @@
 //! Gives the mirrored partitions that this broker leads to the fetchers of their leaders at the source.
 //!
-//! A fetcher owns its partitions for one fetch, and returns them. So at most one response per source broker is in memory,
-//! and no partition is in two fetches.
+//! A fetcher owns a partition for one fetch, or for a few while it has no new records, and then returns it. So at most one
+//! response per source broker is in memory, and no partition is in two fetches.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,7 +32,7 @@ type Leadership = (PartitionKey, LeaderEpoch);
 struct Copier {
     context: Arc<MirrorContext>,
     routes: Arc<Routes>,
-    idle: BTreeMap<Leadership, CopiedPartition>,
+    waiting: BTreeMap<Leadership, CopiedPartition>,
     fetching: BTreeSet<Leadership>,
     /// `None` while the fetcher is busy.
     fetchers: BTreeMap<Address, Option<Fetcher>>,
@@ -42,7 +42,7 @@ pub(crate) async fn run(context: Arc<MirrorContext>) {
     let mut copier = Copier {
         context: context.clone(),
         routes: Arc::default(),
-        idle: BTreeMap::new(),
+        waiting: BTreeMap::new(),
         fetching: BTreeSet::new(),
         fetchers: BTreeMap::new(),
     };
@@ -53,7 +53,7 @@ pub(crate) async fn run(context: Arc<MirrorContext>) {
             Ok(sources) => break sources,
             Err(error) => {
                 copier.assign();
-                copier.idle.keys().for_each(|(key, _)| context.set_error(*key, &error));
+                copier.waiting.keys().for_each(|(key, _)| context.set_error(*key, &error));
                 sleep(OPEN_BACKOFF).await;
             }
         }
@@ -99,10 +99,10 @@ pub(crate) async fn run(context: Arc<MirrorContext>) {
 }
 
 impl Copier {
-    /// Makes the idle partitions those that the metadata has this broker copy.
+    /// Makes the waiting partitions those that the metadata has this broker copy.
     fn assign(&mut self) {
         let (versioned, node) = (self.context.node.published.get(), &self.context.node);
-        let (image, mut before) = (&versioned.image, std::mem::take(&mut self.idle));
+        let (image, mut before) = (&versioned.image, std::mem::take(&mut self.waiting));
         for topic in image
             .mirrors()
             .topics_of(&self.context.mirror.name)
@@ -122,7 +122,8 @@ impl Copier {
                     (partition.source_topic_id, partition.needs_comparison) =
                         (topic.source_topic_id, stored.needs_comparison);
                     partition.pending_truncation = stored.pending_truncation();
-                    self.idle.insert(leadership, partition);
+                    partition.complete_at = partition.complete_at.max(topic.syncs_offsets_from);
+                    self.waiting.insert(leadership, partition);
                 }
             }
         }
@@ -132,7 +133,7 @@ impl Copier {
     fn take_ready(&mut self) -> (BTreeMap<Address, Vec<(CopiedPartition, Route)>>, bool) {
         let (latest, now) = (self.routes.latest(), Instant::now());
         let (mut routed, mut is_replicating) = (Vec::new(), false);
-        for (leadership, partition) in self.idle.iter_mut().filter(|(_, it)| it.retry_at <= now) {
+        for (leadership, partition) in self.waiting.iter_mut().filter(|(_, it)| it.retry_at <= now) {
             let name = partition.handle.name();
             let route =
                 latest.metadata.as_ref().map(|it| it.route(name.topic.as_str(), name.partition.get()));
@@ -151,10 +152,11 @@ impl Copier {
                 }
             }
         }
-        let mut ready: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let holding = self.fetchers.iter().filter(|(_, it)| it.as_ref().is_some_and(Fetcher::has_idle));
+        let mut ready = BTreeMap::from_iter(holding.map(|(address, _)| (address.clone(), Vec::new())));
         for (leadership, route) in routed {
             self.fetching.insert(leadership);
-            let partition = self.idle.remove(&leadership).expect("the partition is idle");
+            let partition = self.waiting.remove(&leadership).expect("the partition is waiting");
             ready.entry(route.address.clone()).or_default().push((partition, route));
         }
         (ready, is_replicating)
@@ -165,9 +167,10 @@ impl Copier {
         if partitions.iter().any(|it| it.retry_at > now) {
             self.routes.refresh();
         }
-        let mut returned =
-            BTreeMap::from_iter(partitions.into_iter().map(|it| ((it.key, it.handle.epoch()), it)));
-        self.fetching.retain(|it| !returned.contains_key(it));
-        self.idle.append(&mut returned);
+        for partition in partitions {
+            let leadership = (partition.key, partition.handle.epoch());
+            self.fetching.remove(&leadership);
+            self.waiting.insert(leadership, partition);
+        }
     }
 }

@@ -38,7 +38,7 @@ pub(crate) async fn create(
     config_notes.failures.into_iter().next().map_or(Ok(()), |failure| Err(invalid(failure)))?;
     let mut response = MirrorResponse {
         notes: config_notes.dropped,
-        topics: summaries(&mut source, &topics).await.map_err(invalid)?,
+        topics: summaries(&mut source, &topics, &options).await.map_err(invalid)?,
         ..MirrorResponse::default()
     };
     if topics.is_empty() {
@@ -155,11 +155,21 @@ fn select(
     }
 }
 
-async fn summaries(source: &mut Source, topics: &[SourceTopic]) -> Result<Vec<MirrorTopicSummary>, String> {
-    let partitions =
-        Vec::from_iter(topics.iter().flat_map(|it| (0..it.partitions).map(|index| (it.name.clone(), index))));
-    let (starts, ends) =
-        (source.offsets(partitions.clone(), EARLIEST).await?, source.offsets(partitions, LATEST).await?);
+async fn summaries(
+    source: &mut Source,
+    topics: &[SourceTopic],
+    options: &MirrorOptions,
+) -> Result<Vec<MirrorTopicSummary>, String> {
+    let indexes = |it: &SourceTopic| Vec::from_iter((0..it.partitions).map(|index| (it.name.clone(), index)));
+    let partitions = Vec::from_iter(topics.iter().flat_map(indexes));
+    let mut starts = source.offsets(partitions.clone(), EARLIEST).await?;
+    if let Some(time) = options.from_timestamp {
+        let is_compaction = |it: &MirrorEntry| it.name == "cleanup.policy" && it.value.contains("compact");
+        let shortened = topics.iter().filter(|it| !it.configs.iter().any(is_compaction));
+        starts.extend(source.offsets(shortened.flat_map(indexes).collect(), time).await?);
+        starts.retain(|_, start| *start >= 0);
+    }
+    let ends = source.offsets(partitions, LATEST).await?;
     let summary = |topic: &SourceTopic| {
         let all = (topic.name.clone(), 0)..=(topic.name.clone(), i32::MAX);
         let offsets =
@@ -193,5 +203,5 @@ fn settings(entries: &[MirrorEntry]) -> Vec<MirrorSetting> {
 }
 
 fn invalid(error: impl ToString) -> Rejection {
-    (ErrorCode::InvalidConfig, text(error))
+    (ErrorCode::InvalidRequest, text(error))
 }

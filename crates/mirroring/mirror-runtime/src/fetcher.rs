@@ -4,49 +4,54 @@
 //! and in the same leader epoch. So no restart or election there goes unnoticed.
 
 mod apply;
-mod divergence;
 mod partition;
+mod resolve;
+mod session;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::Destination;
-use client::offsets::{EARLIEST, NamedPartition};
-use model::Offset;
-use private_rpc::diagnosis::report_kind;
 use tokio::time::{Instant, sleep_until};
-use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use wire::messages::{BrokerId, ListOffsetsRequest, topic};
 
 use self::apply::{Outcome, Position};
 pub(crate) use self::partition::CopiedPartition;
+use self::session::{Fetched, Member, Session};
 use crate::context::{MirrorContext, PartitionKey, lock};
-use crate::reads::{Read, read};
-use crate::source::{Route, Source, text};
+use crate::reads::RESPONSE_BYTES_MAX;
+use crate::source::{Route, Source};
 
 /// The time for which the source holds a fetch, and the same while other partitions are about to be ready.
 const WAITS: [Duration; 2] = [Duration::from_millis(500), Duration::from_millis(10)];
-/// The smallest and the largest limit of a response. It adapts, so that a slow link does not cause timeouts.
-const RESPONSE_BYTES: [usize; 2] = [256 << 10, 32 << 20];
+/// The smallest limit of a response. The limit adapts, so that a slow link does not cause timeouts.
+const RESPONSE_BYTES_MIN: usize = 256 << 10;
 /// The limit doubles after a full response that took less time than this, and halves after a slower one.
 const RESPONSE_TIME: Duration = Duration::from_secs(3);
+/// The time after which idle partitions are returned, so that their states and their progress stay current.
+const IDLE_TIME: Duration = Duration::from_secs(2);
 
 /// The connection to one broker of the source.
 pub(crate) struct Fetcher {
     context: Arc<MirrorContext>,
     source: Source,
+    session: Session,
     response_bytes: usize,
-    /// The last partition that had records. The next request starts after it, so that none is starved.
+    /// The last partition that had records. The next request starts after it, so that none is starved without a session.
     last_served: Option<PartitionKey>,
+    idle_until: Instant,
 }
 
 impl Fetcher {
     pub(crate) fn new(context: Arc<MirrorContext>, source: Source) -> Self {
-        Self { context, source, response_bytes: 4 * RESPONSE_BYTES[0], last_served: None }
+        let (session, response_bytes) = (Session::default(), 4 * RESPONSE_BYTES_MIN);
+        Self { context, source, session, response_bytes, last_served: None, idle_until: Instant::now() }
     }
 
-    /// Fetches once, and returns the partitions. With `is_urgent`, the source must not hold the request.
+    /// Whether it holds partitions, for which it must fetch again.
+    pub(crate) fn has_idle(&self) -> bool {
+        self.session.has_idle()
+    }
+
+    /// Fetches once, and returns the partitions that are not idle. With `is_urgent`, the source must not hold the request.
     pub(crate) async fn fetch(
         &mut self,
         mut partitions: Vec<(CopiedPartition, Route)>,
@@ -54,7 +59,8 @@ impl Fetcher {
     ) -> Vec<CopiedPartition> {
         let first = partitions.partition_point(|(it, _)| Some(it.key) <= self.last_served);
         partitions.rotate_left(first);
-        let (mut done, mut fetched, mut special) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut done, mut members, mut special) = (Vec::new(), Vec::new(), Vec::new());
+        let from_timestamp = self.context.options.from_timestamp;
         for (mut partition, route) in partitions {
             if mirror::topics::is_recreated(partition.source_topic_id, route.topic_id) {
                 special.push((partition, route, Outcome::Recreated));
@@ -62,7 +68,10 @@ impl Fetcher {
                 special.push((partition, route, Outcome::Differs));
             } else {
                 match Position::of(&partition).await {
-                    Ok(position) => fetched.push((partition, route, position)),
+                    Ok(position) if from_timestamp.is_some() && position.may_start_later => {
+                        special.push((partition, route, Outcome::Empty));
+                    }
+                    Ok(position) => members.push((partition, route, position)),
                     Err(error) => {
                         partition.fail(&self.context, &error);
                         done.push(partition);
@@ -70,23 +79,33 @@ impl Fetcher {
                 }
             }
         }
-        for (mut partition, route, outcome) in self.copy(fetched, is_urgent || !special.is_empty()).await {
+        for (mut member, outcome) in self.copy(members, is_urgent || !special.is_empty()).await {
             match outcome {
-                Outcome::Copied if partition.handle.is_sync_due() => partition.handle.sync().await,
+                Outcome::Idle => {
+                    done.extend(self.session.keep_idle(member).map(|it| it.0));
+                    continue;
+                }
+                Outcome::Copied if member.0.handle.is_sync_due() => member.0.handle.sync().await,
                 Outcome::Copied => {}
-                Outcome::Failed(error) => partition.fail(&self.context, &error),
+                Outcome::Failed(error) => member.0.fail(&self.context, &error),
                 outcome => {
-                    special.push((partition, route, outcome));
+                    special.push((member.0, member.1, outcome));
                     continue;
                 }
             }
-            done.push(partition);
+            done.push(member.0);
         }
         if !special.is_empty() {
-            if let Err(error) = Box::pin(self.resolve(&mut special)).await {
+            if let Err(error) =
+                Box::pin(resolve::resolve(&self.context, &mut self.source, &mut special)).await
+            {
                 special.iter_mut().for_each(|(partition, ..)| partition.fail(&self.context, &error));
             }
             done.extend(special.into_iter().map(|(partition, ..)| partition));
+        }
+        if Instant::now() >= self.idle_until {
+            self.idle_until = Instant::now() + IDLE_TIME;
+            done.extend(self.session.take_idle().map(|it| it.0));
         }
         // A failed report is repeated after the next fetch.
         drop(
@@ -97,14 +116,10 @@ impl Fetcher {
         done
     }
 
-    async fn copy(
-        &mut self,
-        partitions: Vec<(CopiedPartition, Route, Position)>,
-        is_urgent: bool,
-    ) -> Vec<(CopiedPartition, Route, Outcome)> {
-        let Some(blocking) = partitions.first().map(|(it, ..)| it.handle.blocking().clone()) else {
+    async fn copy(&mut self, members: Vec<Member>, is_urgent: bool) -> Vec<(Member, Outcome)> {
+        if members.is_empty() && !self.has_idle() {
             return Vec::new();
-        };
+        }
         let rate = self.context.options.rate_bytes;
         let allowed_at = *lock(&self.context.rate_used_until);
         if rate.is_some() {
@@ -113,128 +128,40 @@ impl Fetcher {
         let limit = self
             .response_bytes
             .min(rate.map_or(usize::MAX, |it| usize::try_from(it / 2).unwrap_or(usize::MAX).max(1)));
-        let (reads, started) = (
-            Vec::from_iter(partitions.iter().map(|(it, route, position)| Read {
-                name: it.handle.name(),
-                route,
-                offset: position.fetch_offset,
-            })),
-            Instant::now(),
-        );
-        let responses = match read(&mut self.source, &reads, limit, WAITS[usize::from(is_urgent)]).await {
-            Ok(responses) => responses,
-            Err(error) => {
-                self.response_bytes = RESPONSE_BYTES[0];
-                return partitions
-                    .into_iter()
-                    .map(|(it, route, _)| (it, route, Outcome::Failed(error.clone())))
-                    .collect();
-            }
-        };
+        let started = Instant::now();
+        let fetched =
+            self.session.fetch(&mut self.source, members, limit, WAITS[usize::from(is_urgent)]).await;
         let sizes = || {
-            responses.iter().map(|it| it.as_ref().and_then(|it| it.records.as_ref()).map_or(0, |it| it.len()))
+            fetched
+                .iter()
+                .map(|(_, it)| it.iter().flat_map(|it| &it.records).map(|it| it.len()).sum::<usize>())
         };
         let bytes: usize = sizes().sum();
         self.last_served =
-            sizes().rposition(|size| size > 0).map(|index| partitions[index].0.key).or(self.last_served);
+            sizes().rposition(|size| size > 0).map(|index| fetched[index].0.0.key).or(self.last_served);
         self.response_bytes = match started.elapsed() < RESPONSE_TIME {
-            true => self.response_bytes.max(2 * bytes).min(RESPONSE_BYTES[1]),
-            false => (self.response_bytes / 2).max(RESPONSE_BYTES[0]),
+            true => self.response_bytes.max(2 * bytes).min(RESPONSE_BYTES_MAX),
+            false if bytes == 0 => RESPONSE_BYTES_MIN,
+            false => (self.response_bytes / 2).max(RESPONSE_BYTES_MIN),
         };
         if let Some(rate) = rate {
             let mut used_until = lock(&self.context.rate_used_until);
             *used_until = started.max(*used_until) + Duration::from_secs_f64(bytes as f64 / rate as f64);
         }
-        let (context, connection) = (self.context.clone(), self.source.brokers.client.opened_connections());
-        let apply_all = move || {
-            let applied =
-                partitions.into_iter().zip(responses).map(|((mut partition, route, position), data)| {
-                    let outcome = match partition.accepts_response_from(&route, connection) {
-                        true => apply::apply(&context, &mut partition, &position, data),
-                        false => Outcome::Copied,
-                    };
-                    (partition, route, outcome)
-                });
-            applied.collect()
+        let Some(blocking) = fetched.first().map(|((it, ..), _)| it.handle.blocking().clone()) else {
+            return Vec::new();
         };
-        blocking.run(apply_all).await
-    }
-
-    /// Handles the partitions whose logs may not continue at the source. The controller learns of a loss before the log shows it.
-    async fn resolve(&mut self, partitions: &mut [(CopiedPartition, Route, Outcome)]) -> Result<(), String> {
-        let starts = self.start_offsets(partitions).await?;
-        let (mut reports, mut skips) = (Vec::new(), Vec::new());
-        for (index, (partition, route, outcome)) in partitions.iter_mut().enumerate() {
-            let (Some(offsets), Some(start)) =
-                (partition.handle.offsets_with_remote(), starts.get(&partition.name()))
-            else {
-                partition.fail(&self.context, "the log start offset is unknown, here or at the source");
-                continue;
+        let (context, connection) = (self.context.clone(), self.source.brokers.client.opened_connections());
+        let apply_one = move |((mut partition, route, position), data): Fetched| {
+            let outcome = match data {
+                Ok(data) if partition.accepts_response_from(&route, connection) => {
+                    apply::apply(&context, &mut partition, &position, &data)
+                }
+                Ok(_) => Outcome::Copied,
+                Err(outcome) => outcome,
             };
-            match (&*outcome, Offset::new(*start)) {
-                (Outcome::OutOfRange, start) if start >= offsets.end && start > partition.fetch_offset => {
-                    // A new copy starts wherever the source does.
-                    let has_missed = start > offsets.end && offsets.end > Offset::ZERO;
-                    reports.extend(
-                        has_missed.then(|| partition.report(report_kind::MISSED, offsets.end..start)),
-                    );
-                    skips.push((index, start));
-                }
-                // A broker of the source that is about to be deposed, or that has old metadata, can cause these briefly.
-                (Outcome::OutOfRange | Outcome::Recreated, _) if !partition.is_persistently_suspect() => {
-                    partition.fail(&self.context, "the source's log does not continue this one");
-                }
-                (Outcome::Recreated, _) => {
-                    reports.push(partition.report(report_kind::RECREATED, Offset::ZERO..offsets.end));
-                    partition.fail(&self.context, "");
-                }
-                (_, start) => match divergence::find(
-                    &mut self.source,
-                    partition,
-                    route,
-                    start.max(offsets.start)..offsets.end,
-                )
-                .await
-                {
-                    Ok(from) => {
-                        let from =
-                            if from < offsets.end { partition.handle.safe_truncation(from) } else { from };
-                        reports.push(partition.report(report_kind::DIVERGED, from..offsets.end));
-                        partition.fail(&self.context, "");
-                    }
-                    Err(error) => partition.fail(&self.context, &error),
-                },
-            }
-        }
-        self.context.report(&reports).await?;
-        skips.into_iter().for_each(|(index, start)| partitions[index].0.continue_at(start));
-        Ok(())
-    }
-
-    async fn start_offsets(
-        &mut self,
-        partitions: &[(CopiedPartition, Route, Outcome)],
-    ) -> Result<BTreeMap<NamedPartition, i64>, String> {
-        let mut topics: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for (partition, route, _) in partitions {
-            let listed = ListOffsetsPartition::default()
-                .with_partition_index(partition.key.1)
-                .with_timestamp(EARLIEST);
-            topics
-                .entry(partition.name().topic)
-                .or_default()
-                .push(listed.with_current_leader_epoch(route.leader_epoch));
-        }
-        let topics = topics
-            .into_iter()
-            .map(|(name, all)| ListOffsetsTopic::default().with_name(topic(&name)).with_partitions(all));
-        let request =
-            ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics.collect());
-        let response = self.source.brokers.client.call(Destination::Any, request).await.map_err(text)?;
-        let listed = response.topics.iter().flat_map(|topic| {
-            let valid = topic.partitions.iter().filter(|it| it.error_code == 0 && it.offset >= 0);
-            valid.map(|it| (NamedPartition::new(topic.name.as_str(), it.partition_index), it.offset))
-        });
-        Ok(listed.collect())
+            ((partition, route, position), outcome)
+        };
+        blocking.run(move || fetched.into_iter().map(apply_one).collect()).await
     }
 }

@@ -91,12 +91,16 @@ fn select(
             continue;
         }
         let all = Vec::from_iter(topic.partitions().map(|(index, _)| (name.clone(), index.get())));
+        let has_missed = |(index, _)| versioned.image.mirrors().partition(topic.id, index).missed_offsets > 0;
         let cause = match metadata.topics.get(&name) {
             _ if mirrored.state() == MirrorState::Paused => Some("is paused"),
             None => Some("is missing at the source, so only a failover can make it writable"),
             Some(source) if source.leaders.len() > all.len() => Some("has more partitions at the source"),
             Some(_) if all.iter().any(|it| live.binary_search(it).is_err()) => {
                 Some("has a partition that has failed or is not compared yet")
+            }
+            Some(_) if topic.partitions().any(has_missed) => {
+                Some("has missed offsets; see `kastle mirrors describe`")
             }
             Some(_) => None,
         };

@@ -10,10 +10,12 @@ use mirror::compare::{Comparison, compare};
 use model::{ErrorCode, Offset, TopicPartition};
 use tokio::time::sleep;
 use wire::messages::fetch_response::PartitionData;
-use wire::messages::{FetchRequest, to_wire_uuid};
+use wire::messages::{FetchRequest, FetchResponse, to_wire_uuid};
 
 use crate::source::{Route, Source, text};
 
+/// The largest response that is requested.
+pub(crate) const RESPONSE_BYTES_MAX: usize = 32 << 20;
 /// The longest throttle time that is honored.
 const THROTTLE_MAX: Duration = Duration::from_secs(60);
 /// The fetches for one comparison. A throttled one has no records.
@@ -26,35 +28,53 @@ pub(crate) struct Read<'a> {
     pub(crate) offset: Offset,
 }
 
-/// Sends one fetch to the broker at which `source` starts, and returns the data of each partition.
-pub(crate) async fn read(
-    source: &mut Source,
+/// Connects to the broker at which `source` starts, and returns the version of its fetches.
+pub(crate) async fn fetch_version(source: &mut Source) -> Result<i16, String> {
+    source.brokers.client.version_for(Destination::Any, &FetchRequest::default().into()).await.map_err(text)
+}
+
+/// Builds a fetch without a session.
+pub(crate) fn fetch_request(
+    version: i16,
     reads: &[Read<'_>],
     bytes_max: usize,
     wait: Duration,
-) -> Result<Vec<Option<PartitionData>>, String> {
-    let (client, max_bytes) = (&mut source.brokers.client, i32::try_from(bytes_max).unwrap_or(i32::MAX));
-    let version =
-        client.version_for(Destination::Any, &FetchRequest::default().into()).await.map_err(text)?;
+) -> FetchRequest {
     let partitions = reads.iter().map(|it| PartitionRequest {
         topic: (it.name.topic.as_str(), to_wire_uuid(it.route.topic_id)),
         partition: it.name.partition.get(),
         offset: it.offset.get(),
         last_epoch: -1,
-        max_bytes,
+        max_bytes: RESPONSE_BYTES_MAX as i32,
     });
-    let mut request =
-        request::build(version, &Vec::from_iter(partitions), wait, false).with_max_bytes(max_bytes);
+    let mut request = request::build(version, &Vec::from_iter(partitions), wait, false)
+        .with_max_bytes(bytes_max.min(RESPONSE_BYTES_MAX) as i32);
     for (partition, read) in request.topics.iter_mut().flat_map(|it| &mut it.partitions).zip(reads) {
         partition.current_leader_epoch = read.route.leader_epoch;
     }
-    let response = client.call(Destination::Any, request).await.map_err(text)?;
+    request
+}
+
+/// Sends a fetch, and waits for as long as the source throttles the connection.
+pub(crate) async fn send(source: &mut Source, request: FetchRequest) -> Result<FetchResponse, String> {
+    let response = source.brokers.client.call(Destination::Any, request).await.map_err(text)?;
     client::Resource::Cluster.check("fetch from the source", response.error_code, None).map_err(text)?;
     if let Ok(throttle_ms @ 1..) = u64::try_from(response.throttle_time_ms) {
         sleep(Duration::from_millis(throttle_ms).min(THROTTLE_MAX)).await;
     }
-    let mut responses = Responses::new(response);
-    Ok(reads.iter().map(|it| responses.take(&it.name.into(), to_wire_uuid(it.route.topic_id))).collect())
+    Ok(response)
+}
+
+/// Fetches one partition outside the session, without waiting for records.
+pub(crate) async fn read_one(
+    source: &mut Source,
+    (handle, route): (&LeaderHandle, &Route),
+    offset: Offset,
+    bytes_max: usize,
+) -> Result<Option<PartitionData>, String> {
+    let reads = [Read { name: handle.name(), route, offset }];
+    let request = fetch_request(fetch_version(source).await?, &reads, bytes_max, Duration::ZERO);
+    Ok(Responses::new(send(source, request).await?).take(&handle.name().into(), to_wire_uuid(route.topic_id)))
 }
 
 /// Compares about `bytes_max` bytes from the start of `range`, which must not be below the source's log start offset.
@@ -65,11 +85,8 @@ pub(crate) async fn compare_once(
     bytes_max: usize,
 ) -> Result<Comparison, String> {
     let local = handle.read_with_remote(range.start, bytes_max).await?;
-    let reads = [Read { name: handle.name(), route, offset: range.start }];
     for _ in 0..COMPARISON_ATTEMPTS {
-        let Some(data) = read(source, &reads, bytes_max, Duration::ZERO).await?.pop().flatten() else {
-            continue;
-        };
+        let Some(data) = read_one(source, (handle, route), range.start, bytes_max).await? else { continue };
         let theirs = match ErrorCode::from_code(data.error_code) {
             ErrorCode::None => data.records.unwrap_or_default(),
             ErrorCode::OffsetOutOfRange => Default::default(),

@@ -1,7 +1,8 @@
 //! Compares a mirrored log with its source by their records.
 //!
 //! Leader epochs cannot do that: the clusters count them separately, and a restored or recreated source reuses them. Each
-//! cluster also compacts on its own, so a record that only one side has is no evidence either way.
+//! cluster also compacts on its own, so a record that only one side has is no evidence either way. Offsets that a mirror
+//! has skipped agree with any records.
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -14,9 +15,9 @@ use records::batch::{BatchError, BatchRef, Batches, DECOMPRESSED_BYTES_MAX, Reco
 pub struct Comparison {
     /// The offset up to which both sides were available and agree.
     pub next: Offset,
-    /// The offset after the last record that both sides have, if there is one.
+    /// The offset after the last record that both sides have or that one has skipped, if there is one.
     pub equal_to: Option<Offset>,
-    /// The number of such records.
+    /// The number of records that both sides have.
     pub equal: u64,
     /// The number of records that only one side has.
     pub unmatched: u64,
@@ -41,6 +42,16 @@ pub fn complete_batches(bytes: &[u8]) -> impl Iterator<Item = Result<BatchRef<'_
     Batches::new(bytes).take_while(|it| !matches!(it, Err(BatchError::Partial { .. })))
 }
 
+/// Returns the number of offsets from `start` to the end of `batches` that have no record.
+pub fn compacted_offsets(start: Offset, batches: &[BatchRef<'_>]) -> i64 {
+    let records = |it: &BatchRef<'_>| match it.header.is_legacy() {
+        true => it.header.next_offset().since(it.first_offset()),
+        false => it.header.count.into(),
+    };
+    batches.last().map_or(0, |it| it.header.next_offset().since(start))
+        - batches.iter().map(records).sum::<i64>()
+}
+
 /// Compares the records in `range` as far as both reads, which started at `range.start`, reach.
 pub fn compare(local: &[u8], source: &[u8], range: Range<Offset>) -> Result<Comparison, CorruptBatch> {
     let mut result = Comparison { next: range.start, equal_to: None, equal: 0, unmatched: 0, differs: false };
@@ -52,7 +63,11 @@ pub fn compare(local: &[u8], source: &[u8], range: Range<Offset>) -> Result<Comp
     {
         let [one_end, other_end] = [one, other].map(|it| it.header.next_offset());
         let end = one_end.min(other_end).min(range.end);
-        if end > result.next {
+        let skipped = [one, other].into_iter().filter(|it| it.header.ends_skipped_offsets());
+        let skipped_to = skipped.map(|it| it.header.next_offset().min(range.end)).max();
+        if let Some(skipped_to) = skipped_to.filter(|it| *it > result.next) {
+            (result.next, result.equal_to) = (skipped_to, Some(skipped_to));
+        } else if end > result.next {
             let is_identical = one_end == other_end && one.header.crc == other.header.crc;
             if is_identical
                 && end == one_end
@@ -170,12 +185,13 @@ impl DivergenceSearch {
 #[cfg(test)]
 mod tests {
     use model::{LeaderEpoch, Offset, Timestamp};
-    use records::batch::{BatchBuilder, BatchRef, NewRecord};
+    use records::batch::{BatchBuilder, BatchRef, NewRecord, producer_reset};
     use records::codec::Codec;
 
-    use super::{Comparison, DivergenceSearch, compare, complete_batches};
+    use super::{Comparison, DivergenceSearch, compacted_offsets, compare, complete_batches};
 
-    /// Encodes a batch per word, and a record per letter. A dot is a record that compaction has removed.
+    /// Encodes a batch per word, and a record per letter. A dot is a record that compaction has removed, and
+    /// a hyphen an offset that a mirror has skipped.
     fn log(text: &str, epoch: i32) -> Vec<u8> {
         let (mut bytes, mut offset) = (Vec::new(), 0);
         for word in text.split_whitespace() {
@@ -190,7 +206,10 @@ mod tests {
             }
             let (mut batch, retained) = (Vec::new(), Vec::from_iter(word.chars().map(|it| it != '.')));
             builder.finish(&mut batch).expect("it compresses");
-            if !retained.contains(&false) {
+            if word.starts_with('-') {
+                let last = Offset::new(offset + word.len() as i64 - 1);
+                bytes.extend(producer_reset(Timestamp::new(0), last, LeaderEpoch::new(epoch), &[]));
+            } else if !retained.contains(&false) {
                 bytes.extend(batch);
             } else if retained.contains(&true) {
                 let records = BatchRef::parse(&batch).expect("valid").records(1 << 20).expect("valid");
@@ -225,6 +244,26 @@ mod tests {
     fn compaction_on_either_side_is_no_difference() {
         assert_eq!(summary("a.c .. fg", ".bc de fg"), (7, 3, 4, false));
         assert_eq!(summary("a.c .. fg", ".bc de fx"), (6, 2, 4, true));
+    }
+
+    #[test]
+    fn skipped_offsets_on_either_side_are_no_difference() {
+        for [one, other] in [["----- fg", "ab c de fg"], ["ab c de fg", "----- fg"]] {
+            assert_eq!(summary(one, other), (7, 2, 0, false));
+        }
+        assert_eq!(search("a b c d e f gh", "------ XY", 0), 6);
+        assert_eq!(search("------ g h", "a b c d e f g X", 0), 7);
+    }
+
+    #[test]
+    fn compacted_offsets_are_counted_between_and_within_batches() {
+        for (text, expected) in [("", 0), ("ab cd", 0), (".. c.e .. h", 5)] {
+            let bytes = log(text, 0);
+            assert_eq!(
+                compacted_offsets(Offset::ZERO, &Vec::from_iter(complete_batches(&bytes).flatten())),
+                expected
+            );
+        }
     }
 
     #[test]

@@ -6,6 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use model::Mutant;
+
 /// A topic's name and a partition.
 pub type Partition = (String, i32);
 /// An offset for each partition.
@@ -42,6 +44,7 @@ impl OffsetSnapshot {
     pub fn applicable(&self, last_stable: &Offsets) -> Result<BTreeMap<String, GroupOffsets>, &Partition> {
         if let Some((lagging, _)) =
             self.high_watermarks.iter().find(|(it, end)| last_stable.get(*it) < Some(*end))
+            && !Mutant::OffsetsSyncedEarly.is_planted()
         {
             return Err(lagging);
         }

@@ -1,6 +1,8 @@
 //! A mirror's options. They are stored as text, so that a change can name some of them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::str::FromStr;
 
 use record_schemas::metadata::MirrorSetting;
 use regex::{Regex, RegexBuilder};
@@ -13,7 +15,9 @@ pub mod option {
     pub const EXCLUDED_TOPICS: &str = "topics.exclude";
     /// The same for the groups whose offsets are synced.
     pub const GROUPS: &str = "groups";
-    /// The replication factor of new topics.
+    /// The time in milliseconds from which an empty partition is copied, or empty for all records.
+    pub const FROM: &str = "from.timestamp";
+    /// The replication factor of new topics, or empty for the source's.
     pub const REPLICATION_FACTOR: &str = "replication.factor";
     /// The bytes per second that each broker fetches, or 0 for no limit.
     pub const RATE: &str = "rate.bytes";
@@ -65,6 +69,7 @@ pub struct MirrorOptions {
     topics: Option<Regex>,
     excluded_topics: Option<Regex>,
     groups: Option<Regex>,
+    pub from_timestamp: Option<i64>,
     pub replication_factor: Option<i16>,
     pub rate_bytes: Option<u64>,
     pub has_own_retention: bool,
@@ -115,10 +120,8 @@ impl MirrorOptions {
             option::TOPICS => self.topics = Some(whole_match(value)?),
             option::EXCLUDED_TOPICS => self.excluded_topics = Some(whole_match(value)?),
             option::GROUPS => self.groups = Some(whole_match(value)?),
-            option::REPLICATION_FACTOR => {
-                let factor = value.parse().ok().filter(|it| *it > 0);
-                self.replication_factor = Some(factor.ok_or("it must be a positive number")?);
-            }
+            option::FROM => self.from_timestamp = optional_number(value, 0)?,
+            option::REPLICATION_FACTOR => self.replication_factor = optional_number(value, 1)?,
             option::RATE => {
                 self.rate_bytes =
                     Some(value.parse().map_err(|_| "it must be a number")?).filter(|it| *it > 0);
@@ -148,6 +151,14 @@ impl MirrorOptions {
             _ => return Ok(false),
         }
         Ok(true)
+    }
+}
+
+fn optional_number<T: FromStr + PartialOrd + Display>(text: &str, min: T) -> Result<Option<T>, String> {
+    match text.parse() {
+        Ok(number) if number >= min => Ok(Some(number)),
+        _ if text.is_empty() => Ok(None),
+        _ => Err(format!("it must be a number of at least {min}")),
     }
 }
 
@@ -193,7 +204,8 @@ pub(crate) mod tests {
         let cases = [
             ("topics", "*", "in which .* matches any text"),
             ("topics", "a)|(b", "unopened group"),
-            ("replication.factor", "0", "positive"),
+            ("replication.factor", "0", "at least 1"),
+            ("from.timestamp", "-1", "at least 0"),
             ("local.configs", "flush.ms", "flush.ms is not synced"),
             ("acls.principals", "alice->bob", "User:SOURCE->User:LOCAL"),
             ("topic", "a", "is unknown"),

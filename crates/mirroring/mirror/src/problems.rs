@@ -64,7 +64,8 @@ fn of_partition(mirror: &str, partition: &MirrorPartitionStatus) -> Vec<(&'stati
         let cause =
             format!("the source deleted {} offsets before they were copied", partition.missed_offsets);
         let fix = format!(
-            "raise the source's retention, and dismiss this with `kastle mirrors resume {mirror} --topic {topic}`"
+            "raise the source's retention, and dismiss this with `kastle mirrors resume {mirror} --topic {topic}`; a compacted \
+             topic may lack tombstones, so see \"Copy a topic again\" in docs/guides/mirroring.md"
         );
         found.push(("mirror-missed", cause, fix));
     }

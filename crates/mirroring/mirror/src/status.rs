@@ -14,6 +14,10 @@ pub struct Summary {
     /// The offsets that remain to be copied, if every partition's lag is known.
     pub lag: Option<i64>,
     pub lag_ms: Option<i64>,
+    /// The sum of the last known lags, and the time of the oldest among them.
+    pub last_contact: Option<(i64, i64)>,
+    /// The transactions that a failover would abort, counted in each partition.
+    pub open_transactions: i32,
 }
 
 impl Summary {
@@ -28,6 +32,11 @@ impl Summary {
                 .map(|it| it.lag_ms)
                 .max()
                 .filter(|_| is_known && copying().all(|it| it.lag_ms >= 0)),
+            last_contact: copying()
+                .map(lag)
+                .sum::<Option<i64>>()
+                .zip(copying().map(|it| it.contact_at).min()),
+            open_transactions: copying().map(|it| it.open_transactions).sum(),
         }
     }
 }

@@ -29,14 +29,14 @@ subjects:
 {{/* The operator's permissions in each namespace that it watches. */}}
 {{- define "kastle.namespacedRules" -}}
 - apiGroups: [kastle.io]
-  resources: [kastles, kastletopics, kastleusers]
+  resources: [kastles, kastletopics, kastleusers, kastlemirrors]
   verbs: [get, list, watch, patch]
 - apiGroups: [kastle.io]
-  resources: [kastles/status, kastletopics/status, kastleusers/status]
+  resources: [kastles/status, kastletopics/status, kastleusers/status, kastlemirrors/status]
   verbs: [patch, update]
 # Owner references need this where the API server enforces permissions on them.
 - apiGroups: [kastle.io]
-  resources: [kastles/finalizers, kastletopics/finalizers, kastleusers/finalizers]
+  resources: [kastles/finalizers, kastletopics/finalizers, kastleusers/finalizers, kastlemirrors/finalizers]
   verbs: [update]
 - apiGroups: [""]
   resources: [configmaps, persistentvolumeclaims, secrets, services]

@@ -68,10 +68,10 @@ metadata:
   labels: {{- include "kastle.labels" . | nindent 4 }}
 rules:
   - apiGroups: [kastle.io]
-    resources: [kastles, kastletopics, kastleusers]
+    resources: [kastles, kastletopics, kastleusers, kastlemirrors]
     verbs: [get, list, watch, patch]
   - apiGroups: [kastle.io]
-    resources: [kastletopics/status, kastleusers/status]
+    resources: [kastletopics/status, kastleusers/status, kastlemirrors/status]
     verbs: [patch]
   - apiGroups: [rbac.authorization.k8s.io]
     resources: [rolebindings]

@@ -8,7 +8,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [kastle.io]
-    resources: [kastles, kastletopics, kastleusers]
+    resources: [kastles, kastletopics, kastleusers, kastlemirrors]
     verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -19,6 +19,6 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
   - apiGroups: [kastle.io]
-    resources: [kastles, kastletopics, kastleusers]
+    resources: [kastles, kastletopics, kastleusers, kastlemirrors]
     verbs: [get, list, watch, create, update, patch, delete, deletecollection]
 {{- end }}

@@ -8,6 +8,7 @@ mod history;
 mod identity;
 mod logs;
 mod manual;
+mod mirrors;
 mod overview;
 mod proxy;
 mod raw;

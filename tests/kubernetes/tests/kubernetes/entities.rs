@@ -1,8 +1,9 @@
-//! Topics and users on a real cluster, from the cluster's namespace and from a tenant's, with real clients.
+//! Topics, users and a mirror on a real cluster, from the cluster's namespace and from a tenant's, with real clients.
 //!
 //! It is one test, because starting the cluster takes most of its time.
 
 mod clients;
+mod mirror;
 mod trash;
 
 use anyhow::{Context, Result, ensure};
@@ -33,6 +34,7 @@ fn topics_and_users_follow_their_resources() -> Result<()> {
     setup.check_adoption()?;
     setup.check_restore()?;
     setup.check_protection()?;
+    setup.check_mirror()?;
     setup.check_deletion()
 }
 
@@ -236,7 +238,7 @@ impl Setup {
     /// Waits until the tenant's resources have these reasons in `Ready`, for their current generations.
     fn wait_reasons(&self, expected: &[(&str, &str)]) -> Result<()> {
         self.own.wait("the conditions", || {
-            let list = self.tenant.get("kt,ku")?;
+            let list = self.tenant.get("kt,ku,km")?;
             for &(name, reason) in expected {
                 let mut items = list["items"].as_array().into_iter().flatten();
                 let item =

@@ -1,7 +1,7 @@
 //! Mirrors between two clusters: copying, read-only topics, and promotion.
 
 mod access;
-mod faults;
+mod copying;
 mod offsets;
 mod source_changes;
 
@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use wire::messages::create_partitions_request::CreatePartitionsTopic;
 use wire::messages::{CreatePartitionsRequest, DeleteTopicsRequest, topic};
 
-use crate::support::records::{batch, configure, create, delete_records, leader, produce};
+use crate::support::records::{batch, configure, create, delete_records, leader, offset_at, produce};
 use crate::support::transactions::{TxnProducer, TxnProtocol, read, try_read};
 use crate::support::{Client, Cluster, run};
 
@@ -26,6 +26,8 @@ use crate::support::{Client, Cluster, run};
 const SINGLE: &str = "offsets.topic.replication.factor=1\noffsets.topic.num.partitions=2\ntransaction.state.log.replication.factor=1\n\
                       transaction.state.log.min.isr=1\ntransaction.state.log.num.partitions=1\nauto.create.topics.enable=false\n";
 const PROMOTED: i8 = 3;
+const EARLIEST: i64 = -2;
+const EARLIEST_LOCAL: i64 = -4;
 
 /// A source, and the cluster that mirrors it.
 struct Sites {
@@ -142,6 +144,16 @@ async fn write(cluster: &Cluster, values: &[&str]) {
 
 async fn values(cluster: &Cluster) -> String {
     read(cluster, &[1], "t").await.join(" ")
+}
+
+async fn start(cluster: &Cluster) -> i64 {
+    offset_at(&cluster.client(1).await, "t", EARLIEST).await
+}
+
+async fn verify(cluster: &Cluster) -> (i64, String) {
+    let request = MirrorRequest { topics: vec!["t".to_owned()], ..named() };
+    let verified = call(cluster, operation::VERIFY_MIRROR, request).await.expect("a response").verification;
+    (verified.records, verified.difference)
 }
 
 async fn config(cluster: &Cluster, key: &str) -> String {

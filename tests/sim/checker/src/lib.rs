@@ -11,6 +11,7 @@ pub mod guarantees;
 pub mod history;
 pub mod invariants;
 pub mod keyed;
+pub mod mirrors;
 pub mod recreated;
 pub mod remote_storage;
 pub mod schemas;

@@ -13,7 +13,6 @@ use world::network::LinkQuality;
 use super::{ActiveFault, FaultKind, Nemesis, STOP_TIMEOUT};
 use crate::cluster::{DATA_DIR, MachineState, SimCluster};
 use crate::layout::TRASH_DIR;
-use crate::spec::SimClusterSpec;
 
 /// Link quality during the `delay` fault.
 const SLOW: LinkQuality = LinkQuality {
@@ -30,8 +29,13 @@ const STALL_MAX_MS: u64 = 1_000;
 
 impl Nemesis {
     /// Injects a fault. Returns `None` if it is not applicable now.
-    pub(super) async fn inject(&mut self, kind: FaultKind) -> Option<ActiveFault> {
+    pub(crate) async fn inject(&mut self, kind: FaultKind) -> Option<ActiveFault> {
         let nodes = self.victims(kind)?;
+        self.inject_on(kind, nodes).await
+    }
+
+    /// Like [`Self::inject`], with the given target nodes.
+    pub(crate) async fn inject_on(&mut self, kind: FaultKind, nodes: Vec<NodeId>) -> Option<ActiveFault> {
         let mut affected = Vec::new();
         for node in nodes {
             if let Some(detail) = self.inject_on_node(kind, node).await {
@@ -357,7 +361,7 @@ impl Nemesis {
             FaultKind::StoreFails => self.cluster.store.set_unreliable(true),
             FaultKind::StoreLies => self.cluster.store.set_lying(true),
             FaultKind::PartitionRing => {
-                let hosts: Vec<String> = self.cluster.spec.nodes().map(SimClusterSpec::host).collect();
+                let hosts = self.cluster.hosts();
                 if hosts.len() < 4 {
                     // In a ring of three all nodes are neighbors, so block one of the three links instead.
                     self.cluster.network.block(&hosts[0], &hosts[1]);
@@ -382,10 +386,8 @@ impl Nemesis {
     /// Blocks the outbound or inbound traffic, or both, between `nodes` and all other nodes.
     pub(super) fn isolate(&self, nodes: &[NodeId], outbound: bool, inbound: bool) {
         for &node in nodes {
-            let host = SimClusterSpec::host(node);
-            for other in
-                self.cluster.spec.nodes().filter(|other| !nodes.contains(other)).map(SimClusterSpec::host)
-            {
+            let (spec, host) = (&self.cluster.spec, self.cluster.spec.own_host(node));
+            for other in spec.nodes().filter(|other| !nodes.contains(other)).map(|it| spec.own_host(it)) {
                 if outbound {
                     self.cluster.network.block(&host, &other);
                 }

@@ -132,6 +132,9 @@ impl FaultKind {
     /// Kinds that the schema registry must also cope with. Its topic syncs every write, so it survives any power loss.
     pub const SCHEMA_FAULTS: [Self; 3] = [Self::PowerOne, Self::PowerMany, Self::DiskFull];
 
+    /// Kinds that both clusters of a mirror must also cope with.
+    pub const MIRROR_FAULTS: [Self; 2] = [Self::PowerOne, Self::DiskFull];
+
     /// Kinds that leave the disks intact. After them, ZooKeeper mode guarantees as much as the quorum.
     const LOSSLESS: [Self; 16] = [
         Self::KillOne,

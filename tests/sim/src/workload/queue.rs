@@ -14,10 +14,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use fastrand::Rng;
-use net::{Clock, Network};
+use net::{Clock, Network, VirtualClock};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use crate::cluster::SimCluster;
 use crate::workload::admin::SimAdmin;
 use crate::workload::client::{HostPort, PartitionName, SimClient, SimClientOptions};
 use crate::workload::consumer::SimConsumer;
@@ -246,6 +247,19 @@ pub struct ClientEnv {
     pub clock: Arc<dyn Clock>,
     /// The histories that all clients record to.
     pub history: SharedHistory,
+}
+
+impl ClientEnv {
+    /// Returns the environment of a cluster's clients.
+    pub fn of(cluster: &SimCluster, history: SharedHistory) -> Self {
+        let network = cluster.network.clone();
+        Self {
+            network: Arc::new(move |host| Arc::new(network.host(host)) as Arc<dyn Network>),
+            bootstrap: cluster.hosts().into_iter().map(|host| (host, 9092)).collect(),
+            clock: Arc::new(VirtualClock::starting_at(cluster.spec.wall_at_start)),
+            history,
+        }
+    }
 }
 
 /// The workload of one run.

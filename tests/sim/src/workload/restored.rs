@@ -1,4 +1,4 @@
-//! The application of a topic that the operator deletes and restores. It takes one step at a time, so that
+//! The application of a topic that the operator deletes and restores, or promotes. It takes one step at a time, so that
 //! [`checker::trash`] knows which records precede a deletion.
 
 use std::collections::BTreeSet;
@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 
 use checker::copies::RecordId;
 use checker::trash::{TrashHistory, Visibility};
-use model::{ErrorCode, NodeId, Offset, TopicId};
-use records::batch::Record;
+use model::{ErrorCode, NodeId, Offset, ProducerEpoch, ProducerId, TopicId};
+use records::batch::{BatchProducer, Record};
 use records::codec::Codec;
 use tokio::time::Instant;
 use wire::api::ApiKey;
@@ -96,6 +96,21 @@ impl RestoredApplication {
         }
         let ended = self.producer.end_transaction(&mut session, ending == Ending::Commit).await;
         (ended == StepResult::Done).then_some(())
+    }
+
+    /// Writes the first batch of an idempotent producer with this ID and epoch. Returns its offset if it was acknowledged.
+    pub async fn write_as(
+        &mut self,
+        key: &PartitionName,
+        id: ProducerId,
+        epoch: ProducerEpoch,
+    ) -> Option<Offset> {
+        self.producer.client.fresh_partitions(&key.0).await;
+        let mut session = self.producer.begin_session().await?;
+        session.is_transactional = false;
+        let tag = Some((BatchProducer { id, epoch, base_sequence: 0 }, false));
+        let batch = encode(key, &[0], Codec::None, tag, self.producer.recorder.wall());
+        self.producer.produce(&session, key, batch, TIMEOUT).await?.base
     }
 
     /// Commits a new offset for partition 0. If the name is `reused`, the request identifies the topic by its ID.

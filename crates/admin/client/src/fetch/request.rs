@@ -14,7 +14,7 @@ pub const RESPONSE_BYTES: i32 = 8 << 20;
 /// The first Fetch version in which a leader detects a diverging position.
 const FIRST_LAST_EPOCH_VERSION: i16 = 12;
 /// The first Fetch version that identifies topics by id.
-const FIRST_TOPIC_ID_VERSION: i16 = 13;
+pub const FIRST_TOPIC_ID_VERSION: i16 = 13;
 
 /// One partition of a request.
 pub struct PartitionRequest<'a> {

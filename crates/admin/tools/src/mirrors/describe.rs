@@ -44,7 +44,7 @@ pub async fn list(mut cluster: ClusterClient, arguments: &ListArguments) -> Comm
         |it| Value::Object(summary_json(it)),
         &header,
         |it| {
-            let Summary { state, lag, lag_ms } = Summary::of(&it.partitions);
+            let Summary { state, lag, lag_ms, .. } = Summary::of(&it.partitions);
             vec![
                 it.name.clone(),
                 it.bootstrap_servers.clone(),
@@ -88,7 +88,7 @@ pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandRe
         output::table(&header, status.partitions.iter().map(partition_row).collect())?;
     } else {
         let row = |all: &[MirrorPartitionStatus]| {
-            let Summary { state, lag, lag_ms } = Summary::of(all);
+            let Summary { state, lag, lag_ms, .. } = Summary::of(all);
             vec![
                 all[0].topic.clone(),
                 all.len().to_string(),
@@ -149,7 +149,7 @@ pub async fn wait_for_copy(cluster: &mut ClusterClient, selection: &Selection) -
 }
 
 fn summary_json(status: &MirrorStatus) -> Map<String, Value> {
-    let Summary { state, lag, lag_ms } = Summary::of(&status.partitions);
+    let Summary { state, lag, lag_ms, .. } = Summary::of(&status.partitions);
     let summary = json!({
         "name": status.name,
         "source": status.bootstrap_servers,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use client::ClusterClient;
-use mirror::status::{by_topic, is_copying, lag, state, topics_with};
+use mirror::status::{Summary, by_topic, is_copying, state, topics_with};
 use private_rpc::diagnosis::{MirrorPartitionStatus, MirrorStatus, operation};
 use record_schemas::metadata::MirrorState;
 use tokio::time::{Instant, sleep};
@@ -101,8 +101,8 @@ pub async fn fail_over(
 
 /// Describes what the failover of a topic leaves behind.
 fn losses(partitions: &[MirrorPartitionStatus]) -> String {
-    let contact = partitions.iter().map(|it| it.contact_at).min().filter(|it| *it >= 0);
-    let lag = match partitions.iter().map(lag).sum::<Option<i64>>().zip(contact) {
+    let summary = Summary::of(partitions);
+    let lag = match summary.last_contact {
         Some((lag, contact)) => format!(
             "the lag was {} at the last contact, {} ago",
             count(lag, "offset"),
@@ -110,7 +110,7 @@ fn losses(partitions: &[MirrorPartitionStatus]) -> String {
         ),
         None => "the lag is unknown".to_owned(),
     };
-    let aborted = match partitions.iter().map(|it| it.open_transactions).sum() {
+    let aborted = match summary.open_transactions {
         0 => String::new(),
         open => format!("; {} will be aborted", count(open, "open transaction")),
     };

@@ -10,6 +10,7 @@ use private_rpc::diagnosis::MirrorEntry;
 
 use crate::client_config::{BOOTSTRAP_SERVERS, ClientConfig, is_connection_key, read_bounded};
 use crate::failure::{CommandResult, Failure};
+use crate::units::parse_time;
 
 const PEM_START: &str = "-----BEGIN ";
 
@@ -30,6 +31,9 @@ pub struct SettingArguments {
     /// Groups whose offsets are synced. Defaults to all; '' selects none.
     #[arg(long, alias = "group", value_name = "REGEX", value_delimiter = ',')]
     groups: Option<Vec<String>>,
+    /// Skip the records before this time, such as 2026-01-31T08:30:00Z or 7d. Compacted topics are copied whole.
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    from: Option<i64>,
     /// Replicas of new topics. Defaults to the source's number, as far as there are brokers.
     #[arg(long, value_name = "COUNT")]
     replication_factor: Option<i16>,
@@ -58,6 +62,7 @@ impl SettingArguments {
             (option::TOPICS, joined(&self.topics, "|")),
             (option::EXCLUDED_TOPICS, joined(&self.exclude_topics, "|")),
             (option::GROUPS, joined(&self.groups, "|")),
+            (option::FROM, self.from.map(|it| it.to_string())),
             (option::REPLICATION_FACTOR, self.replication_factor.map(|it| it.to_string())),
             (option::RATE, self.rate.map(|it| it.to_string())),
             (option::OWN_RETENTION, self.own_retention.map(|it| it.to_string())),

@@ -5,7 +5,7 @@
 
 use std::io::IoSlice;
 
-use model::{LeaderEpoch, Offset, Timestamp, TopicId};
+use model::{LeaderEpoch, Mutant, Offset, Timestamp, TopicId};
 use records::batch::{BatchHeader, BatchRef, patch, producer_reset};
 
 use crate::partition::{AppendError, Log};
@@ -53,7 +53,7 @@ impl Log {
         if self.end_offset == new_end {
             return Ok(());
         }
-        // Older records may follow, and a search by time must find them.
+        // Older records may follow, and a search by time must find them. The timestamp also identifies the gap.
         self.append_reset(&producer_reset(Timestamp::new(0), new_end.plus(-1), epoch, &[]), now)
     }
 
@@ -73,8 +73,10 @@ impl Log {
         if let Some(stored) = stored {
             return Ok(Offset::new(i64::from_be_bytes(stored)));
         }
-        if end > Offset::ZERO {
+        if !Mutant::PromotionForgetsTransactions.is_planted() {
             self.abort_transactions(Offset::new(i64::MAX), epoch, now)?;
+        }
+        if end > Offset::ZERO && !Mutant::PromotionKeepsProducers.is_planted() {
             let cause = [&topic.as_bytes()[..], &end.get().to_be_bytes()].concat();
             self.append_reset(&producer_reset(now, self.end_offset, epoch, &cause), now)?;
         }

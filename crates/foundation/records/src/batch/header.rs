@@ -226,6 +226,11 @@ impl BatchHeader {
         self.is_control() && self.producer_id < 0
     }
 
+    /// Whether it is the producer reset at the end of the offsets that a mirror has skipped.
+    pub fn ends_skipped_offsets(&self) -> bool {
+        self.is_producer_reset() && self.max_timestamp.get() == 0
+    }
+
     /// Whether the base timestamp is a delete horizon: the time after which tombstones may be removed
     /// (KIP-534).
     pub fn has_delete_horizon(&self) -> bool {

@@ -1,4 +1,4 @@
-//! The status of a topic or a user, with its `Ready` condition.
+//! The status of a topic, a user or a mirror, with its `Ready` condition.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;

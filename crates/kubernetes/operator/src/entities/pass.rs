@@ -1,4 +1,4 @@
-//! One pass over the topics or the users of a cluster: claims, validation, finalizers, changes and status.
+//! One pass over the resources of one kind in a cluster: claims, validation, finalizers, changes and status.
 //!
 //! Invariants: only the holder of a name changes it. A resource that needs a cleanup has its finalizer before the
 //! cluster is changed. No finalizer remains when the cluster is gone.
@@ -74,7 +74,7 @@ struct Work<E: Entity> {
     to_report: Vec<Item<E>>,
 }
 
-/// Reconciles all topics or all users of the cluster `key`.
+/// Reconciles all resources of one kind in the cluster `key`.
 pub(super) async fn run<E: Reconciled>(
     context: &Context,
     key: &Key,

@@ -12,6 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource;
 use operator_resources::Kastle;
 use operator_resources::entity::{Entity, FINALIZER};
+use operator_resources::mirror::KastleMirror;
 use operator_resources::topic::{KastleTopic, PAUSED_ANNOTATION};
 use operator_resources::user::{KastleUser, ROTATE_ANNOTATION, StoredSecret};
 use serde::de::DeserializeOwned;
@@ -26,6 +27,7 @@ pub(super) type Table<T> = BTreeMap<Key, (u64, Arc<T>)>;
 pub(super) enum EntityKind {
     Topic,
     User,
+    Mirror,
 }
 
 /// Identifies a worker.
@@ -40,6 +42,7 @@ pub(super) struct Store {
     clusters: Table<Kastle>,
     topics: Table<KastleTopic>,
     users: Table<KastleUser>,
+    mirrors: Table<KastleMirror>,
     secrets: Table<StoredSecret>,
     changed: BTreeSet<WorkerKey>,
     /// The number of watches that have not completed their first list. Until then, claims cannot be decided.
@@ -74,13 +77,13 @@ impl Store {
         K::table(self).get(&(namespace.to_owned(), name.to_owned())).map(|(_, entry)| entry.clone())
     }
 
-    /// Returns the topics or the users of a cluster.
+    /// Returns the resources of one kind in a cluster.
     pub fn entities<E: Entity + Stored<Entry = E>>(&mut self, (namespace, name): &Key) -> Vec<Arc<E>> {
         let all = E::table(self).values().map(|(_, entity)| entity);
         all.filter(|entity| entity.cluster() == (namespace.as_str(), name.as_str())).cloned().collect()
     }
 
-    /// Whether a topic or user in a namespace has the finalizer or will get it. `None` until all are known.
+    /// Whether a resource in a namespace has the finalizer or will get it. `None` until all are known.
     pub fn has_finalizers(&self, namespace: &str) -> Option<bool> {
         fn any<E: Entity>(table: &Table<E>, namespace: &str) -> bool {
             let own = table
@@ -91,7 +94,9 @@ impl Store {
                 _ => entity.meta().finalizers.iter().flatten().any(|it| it == FINALIZER),
             })
         }
-        (self.unsynced == 0).then(|| any(&self.users, namespace) || any(&self.topics, namespace))
+        (self.unsynced == 0).then(|| {
+            any(&self.users, namespace) || any(&self.topics, namespace) || any(&self.mirrors, namespace)
+        })
     }
 
     /// Stores an object from a list, which is never older than the store.
@@ -161,7 +166,7 @@ impl Stored for Kastle {
     }
 
     fn readers(_: &Store, entry: &Self) -> Vec<WorkerKey> {
-        [EntityKind::Topic, EntityKind::User]
+        [EntityKind::Topic, EntityKind::User, EntityKind::Mirror]
             .map(|kind| WorkerKey { cluster: key_of(&entry.metadata), kind })
             .into()
     }
@@ -206,6 +211,27 @@ impl Stored for KastleUser {
 
     fn readers(_: &Store, entry: &Self) -> Vec<WorkerKey> {
         vec![worker_of(entry, EntityKind::User)]
+    }
+}
+
+impl Stored for KastleMirror {
+    type Entry = Self;
+
+    fn table(store: &mut Store) -> &mut Table<Self> {
+        &mut store.mirrors
+    }
+
+    fn into_entry(mut self) -> Self {
+        trim(&mut self.metadata);
+        self
+    }
+
+    fn has_same_inputs(old: &Self, new: &Self) -> bool {
+        same_revision(&old.metadata, &new.metadata)
+    }
+
+    fn readers(_: &Store, entry: &Self) -> Vec<WorkerKey> {
+        vec![worker_of(entry, EntityKind::Mirror)]
     }
 }
 

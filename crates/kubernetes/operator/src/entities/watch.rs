@@ -1,4 +1,4 @@
-//! Fills the store from watches of the clusters, the topics, the users and the users' Secrets.
+//! Fills the store from watches of the clusters, the topics, the mirrors, the users and their Secrets.
 
 use std::collections::BTreeSet;
 
@@ -10,6 +10,7 @@ use kube::runtime::WatchStreamExt;
 use kube::runtime::watcher::{self, Event};
 use kube::{Api, Resource};
 use operator_resources::Kastle;
+use operator_resources::mirror::KastleMirror;
 use operator_resources::topic::KastleTopic;
 use operator_resources::user::{KastleUser, SECRET_LABEL};
 
@@ -31,6 +32,7 @@ pub(super) async fn run(context: &Context) {
         watches.push(watch::<Kastle>(context, scope, config.clone()).boxed());
         watches.push(watch::<KastleTopic>(context, scope, config.clone()).boxed());
         watches.push(watch::<KastleUser>(context, scope, config.clone()).boxed());
+        watches.push(watch::<KastleMirror>(context, scope, config.clone()).boxed());
         watches.push(watch::<Secret>(context, scope, config.clone().labels(SECRET_LABEL)).boxed());
     }
     context.store().unsynced = watches.len();
@@ -47,10 +49,11 @@ async fn watch<K: Stored>(context: &Context, namespace: Option<&str>, config: wa
     let (mut unlisted, mut is_synced) = (BTreeSet::<Key>::new(), false);
     while let Some(event) = events.next().await {
         let mut store = context.store();
-        // A namespace that the operator has no access to, such as a deleted one, must not hold up the others.
+        // A namespace that the operator has no access to, such as a deleted one, must not hold up the others. Nor
+        // must a kind whose CRD belongs to a release that is not upgraded yet.
         let is_listed = match &event {
             Err(watcher::Error::InitialListFailed(kube::Error::Api(it))) => {
-                it.is_forbidden() && namespace.is_some()
+                (it.is_forbidden() && namespace.is_some()) || it.code == 404
             }
             other => matches!(other, Ok(Event::InitDone)),
         };

@@ -268,5 +268,5 @@ fn check_truncation(image: &Image, topic: &Topic, has_leader: bool) -> Result<()
 }
 
 fn invalid(error: impl ToString) -> ApiError {
-    ApiError::new(ErrorCode::InvalidConfig, error)
+    ApiError::new(ErrorCode::InvalidRequest, error)
 }

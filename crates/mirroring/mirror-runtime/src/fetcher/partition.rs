@@ -27,6 +27,8 @@ pub(crate) struct CopiedPartition {
     pub(crate) needs_comparison: bool,
     /// The offset of a truncation that the controller does not know to be complete.
     pub(crate) pending_truncation: Option<i64>,
+    /// A time at which the source had no tombstone yet that the local log needs and lacks.
+    pub(crate) complete_at: i64,
     pub(crate) retry_at: Instant,
     /// Whether the source is known to continue the local log.
     pub(super) is_verified: bool,
@@ -50,6 +52,7 @@ impl CopiedPartition {
             source_topic_id: TopicId::ZERO,
             needs_comparison: false,
             pending_truncation: None,
+            complete_at: 0,
             retry_at: Instant::now(),
             is_verified: false,
             origin: None,

@@ -8,7 +8,8 @@ use private_rpc::diagnosis::{MirrorRequest, operation};
 use tokio::time::sleep;
 
 use super::{
-    Sites, await_partitions, call, change, creation, eventually, make_writable, named, status, values, write,
+    EARLIEST_LOCAL, Sites, await_partitions, call, change, creation, eventually, make_writable, named, start,
+    status, values, verify, write,
 };
 use crate::restored_offsets::delete;
 use crate::support::content::{RecordWriter, latest_values, read_committed};
@@ -18,23 +19,10 @@ use crate::support::transactions::{TxnProducer, TxnProtocol};
 use crate::support::{Cluster, run, trash};
 use crate::tiered::TIERED;
 
-const EARLIEST: i64 = -2;
-const EARLIEST_LOCAL: i64 = -4;
-
 async fn truncate(cluster: &Cluster) {
     call(cluster, operation::RESUME_MIRROR, MirrorRequest { truncates: true, ..named() })
         .await
         .expect("it is accepted");
-}
-
-async fn start(cluster: &Cluster) -> i64 {
-    offset_at(&cluster.client(1).await, "t", EARLIEST).await
-}
-
-async fn verify(cluster: &Cluster) -> (i64, String) {
-    let request = MirrorRequest { topics: vec!["t".to_owned()], ..named() };
-    let verified = call(cluster, operation::VERIFY_MIRROR, request).await.expect("a response").verification;
-    (verified.records, verified.difference)
 }
 
 /// Mirrors `a b c d`, and then restores the source to `a b` and writes `replacements` there.
@@ -189,7 +177,7 @@ fn a_failback_needs_a_source_that_is_promoted_and_a_promotion_needs_every_topic(
 
 #[test]
 fn a_source_that_has_lost_records_fails_the_partition_and_deletes_nothing() {
-    for replacements in [&[][..], &["X", "Y"], &["X", "Y", "Z"]] {
+    for replacements in [&[][..], &["X"], &["X", "Y"], &["X", "Y", "Z"]] {
         run(async {
             let sites = restore_source(replacements).await;
             let failed = await_partitions(&sites.local, |it| !it.failure.is_empty()).await;
@@ -375,6 +363,59 @@ fn the_gaps_of_a_compacted_source_survive_a_kill() {
         let copy = read_committed(&client, leader(&client, "t").await.1, 0).await;
         assert_eq!((latest_values(&copy.records), copy.high_watermark), (latest_values(&expected), end));
         assert!(copy.records.len() <= expected.len(), "the gaps were copied");
+        sites.stop().await;
+    });
+}
+
+#[test]
+fn tombstones_that_may_have_expired_unseen_are_reported_and_block_a_promotion() {
+    for (retention_ms, is_missed) in [("3600000", false), ("5000", true)] {
+        run(async {
+            let local = Cluster::start_configured(1, 1, super::SINGLE).await;
+            let source =
+                local.start_beside(1, format!("{}log.cleaner.backoff.ms=100", super::SINGLE).leak()).await;
+            let (client, sites) = (source.client(1).await, Sites { source, local });
+            let configs = [
+                ("cleanup.policy", "compact"),
+                ("internal.segment.bytes", "100"),
+                ("min.cleanable.dirty.ratio", "0.01"),
+                ("delete.retention.ms", retention_ms),
+            ];
+            create(&client, "t", 1, 1, &configs).await;
+            let mut writer = RecordWriter::new(&client, "t");
+            writer.put(None, "deleted", Some("value")).await;
+            sites.mirror(&[]).await;
+            await_partitions(&sites.local, |it| it.end_offset == 1).await;
+            change(&sites.local, operation::PAUSE_MIRROR).await;
+            writer.put(None, "deleted", None).await;
+            for _ in 0..10 {
+                writer.put(None, "other", Some("value")).await;
+                sleep(Duration::from_secs(2)).await;
+            }
+            change(&sites.local, operation::RESUME_MIRROR).await;
+            assert_eq!(
+                await_partitions(&sites.local, |it| it.end_offset == 12).await.missed_offsets > 0,
+                is_missed
+            );
+            let blockers =
+                call(&sites.local, operation::PROMOTE_MIRROR, named()).await.expect("a response").blockers;
+            assert_eq!(blockers.concat().contains("has missed offsets"), is_missed, "{blockers:?}");
+            sites.stop().await;
+        });
+    }
+}
+
+#[test]
+fn a_source_that_has_lost_only_its_last_record_fails_the_partition() {
+    run(async {
+        let mut sites = Sites::single(&[]).await;
+        write(&sites.source, &["a"]).await;
+        let backup = sites.source.disk(1).deep_copy();
+        write(&sites.source, &["b"]).await;
+        sites.mirror(&[]).await;
+        sites.await_copy().await;
+        restore(&mut sites, backup, &[]).await;
+        assert_eq!(await_partitions(&sites.local, |it| !it.failure.is_empty()).await.diverged_at, 1);
         sites.stop().await;
     });
 }

@@ -121,6 +121,14 @@ events! {
     TrashErased = "purges and expirations",
     /// Records were missing from the trash after faults that permit that.
     TrashLossExcused = "permitted losses from the trash",
+    /// A record of a mirror was compared with that of its source.
+    RecordMirrored = "records mirrored",
+    /// The operator truncated a failed partition of a mirror.
+    MirrorTruncated = "failed mirrors truncated",
+    /// A group's offset in a promoted partition was checked.
+    OffsetMirrored = "group offsets mirrored",
+    /// A promotion aborted a transaction of the source.
+    PromotionAborted = "transactions aborted by promotions",
     /// A Kafka broker became the controller in ZooKeeper mode.
     KafkaElected = "elections of Kafka's controller",
     /// A node became the interim controller.

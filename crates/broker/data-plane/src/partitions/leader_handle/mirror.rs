@@ -41,6 +41,8 @@ pub struct MirroredLog {
     pub open_transactions: usize,
     /// Whether the topic is compacted.
     pub is_compacted: bool,
+    /// `delete.retention.ms`.
+    pub tombstone_retention: Duration,
     /// Whether the ISR is large enough for an append.
     pub has_min_isr: bool,
 }
@@ -49,10 +51,16 @@ impl LeaderHandle {
     /// Returns the state of the log, or `None` if the epoch has ended.
     pub fn mirrored_log(&self) -> Option<MirroredLog> {
         let mut state = self.partition.peek();
-        let is_compacted = state.settings.topic.cleanup.compact;
+        let (is_compacted, tombstone_retention) =
+            (state.settings.topic.cleanup.compact, state.settings.topic.tombstone_retention);
         let (log, leader) = state.as_leader_in(Some(self.epoch)).ok()?;
         let open_transactions = log.producers().open_transaction_count();
-        Some(MirroredLog { open_transactions, is_compacted, has_min_isr: leader.check_min_isr().is_ok() })
+        Some(MirroredLog {
+            open_transactions,
+            is_compacted,
+            tombstone_retention,
+            has_min_isr: leader.check_min_isr().is_ok(),
+        })
     }
 
     /// Like [`Self::offsets`], but the start includes remote records. `None` until their manifest is loaded.
