@@ -133,9 +133,12 @@ fn check_old_formats(source: &KafkaCluster) -> Result<()> {
     kastle("mirrors verify m")?;
     for topic in ["old-0", "old-1"] {
         produce(&ours, topic, "lz4")?;
-        let [original, copy] =
-            [read(&theirs, topic, "read_committed", None)?, read(&ours, topic, "read_committed", None)?];
-        ensure!(original.len() == 60 && copy.len() == 80 && copy.starts_with(&original), "{topic} differs");
+        let consume = format!("consume {topic} --from-beginning --exit-at-end --format %o:%T:%v\\n");
+        let [original, copy] = [source.client(&consume)?, kastle(&consume)?];
+        ensure!(
+            [&original, &copy].map(|it| it.lines().count()) == [60, 80] && copy.starts_with(&original),
+            "{topic} differs"
+        );
     }
     Ok(())
 }
@@ -254,7 +257,9 @@ fn read(servers: &str, topic: &str, level: &str, group: Option<&str>) -> Result<
     let (consumer, mut records) = (consumer(servers, group.unwrap_or("reader"), level)?, Vec::new());
     consumer.assign(&at(topic, if group.is_some() { Offset::Stored } else { Offset::Beginning })?)?;
     loop {
-        match consumer.poll(TIMEOUT).context("no record arrives")? {
+        match consumer.poll(TIMEOUT).with_context(|| {
+            format!("{servers} returns only {} records of {topic} with {level}", records.len())
+        })? {
             Err(KafkaError::PartitionEOF(_)) => return Ok(records),
             message => {
                 let it = message?;

@@ -33,6 +33,8 @@ use crate::workload::queue::{ClientEnv, Workload, WorkloadOptions};
 
 const NAME: &str = "dr";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The time after which the operator interrupts a command, whose broker may have lost power.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time limit for anything to happen without faults.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -250,9 +252,11 @@ impl Sites {
     /// Sends a request once. The blockers of a response count as an error.
     async fn call(&self, operation: i8, request: &MirrorRequest) -> Step {
         let mut client = self.client(&self.local);
-        let response =
-            Box::pin(client::mirrors::call(&mut client, None, (operation, request), "change the mirror"))
-                .await;
+        let response = Box::pin(client::within(
+            REQUEST_TIMEOUT,
+            client::mirrors::call(&mut client, None, (operation, request), "change the mirror"),
+        ))
+        .await;
         let blockers = response.map_err(|error| error.to_string()).map(|it| it.blockers.join("; "));
         let result = blockers.and_then(|it| if it.is_empty() { Ok(()) } else { Err(it) });
         let MirrorRequest { topics, options, truncates, .. } = request;

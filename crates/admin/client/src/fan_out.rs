@@ -181,8 +181,13 @@ impl FanOut {
             (found, error.map(|(id, code)| id.error("read the offsets of", code, None)))
         } else {
             let (client, ids) = (&mut self.client, partitions.clone());
-            let listed =
-                offsets::list_within(client, ids, timestamp, committed_only, LEADERLESS_TIMEOUT).await;
+            let listed = offsets::list_within(
+                client,
+                ids,
+                (timestamp, committed_only, offsets::CONSUMER),
+                LEADERLESS_TIMEOUT,
+            )
+            .await;
             listed.unwrap_or_else(|error| (Offsets::new(), Some(error)))
         };
         error.into_iter().for_each(|error| self.note(error));

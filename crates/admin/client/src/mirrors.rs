@@ -11,7 +11,9 @@ use crate::error::{Error, Resource, Result};
 use crate::nodes::{ClusterNodes, address_of};
 
 /// A broker may have to read a large source, and retries for 30 s when part of it is unavailable.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(180);
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(180);
+/// The limit for a request that does not need the source, such as a failover. A broker waits 15 s for the controller.
+const LOCAL_TIMEOUT: Duration = Duration::from_secs(20);
 /// The time after which a broker's partitions are shown without their progress.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -74,9 +76,11 @@ async fn send(
     (operation, request): (i8, &MirrorRequest),
     action: &str,
 ) -> Result<MirrorResponse> {
+    let needs_source = !request.source.is_empty()
+        || matches!(operation, operation::PROMOTE_MIRROR | operation::VERIFY_MIRROR);
+    let timeout = if needs_source { SOURCE_TIMEOUT } else { LOCAL_TIMEOUT };
     let request = DiagnosisRequest { mirror: Some(request.clone()), ..DiagnosisRequest::new(operation) };
-    let response =
-        broker.diagnose_once(&request, CHANGE_TIMEOUT).await?.supported(Resource::Cluster, action)?;
+    let response = broker.diagnose_once(&request, timeout).await?.supported(Resource::Cluster, action)?;
     let unsupported =
         || Error::Rejected(format!("cannot {action}: the node is not a Kastle broker with mirroring"));
     response.mirror.ok_or_else(unsupported)

@@ -18,6 +18,9 @@ pub const LATEST: i64 = -1;
 /// The timestamps of tiered storage: the local log start offset, and the offset of the last uploaded record.
 pub const LOCAL_START: i64 = -4;
 pub const LAST_UPLOADED: i64 = -5;
+/// Kafka's replica IDs for a client, and for one that may see the log end offset.
+pub(crate) const CONSUMER: BrokerId = BrokerId(-1);
+const DEBUGGER: BrokerId = BrokerId(-2);
 
 /// Offsets by partition.
 pub type Offsets = BTreeMap<NamedPartition, i64>;
@@ -127,7 +130,14 @@ pub async fn list(
     committed_only: bool,
 ) -> Result<Offsets> {
     let remaining = partition_ids.into_iter().collect();
-    let (found, failure) = list_within(cluster, remaining, timestamp, committed_only, RETRY_TIMEOUT).await?;
+    let query = (timestamp, committed_only, CONSUMER);
+    let (found, failure) = list_within(cluster, remaining, query, RETRY_TIMEOUT).await?;
+    failure.map_or(Ok(found), Err)
+}
+
+/// Returns the leaders' log end offsets, which include the records above the high watermarks.
+pub async fn log_ends(cluster: &mut ClusterClient, partitions: BTreeSet<NamedPartition>) -> Result<Offsets> {
+    let (found, failure) = list_within(cluster, partitions, (LATEST, false, DEBUGGER), RETRY_TIMEOUT).await?;
     failure.map_or(Ok(found), Err)
 }
 
@@ -135,8 +145,7 @@ pub async fn list(
 pub(crate) async fn list_within(
     cluster: &mut ClusterClient,
     mut remaining: BTreeSet<NamedPartition>,
-    timestamp: i64,
-    committed_only: bool,
+    (timestamp, committed_only, sender): (i64, bool, BrokerId),
     leaderless_timeout: Duration,
 ) -> Result<(Offsets, Option<Error>)> {
     let mut found = BTreeMap::new();
@@ -147,7 +156,7 @@ pub(crate) async fn list_within(
         remaining.retain(|partition_id| routes.contains_key(partition_id));
         let mut last_error = None;
         for (leader, request) in requests(&remaining, &routes, timestamp, committed_only) {
-            match cluster.call(Destination::Node(leader), request).await {
+            match cluster.call(Destination::Node(leader), request.with_replica_id(sender)).await {
                 Ok(response) => last_error = read_response(response, &mut found).or(last_error),
                 Err(error) if error.is_unreachable() => {}
                 Err(error) => return Err(error),

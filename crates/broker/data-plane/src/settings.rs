@@ -20,6 +20,8 @@ use replica::LeaderOptions;
 use crate::deletion_gate::{DeletionGate, TopicHold};
 use crate::throttle::{ThrottledReplicas, Throttles};
 
+/// Lower limit of a mirrored topic's `min.compaction.lag.ms`. Its source may have ended the compaction since the last sync.
+const MIRROR_COMPACTION_LAG: Duration = Duration::from_secs(600);
 /// Upper limit of [`TopicSettings::sync_grace`], however large `delete.retention.ms` is.
 const SYNC_GRACE_MAX: Duration = Duration::from_secs(600);
 
@@ -229,7 +231,9 @@ impl SettingsResolver {
         let follows_start = !has_own_retention && !settings.topic.remote.is_enabled;
         let mirror =
             Some(TopicMirror { name: mirrored.mirror.clone(), state: mirrored.state(), follows_start });
-        Arc::new(TopicSettings { mirror, ..TopicSettings::clone(&settings) })
+        let mut settings = TopicSettings { mirror, ..TopicSettings::clone(&settings) };
+        settings.topic.compaction_lag_min = settings.topic.compaction_lag_min.max(MIRROR_COMPACTION_LAG);
+        Arc::new(settings)
     }
 
     fn for_configs(&mut self, image: &Image, topic: &str) -> Arc<TopicSettings> {

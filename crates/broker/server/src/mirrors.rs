@@ -67,7 +67,7 @@ fn hide_topics(ctx: &RequestContext, status: &mut MirrorStatus) {
     let count = status.partitions.len();
     status.partitions.retain(|it| ctx.authorize_silently(Operation::Describe, Resource::topic(&it.topic)));
     if status.partitions.len() < count {
-        status.notes.clear();
+        status.notes = vec![mirror_runtime::HIDDEN_TOPICS.to_owned()];
     }
 }
 

@@ -169,18 +169,36 @@ fn a_failback_keeps_older_records_and_a_failover_assigns_no_schema_id_again() {
 }
 
 #[test]
-fn a_truncation_makes_a_share_group_read_the_new_records() {
+fn no_group_skips_records_after_a_truncation_or_a_promotion() {
     let (source, site) = (TestSite::new(), TestSite::new());
     let shares = "share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\nshare.coordinator.state.topic.num.partitions=1";
-    let _nodes = [start(&source, &[], "", true), start(&site, &[], shares, false)];
+    let _nodes = [start(&source, &[], shares, true), start(&site, &[], shares, false)];
     produce(&source, "orders", "theirs\n");
     produce(&site, "orders", "a\nb\n");
     site.succeed("groups reset-offsets workers --type share --topic orders --to-latest --execute");
-    site.succeed(&format!(
-        "mirrors reverse back --source localhost:{} --truncate --wait --yes",
-        source.ports[1]
-    ));
+    let member = |arguments: &str| site.command(arguments).stdout(Stdio::null()).spawn().expect("it runs");
+    site.succeed("topics create stop");
+    let mut reader = member("consume orders stop --group readers --from-beginning --max 3 --timeout 60s");
+    await_output(&site, "groups list", "Stable");
+    let reverse =
+        format!("mirrors reverse back --source localhost:{} --truncate --wait --yes", source.ports[1]);
+    check(kastle(&site, &reverse), 1, "stop the members of group readers first");
+    check(run(&mut site.command("produce stop"), "last\n"), 0, "acknowledged");
+    reader.wait().expect("it ends");
+    site.succeed("mirrors resume back --truncate --yes");
     assert!(site.succeed("consume orders --share-group workers --max 1 --timeout 60s").starts_with("theirs"));
+    produce(&source, "jobs", "1\n");
+    source.succeed("groups reset-offsets workers --type share --topic jobs --to-earliest --execute");
+    site.succeed("mirrors alter back --topics orders,jobs");
+    let mut worker = member("consume stop --share-group workers --timeout 60s");
+    await_output(&site, "groups list", "Stable");
+    await_output(&site, "consume jobs --from-beginning --exit-at-end", "1");
+    check(
+        kastle(&site, "mirrors promote back --yes --timeout 6s"),
+        1,
+        "share group 'workers' has members here",
+    );
+    worker.kill().and_then(|()| worker.wait()).expect("it ends");
 }
 
 #[test]
@@ -189,6 +207,11 @@ fn a_topic_is_copied_again_beside_its_old_copy() {
     let _nodes = [start(&source, &[], "", true), start(&site, &[], "", false)];
     produce(&source, "orders", "old\n");
     site.succeed(&format!("mirrors create dr --source localhost:{} --wait", source.ports[1]));
+    check(
+        kastle(&site, "topics delete orders --yes"),
+        1,
+        "first run `kastle mirrors failover dr --topic orders`",
+    );
     source.succeed("topics delete orders --yes");
     produce(&source, "orders", "new\n");
     for step in [

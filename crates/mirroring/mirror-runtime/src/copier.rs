@@ -3,7 +3,7 @@
 //! A fetcher owns a partition for one fetch, or for a few while it has no new records, and then returns it. So at most one
 //! response per source broker is in memory, and no partition is in two fetches.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +25,8 @@ const ASSIGN_INTERVAL: Duration = Duration::from_millis(250);
 const REPLICATION_WAIT: Duration = Duration::from_millis(10);
 /// The time after which key stores that could not be read are tried again.
 const OPEN_BACKOFF: Duration = Duration::from_secs(5);
+/// The time after which a fetch that has not failed is reported.
+const SLOW_FETCH: Duration = Duration::from_secs(40);
 
 /// A partition in one local leader epoch.
 type Leadership = (PartitionKey, LeaderEpoch);
@@ -33,7 +35,8 @@ struct Copier {
     context: Arc<MirrorContext>,
     routes: Arc<Routes>,
     waiting: BTreeMap<Leadership, CopiedPartition>,
-    fetching: BTreeSet<Leadership>,
+    /// With the time at which each was handed to a fetcher.
+    fetching: BTreeMap<Leadership, Instant>,
     /// `None` while the fetcher is busy.
     fetchers: BTreeMap<Address, Option<Fetcher>>,
 }
@@ -43,7 +46,7 @@ pub(crate) async fn run(context: Arc<MirrorContext>) {
         context: context.clone(),
         routes: Arc::default(),
         waiting: BTreeMap::new(),
-        fetching: BTreeSet::new(),
+        fetching: BTreeMap::new(),
         fetchers: BTreeMap::new(),
     };
     let (source, metadata_source) = loop {
@@ -66,6 +69,12 @@ pub(crate) async fn run(context: Arc<MirrorContext>) {
     loop {
         if Instant::now() >= assign_at {
             copier.assign();
+            for ((key, _), _) in copier.fetching.iter().filter(|(_, since)| since.elapsed() > SLOW_FETCH) {
+                context.set_error(
+                    *key,
+                    "a fetch is delayed, which a quota at the source or the mirror's rate can cause",
+                );
+            }
             assign_at = Instant::now() + ASSIGN_INTERVAL;
         }
         let (ready, is_replicating) = copier.take_ready();
@@ -115,14 +124,16 @@ impl Copier {
                 let is_current = image
                     .partition(topic.topic_id, handle.index())
                     .is_some_and(|it| it.leader_epoch == handle.epoch());
-                if is_current && stored.failure.is_empty() && !self.fetching.contains(&leadership) {
+                if is_current && stored.failure.is_empty() && !self.fetching.contains_key(&leadership) {
                     let mut partition = before
                         .remove(&leadership)
                         .unwrap_or_else(|| CopiedPartition::new(topic.topic_id, handle));
                     (partition.source_topic_id, partition.needs_comparison) =
                         (topic.source_topic_id, stored.needs_comparison);
                     partition.pending_truncation = stored.pending_truncation();
-                    partition.complete_at = partition.complete_at.max(topic.syncs_offsets_from);
+                    let emptied = stored.truncations.first().filter(|it| it.offset == 0);
+                    partition.complete_at =
+                        partition.complete_at.max(emptied.map_or(topic.created_at, |it| it.time));
                     self.waiting.insert(leadership, partition);
                 }
             }
@@ -155,7 +166,7 @@ impl Copier {
         let holding = self.fetchers.iter().filter(|(_, it)| it.as_ref().is_some_and(Fetcher::has_idle));
         let mut ready = BTreeMap::from_iter(holding.map(|(address, _)| (address.clone(), Vec::new())));
         for (leadership, route) in routed {
-            self.fetching.insert(leadership);
+            self.fetching.insert(leadership, now);
             let partition = self.waiting.remove(&leadership).expect("the partition is waiting");
             ready.entry(route.address.clone()).or_default().push((partition, route));
         }

@@ -10,6 +10,7 @@ use private_rpc::diagnosis::{
 use record_schemas::metadata::{Mirror, MirrorSetting};
 
 use crate::context::{MirrorDependencies, Rejection};
+use crate::promote::QUIET;
 use crate::source::{Source, SourceMetadata, text};
 use crate::syncer::send_topics;
 
@@ -48,6 +49,9 @@ pub(crate) async fn create(
         let acls =
             client::acls::describe(&mut source.brokers.client, client::acls::ALL).await.map_err(invalid)?;
         response.notes.extend(principals_without_credentials(node, &mirror::acls::select(&options, acls)));
+    }
+    if request.takes_over {
+        check_unused(node, &topics).await?;
     }
     let (is_dry_run, takes_over, name) = (request.is_dry_run, request.takes_over, request.name.clone());
     let source_cluster_id = metadata.cluster_id.clone();
@@ -115,6 +119,29 @@ async fn check_promoted(
         Err(invalid(format_args!(
             "the source's topic '{name}' is still a copy of this cluster's; leave it out with --topics"
         )))
+    })
+}
+
+/// Rejects topics that local producers still use. Once they are read-only, the marker of a commit would not be written.
+async fn check_unused(node: &MirrorDependencies, topics: &[SourceTopic]) -> Result<(), Rejection> {
+    let image = &node.published.get().image;
+    let writable = topics
+        .iter()
+        .filter_map(|it| image.topic(&it.name))
+        .filter(|it| image.mirrors().read_only(it.id).is_none());
+    let partitions = Vec::from_iter(
+        writable.flat_map(|it| it.partitions().map(|(index, _)| (it.name.to_string(), index.get()))),
+    );
+    let before = node.offsets(image, &partitions, LATEST).await;
+    tokio::time::sleep(QUIET).await;
+    let ends = node.high_watermarks(image, &partitions).await;
+    partitions.iter().try_for_each(|partition @ (topic, index)| match before.get(partition).zip(ends.get(partition)) {
+        Some((stable, end)) if stable == end => Ok(()),
+        Some(_) => Err(invalid(format_args!(
+            "{topic}-{index} still gets records in this cluster, or has an open transaction; check that this is the cluster to \
+             make read-only, stop its producers, and wait for their transactions to end"
+        ))),
+        None => Err(invalid(format_args!("{topic}-{index} has no responsive leader here; run `kastle doctor`"))),
     })
 }
 

@@ -25,5 +25,6 @@ mod verify;
 
 pub use context::{LocalBrokers, MirrorDependencies, Rejection};
 pub use mirror::problems::problems;
+pub use mirror::status::HIDDEN_TOPICS;
 pub use mirrors::Mirrors;
 pub use status::MirrorInspection;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use client::offsets::LATEST;
 use coordinator::groups::cluster::MIRROR_MEMBER_ID;
 use metadata::Image;
 use mirror::offsets::{GroupOffsets, Offsets, Partition};
@@ -21,6 +22,7 @@ use crate::context::MirrorDependencies;
 const LIST_OFFSETS_VERSION: i16 = 7;
 /// The last version with a retention time.
 const OFFSET_COMMIT_VERSION: i16 = 4;
+const READ_UNCOMMITTED: i8 = 0;
 const READ_COMMITTED: i8 = 1;
 
 /// The result of a commit.
@@ -34,6 +36,21 @@ pub(crate) enum Commit {
 impl MirrorDependencies {
     /// Returns the first or the last stable offsets of those partitions whose leaders respond.
     pub(crate) async fn offsets(&self, image: &Image, partitions: &[Partition], timestamp: i64) -> Offsets {
+        self.list_offsets(image, partitions, timestamp, READ_COMMITTED).await
+    }
+
+    /// Like [`Self::offsets`], for the high watermarks.
+    pub(crate) async fn high_watermarks(&self, image: &Image, partitions: &[Partition]) -> Offsets {
+        self.list_offsets(image, partitions, LATEST, READ_UNCOMMITTED).await
+    }
+
+    async fn list_offsets(
+        &self,
+        image: &Image,
+        partitions: &[Partition],
+        timestamp: i64,
+        isolation: i8,
+    ) -> Offsets {
         let mut leaders: BTreeMap<NodeId, BTreeMap<&str, Vec<_>>> = BTreeMap::new();
         for (name, index) in partitions {
             if let Some(leader) =
@@ -49,9 +66,8 @@ impl MirrorDependencies {
             let topics = topics
                 .into_iter()
                 .map(|(name, all)| ListOffsetsTopic::default().with_name(topic(name)).with_partitions(all));
-            let request = ListOffsetsRequest::default()
-                .with_replica_id(BrokerId(-1))
-                .with_isolation_level(READ_COMMITTED);
+            let request =
+                ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_isolation_level(isolation);
             let request = request.with_topics(topics.collect());
             for topic in
                 self.call(leader, LIST_OFFSETS_VERSION, request).await.map(|it| it.topics).unwrap_or_default()

@@ -1,21 +1,22 @@
-//! Promotes topics if that loses nothing: the source is still, and its records and group offsets are here.
+//! Promotes topics if that loses nothing: the source is still, and its records, group offsets and ACLs are here.
 
 use std::time::Duration;
 
-use client::offsets::LATEST;
+use client::groups::description;
+use client::offsets::{LATEST, NamedPartition, log_ends};
 use mirror::offsets::{OffsetSnapshot, Offsets, Partition};
 use mirror::topics::{TopicRelation, of_mirror, relation};
 use private_rpc::diagnosis::{MirrorRequest, MirrorResponse};
 use record_schemas::metadata::MirrorState;
 
-use crate::source::SourceMetadata;
-use crate::syncer::{Syncer, live_partitions};
+use crate::source::{Source, SourceMetadata, text};
+use crate::syncer::{Syncer, in_use_note, live_partitions};
 
-/// The time for which the source's high watermarks must not change.
-const QUIET: Duration = Duration::from_secs(2);
+/// The time for which the high watermarks must not change before a topic changes between writable and read-only.
+pub(crate) const QUIET: Duration = Duration::from_secs(2);
 const BLOCKERS_MAX: usize = 20;
 
-/// Syncs the offsets for the last time, unless the response has blockers. The caller then changes the states.
+/// Syncs the offsets and the ACLs for the last time, unless the response has blockers. The caller then changes the states.
 pub(crate) async fn prepare(syncer: &mut Syncer, request: &MirrorRequest) -> MirrorResponse {
     let mut response = MirrorResponse::default();
     if let Err(error) = check(syncer, request, &mut response).await {
@@ -45,7 +46,7 @@ async fn check(
     let (source, time) = (syncer.source()?, context.now());
     let before = source.offsets(partitions.clone(), LATEST).await?;
     let ids = Vec::from_iter(source.groups(&context.options).await?.into_keys());
-    let consuming = source.consuming(&ids, &topics).await?;
+    let consuming = description::consuming(&mut source.brokers.client, &ids, &topics).await.map_err(text)?;
     response
         .blockers
         .extend(consuming.iter().map(|id| format!("group '{id}' still has members at the source")));
@@ -54,6 +55,15 @@ async fn check(
     let ends = source.offsets(partitions.clone(), LATEST).await?;
     let stable = context.node.offsets(&context.node.published.get().image, &partitions, LATEST).await;
     response.blockers.extend(partitions.iter().filter_map(|it| blocker(it, [&before, &ends, &stable])));
+    if response.blockers.is_empty() {
+        match unreplicated(source, &ends).await {
+            Ok(blockers) => response.blockers = blockers,
+            // A hosted service need not support the request.
+            Err(error) => response
+                .notes
+                .push(format!("the source may have records that it has not replicated: {error}")),
+        }
+    }
     response.blockers.extend(syncer.restored_partitions(partitions).await?);
     let shared = groups
         .iter()
@@ -63,14 +73,35 @@ async fn check(
     }));
     if response.blockers.is_empty() && !request.is_dry_run {
         let groups = OffsetSnapshot::new(groups, ends, time).applicable(&stable).expect("no partition lags");
+        let shares = Vec::from_iter(groups.iter().filter(|(_, it)| it.is_share).map(|(id, _)| id.clone()));
         syncer.forget_offsets();
         let commits = syncer.commit(groups, time).await;
         response.blockers = commits.failures;
-        let kept =
-            commits.in_use.iter().map(|id| format!("group '{id}' is in use here, and keeps its own offsets"));
-        response.notes.extend(kept);
+        response.blockers.extend(syncer.sync_acls().await.err());
+        for id in commits.in_use {
+            match shares.contains(&id) {
+                true => response
+                    .blockers
+                    .push(format!("share group '{id}' has members here, so its offsets cannot be synced")),
+                false => response.notes.push(in_use_note(&id)),
+            }
+        }
     }
     Ok(())
+}
+
+/// Names the partitions with records above the source's high watermark, which producers with `acks=1` count as written.
+async fn unreplicated(source: &mut Source, high_watermarks: &Offsets) -> Result<Vec<String>, String> {
+    let partitions =
+        high_watermarks.keys().map(|(topic, index)| NamedPartition::new(topic, *index)).collect();
+    let ends = log_ends(&mut source.brokers.client, partitions).await.map_err(text)?;
+    let blockers = ends.into_iter().filter_map(|(NamedPartition { topic, partition }, end)| {
+        let excess = end - high_watermarks.get(&(topic.clone(), partition)).filter(|it| **it < end)?;
+        Some(format!(
+            "{topic}-{partition} has {excess} offsets that the source has not replicated; check its ISR"
+        ))
+    });
+    Ok(blockers.collect())
 }
 
 /// Returns the topics to promote, and those of their partitions that are being copied. The others are blockers.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use client::groups::{committed, description, observe, share_offsets};
+use client::groups::{committed, observe, share_offsets};
 use client::offsets::NamedPartition;
 use client::{Address, ClusterClient, Destination, FanOut};
 use mirror::offsets::{GroupOffsets, Offsets, Partition};
@@ -236,25 +236,6 @@ impl Source {
             failures.next().map_or(Ok(()), |error| Err(text(error)))?;
         }
         Ok(groups)
-    }
-
-    /// Returns the groups among `ids` that have a member for one of `topics`.
-    pub(crate) async fn consuming(
-        &mut self,
-        ids: &[String],
-        topics: &[String],
-    ) -> Result<Vec<String>, String> {
-        let described = description::find_all(&mut self.brokers.client, ids).await.map_err(text)?;
-        described.failures.into_values().next().map_or(Ok(()), |error| Err(text(error)))?;
-        let consumes = |member: &description::MemberSummary| {
-            member.assigned.keys().chain(&member.topics).any(|it| topics.contains(it))
-        };
-        Ok(described
-            .found
-            .into_iter()
-            .filter(|(_, group)| group.members.iter().any(consumes))
-            .map(|(id, _)| id)
-            .collect())
     }
 }
 

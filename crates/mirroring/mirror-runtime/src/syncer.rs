@@ -25,6 +25,8 @@ const OFFSETS_WAIT_MS: i64 = 60_000;
 /// The partitions and configs that one request to the controller may add, unless it has only one topic.
 const RECORDS_MAX: usize = 4_000;
 const NOTES_MAX: usize = 20;
+/// The end of a note that each sync repeats while it holds.
+const CONFLICT: &str = "is not copied, because another topic of that name exists here";
 
 /// The state between two syncs. A promotion locks it too, so that no older offsets follow its own.
 pub(crate) struct Syncer {
@@ -125,6 +127,7 @@ impl Syncer {
         let has_all_partitions = self.sync_topics(&metadata, is_full, notes).await?;
         if is_full {
             (self.full_sync_at, self.full_notes) = (Instant::now() + FULL_INTERVAL, notes.clone());
+            self.full_notes.retain(|it| !it.ends_with(CONFLICT));
             self.committed.clear();
             let live = live_partitions(
                 &self.context.node.published.get().image,
@@ -164,10 +167,7 @@ impl Syncer {
         let mut topics = Vec::from_iter(metadata.source_topics());
         topics.retain(|topic| match relation_of(topic) {
             TopicRelation::Conflicting(_) => {
-                notes.push(format!(
-                    "topic '{}' is not copied, because another topic of that name exists here",
-                    topic.name
-                ));
+                notes.push(format!("topic '{}' {CONFLICT}", topic.name));
                 false
             }
             other => is_behind(topic) || (reads_configs && matches!(other, TopicRelation::Mirrored(..))),
@@ -185,7 +185,7 @@ impl Syncer {
         Ok(!has_additions || tokio::time::timeout(Duration::from_secs(1), added).await.is_err())
     }
 
-    async fn sync_acls(&mut self) -> Result<(), String> {
+    pub(crate) async fn sync_acls(&mut self) -> Result<(), String> {
         let context = self.context.clone();
         if !context.options.syncs_acls || context.mirror.is_closed {
             return Ok(());
@@ -275,11 +275,12 @@ impl Syncer {
                 None if partitions.is_empty() => return Ok(()),
                 None => {
                     let (time, groups) = (context.now(), self.source()?.groups(&context.options).await?);
-                    OffsetSnapshot::new(
-                        groups,
-                        self.source()?.offsets(partitions.clone(), LATEST).await?,
-                        time,
-                    )
+                    let copied =
+                        context.node.high_watermarks(&context.node.published.get().image, &partitions).await;
+                    let mut ends = self.source()?.offsets(partitions.clone(), LATEST).await?;
+                    // A source that has lost records reuses their offsets, before the leader here reports that.
+                    ends.retain(|partition, end| copied.get(partition) <= Some(&*end));
+                    OffsetSnapshot::new(groups, ends, time)
                 }
             };
             let versioned = context.node.published.get();
@@ -294,8 +295,8 @@ impl Syncer {
             snapshot.retain(|it| live.binary_search(it).is_ok());
             match snapshot.applicable(&context.node.offsets(&versioned.image, &live, LATEST).await) {
                 Ok(groups) => {
-                    let failures = self.commit(groups, snapshot.time).await.failures;
-                    notes.extend(failures);
+                    let Commits { in_use, failures } = self.commit(groups, snapshot.time).await;
+                    notes.extend(in_use.iter().map(|id| in_use_note(id)).chain(failures));
                 }
                 Err((topic, index)) => {
                     let has_waited = context.now() - snapshot.time > OFFSETS_WAIT_MS;
@@ -328,6 +329,10 @@ impl Syncer {
         (status.groups, status.offsets_time) = (self.committed.len(), Some(time));
         commits
     }
+}
+
+pub(crate) fn in_use_note(group: &str) -> String {
+    format!("group '{group}' is in use here, and keeps its own offsets")
 }
 
 /// The groups whose offsets were not committed.

@@ -130,6 +130,12 @@ impl MirrorOptions {
             option::LOCAL_CONFIGS => {
                 self.local_configs =
                     value.split(',').filter(|it| !it.is_empty()).map(str::to_owned).collect();
+                if self.local_configs.contains("delete.retention.ms") {
+                    return Err(
+                        "the mirror needs the source's delete.retention.ms to notice missed tombstones"
+                            .to_owned(),
+                    );
+                }
                 if let Some(key) = self.local_configs.iter().find(|it| !SYNCED_CONFIGS.contains(&it.as_str()))
                 {
                     return Err(format!(
@@ -207,6 +213,7 @@ pub(crate) mod tests {
             ("replication.factor", "0", "at least 1"),
             ("from.timestamp", "-1", "at least 0"),
             ("local.configs", "flush.ms", "flush.ms is not synced"),
+            ("local.configs", "delete.retention.ms", "missed tombstones"),
             ("acls.principals", "alice->bob", "User:SOURCE->User:LOCAL"),
             ("topic", "a", "is unknown"),
         ];

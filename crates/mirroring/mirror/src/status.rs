@@ -7,6 +7,9 @@ use record_schemas::metadata::MirrorState;
 pub const STATES: [&str; 7] =
     ["failed", "stalled", "comparing", "promoting", "paused", "mirroring", "promoted"];
 
+/// The note of a status from which topics were removed.
+pub const HIDDEN_TOPICS: &str = "some topics are hidden, because you lack Describe on them";
+
 /// The sum of some partitions.
 pub struct Summary {
     /// The state that needs the most attention.

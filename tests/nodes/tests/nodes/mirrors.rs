@@ -1,6 +1,7 @@
 //! Mirrors between two clusters: copying, read-only topics, and promotion.
 
 mod access;
+mod compaction;
 mod copying;
 mod offsets;
 mod source_changes;
@@ -96,6 +97,17 @@ async fn call(cluster: &Cluster, operation: i8, request: MirrorRequest) -> Resul
     client::mirrors::call(&mut admin(cluster), None, (operation, &request), "act")
         .await
         .map_err(|error| error.to_string())
+}
+
+/// Makes the local topics copies of the source's.
+async fn reverse(sites: &Sites) -> Result<(), String> {
+    call(
+        &sites.local,
+        operation::CREATE_MIRROR,
+        MirrorRequest { takes_over: true, ..creation(&sites.source, &[]) },
+    )
+    .await
+    .map(drop)
 }
 
 async fn change(cluster: &Cluster, operation: i8) {
@@ -355,6 +367,31 @@ fn the_rate_limit_delays_the_copy_and_a_pause_stops_it() {
         assert_eq!(status(&sites.local).await.partitions[0].end_offset, copied);
         change(&sites.local, operation::RESUME_MIRROR).await;
         sites.await_copy().await;
+        sites.stop().await;
+    });
+}
+
+#[test]
+fn a_promotion_waits_for_records_above_the_sources_high_watermark() {
+    run(async {
+        let local = Cluster::start_configured(1, 1, SINGLE).await;
+        let mut sites = Sites { source: local.start_beside(3, SINGLE).await, local };
+        create(&sites.source.client(1).await, "t", 1, 3, &[("min.insync.replicas", "3")]).await;
+        let (leader, _) = leader(&sites.source.client(1).await, "t").await;
+        let follower = if leader == 3 { 2 } else { 3 };
+        sites.mirror(&[]).await;
+        sites.source.stop(follower).await;
+        produce(&sites.source.client(leader).await, "t", 1, batch(&["a"], None))
+            .await
+            .expect("acks=1 suffices");
+        let response = call(&sites.local, operation::PROMOTE_MIRROR, named()).await.expect("a response");
+        assert_eq!(
+            response.blockers,
+            ["t-0 has 1 offsets that the source has not replicated; check its ISR"]
+        );
+        sites.source.boot(follower).await;
+        make_writable(&sites.local, operation::PROMOTE_MIRROR).await;
+        assert_eq!(values(&sites.local).await, "a");
         sites.stop().await;
     });
 }

@@ -95,6 +95,23 @@ impl LogContent {
 
     /// Checks the offsets below `end` that a `read_committed` reader got. No marker from `end` on commits anything.
     pub fn check_isolation(&self, end: Offset, read: &BTreeSet<Offset>) -> Verdict {
+        let (expected, _) = self.committed(end);
+        let wrong =
+            Vec::from_iter(expected.symmetric_difference(read).filter(|it| **it < end).map(|it| it.get()));
+        if wrong.is_empty() {
+            Ok(())
+        } else {
+            Err(format!("isolation: the offsets {wrong:?} are wrongly visible or hidden"))
+        }
+    }
+
+    /// Whether a transaction has no marker.
+    pub fn has_open_transaction(&self) -> bool {
+        self.committed(self.end).1 > 0
+    }
+
+    /// Returns the offsets of the committed records below `end`, and the number of transactions that are open there.
+    fn committed(&self, end: Offset) -> (BTreeSet<Offset>, usize) {
         let (mut expected, mut open) = (BTreeSet::new(), BTreeMap::<_, Vec<_>>::new());
         for (&offset, record) in self.records.range(..end) {
             match record.kind {
@@ -106,13 +123,7 @@ impl LogContent {
                 RecordKind::ProducerReset => {}
             }
         }
-        let wrong =
-            Vec::from_iter(expected.symmetric_difference(read).filter(|it| **it < end).map(|it| it.get()));
-        if wrong.is_empty() {
-            Ok(())
-        } else {
-            Err(format!("isolation: the offsets {wrong:?} are wrongly visible or hidden"))
-        }
+        (expected, open.len())
     }
 
     /// Returns the number of markers between `end` and the promotion's producer reset.

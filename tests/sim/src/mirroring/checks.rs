@@ -76,6 +76,11 @@ impl Sites {
         }
     }
 
+    /// Whether the source has a transaction that nothing will end, because its coordinator has lost it.
+    pub(super) fn has_hanging_transaction(&self, copy: &MirroredLog) -> bool {
+        self.may_differ(copy) && content(&self.source, &copy.name).is_ok_and(|it| it.has_open_transaction())
+    }
+
     /// Checks that a partition has all of its source's records.
     pub(super) fn check_complete(&self, copy: &MirroredLog) -> Step {
         let (own, original) = (content(&self.local, &copy.name)?, content(&self.source, &copy.name)?);

@@ -69,8 +69,10 @@ impl Standby {
             sites.truncate_failed().await?;
             let mut copies = sites.copies();
             copies.retain(MirroredLog::is_copying);
-            // Only a failover makes these writable.
-            let left = copies.iter().filter(|it| it.source_id.is_none() || it.is_compacted());
+            // These may block a promotion.
+            let left = copies.iter().filter(|it| {
+                it.source_id.is_none() || it.is_compacted() || sites.has_hanging_transaction(it)
+            });
             let left = Vec::from_iter(left.map(|it| it.name.topic.to_string()));
             if !left.is_empty() {
                 sites.call(operation::FAIL_OVER_MIRROR, &named(&left)).await?;

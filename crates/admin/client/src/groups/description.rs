@@ -130,6 +130,19 @@ pub async fn find(cluster: &mut ClusterClient, group: &str) -> Result<Option<Gro
     all.failures.remove(group).map_or_else(|| Ok(all.found.remove(group)), Err)
 }
 
+/// Returns those of `groups` that have a member for one of `topics`. It is an error if any cannot be described.
+pub async fn consuming(
+    cluster: &mut ClusterClient,
+    groups: &[String],
+    topics: &[String],
+) -> Result<Vec<String>> {
+    let Descriptions { mut found, failures, .. } = find_all(cluster, groups).await?;
+    failures.into_values().next().map_or(Ok(()), Err)?;
+    let consumes = |it: &MemberSummary| it.assigned.keys().chain(&it.topics).any(|it| topics.contains(it));
+    found.retain(|_, group| group.members.iter().any(consumes));
+    Ok(found.into_keys().collect())
+}
+
 /// Describes groups of any type, with a few requests per coordinator.
 pub async fn find_all(cluster: &mut ClusterClient, groups: &[String]) -> Result<Descriptions> {
     let mut all = Descriptions::default();

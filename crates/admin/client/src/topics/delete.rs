@@ -81,9 +81,9 @@ pub async fn predict_deletion(
     Ok(Outcomes(outcomes.collect()))
 }
 
-/// Whether a deletion failed because of [`PROTECTION_KEY`]. Kafka and Kastle have no other policy for deletions.
+/// Whether a deletion failed because of [`PROTECTION_KEY`]. The only other policy for deletions is that of mirrors.
 pub fn is_protected(error: &Error) -> bool {
-    error.code() == Some(ErrorCode::PolicyViolation)
+    error.code() == Some(ErrorCode::PolicyViolation) && !error.to_string().contains("`kastle mirrors ")
 }
 
 fn check(result: &DeletableTopicResult) -> Result {

@@ -62,7 +62,7 @@ pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandRe
     if arguments.wait {
         wait_for_copy(&mut cluster, selection).await?;
     }
-    let status = selection.status(&mut cluster).await?;
+    let status = selection.visible_status(&mut cluster).await?;
     let problems = mirror::problems::problems(&status);
     if selection.target.json {
         let mut result = summary_json(&status);

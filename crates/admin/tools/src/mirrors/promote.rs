@@ -84,6 +84,7 @@ pub async fn fail_over(
             .to_owned(),
         time => format!("the group offsets are those of {} ago", duration(Some(now_ms() - time))),
     });
+    status.notes.iter().for_each(print_note);
     let topics = describe_names("topic", &topics_with(&status, is_copying));
     let question =
         format!("Records that are not copied yet stay behind. Stop copying {topics}, and accept writes?");
@@ -114,7 +115,11 @@ fn losses(partitions: &[MirrorPartitionStatus]) -> String {
         0 => String::new(),
         open => format!("; {} will be aborted", count(open, "open transaction")),
     };
-    format!("{}: {lag}{aborted}", partitions[0].topic)
+    let missed = match partitions.iter().map(|it| it.missed_offsets).sum::<i64>() {
+        0 => String::new(),
+        missed => format!("; the copy has missed {}", count(missed, "offset")),
+    };
+    format!("{}: {lag}{missed}{aborted}", partitions[0].topic)
 }
 
 async fn complete(

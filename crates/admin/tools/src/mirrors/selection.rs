@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use client::ClusterClient;
+use mirror::status::HIDDEN_TOPICS;
 use private_rpc::diagnosis::{MirrorPartitionStatus, MirrorRequest, MirrorStatus};
 use tokio::time::{Instant, sleep};
 
@@ -35,8 +36,17 @@ impl Selection {
         }
     }
 
-    /// Returns the mirror with the selected topics.
+    /// Like [`Self::visible_status`], but fails if a selected topic is hidden, because the caller would leave it out.
     pub async fn status(&self, cluster: &mut ClusterClient) -> CommandResult<MirrorStatus> {
+        let status = self.visible_status(cluster).await?;
+        match self.topics.is_empty() && status.notes.iter().any(|it| it == HIDDEN_TOPICS) {
+            true => Err(Failure::rejected(format!("mirror {}: {HIDDEN_TOPICS}", self.name))),
+            false => Ok(status),
+        }
+    }
+
+    /// Returns the mirror with the selected topics.
+    pub async fn visible_status(&self, cluster: &mut ClusterClient) -> CommandResult<MirrorStatus> {
         let name = &self.name;
         let found = client::mirrors::describe(cluster, name).await?.into_iter().find(|it| it.name == *name);
         let mut status = found.ok_or_else(|| {

@@ -57,7 +57,9 @@ pub struct SettingArguments {
 impl SettingArguments {
     /// Returns the options that were given.
     pub fn options(&self) -> Vec<MirrorEntry> {
-        let joined = |values: &Option<Vec<String>>, separator| values.as_ref().map(|it| it.join(separator));
+        let joined = |values: &Option<Vec<String>>, separator| {
+            values.as_ref().map(|all| Vec::from_iter(all.iter().map(|it| it.trim())).join(separator))
+        };
         let options = [
             (option::TOPICS, joined(&self.topics, "|")),
             (option::EXCLUDED_TOPICS, joined(&self.exclude_topics, "|")),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use client::groups::{observe, reset};
+use client::groups::{description, observe, reset};
 use client::offsets::{NamedPartition, Offsets};
 use client::{ClusterClient, FanOut};
 use mirror::status::{is_copying, state, state_name, topics_with};
@@ -68,6 +68,10 @@ pub async fn resume(
         print_diverged(&status);
         truncate(&mut brokers, selection, &status, *change).await?;
     }
+    let missed = topics_with(&status, |it| is_copying(it) && it.missed_offsets > 0);
+    if !missed.is_empty() {
+        print_note(format_args!("this dismisses the missed offsets of {}", describe_names("topic", &missed)));
+    }
     send(&mut brokers.client, operation::RESUME_MIRROR, "resume", &selection.request(change.dry_run)).await?;
     if !change.dry_run {
         let is_decided = |it: &MirrorPartitionStatus| {
@@ -131,7 +135,7 @@ pub async fn truncate(
             &MirrorRequest { is_dry_run: true, ..request.clone() },
         )
         .await?;
-        lower_share_offsets(brokers, status).await?;
+        prepare_groups(brokers, status, &request.topics).await?;
     }
     send(&mut brokers.client, operation::RESUME_MIRROR, "truncate the topics of", &request).await?;
     selection
@@ -140,13 +144,21 @@ pub async fn truncate(
         .map(drop)
 }
 
-/// Makes share groups read the records that replace those of the failed partitions. The coordinator does that for other groups.
-async fn lower_share_offsets(brokers: &mut FanOut, status: &MirrorStatus) -> CommandResult {
+/// Makes groups read the records that replace those of the failed partitions. The coordinator lowers all offsets but a share group's.
+async fn prepare_groups(brokers: &mut FanOut, status: &MirrorStatus, topics: &[String]) -> CommandResult {
     let failed = status.partitions.iter().filter(|it| state_name(it) == "failed");
     let limits =
         Offsets::from_iter(failed.map(|it| (NamedPartition::new(&it.topic, it.partition), it.diverged_at)));
     let groups = observe::listing(brokers).await?;
     brokers.check()?;
+    let consuming =
+        description::consuming(&mut brokers.client, &Vec::from_iter(groups.keys().cloned()), topics).await?;
+    if !consuming.is_empty() {
+        return Err(Failure::rejected(format!(
+            "stop the members of {} first, or they would skip the new records",
+            describe_names("group", &consuming)
+        )));
+    }
     for (id, _) in groups.iter().filter(|(_, (_, it))| it.protocol_type.as_str() == "share") {
         let mut starts = reset::current_offsets(&mut brokers.client, id, true).await?;
         starts.retain(|partition, start| {

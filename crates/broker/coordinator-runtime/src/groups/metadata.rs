@@ -58,11 +58,12 @@ impl ClusterView for GroupMetadataView {
         Some(OffsetSync { since: Timestamp::new(mirrored.syncs_offsets_from) })
     }
 
-    fn truncation(&self, topic: &str, partition: i32, since: Timestamp) -> Option<i64> {
+    fn truncation(&self, topic: &str, partition: i32, since: Timestamp, is_synced: bool) -> Option<i64> {
         let (image, mirrors) = (&self.versioned.image, self.versioned.image.mirrors());
         mirrors.topics().next()?;
         let stored = mirrors.partition(image.topic(topic)?.id, PartitionIndex::new(partition));
-        stored.truncations.iter().find(|it| it.time >= since.get()).map(|it| it.offset)
+        let truncated = stored.truncations.iter().find(|it| it.time >= since.get()).map(|it| it.offset);
+        truncated.into_iter().chain(Some(stored.promoted_end).filter(|end| is_synced && *end >= 0)).min()
     }
 
     fn has_share_groups(&self) -> bool {

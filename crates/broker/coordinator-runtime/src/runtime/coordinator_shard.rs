@@ -45,7 +45,7 @@ pub trait CoordinatorShard: Send + 'static {
     /// Removes the state of a deleted topic. Called repeatedly until it returns no records.
     fn on_topic_deleted(&mut self, now: Now, id: TopicId, name: &str) -> Vec<Record>;
 
-    /// Reports that the deleted topics in the metadata changed. A tick follows before the next request.
+    /// Reports that the deleted topics or the mirrors in the metadata changed. A tick follows before the next request.
     fn on_trash_changed(&mut self, _now: Now) {}
 
     /// Reports that the records were appended, the last one at `last`.

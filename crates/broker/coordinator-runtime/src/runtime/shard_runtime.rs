@@ -400,7 +400,10 @@ impl<H: CoordinatorShard> ShardRuntime<H> {
         // Images share the entries that did not change.
         let new = versioned.image.deleted_topics().map(std::ptr::from_ref);
         let old = open.metadata.replace(versioned.clone());
-        let has_changed = old.is_none_or(|old| old.image.deleted_topics().map(std::ptr::from_ref).ne(new));
+        let has_changed = old.is_none_or(|old| {
+            old.image.deleted_topics().map(std::ptr::from_ref).ne(new)
+                || old.image.mirrors() != versioned.image.mirrors()
+        });
         if has_changed {
             open.shard.on_trash_changed(now);
         }

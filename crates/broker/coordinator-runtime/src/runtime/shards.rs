@@ -68,7 +68,7 @@ impl<H: CoordinatorShard> CoordinatorRuntime<H> {
             let leaders = topic.map(|topic| self.data.leaders(topic.id)).unwrap_or_default();
             self.update_leaders(leaders);
         }
-        if changes.trash {
+        if changes.trash || changes.mirrors {
             self.shards().iter().for_each(|shard| shard.wake());
         }
         if !changes.topics_deleted.is_empty() {

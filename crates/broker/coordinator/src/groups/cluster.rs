@@ -81,8 +81,9 @@ pub trait ClusterView: Debug + Send + Sync {
         None
     }
 
-    /// Returns the lowest offset to which a mirrored partition was truncated since a time.
-    fn truncation(&self, _topic: &str, _partition: i32, _since: Timestamp) -> Option<i64> {
+    /// Returns the lowest offset to which a mirrored partition was truncated since a time. For an offset that a mirror has
+    /// synced, the end of the log at its promotion counts too, because an unclean election may have removed records.
+    fn truncation(&self, _topic: &str, _partition: i32, _since: Timestamp, _is_synced: bool) -> Option<i64> {
         None
     }
 

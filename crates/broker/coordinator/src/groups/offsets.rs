@@ -99,6 +99,11 @@ impl CommittedOffset {
         !is_known || topic.is_none_or(|topic| topic == self.topic_id)
     }
 
+    /// Whether a mirror has committed it. Only those offsets never expire.
+    pub fn is_synced(&self) -> bool {
+        self.expires_at == Some(Timestamp::new(i64::MAX))
+    }
+
     /// Returns the record version to write. Only version 1 has an expiration time, only version 4 has a topic
     /// ID, and Kafka before 3.5 reads up to version 3.
     pub fn version(&self) -> i16 {

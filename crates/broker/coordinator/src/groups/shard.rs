@@ -258,7 +258,7 @@ impl GroupShard {
         self.run_operation(now, Origin::Internal, true, |op| deleted_topics::on_topic_deleted(op, id, name))
     }
 
-    /// Reports that the deleted topics in the metadata changed. The next tick moves their offsets.
+    /// Reports that the deleted topics or the mirrors in the metadata changed. The next tick moves their offsets.
     pub fn on_trash_changed(&mut self, now: Now) {
         let mut op = new_operation(&mut self.state, &self.settings, &self.cluster, None, now);
         deleted_topics::schedule_scan(&mut op);

@@ -2060,6 +2060,8 @@ pub struct MirroredTopic {
     pub state: i8,
     /// In every version.
     pub syncs_offsets_from: i64,
+    /// In every version, tag 0.
+    pub created_at: i64,
 }
 
 impl Wire for MirroredTopic {
@@ -2071,18 +2073,29 @@ impl Wire for MirroredTopic {
         self.source_topic_id.put(form, out)?;
         self.state.put(form, out)?;
         self.syncs_offsets_from.put(form, out)?;
-        Tags::default().finish(form, out)
+        let mut tags = Tags::default();
+        if self.created_at != 0 {
+            tags.put(0, &self.created_at, form)?;
+        }
+        tags.finish(form, out)
     }
 
     fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let record = Self {
+        let mut record = Self {
             topic_id: Wire::get(form, reader)?,
             mirror: Wire::get(form, reader)?,
             source_topic_id: Wire::get(form, reader)?,
             state: Wire::get(form, reader)?,
             syncs_offsets_from: Wire::get(form, reader)?,
+            created_at: 0,
         };
-        reader.tags(form, |_, _| Ok(false))?;
+        reader.tags(form, |tag, reader| {
+            match tag {
+                0 => record.created_at = Wire::get(form, reader)?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(record)
     }
 }
@@ -2097,6 +2110,7 @@ impl Arbitrary for MirroredTopic {
             source_topic_id: Arbitrary::arbitrary(form, random),
             state: Arbitrary::arbitrary(form, random),
             syncs_offsets_from: Arbitrary::arbitrary(form, random),
+            created_at: Arbitrary::arbitrary(form, random),
         }
     }
 }

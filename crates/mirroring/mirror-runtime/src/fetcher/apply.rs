@@ -73,7 +73,7 @@ impl Position {
         now: i64,
     ) -> Option<Range<Offset>> {
         let last = self.last_batch.iter().flat_map(|it| complete_batches(it)).flatten().last();
-        let written_at = last.map_or(i64::MIN, |it| it.header.max_timestamp.get().min(now));
+        let written_at = last.map_or(i64::MIN, |it| past(it.header.max_timestamp.get(), now));
         partition.complete_at =
             if self.start == self.end { now } else { partition.complete_at.max(written_at) };
         let is_late = u128::try_from(now - partition.complete_at)
@@ -82,6 +82,11 @@ impl Position {
         let end = last.header.next_offset();
         Some(end.plus(-compacted_offsets(self.end, new))..end).filter(|it| !it.is_empty())
     }
+}
+
+/// Returns a record's timestamp, or the earliest time if it is in the future and so says nothing about when it was written.
+fn past(timestamp: i64, now: i64) -> i64 {
+    if timestamp <= now { timestamp } else { i64::MIN }
 }
 
 pub(super) fn apply(
@@ -166,7 +171,7 @@ fn append(
     partition.succeed();
     let (copied_to, last) =
         new.last().map_or((end, i64::MIN), |it| (it.header.next_offset(), it.header.max_timestamp.get()));
-    let complete_at = if copied_to.get() >= data.high_watermark { now } else { last.min(now) };
+    let complete_at = if copied_to.get() >= data.high_watermark { now } else { past(last, now) };
     partition.complete_at = partition.complete_at.max(complete_at);
     let mut all = lock(&context.progress);
     let progress = all.entry(partition.key).or_default();

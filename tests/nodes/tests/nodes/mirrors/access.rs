@@ -8,6 +8,7 @@ use super::{SINGLE, admin_with, entries, eventually, named};
 use crate::security::SECURED;
 use crate::support::{Cluster, run};
 
+const WRITE: i8 = 4;
 const READ: i8 = 3;
 const DESCRIBE: i8 = 8;
 const DESCRIBE_CONFIGS: i8 = 10;
@@ -107,6 +108,11 @@ fn each_missing_permission_is_named_and_no_secret_is_returned() {
         );
         let described = format!("{:?}", client::mirrors::describe(&mut admin, "").await.expect("a response"));
         assert!(described.contains("s1:9092") && !described.contains("al1ce"), "{described}");
+        // The promotion is the last chance to sync this.
+        allow(&mut theirs, false, WRITE).await;
+        let promoted =
+            client::mirrors::call(&mut admin, None, (operation::PROMOTE_MIRROR, &named()), "act").await;
+        assert_eq!((promoted.map(|it| it.blockers), acls().await.len()), (Ok(Vec::new()), 4));
         local.stop_all().await;
         source.stop_all().await;
     });

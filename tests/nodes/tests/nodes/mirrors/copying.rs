@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use model::{LeaderEpoch, Offset, Timestamp};
-use private_rpc::diagnosis::{MirrorRequest, operation};
+use private_rpc::diagnosis::operation;
 use records::batch::{BatchBuilder, NewRecord};
 use tokio::time::sleep;
 
 use super::{
     EARLIEST_LOCAL, SINGLE, Sites, await_partitions, call, change, creation, eventually, make_writable,
-    start, status, values, verify, write,
+    reverse, start, status, values, verify, write,
 };
 use crate::support::records::{create, leader, next_leader, offset_at, produce};
 use crate::support::{Cluster, run};
@@ -65,8 +65,7 @@ fn a_failback_keeps_the_records_that_the_standby_has_skipped() {
         make_writable(&sites.local, operation::PROMOTE_MIRROR).await;
         write(&sites.local, &["d"]).await;
         let back = Sites { source: sites.local, local: sites.source };
-        let reverse = MirrorRequest { takes_over: true, ..creation(&back.source, &[]) };
-        call(&back.local, operation::CREATE_MIRROR, reverse).await.expect("it is accepted");
+        reverse(&back).await.expect("it is accepted");
         eventually(async || values(&back.local).await, |it| it == "a b c d").await;
         back.stop().await;
     });

@@ -121,3 +121,24 @@ fn synced_offsets_do_not_expire_while_the_source_is_gone() {
         sites.stop().await;
     });
 }
+
+#[test]
+fn a_failover_lowers_a_synced_offset_that_is_beyond_the_end() {
+    run(async {
+        let (mut sites, group) = (Sites::single(&[]).await, TestGroup::new("g"));
+        write(&sites.source, &["a"]).await;
+        sites.mirror(&[]).await;
+        sites.await_copy().await;
+        sites.source.kill(1);
+        // As if it had been synced before an unclean election removed the records.
+        let sync =
+            group.commit_request("t", &[(0, 20)]).with_member_id(wire::messages::text("kastle-mirror"));
+        group.offsets(&sites.local, "t", &[0]).await;
+        group.send(&sites.local, 4, sync.with_retention_time_ms(i64::MAX), |_| 0).await;
+        await_offset(&sites.local, &group, "20").await;
+        make_writable(&sites.local, operation::FAIL_OVER_MIRROR).await;
+        write(&sites.local, &["b", "c"]).await;
+        await_offset(&sites.local, &group, "2").await;
+        sites.stop().await;
+    });
+}

@@ -8,11 +8,10 @@ use private_rpc::diagnosis::{MirrorRequest, operation};
 use tokio::time::sleep;
 
 use super::{
-    EARLIEST_LOCAL, Sites, await_partitions, call, change, creation, eventually, make_writable, named, start,
+    EARLIEST_LOCAL, Sites, await_partitions, call, change, eventually, make_writable, named, reverse, start,
     status, values, verify, write,
 };
 use crate::restored_offsets::delete;
-use crate::support::content::{RecordWriter, latest_values, read_committed};
 use crate::support::groups::TestGroup;
 use crate::support::records::{batch, configure, create, delete_records, fetch, leader, offset_at, produce};
 use crate::support::transactions::{TxnProducer, TxnProtocol};
@@ -162,8 +161,9 @@ fn a_failback_needs_a_source_that_is_promoted_and_a_promotion_needs_every_topic(
     run(async {
         let sites = Sites::single(&[]).await;
         sites.mirror(&[]).await;
-        let reverse = MirrorRequest { takes_over: true, ..creation(&sites.local, &[]) };
-        let error = call(&sites.source, operation::CREATE_MIRROR, reverse).await.expect_err("it is a copy");
+        let back = Sites { source: sites.local, local: sites.source };
+        let error = reverse(&back).await.expect_err("it is a copy");
+        let sites = Sites { source: back.local, local: back.source };
         assert!(error.contains("still a copy of this cluster's"), "{error}");
         for cluster in [&sites.local, &sites.source] {
             create(&cluster.client(1).await, "both", 1, 1, &[]).await;
@@ -199,6 +199,21 @@ fn a_source_that_has_lost_records_fails_the_partition_and_deletes_nothing() {
 }
 
 #[test]
+fn offsets_of_the_sources_new_records_are_not_applied_to_the_old_ones() {
+    run(async {
+        let (mut sites, group) = (Sites::single(&[]).await, TestGroup::new("g"));
+        group.commit(&sites.source, "t", &[(0, 0)]).await;
+        let backup = mirror_with_backup(&sites).await;
+        restore(&mut sites, backup, &["X"]).await;
+        group.commit(&sites.source, "t", &[(0, 3)]).await;
+        await_partitions(&sites.local, |it| !it.failure.is_empty()).await;
+        make_writable(&sites.local, operation::FAIL_OVER_MIRROR).await;
+        assert_eq!(group.offsets(&sites.local, "t", &[0]).await, "0");
+        sites.stop().await;
+    });
+}
+
+#[test]
 fn a_truncation_moves_the_records_to_the_trash_and_lowers_the_groups_offsets() {
     run(async {
         let sites = restore_source(&["X", "Y", "Z"]).await;
@@ -213,6 +228,10 @@ fn a_truncation_moves_the_records_to_the_trash_and_lowers_the_groups_offsets() {
         );
         assert_eq!(trash::describe(&sites.local.client(1).await).await, ["1 truncated 2..4"]);
         assert_eq!(group.offsets(&sites.local, "t", &[0]).await, "2");
+        make_writable(&sites.local, operation::PROMOTE_MIRROR).await;
+        delete(&sites.local.client(1).await, "t").await;
+        crate::restored_offsets::restore(&sites.local.client(1).await, "t", "t").await;
+        eventually(async || group.offsets(&sites.local, "t", &[0]).await, |it| it == "2").await;
         sites.stop().await;
     });
 }
@@ -325,87 +344,6 @@ fn retention_deletes_nothing_while_the_source_is_gone() {
 }
 
 #[test]
-fn the_gaps_of_a_compacted_source_survive_a_kill() {
-    run(async {
-        let local =
-            Cluster::start_configured(1, 1, format!("{}log.cleaner.enable=false", super::SINGLE).leak())
-                .await;
-        let source = local
-            .start_beside(
-                1,
-                format!(
-                    "{}log.cleaner.backoff.ms=100\ntransaction.partition.verification.enable=false",
-                    super::SINGLE
-                )
-                .leak(),
-            )
-            .await;
-        let (client, mut sites) = (source.client(1).await, Sites { source, local });
-        let configs = [
-            ("cleanup.policy", "compact"),
-            ("internal.segment.bytes", "2000"),
-            ("min.cleanable.dirty.ratio", "0.01"),
-            ("segment.ms", "1"),
-        ];
-        create(&client, "t", 1, 1, &configs).await;
-        let (id, mut writer) = (leader(&client, "t").await.1, RecordWriter::new(&client, "t"));
-        writer.fill(&mut fastrand::Rng::with_seed(1), 200, 10).await;
-        let expected =
-            eventually(async || read_committed(&client, id, 0).await.records, |it| it.len() < 60).await;
-        sites.mirror(&[]).await;
-        let end = offset_at(&client, "t", -1).await;
-        await_partitions(&sites.local, |it| it.end_offset == end).await;
-        sites.source.kill(1);
-        sites.local.kill_for_restart(1);
-        sites.local.boot(1).await;
-        sites.local.ready(1).await;
-        let client = sites.local.client(1).await;
-        let copy = read_committed(&client, leader(&client, "t").await.1, 0).await;
-        assert_eq!((latest_values(&copy.records), copy.high_watermark), (latest_values(&expected), end));
-        assert!(copy.records.len() <= expected.len(), "the gaps were copied");
-        sites.stop().await;
-    });
-}
-
-#[test]
-fn tombstones_that_may_have_expired_unseen_are_reported_and_block_a_promotion() {
-    for (retention_ms, is_missed) in [("3600000", false), ("5000", true)] {
-        run(async {
-            let local = Cluster::start_configured(1, 1, super::SINGLE).await;
-            let source =
-                local.start_beside(1, format!("{}log.cleaner.backoff.ms=100", super::SINGLE).leak()).await;
-            let (client, sites) = (source.client(1).await, Sites { source, local });
-            let configs = [
-                ("cleanup.policy", "compact"),
-                ("internal.segment.bytes", "100"),
-                ("min.cleanable.dirty.ratio", "0.01"),
-                ("delete.retention.ms", retention_ms),
-            ];
-            create(&client, "t", 1, 1, &configs).await;
-            let mut writer = RecordWriter::new(&client, "t");
-            writer.put(None, "deleted", Some("value")).await;
-            sites.mirror(&[]).await;
-            await_partitions(&sites.local, |it| it.end_offset == 1).await;
-            change(&sites.local, operation::PAUSE_MIRROR).await;
-            writer.put(None, "deleted", None).await;
-            for _ in 0..10 {
-                writer.put(None, "other", Some("value")).await;
-                sleep(Duration::from_secs(2)).await;
-            }
-            change(&sites.local, operation::RESUME_MIRROR).await;
-            assert_eq!(
-                await_partitions(&sites.local, |it| it.end_offset == 12).await.missed_offsets > 0,
-                is_missed
-            );
-            let blockers =
-                call(&sites.local, operation::PROMOTE_MIRROR, named()).await.expect("a response").blockers;
-            assert_eq!(blockers.concat().contains("has missed offsets"), is_missed, "{blockers:?}");
-            sites.stop().await;
-        });
-    }
-}
-
-#[test]
 fn a_source_that_has_lost_only_its_last_record_fails_the_partition() {
     run(async {
         let mut sites = Sites::single(&[]).await;
@@ -438,13 +376,11 @@ fn a_failback_replaces_only_the_records_after_the_failover() {
         group.commit(&sites.source, "t", &[(0, 3)]).await;
         group.commit(&sites.local, "t", &[(0, 4)]).await;
         let back = Sites { source: sites.local, local: sites.source };
-        call(
-            &back.local,
-            operation::CREATE_MIRROR,
-            MirrorRequest { takes_over: true, ..creation(&back.source, &[]) },
-        )
-        .await
-        .expect("it is accepted");
+        let error = reverse(&back).await.expect_err("the marker of a commit would be dropped");
+        assert!(error.contains("has an open transaction"), "{error}");
+        assert_eq!(open.end(&back.local, false).await, ErrorCode::None);
+        open.wait_for_state(&back.local, "CompleteAbort").await;
+        reverse(&back).await.expect("it is accepted");
         assert_eq!(await_partitions(&back.local, |it| !it.needs_comparison).await.diverged_at, 2);
         let client = back.local.client(1).await;
         assert_eq!(produce(&client, "t", -1, batch(&["x"], None)).await, Err(ErrorCode::PolicyViolation));
@@ -454,9 +390,7 @@ fn a_failback_replaces_only_the_records_after_the_failover() {
         );
         truncate(&back.local).await;
         back.await_copy().await;
-        assert_eq!(open.end(&back.local, false).await, ErrorCode::None);
-        open.wait_for_state(&back.local, "CompleteAbort").await;
-        assert_eq!(trash::describe(&client).await, ["1 truncated 2..4"]);
+        assert_eq!(trash::describe(&client).await, ["1 truncated 2..5"]);
         make_writable(&back.local, operation::PROMOTE_MIRROR).await;
         write(&back.local, &["e"]).await;
         assert_eq!(

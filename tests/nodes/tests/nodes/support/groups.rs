@@ -168,7 +168,7 @@ impl TestGroup {
         ErrorCode::from_code(code(&self.send(cluster, 5, request, code).await))
     }
 
-    fn commit_request(&self, name: &str, offsets: &[(i32, i64)]) -> OffsetCommitRequest {
+    pub fn commit_request(&self, name: &str, offsets: &[(i32, i64)]) -> OffsetCommitRequest {
         let partition = |&(index, offset): &(i32, i64)| {
             OffsetCommitRequestPartition::default().with_partition_index(index).with_committed_offset(offset)
         };

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! [`scan`] derives the moves from the metadata alone. It runs after a load and after each change of the deleted
-//! topics, so steps that a coordinator missed are taken at once. The records of one move are in one batch. Until a
+//! topics or the mirrors, so steps that a coordinator missed are taken at once. The records of one move are in one batch. Until a
 //! group's moves are appended, its requests for offsets are rejected ([`must_wait`]). The current coordinator is also
 //! notified of each deletion ([`on_topic_deleted`]), which identifies the offsets that have no topic ID.
 //!
@@ -72,6 +72,7 @@ pub(crate) fn scan(op: &mut Operation<'_>) {
         remove_offsets(op, &hard, committed.map(|(key, _)| key), hard.pending_offsets().keys(), owner);
         remove_share_states(op, |topic| cluster.topic_name(topic).is_none());
         empty_trash(op, &hard);
+        store_truncated(op, &hard);
     }
     op.state.is_scan_due = false;
     if !op.records.is_empty() {
@@ -167,6 +168,29 @@ fn empty_trash(op: &mut Operation<'_>, hard: &HardState) {
         if !is_restorable && op.cluster.topic_name(key.topic).is_none() {
             op.write(GroupRecord::Trashed(key.clone(), None));
             place(op, key.clone(), committed);
+        }
+    }
+}
+
+/// Stores the offsets that a mirror's truncation has lowered, up to one batch. The metadata forgets it with the topic.
+fn store_truncated(op: &mut Operation<'_>, hard: &HardState) {
+    let mut batch = BatchSize::default();
+    for (key, committed) in hard.offsets().iter() {
+        let end =
+            op.cluster.truncation(&key.topic, key.partition, committed.committed_at, committed.is_synced());
+        if let Some(offset) =
+            end.filter(|end| committed.offset > *end && committed.is_for(op.cluster.topic_id(&key.topic)))
+        {
+            if batch.is_full(op) {
+                return;
+            }
+            let lowered = CommittedOffset {
+                offset,
+                leader_epoch: None,
+                metadata: intern_metadata(""),
+                ..committed.clone()
+            };
+            op.write(GroupRecord::Offset(key, Some(lowered)));
         }
     }
 }

@@ -71,8 +71,7 @@ pub(crate) fn handle(op: &mut Operation<'_>, call: &ShardRequest, request: &Offs
     op.reply(call.caller, OffsetCommitResponse::default().with_topics(topics));
 }
 
-/// Keeps a mirror from replacing an offset that the group has committed in this cluster. The mirror's offsets never expire,
-/// which also tells them from others.
+/// Keeps a mirror from replacing an offset that the group has committed in this cluster.
 fn check_sync(
     op: &Operation<'_>,
     (group, topic, partition): (&Arc<str>, &OffsetCommitRequestTopic, i32),
@@ -80,9 +79,7 @@ fn check_sync(
 ) -> Result<TopicId, GroupError> {
     let offsets = op.state.hard.offsets();
     let key = offsets.key(group, &topic.name, partition);
-    let own = offsets
-        .get(&key)
-        .filter(|it| it.is_for(Some(topic_id)) && it.expires_at != Some(Timestamp::new(i64::MAX)));
+    let own = offsets.get(&key).filter(|it| it.is_for(Some(topic_id)) && !it.is_synced());
     match op.cluster.offset_sync(topic_id) {
         Some(sync) if own.is_none_or(|it| it.committed_at < sync.since) => Ok(topic_id),
         _ => Err(GroupError::unknown_member(MIRROR_MEMBER_ID)),

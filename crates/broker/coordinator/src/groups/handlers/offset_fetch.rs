@@ -150,9 +150,12 @@ impl OffsetReader<'_> {
             None => response.with_committed_offset(NO_OFFSET),
             // The records up to this offset were removed, and the group has not read those that replace them.
             Some(committed)
-                if let Some(end) =
-                    self.cluster.truncation(&key.topic, key.partition, committed.committed_at)
-                    && committed.offset > end =>
+                if let Some(end) = self.cluster.truncation(
+                    &key.topic,
+                    key.partition,
+                    committed.committed_at,
+                    committed.is_synced(),
+                ) && committed.offset > end =>
             {
                 response.with_committed_offset(end)
             }

@@ -39,7 +39,10 @@ pub(super) fn collect(context: &NodeContext, image: &Image) -> RecordFacts {
         *count += 1;
         *count <= ENTRIES_MAX
     });
-    let transactions = broker.data.open_transactions().into_iter().map(|open| OpenTransaction {
+    let mut transactions = broker.data.open_transactions();
+    // Their coordinators are at the source.
+    transactions.retain(|open| image.mirror_of(open.partition.topic.as_str()).is_none());
+    let transactions = transactions.into_iter().map(|open| OpenTransaction {
         topic: open.partition.topic.to_string(),
         partition: open.partition.partition.get(),
         producer_id: open.producer.get(),

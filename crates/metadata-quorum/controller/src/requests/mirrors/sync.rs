@@ -5,9 +5,7 @@ use mirror::MirrorOptions;
 use mirror::topics::{TopicRelation, changed_configs, relation};
 use model::ErrorCode;
 use private_rpc::diagnosis::{MirrorChange, SourceAcl, SourceTopic};
-use record_schemas::metadata::{
-    ConfigRecord, MetadataRecord, Mirror, MirrorState, MirroredPartition, MirroredTopic,
-};
+use record_schemas::metadata::{ConfigRecord, Mirror, MirrorState, MirroredPartition, MirroredTopic};
 use wire::messages::create_acls_request::AclCreation;
 use wire::messages::create_partitions_request::CreatePartitionsTopic;
 use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -62,7 +60,10 @@ pub(super) fn decide(
     records.extend(created.records);
     for (source, result) in new.iter().zip(created.response.topics) {
         match ErrorCode::from_code(result.error_code) {
-            ErrorCode::None => records.push(mirrored(view, mirror, source, from_wire_uuid(result.topic_id))),
+            ErrorCode::None => {
+                let topic = mirrored(view, mirror, source, from_wire_uuid(result.topic_id));
+                records.push(MirroredTopic { created_at: view.wall_clock.get(), ..topic }.into());
+            }
             code => skip(&source.name, ApiError::new(code, result.error_message.unwrap_or_default())),
         }
     }
@@ -98,7 +99,7 @@ fn mirrored(
     mirror: &Mirror,
     source: &SourceTopic,
     topic_id: model::TopicId,
-) -> MetadataRecord {
+) -> MirroredTopic {
     let (state, syncs_offsets_from) = (MirrorState::Mirroring as i8, view.wall_clock.get());
     MirroredTopic {
         topic_id,
@@ -106,8 +107,8 @@ fn mirrored(
         source_topic_id: source.topic_id,
         state,
         syncs_offsets_from,
+        created_at: 0,
     }
-    .into()
 }
 
 /// Makes an ordinary topic read-only. Nothing else changes until its leaders have compared it with the source.
@@ -136,7 +137,7 @@ fn take_over(view: &ControllerView<'_>, mirror: &Mirror, source: &SourceTopic, t
         }
         .into()
     });
-    Ok([mirrored(view, mirror, source, topic.id)].into_iter().chain(partitions).collect())
+    Ok([mirrored(view, mirror, source, topic.id).into()].into_iter().chain(partitions).collect())
 }
 
 fn update(
