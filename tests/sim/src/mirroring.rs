@@ -211,7 +211,7 @@ impl Sites {
             .await;
         }
         self.source.network.heal_links();
-        Ok(())
+        self.check_offsets().await
     }
 
     fn separate(&self) {

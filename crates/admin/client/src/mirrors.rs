@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use private_rpc::diagnosis::{DiagnosisRequest, MirrorRequest, MirrorResponse, MirrorStatus, operation};
+use record_schemas::metadata::MirrorState;
 
 use crate::cluster_client::{ClusterClient, within};
 use crate::error::{Error, Resource, Result};
@@ -31,6 +32,31 @@ pub async fn call(
         }
         None => send(cluster, (operation, request), action).await,
     }
+}
+
+/// Requests a promotion from the broker that syncs the offsets. It is only checked, unless each leader has recently found its
+/// log at the source: equal end offsets do not prove equal records.
+pub async fn promote(cluster: &mut ClusterClient, request: &MirrorRequest) -> Result<MirrorResponse> {
+    let status = describe(cluster, &request.name).await?.pop().unwrap_or_default();
+    let unconfirmed = status.partitions.iter().find(|it| {
+        MirrorState::from_code(it.state) < MirrorState::Promoting
+            && !it.is_current
+            && (request.topics.is_empty() || request.topics.contains(&it.topic))
+    });
+    let request =
+        MirrorRequest { is_dry_run: request.is_dry_run || unconfirmed.is_some(), ..request.clone() };
+    let (owner, action) = (
+        Some(status.owner).filter(|it| *it >= 0 && !status.name.is_empty()),
+        format!("promote mirror {}", request.name),
+    );
+    let mut response = call(cluster, owner, (operation::PROMOTE_MIRROR, &request), &action).await?;
+    if let Some(it) = unconfirmed.filter(|_| response.blockers.is_empty()) {
+        response.blockers.push(format!(
+            "the leader of {}-{} has no recent contact with the source",
+            it.topic, it.partition
+        ));
+    }
+    Ok(response)
 }
 
 /// Returns the mirror `name`, or all for an empty name, with the progress that each leader reports.

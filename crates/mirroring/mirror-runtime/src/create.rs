@@ -48,7 +48,17 @@ pub(crate) async fn create(
     if options.syncs_acls {
         let acls =
             client::acls::describe(&mut source.brokers.client, client::acls::ALL).await.map_err(invalid)?;
-        response.notes.extend(principals_without_credentials(node, &mirror::acls::select(&options, acls)));
+        let (acls, versioned) = (mirror::acls::select(&options, acls), node.published.get());
+        response.notes.extend(principals_without_credentials(node, &acls));
+        let extra = mirror::acls::extra(&versioned.image, &mirror.name, &acls);
+        response.notes.extend(extra.first().map(|it| {
+            format!(
+                "the mirror keeps {} ACLs that its source lacks, such as one for {} on '{}'; remove those that were revoked",
+                extra.len(),
+                it.principal,
+                it.resource_name
+            )
+        }));
     }
     if request.takes_over {
         check_unused(node, &topics).await?;

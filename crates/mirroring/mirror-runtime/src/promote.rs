@@ -64,6 +64,13 @@ async fn check(
                 .push(format!("the source may have records that it has not replicated: {error}")),
         }
     }
+    // The leaders may have reported a loss meanwhile, and the source may have new topics.
+    let metadata = source.metadata(None, false).await?;
+    if response.blockers.is_empty()
+        && select(syncer, request, &metadata, &mut response.blockers).1 != partitions
+    {
+        response.blockers.push("the mirror has changed during the check".to_owned());
+    }
     response.blockers.extend(syncer.restored_partitions(partitions).await?);
     let shared = groups
         .iter()

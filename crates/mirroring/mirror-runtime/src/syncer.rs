@@ -8,6 +8,7 @@ use client::offsets::{EARLIEST, LATEST};
 use metadata::{ConfigResource, Image};
 use mirror::offsets::{GroupOffsets, OffsetSnapshot, Partition};
 use mirror::topics::{TopicRelation, changed_configs, copied_partitions, of_mirror, relation};
+use model::PartitionIndex;
 use private_rpc::diagnosis::{MirrorChange, SourceTopic, operation};
 use record_schemas::metadata::MirrorState;
 use tokio::time::{Instant, sleep};
@@ -178,6 +179,10 @@ impl Syncer {
             is_behind(topic) || changed_configs(&versioned.image, &context.options, topic).next().is_some()
         });
         let has_additions = topics.iter().any(is_behind);
+        if has_additions {
+            // A denial may be older than its topic.
+            notes.extend(self.sync_acls().await.err());
+        }
         notes.extend(send_topics(&context.node, context.change(operation::SYNC_MIRROR), topics).await?);
         // A topic that cannot be added must not stop the offsets for good.
         let mut published = context.node.published.clone();
@@ -209,15 +214,14 @@ impl Syncer {
         for (topic, mirrored) in of_mirror(&versioned.image, &self.context.mirror.name)
             .filter(|(_, it)| it.state() == MirrorState::Promoted)
         {
-            let all = topic.partitions().map(|(index, _)| {
-                (
-                    (topic.name.to_string(), index.get()),
-                    versioned.image.mirrors().partition(topic.id, index).promoted_end,
-                )
+            // A partition that was added after the promotion has none of the source's records.
+            let indexes =
+                metadata.topics.get(topic.name.as_str()).into_iter().flat_map(|it| it.leaders.keys());
+            let all = indexes.map(|&index| {
+                let stored = versioned.image.mirrors().partition(topic.id, PartitionIndex::new(index));
+                ((topic.name.to_string(), index), stored.promoted_end.max(0))
             });
-            ends.extend(
-                all.filter(|(partition, end)| *end >= 0 && metadata.has(partition, mirrored.source_topic_id)),
-            );
+            ends.extend(all.filter(|(partition, _)| metadata.has(partition, mirrored.source_topic_id)));
         }
         let mut excess: BTreeMap<String, i64> = BTreeMap::new();
         for (partition, end) in self.source()?.offsets(ends.keys().cloned().collect(), LATEST).await? {
@@ -326,7 +330,10 @@ impl Syncer {
         }
         self.committed = committed;
         let mut status = lock(&self.context.sync_status);
-        (status.groups, status.offsets_time) = (self.committed.len(), Some(time));
+        status.groups = self.committed.len();
+        if commits.failures.is_empty() {
+            status.offsets_time = Some(time);
+        }
         commits
     }
 }

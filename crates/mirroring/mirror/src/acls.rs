@@ -3,7 +3,7 @@
 //! The ID of a synced ACL is a digest of the ACL and the mirror's name. So a mirror recognizes its own without any state,
 //! and removes no other.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::Image;
 use model::Uuid;
@@ -69,6 +69,13 @@ pub fn changes(image: &Image, mirror: &str, wanted: Vec<AccessControlEntryRecord
         .extend(missing.into_values().map(|it| (if it.permission_type == DENY { 0 } else { 2 }, it.into())));
     ranked.sort_by_key(|(rank, _)| *rank);
     ranked.into_iter().map(|(_, record)| record).collect()
+}
+
+/// Returns the ACLs of this cluster that the source lacks, and that no sync removes.
+pub fn extra<'a>(image: &'a Image, mirror: &str, source: &[SourceAcl]) -> Vec<&'a AccessControlEntryRecord> {
+    let known = BTreeSet::from_iter(source.iter().map(|it| record(mirror, it).id));
+    let synced = image.acls().filter(|it| SYNCED_RESOURCE_TYPES.contains(&it.resource_type));
+    synced.filter(|it| it.id != id_of(mirror, it) && !known.contains(&id_of(mirror, it))).collect()
 }
 
 fn id_of(mirror: &str, acl: &AccessControlEntryRecord) -> Uuid {

@@ -34,8 +34,9 @@ const WAIT: Wait = Wait::secs(600);
 const SINGLE: &str = "offsets.topic.replication.factor=1\nlog.trash.retention.ms=0";
 const COLUMNS: [&str; 6] = ["MB/s", "CPU s/GB", "memory MB", "lag p50 ms", "lag p99 ms", "load CPU %"];
 
-/// The name, the partitions and the round-trip time in milliseconds.
-const SCENARIOS: [(&str, u32, u64); 3] = [("plain", 12, 0), ("distant", 12, 100), ("partitions", 10_000, 0)];
+/// The name, the partitions and the round-trip time in milliseconds. `probe` has another partition, and MirrorMaker creates all in
+/// one request, which may have 10,000.
+const SCENARIOS: [(&str, u32, u64); 3] = [("plain", 12, 0), ("distant", 12, 100), ("partitions", 9_999, 0)];
 
 fn main() -> Result<()> {
     let selected = Vec::from_iter(std::env::args().skip(1).filter(|it| !it.starts_with('-')));

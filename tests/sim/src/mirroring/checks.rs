@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::time::Duration;
 
 use checker::coverage::Event;
 use checker::mirrors::LogContent;
@@ -90,6 +91,26 @@ impl Sites {
             has_same_id.then_some(()).ok_or_else(|| "it is a copy of another topic".to_owned())
         });
         checked.map_err(|error| format!("{} is neither failed nor equal to its source: {error}", copy.name))
+    }
+
+    /// Checks that no synced offset is ahead of its copy, if the group's coordinator responds.
+    pub(super) async fn check_offsets(&self) -> Step {
+        let mut client = self.client(&self.local);
+        let fetch = client::within(
+            Duration::from_secs(1),
+            client::groups::committed::fetch(&mut client, group::GROUP),
+        );
+        let offsets = Box::pin(fetch).await.unwrap_or_default();
+        // The coordinator may not know of a truncation yet.
+        for copy in self.copies().into_iter().filter(|it| it.stored.truncations.is_empty()) {
+            let log = copy.leader.and_then(|it| replica(&self.local, it, &copy.name)?.1.log);
+            if let Some((offset, log)) = offsets.get(&NamedPartition::from(&copy.name)).zip(log)
+                && *offset > log.end.get()
+            {
+                return Err(format!("the group is at {offset} in {}, which ends at {}", copy.name, log.end));
+            }
+        }
+        Ok(())
     }
 
     /// Checks that a promotion has left no record and no offset behind.

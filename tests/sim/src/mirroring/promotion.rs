@@ -48,6 +48,7 @@ impl Standby {
         let options = vec![entry("rate.bytes", ["0", "300"][self.rng.usize(..2)])];
         self.sites.execute(operation::ALTER_MIRROR, MirrorRequest { options, ..named(&[]) }).await?;
         sleep(Duration::from_millis(self.rng.u64(1_000..15_000))).await;
+        self.sites.check_offsets().await?;
         if self.rng.bool() {
             self.sites.separate();
         }

@@ -91,23 +91,19 @@ async fn change(
     caller: Caller,
     Json(Change { name, action, topics }): Json<Change>,
 ) -> ApiResult<Json<Changed>> {
-    let (mut cluster, mut owner) = (caller.change_client(), None);
+    let mut cluster = caller.change_client();
     let (operation, verb) = match action {
         Action::Pause => (operation::PAUSE_MIRROR, "pause"),
         Action::Resume => (operation::RESUME_MIRROR, "resume"),
         Action::Promote => (operation::PROMOTE_MIRROR, "promote"),
         Action::Failover => (operation::FAIL_OVER_MIRROR, "fail over"),
     };
-    if action == Action::Promote {
-        owner = client::mirrors::describe(&mut cluster, &name)
-            .await?
-            .pop()
-            .map(|it| it.owner)
-            .filter(|it| *it >= 0);
-    }
     let (action, request) =
         (format!("{verb} mirror {name}"), MirrorRequest { name, topics, ..MirrorRequest::default() });
-    let response = client::mirrors::call(&mut cluster, owner, (operation, &request), &action).await?;
+    let response = match operation {
+        operation::PROMOTE_MIRROR => client::mirrors::promote(&mut cluster, &request).await?,
+        _ => client::mirrors::call(&mut cluster, None, (operation, &request), &action).await?,
+    };
     match response.blockers.is_empty() {
         true => Ok(Json(Changed { warnings: response.notes })),
         false => Err(ApiError::conflict(format!("cannot {action} yet: {}", response.blockers.join("; ")))),

@@ -1,7 +1,7 @@
 //! `kastle mirrors list` and `kastle mirrors describe`.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use client::ClusterClient;
@@ -12,10 +12,13 @@ use serde_json::{Map, Value, json};
 
 use super::selection::{POLL_INTERVAL, Selection};
 use crate::connection::ConnectionArguments;
-use crate::failure::{CommandResult, Failure, print_line};
+use crate::failure::{CommandResult, Failure, print_line, print_note};
 use crate::output::{self, count, or_dash};
 use crate::progress::Progress;
 use crate::units::now_ms;
+
+/// The wait for the first group offsets after the records. An open transaction can delay them for long.
+const SYNC_WAIT: Duration = Duration::from_secs(15);
 
 #[derive(Args)]
 pub struct ListArguments {
@@ -107,9 +110,10 @@ pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandRe
     })
 }
 
-/// Waits until each partition has reached the end that its source had when it was first seen.
+/// Waits until each partition has reached the end that its source had when it was first seen, and for the first group offsets.
 pub async fn wait_for_copy(cluster: &mut ClusterClient, selection: &Selection) -> CommandResult {
     let (progress, mut targets) = (Progress::items("copying offsets", 0), BTreeMap::new());
+    let mut copied_at = None;
     loop {
         let status = selection.status(cluster).await?;
         let (mut remaining, mut is_known) = (0, true);
@@ -130,7 +134,14 @@ pub async fn wait_for_copy(cluster: &mut ClusterClient, selection: &Selection) -
             is_known &= first.1.is_some();
             remaining += first.1.map_or(0, |(end, lag)| (end - it.end_offset).clamp(0, lag));
         }
-        if is_known && remaining == 0 {
+        let has_offsets = status.offsets_synced_at >= 0 || targets.is_empty();
+        if is_known
+            && remaining == 0
+            && (has_offsets || copied_at.get_or_insert_with(Instant::now).elapsed() > SYNC_WAIT)
+        {
+            if !has_offsets {
+                print_note("the group offsets are not synced yet, so start no consumer here");
+            }
             return Ok(());
         }
         let total: i64 = targets.values().filter_map(|(_, target)| Some(target.as_ref()?.1)).sum();

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use clap::Args;
-use client::ClusterClient;
+use client::groups::{description, observe};
+use client::{ClusterClient, FanOut};
 use mirror::status::{Summary, by_topic, is_copying, state, topics_with};
 use private_rpc::diagnosis::{MirrorPartitionStatus, MirrorStatus, operation};
 use record_schemas::metadata::MirrorState;
@@ -52,10 +53,7 @@ pub async fn promote(
     let (request, action) = (selection.request(change.dry_run), format!("promote mirror {name}"));
     let (progress, deadline) = (Progress::spinner("checking the source"), Instant::now() + *timeout);
     let response = loop {
-        let owner = Some(status.owner).filter(|it| *it >= 0);
-        let response =
-            client::mirrors::call(&mut cluster, owner, (operation::PROMOTE_MIRROR, &request), &action)
-                .await?;
+        let response = client::mirrors::promote(&mut cluster, &request).await?;
         match response.blockers.first() {
             Some(blocker) if !change.dry_run && Instant::now() < deadline => progress.set_message(blocker),
             _ => break response,
@@ -70,7 +68,21 @@ pub async fn promote(
             "cannot {action} yet; it continues to copy, and the topics stay read-only"
         )));
     }
+    let mut cluster = warn_of_members(cluster, &status).await;
     complete(&mut cluster, selection, *change, &status).await
+}
+
+/// Names the local groups that read the topics already. A member never fetches its synced offset again.
+async fn warn_of_members(cluster: ClusterClient, status: &MirrorStatus) -> ClusterClient {
+    let (mut brokers, topics) = (FanOut::sequential(cluster), topics_with(status, is_copying));
+    // A promotion needs no access to the groups.
+    let ids = Vec::from_iter(observe::listing(&mut brokers).await.unwrap_or_default().into_keys());
+    for id in description::consuming(&mut brokers.client, &ids, &topics).await.unwrap_or_default() {
+        print_note(format_args!(
+            "group '{id}' already has members here, which continue from their own positions"
+        ));
+    }
+    brokers.client
 }
 
 pub async fn fail_over(

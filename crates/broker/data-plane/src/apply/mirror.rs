@@ -43,9 +43,12 @@ fn truncate_log(partition: &Partition, offset: Offset) {
     state.replica.go_offline();
     let is_compacted = state.settings.topic.cleanup.compact;
     let Some(log) = &mut state.log else { return };
-    let (offset, end) = (log.safe_truncation(offset, is_compacted), log.end_offset());
-    tracing::warn!(partition = %partition.name, from = %end, to = %offset, "truncating a mirrored log to match its source");
-    if let Err(error) = log.truncate_follower(offset, end) {
+    let truncated = log.safe_truncation(offset, is_compacted).and_then(|offset| {
+        let end = log.end_offset();
+        tracing::warn!(partition = %partition.name, from = %end, to = %offset, "truncating a mirrored log to match its source");
+        log.truncate_follower(offset, end)
+    });
+    if let Err(error) = truncated {
         tracing::error!(partition = %partition.name, %error, "cannot truncate the log");
         state.fail();
     }

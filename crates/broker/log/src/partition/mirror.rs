@@ -8,6 +8,7 @@ use std::io::IoSlice;
 use model::{LeaderEpoch, Mutant, Offset, Timestamp, TopicId};
 use records::batch::{BatchHeader, BatchRef, patch, producer_reset};
 
+use crate::error::LogError;
 use crate::partition::{AppendError, Log};
 use crate::producers::TransactionEnd;
 
@@ -126,7 +127,13 @@ impl Log {
 
     /// Returns the offset to which a log must be truncated so that the records from `offset` on can be replaced. In the
     /// closed segments of a compacted log, those records may have superseded earlier values, which must be copied again.
-    pub fn safe_truncation(&self, offset: Offset, is_compacted: bool) -> Offset {
-        if is_compacted && offset < self.active_segment().base_offset { Offset::ZERO } else { offset }
+    /// An aborted transaction is removed whole, because the source may lack its marker.
+    pub fn safe_truncation(&mut self, mut offset: Offset, is_compacted: bool) -> Result<Offset, LogError> {
+        while offset > self.start_offset
+            && let Some(first) = self.aborted_between(offset, offset)?.iter().map(|it| it.first_offset).min()
+        {
+            offset = first;
+        }
+        Ok(if is_compacted && offset < self.active_segment().base_offset { Offset::ZERO } else { offset })
     }
 }

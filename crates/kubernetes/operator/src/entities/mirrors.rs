@@ -87,7 +87,7 @@ impl MirrorPass<'_, '_> {
             );
             return Err(Problem::error("TopicsReadOnly", message));
         }
-        self.send(None, (operation::DELETE_MIRROR, "delete"), MirrorRequest::default()).await?;
+        self.send((operation::DELETE_MIRROR, "delete"), MirrorRequest::default()).await?;
         self.item.changes.push("deleted the mirror".to_owned());
         Ok(())
     }
@@ -114,7 +114,7 @@ impl MirrorPass<'_, '_> {
             Some(_) if source.is_empty() && options.is_empty() => return Ok(()),
             Some(_) => ((operation::ALTER_MIRROR, "change"), "changed"),
         };
-        self.send(None, request, MirrorRequest { source, options, ..MirrorRequest::default() }).await?;
+        self.send(request, MirrorRequest { source, options, ..MirrorRequest::default() }).await?;
         self.item.status.details.secret_version = version;
         self.item.changes.push(format!("{change} the mirror"));
         Ok(())
@@ -129,19 +129,15 @@ impl MirrorPass<'_, '_> {
         };
         let topics = topics_with(&status, |it| state(it) == other);
         if !topics.is_empty() && desired != DesiredState::FailedOver {
-            self.send(None, request, MirrorRequest { topics, ..MirrorRequest::default() }).await?;
+            self.send(request, MirrorRequest { topics, ..MirrorRequest::default() }).await?;
             self.item.changes.push(format!("{change} the mirror"));
         }
         if desired.is_final() && (!status.is_closed || status.partitions.iter().any(is_copying)) {
-            let (node, request, change) = match desired {
-                DesiredState::Promoted => (
-                    Some(status.owner).filter(|it| *it >= 0),
-                    (operation::PROMOTE_MIRROR, "promote"),
-                    "promoted",
-                ),
-                _ => (None, (operation::FAIL_OVER_MIRROR, "fail over"), "failed over"),
+            let (request, change) = match desired {
+                DesiredState::Promoted => ((operation::PROMOTE_MIRROR, "promote"), "promoted"),
+                _ => ((operation::FAIL_OVER_MIRROR, "fail over"), "failed over"),
             };
-            let response = self.send(node, request, MirrorRequest::default()).await?;
+            let response = self.send(request, MirrorRequest::default()).await?;
             if !response.blockers.is_empty() {
                 return Err(Problem::in_progress("PromotionBlocked", response.blockers.join("; ")));
             }
@@ -165,14 +161,17 @@ impl MirrorPass<'_, '_> {
 
     async fn send(
         &mut self,
-        node: Option<i32>,
         (operation, verb): (i8, &str),
         request: MirrorRequest,
     ) -> Result<MirrorResponse, Problem> {
         let request = MirrorRequest { name: self.item.entity.kafka_name().to_owned(), ..request };
-        let sent =
-            mirrors::call(self.target.admin, node, (operation, &request), &format!("{verb} the mirror"))
-                .await;
+        let sent = match operation {
+            operation::PROMOTE_MIRROR => mirrors::promote(self.target.admin, &request).await,
+            _ => {
+                mirrors::call(self.target.admin, None, (operation, &request), &format!("{verb} the mirror"))
+                    .await
+            }
+        };
         sent.map_err(|error| kafka_problem(&error))
     }
 }

@@ -80,6 +80,9 @@ fn decide_change(view: &ControllerView<'_>, change: &MirrorChange, skipped: &mut
             let closed = (request.topics.is_empty() && !mirror.is_closed)
                 .then(|| Mirror { is_closed: true, ..Mirror::clone(mirror) });
             let topics = select(view.image, request)?;
+            if change.operation == operation::PROMOTE_MIRROR {
+                topics.iter().try_for_each(|(topic, _)| check_complete(view.image, topic))?;
+            }
             let may_lack_schemas = change.operation == operation::FAIL_OVER_MIRROR
                 && topics.iter().any(|(it, _)| it.name.as_str() == SCHEMAS_TOPIC);
             let reserved = schema_ids::skip_after_failover(view.image).filter(|_| may_lack_schemas);
@@ -233,6 +236,18 @@ fn resume(view: &ControllerView<'_>, request: &MirrorRequest) -> Records {
         records.extend((resumed != *mirrored).then(|| resumed.into()));
     }
     Ok(records)
+}
+
+/// Rejects a topic for which a leader has reported a loss. The broker that checked it may not have seen that yet.
+fn check_complete(image: &Image, topic: &Topic) -> Result<(), ApiError> {
+    let mut stored = topic.partitions().map(|(index, _)| image.mirrors().partition(topic.id, index));
+    match stored.all(|it| it.failure.is_empty() && it.missed_offsets == 0 && !it.needs_comparison) {
+        true => Ok(()),
+        false => Err(ApiError::new(
+            ErrorCode::PolicyViolation,
+            format_args!("Topic '{}' differs from its source. See `kastle mirrors describe`.", topic.name),
+        )),
+    }
 }
 
 fn check_truncation(image: &Image, topic: &Topic, has_leader: bool) -> Result<(), ApiError> {

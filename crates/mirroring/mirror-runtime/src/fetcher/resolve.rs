@@ -66,8 +66,6 @@ pub(super) async fn resolve(
             (_, start) => {
                 match find_divergence(source, partition, route, start.max(offsets.start)..offsets.end).await {
                     Ok(from) => {
-                        let from =
-                            if from < offsets.end { partition.handle.safe_truncation(from) } else { from };
                         reports.push(partition.report(report_kind::DIVERGED, from..offsets.end));
                         partition.fail(context, "");
                     }
@@ -84,18 +82,18 @@ pub(super) async fn resolve(
     Ok(())
 }
 
-/// Returns the first offset that is not known to have the source's record. `offsets` are those that both may have.
+/// Returns the first offset that must be replaced, or the end if there is none. `offsets` are those that both may have.
 async fn find_divergence(
     source: &mut Source,
     partition: &CopiedPartition,
     route: &Route,
     offsets: Range<Offset>,
 ) -> Result<Offset, String> {
-    let mut search = DivergenceSearch::new(offsets);
+    let (end, mut search) = (offsets.end, DivergenceSearch::new(offsets));
     while let Some(probe) = search.probe() {
         search.observe(&compare_once(source, (&partition.handle, route), probe, PROBE_BYTES).await?);
     }
-    Ok(search.result())
+    if search.result() < end { partition.handle.safe_truncation(search.result()).await } else { Ok(end) }
 }
 
 /// Returns the first offsets that can be copied. For an empty log, that depends on the mirror's start time.

@@ -138,7 +138,7 @@ fn a_failover_lowers_a_synced_offset_that_is_beyond_the_end() {
         await_offset(&sites.local, &group, "20").await;
         make_writable(&sites.local, operation::FAIL_OVER_MIRROR).await;
         write(&sites.local, &["b", "c"]).await;
-        await_offset(&sites.local, &group, "2").await;
+        await_offset(&sites.local, &group, "1").await;
         sites.stop().await;
     });
 }

@@ -204,6 +204,7 @@ fn offsets_of_the_sources_new_records_are_not_applied_to_the_old_ones() {
         let (mut sites, group) = (Sites::single(&[]).await, TestGroup::new("g"));
         group.commit(&sites.source, "t", &[(0, 0)]).await;
         let backup = mirror_with_backup(&sites).await;
+        eventually(async || group.offsets(&sites.local, "t", &[0]).await, |it| it == "0").await;
         restore(&mut sites, backup, &["X"]).await;
         group.commit(&sites.source, "t", &[(0, 3)]).await;
         await_partitions(&sites.local, |it| !it.failure.is_empty()).await;
@@ -354,6 +355,79 @@ fn a_source_that_has_lost_only_its_last_record_fails_the_partition() {
         sites.await_copy().await;
         restore(&mut sites, backup, &[]).await;
         assert_eq!(await_partitions(&sites.local, |it| !it.failure.is_empty()).await.diverged_at, 1);
+        sites.stop().await;
+    });
+}
+
+#[test]
+fn a_failback_keeps_records_aborted_whose_marker_the_source_lacks() {
+    run(async {
+        let sites = Sites::single(&[]).await;
+        let mut open = TxnProducer::new("p", TxnProtocol::V2);
+        open.init(&sites.source).await;
+        open.send(&sites.source, "t", 0, "aborted").await;
+        write(&sites.source, &["a"]).await;
+        // The copy starts after the transaction's record.
+        sites.mirror(&[("from.timestamp", &i64::MAX.to_string())]).await;
+        await_partitions(&sites.local, |it| it.end_offset == 2).await;
+        make_writable(&sites.local, operation::FAIL_OVER_MIRROR).await;
+        assert_eq!(open.end(&sites.source, false).await, ErrorCode::None);
+        open.wait_for_state(&sites.source, "CompleteAbort").await;
+        let back = Sites { source: sites.local, local: sites.source };
+        reverse(&back).await.expect("it is accepted");
+        assert_eq!(await_partitions(&back.local, |it| !it.needs_comparison).await.diverged_at, 0);
+        truncate(&back.local).await;
+        make_writable(&back.local, operation::PROMOTE_MIRROR).await;
+        assert!(!values(&back.local).await.contains("aborted"));
+        back.stop().await;
+    });
+}
+
+#[test]
+fn a_loss_that_is_found_during_a_promotion_blocks_it() {
+    for is_deleted in [true, false] {
+        run(async {
+            let mut sites = Sites::single(&[]).await;
+            let backup = mirror_with_backup(&sites).await;
+            change(&sites.local, operation::PAUSE_MIRROR).await;
+            if is_deleted {
+                write(&sites.source, &["e", "f"]).await;
+                delete_records(&sites.source.client(1).await, "t", 5, 1_000).await;
+            } else {
+                restore(&mut sites, backup, &["X", "Y"]).await;
+            }
+            change(&sites.local, operation::RESUME_MIRROR).await;
+            let response = call(&sites.local, operation::PROMOTE_MIRROR, named()).await;
+            assert!(!response.expect("a response").blockers.is_empty());
+            sites.stop().await;
+        });
+    }
+}
+
+#[test]
+fn a_promotion_needs_a_leader_that_has_seen_the_source_recently() {
+    run(async {
+        let sites = Sites::single(&[]).await;
+        sites.mirror(&[]).await;
+        change(&sites.local, operation::PAUSE_MIRROR).await;
+        sleep(Duration::from_secs(20)).await;
+        sites.source.network.partition("n1", "s1");
+        change(&sites.local, operation::RESUME_MIRROR).await;
+        let promote = async || {
+            client::mirrors::promote(&mut super::admin(&sites.local), &named())
+                .await
+                .expect("a response")
+                .blockers
+        };
+        let heal = async {
+            sleep(Duration::from_millis(500)).await;
+            sites.source.network.heal_partition("n1", "s1");
+        };
+        assert_eq!(
+            tokio::join!(promote(), heal).0,
+            ["the leader of t-0 has no recent contact with the source"]
+        );
+        eventually(promote, Vec::is_empty).await;
         sites.stop().await;
     });
 }

@@ -173,12 +173,15 @@ impl LeaderHandle {
     }
 
     /// Returns the offset from which the records must be replaced if they differ from `offset` on.
-    pub fn safe_truncation(&self, offset: Offset) -> Offset {
-        let state = self.partition.peek();
-        state
-            .log
-            .as_ref()
-            .map_or(offset, |log| log.safe_truncation(offset, state.settings.topic.cleanup.compact))
+    pub async fn safe_truncation(&self, offset: Offset) -> Result<Offset, String> {
+        let partition = self.partition.clone();
+        let find = move || {
+            let mut state = partition.write();
+            let is_compacted = state.settings.topic.cleanup.compact;
+            let log = state.log.as_mut().ok_or("the log is offline")?;
+            log.safe_truncation(offset, is_compacted).map_err(|error| error.to_string())
+        };
+        self.blocking().run(find).await
     }
 
     /// Whether `flush.messages` requires a sync now.
