@@ -25,7 +25,7 @@ const ASSIGN_INTERVAL: Duration = Duration::from_millis(250);
 const REPLICATION_WAIT: Duration = Duration::from_millis(10);
 /// The time after which key stores that could not be read are tried again.
 const OPEN_BACKOFF: Duration = Duration::from_secs(5);
-/// The time after which a fetch that has not failed is reported.
+/// The time after which a partition that neither succeeds nor fails is reported. A throttled fetch is late, or empty.
 const SLOW_FETCH: Duration = Duration::from_secs(40);
 
 /// A partition in one local leader epoch.
@@ -35,7 +35,7 @@ struct Copier {
     context: Arc<MirrorContext>,
     routes: Arc<Routes>,
     waiting: BTreeMap<Leadership, CopiedPartition>,
-    /// With the time at which each was handed to a fetcher.
+    /// With the time since which each is due.
     fetching: BTreeMap<Leadership, Instant>,
     /// `None` while the fetcher is busy.
     fetchers: BTreeMap<Address, Option<Fetcher>>,
@@ -166,8 +166,8 @@ impl Copier {
         let holding = self.fetchers.iter().filter(|(_, it)| it.as_ref().is_some_and(Fetcher::has_idle));
         let mut ready = BTreeMap::from_iter(holding.map(|(address, _)| (address.clone(), Vec::new())));
         for (leadership, route) in routed {
-            self.fetching.insert(leadership, now);
             let partition = self.waiting.remove(&leadership).expect("the partition is waiting");
+            self.fetching.insert(leadership, partition.retry_at);
             ready.entry(route.address.clone()).or_default().push((partition, route));
         }
         (ready, is_replicating)

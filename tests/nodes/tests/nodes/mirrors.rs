@@ -372,6 +372,21 @@ fn the_rate_limit_delays_the_copy_and_a_pause_stops_it() {
 }
 
 #[test]
+fn a_topic_that_is_created_during_a_promotion_blocks_it() {
+    run(async {
+        let sites = Sites::single(&[]).await;
+        sites.mirror(&[]).await;
+        let creation = async {
+            sleep(Duration::from_secs(1)).await;
+            create(&sites.source.client(1).await, "late", 1, 1, &[]).await;
+        };
+        let (response, ()) = tokio::join!(call(&sites.local, operation::PROMOTE_MIRROR, named()), creation);
+        assert!(response.expect("a response").blockers.concat().contains("topic 'late' has no copy"));
+        sites.stop().await;
+    });
+}
+
+#[test]
 fn a_promotion_waits_for_records_above_the_sources_high_watermark() {
     run(async {
         let local = Cluster::start_configured(1, 1, SINGLE).await;

@@ -29,6 +29,7 @@ pub(crate) struct CopiedPartition {
     pub(crate) pending_truncation: Option<i64>,
     /// A time at which the source had no tombstone yet that the local log needs and lacks.
     pub(crate) complete_at: i64,
+    /// The time of the last success, or the end of the backoff after a failure.
     pub(crate) retry_at: Instant,
     /// Whether the source is known to continue the local log.
     pub(super) is_verified: bool,
@@ -96,6 +97,7 @@ impl CopiedPartition {
     }
 
     pub(super) fn succeed(&mut self) {
+        self.retry_at = Instant::now();
         (self.is_verified, self.skip_to, self.failing_since, self.suspect_since) = (true, None, None, None);
     }
 

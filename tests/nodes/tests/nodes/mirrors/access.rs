@@ -108,11 +108,17 @@ fn each_missing_permission_is_named_and_no_secret_is_returned() {
         );
         let described = format!("{:?}", client::mirrors::describe(&mut admin, "").await.expect("a response"));
         assert!(described.contains("s1:9092") && !described.contains("al1ce"), "{described}");
+        allow(&mut admin, true, DESCRIBE_CONFIGS).await;
+        let hidden = client::mirrors::describe(&mut alice, "").await.expect("a response").remove(0);
+        assert!(
+            hidden.partitions.is_empty() && hidden.notes.concat().contains("topics are hidden"),
+            "{hidden:?}"
+        );
         // The promotion is the last chance to sync this.
         allow(&mut theirs, false, WRITE).await;
         let promoted =
             client::mirrors::call(&mut admin, None, (operation::PROMOTE_MIRROR, &named()), "act").await;
-        assert_eq!((promoted.map(|it| it.blockers), acls().await.len()), (Ok(Vec::new()), 4));
+        assert_eq!((promoted.map(|it| it.blockers), acls().await.len()), (Ok(Vec::new()), 5));
         local.stop_all().await;
         source.stop_all().await;
     });

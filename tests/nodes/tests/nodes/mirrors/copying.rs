@@ -166,3 +166,16 @@ fn an_idle_partition_stays_current_and_gets_a_record_at_once_with_or_without_a_f
         });
     }
 }
+
+#[test]
+fn a_rate_delays_the_copy_and_a_long_delay_is_reported() {
+    run(async {
+        let sites = Sites::single(&[]).await;
+        write(&sites.source, &[&"a".repeat(6_000), "b"]).await;
+        sites.mirror(&[("rate.bytes", "100")]).await;
+        let delayed = await_partitions(&sites.local, |it| it.error.contains("a fetch is delayed")).await;
+        assert_eq!(delayed.end_offset, 1);
+        await_partitions(&sites.local, |it| it.end_offset == 2 && it.error.is_empty()).await;
+        sites.stop().await;
+    });
+}
