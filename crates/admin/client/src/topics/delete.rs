@@ -83,7 +83,7 @@ pub async fn predict_deletion(
 
 /// Whether a deletion failed because of [`PROTECTION_KEY`]. The only other policy for deletions is that of mirrors.
 pub fn is_protected(error: &Error) -> bool {
-    error.code() == Some(ErrorCode::PolicyViolation) && !error.to_string().contains("`kastle mirrors ")
+    error.code() == Some(ErrorCode::PolicyViolation) && !error.to_string().contains("Mirror '")
 }
 
 fn check(result: &DeletableTopicResult) -> Result {
