@@ -11,8 +11,7 @@ const CHANGE: &str = "mirrors/change";
 
 #[test]
 fn a_mirror_is_listed_paused_and_promoted_by_a_user_who_may_alter_the_cluster() -> Result<()> {
-    let (source, local) =
-        (Cluster::start(ClusterSpec::new(1))?, TestCluster::start(Mode::Secured, 1, &[])?);
+    let (source, local) = (Cluster::start(ClusterSpec::new(1))?, TestCluster::start(Mode::Secured, 1, &[])?);
     for topic in ["a", "b"] {
         run(&["topics", "create", topic, "--partitions", "2", "-b", &source.bootstrap()])?;
     }
