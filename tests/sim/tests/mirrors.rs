@@ -19,6 +19,12 @@ fn each_mirror_is_a_prefix_of_its_source_or_has_failed() {
 }
 
 #[test]
+fn a_promotion_completes_after_a_controller_has_stored_only_its_ends() {
+    let options = RunOptions { length: Duration::from_secs(30), ..campaign(1).options };
+    assert_eq!(run(49, &options).violations, Vec::<String>::new());
+}
+
+#[test]
 fn a_mirror_replays_bit_for_bit() {
     let options = RunOptions { is_traced: true, ..campaign(1).options };
     let [first, second] = [(); 2].map(|()| run(1, &options).trace);

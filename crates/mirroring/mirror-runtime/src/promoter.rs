@@ -28,7 +28,13 @@ pub(crate) async fn run(context: Arc<MirrorContext>) {
         let mut preparations = Vec::new();
         for topic in promoting(&versioned.image, &context) {
             let mut led = context.node.data.leaders(topic);
-            led.retain(|it| versioned.image.mirrors().partition(topic, it.index()).promoted_end < 0);
+            let is_reported = |index| versioned.image.mirrors().partition(topic, index).promoted_end >= 0;
+            // A controller may have failed after it stored the last end, and before it stored the topic's state.
+            let lacks_state = versioned
+                .image
+                .topic_by_id(topic)
+                .is_some_and(|it| it.partitions().all(|(index, _)| is_reported(index)));
+            led.retain(|it| lacks_state || !is_reported(it.index()));
             preparations.extend(led.into_iter().map(|handle| prepare(context.clone(), topic, handle)));
         }
         let reports: Vec<_> = stream::iter(preparations).buffer_unordered(CONCURRENCY).collect().await;
