@@ -141,6 +141,14 @@ groups:
           summary: "Uploads from {{ $labels.instance }} to remote storage are stalled"
           remedy: Run `kastle cluster check`, which names the partitions, the cause and the fix.
 
+      - alert: KastleBalancerBlocked
+        expr: (kastle_balancer_problems > 0 and on (instance) kastle_balancer_state{mode="automatic"} == 1) or kastle_balancer_state{mode="automatic",state="paused"} == 1
+        for: 2h
+        labels: { severity: warning }
+        annotations:
+          summary: "The balancer on {{ $labels.instance }} is paused, or cannot repair a partition or relieve a disk"
+          remedy: Run `kastle balancer status`, which names the cause.
+
       - alert: KastleMirrorFailed
         expr: kastle_mirror_partitions{state="failed"} > 0 or kastle_mirror_missed_offsets > 0
         labels: { severity: critical }

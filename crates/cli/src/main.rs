@@ -74,6 +74,9 @@ enum Command {
     /// List, register, compare, delete and import the schemas of the built-in schema registry.
     #[command(subcommand)]
     Schemas(tools::schemas::Command),
+    /// Show and control the automatic balancing and repair of partitions.
+    #[command(subcommand)]
+    Balancer(tools::balancer::Command),
     /// Copy topics and group offsets from another cluster, for a migration or disaster recovery.
     #[command(subcommand, alias = "mirror")]
     Mirrors(tools::mirrors::Command),
@@ -180,6 +183,7 @@ fn main() -> ExitCode {
         Command::Produce(arguments) => produce::run(&arguments),
         Command::Consume(arguments) => consume::run(&arguments),
         Command::Schemas(command) => tools::schemas::run(command),
+        Command::Balancer(command) => tools::balancer::run(&command),
         Command::Mirrors(command) => tools::mirrors::run(command),
         Command::Perf(command) => tools::perf::run(command),
         Command::Groups(command) => groups::run(command),

@@ -1,5 +1,6 @@
 //! All cluster tests in one binary, so that one test can run while another waits for its nodes.
 
+mod balancer;
 mod monitoring;
 mod records;
 mod short;

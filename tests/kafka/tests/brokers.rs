@@ -50,6 +50,22 @@ fn documented_commands_grow_and_shrink_a_cluster_without_data_loss() -> Result<(
 }
 
 #[test]
+fn the_balancers_page_shows_the_actual_output() -> Result<()> {
+    let mut shell = one_node()?;
+    shell.check(include_str!("../../../docs/operations/balancer.md"))?;
+    assert_eq!(shell.run_command("kastle consume orders --from-beginning --exit-at-end | wc -l")?, "60000\n");
+    check_fails(
+        &mut shell,
+        "kastle configs set --broker 1 balancer.mode=off",
+        "can be set only for all brokers",
+    );
+    shell.run_command(
+        "kastle balancer mode recommend && kastle topics create more --replica-assignment 1,1,1",
+    )?;
+    await_output(&mut shell, "kastle doctor || true", "note: the balancer has a plan: 2 replica moves")
+}
+
+#[test]
 fn canceling_reassignments_aborts_the_plan() -> Result<()> {
     let mut shell = unbalanced_cluster()?;
     shell.run_command("kastle brokers throttle 1kB")?;

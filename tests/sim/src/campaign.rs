@@ -142,6 +142,7 @@ pub fn test_mutants(
             mutant: Some(mutant),
             schemas: campaign.options.schemas || REGISTRY_MUTANTS.contains(&mutant),
             mirror: campaign.options.mirror || MIRROR_MUTANTS.contains(&mutant),
+            balance: campaign.options.balance || BALANCER_MUTANTS.contains(&mutant),
             zookeeper,
             migration_faults,
             faults,
@@ -175,6 +176,14 @@ pub const MIRROR_MUTANTS: [Mutant; 5] = [
     Mutant::PromotionKeepsProducers,
     Mutant::PromotionForgetsTransactions,
     Mutant::PromotedBeforeCommit,
+];
+
+/// The mutants that only the balancer can expose.
+pub const BALANCER_MUTANTS: [Mutant; 4] = [
+    Mutant::MoveDropsSourceEarly,
+    Mutant::MoveIgnoresMode,
+    Mutant::MoveIgnoresRacks,
+    Mutant::MoveIgnoresOutage,
 ];
 
 /// Whether voter changes alone can expose the mutant, without any client.
@@ -389,6 +398,21 @@ pub fn mirror_minimums(seeds: u64) -> MinimumCoverage {
     MinimumCoverage {
         events: per_seed.iter().map(|&(event, rate)| (event, (rate * seeds as f64) as u64)).collect(),
         faults: PromotionStep::ALL.iter().filter(|_| seeds >= 10).map(ToString::to_string).collect(),
+        ..MinimumCoverage::default()
+    }
+}
+
+/// Like [`minimums`], for a campaign with the balancer.
+pub fn balancer_minimums(seeds: u64) -> MinimumCoverage {
+    let per_seed = [
+        (Event::ReplicaMoved, 5.0),
+        (Event::ReplicaRepaired, 2.0),
+        (Event::LeaderMoved, 2.0),
+        (Event::MoveCanceled, 0.2),
+        (Event::DirectoryMoved, 0.1),
+    ];
+    MinimumCoverage {
+        events: per_seed.iter().map(|&(event, rate)| (event, (rate * seeds as f64) as u64)).collect(),
         ..MinimumCoverage::default()
     }
 }

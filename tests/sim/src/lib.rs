@@ -2,6 +2,7 @@
 //! injected faults, and are checked after every step. A seed determines the whole run, which replays bit for
 //! bit.
 
+pub mod balancing;
 pub mod campaign;
 pub mod cluster;
 pub mod faults;

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use kastle_sim::campaign::{
-    Campaign, CampaignProgress, MutantResult, migration_minimums, minimums, mirror_minimums,
-    operator_minimums, schema_minimums, test_mutants,
+    Campaign, CampaignProgress, MutantResult, balancer_minimums, migration_minimums, minimums,
+    mirror_minimums, operator_minimums, schema_minimums, test_mutants,
 };
 use kastle_sim::faults::FaultKind;
 use kastle_sim::operator::OperatorAction;
@@ -47,6 +47,9 @@ struct Args {
     /// Mirror every cluster to a second one, and promote that.
     #[arg(long, conflicts_with_all = ["shares", "tiered", "idle", "zookeeper", "operator", "schemas"])]
     mirror: bool,
+    /// Run the balancer in automatic mode, and lose a broker for good in the end.
+    #[arg(long, conflicts_with_all = ["idle", "zookeeper", "operator", "schemas", "mirror"])]
+    balance: bool,
     /// Start every cluster in ZooKeeper mode, and migrate it live.
     #[arg(long, conflicts_with_all = ["shares", "tiered", "idle"])]
     zookeeper: bool,
@@ -126,6 +129,7 @@ fn campaign(args: &Args) -> Result<Campaign, String> {
             tiered: args.tiered,
             schemas: args.schemas,
             mirror: args.mirror,
+            balance: args.balance,
             is_idle: args.idle,
             is_traced: args.trace,
             ..RunOptions::default()
@@ -189,6 +193,7 @@ fn run_seeds(campaign: &Campaign, trace: bool) -> bool {
         RunOptions { operator: true, .. } => operator_minimums(report.seeds),
         RunOptions { schemas: true, .. } => schema_minimums(report.seeds),
         RunOptions { mirror: true, .. } => mirror_minimums(report.seeds),
+        RunOptions { balance: true, .. } => balancer_minimums(report.seeds),
         _ => minimums(report.seeds),
     };
     let shortfalls = match report.coverage.require(&required) {

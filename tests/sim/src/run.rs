@@ -25,8 +25,10 @@ use world::network::{self, SimNetwork};
 use world::store;
 use world::trace;
 
+use crate::balancing::Balancing;
 use crate::cluster::{Machine, MachineState, SimCluster};
 use crate::faults::{FaultKind, FaultLog, Nemesis};
+use crate::layout::DiskLayout;
 use crate::logs;
 use crate::migration::{Migration, MigrationFault};
 use crate::mirroring::{self, Standby};
@@ -74,6 +76,8 @@ pub struct RunOptions {
     pub schemas: bool,
     /// Whether a second cluster mirrors the first, and is promoted in the end.
     pub mirror: bool,
+    /// Whether the balancer is in automatic mode.
+    pub balance: bool,
     /// Whether the cluster starts in ZooKeeper mode and is migrated.
     pub zookeeper: bool,
     /// The faults of such a migration, or `None` to choose them from the seed.
@@ -99,6 +103,7 @@ impl Default for RunOptions {
             tiered: false,
             schemas: false,
             mirror: false,
+            balance: false,
             zookeeper: false,
             migration_faults: None,
             operator: false,
@@ -229,7 +234,10 @@ fn choose_spec(seed: u64, options: &RunOptions, rng: &mut fastrand::Rng) -> SimC
     if options.mirror {
         return spec.with_mirror();
     }
-    if options.operator || options.is_unconstrained() && SimClusterSpec::has_operator_by_default(seed) {
+    if options.balance {
+        spec = spec.with_balancer(rng);
+    } else if options.operator || options.is_unconstrained() && SimClusterSpec::has_operator_by_default(seed)
+    {
         spec = spec.with_operator(rng);
         spec.uses_trash = match &options.actions {
             Some(actions) => OperatorAction::use_only_trash(actions),
@@ -250,7 +258,10 @@ fn choose_spec(seed: u64, options: &RunOptions, rng: &mut fastrand::Rng) -> SimC
 
 /// Chooses the faults of a run that must not damage disks. For any other run, the nemesis chooses.
 fn choose_faults(spec: &SimClusterSpec, rng: &mut fastrand::Rng) -> Option<Vec<FaultKind>> {
-    let is_lossless = spec.zookeeper.is_some() || spec.has_operator || spec.has_registry;
+    let is_lossless = spec.zookeeper.is_some()
+        || spec.has_operator
+        || spec.has_registry
+        || spec.layout != DiskLayout::default();
     let mut kinds = is_lossless.then(|| FaultKind::random_lossless_subset(rng))?;
     if spec.has_registry {
         kinds.extend(FaultKind::SCHEMA_FAULTS.into_iter().filter(|_| rng.bool()));
@@ -366,6 +377,11 @@ impl SimRun {
             true => Vec::new(),
             false => self.workload.start(&stop),
         };
+        let balancing = self
+            .cluster
+            .spec
+            .balances
+            .then(|| Balancing::start(self.seed, &self.cluster, &self.monitor, &self.workload));
         sleep(WARM_UP).await;
         match (&mut self.migration, &mut self.standby) {
             (Some(migration), _) => Box::pin(migration.run(&mut self.nemesis, self.length)).await,
@@ -373,6 +389,13 @@ impl SimRun {
             _ => self.nemesis.run(Instant::now() + self.length).await,
         }
         self.give_up_lost_partitions().await;
+        if let Some(balancing) = balancing {
+            Box::pin(
+                balancing
+                    .complete(async || self.await_healthy(CONVERGE_TIMEOUT, "a balancing cluster").await),
+            )
+            .await;
+        }
         let is_healthy = self.await_healthy(CONVERGE_TIMEOUT, "a healed cluster").await;
         stop.set();
         for client in clients {

@@ -63,6 +63,10 @@ const TIERING: &str = "remote.log.storage.system.enable=true\nremote.log.storage
 /// A change of the retention takes effect soon.
 const RETENTION_CHECKS: &str = "log.retention.check.interval.ms=1000\n";
 
+/// The balancer reacts within seconds to the slightest imbalance, so that moves coincide with all faults.
+const BALANCING: &str = "balancer.mode=automatic\nbalancer.window.ms=1800\nbalancer.broker.timeout.ms=3000\n\
+    balancer.imbalance.min.bytes=100\nbalancer.imbalance.min.bytes.per.second=100\nbalancer.disk.threshold.percent=1\n\
+    balancer.max.bytes.per.second=20000\n";
 /// The host name of the ZooKeeper ensemble.
 pub const ZOOKEEPER_HOST: &str = "zk";
 
@@ -146,6 +150,10 @@ pub struct SimClusterSpec {
     pub has_operator: bool,
     /// Whether that operator deletes and restores records, and does nothing else.
     pub uses_trash: bool,
+    /// Whether the balancer is in automatic mode. Otherwise it is off.
+    pub balances: bool,
+    /// The number of racks, or 0 if the brokers have none.
+    pub racks: i32,
     /// Whether this is the second cluster of a run, which mirrors the first.
     pub is_standby: bool,
     /// The initial directories of every node.
@@ -183,6 +191,8 @@ impl SimClusterSpec {
             has_registry: false,
             has_operator: false,
             uses_trash: false,
+            balances: false,
+            racks: 0,
             is_standby: false,
             layout: DiskLayout::default(),
             links: LinkQuality {
@@ -234,6 +244,23 @@ impl SimClusterSpec {
         let (has_default_timeouts, is_dynamic, shares, tiered, removes_logs, has_slow_links) =
             Default::default();
         Self { has_default_timeouts, is_dynamic, shares, tiered, removes_logs, has_slow_links, ..self }
+    }
+
+    /// Returns this cluster with the balancer, and with two brokers that the quorum can do without.
+    pub fn with_balancer(self, rng: &mut fastrand::Rng) -> Self {
+        let is_plain = self.is_dynamic || self.removes_logs || rng.u8(..3) > 0;
+        let layout = if is_plain { DiskLayout::default() } else { DiskLayout::random(rng) };
+        let racks = [0, 2, 3][rng.usize(..3)];
+        Self {
+            voters: 3,
+            nodes: 5,
+            has_default_timeouts: false,
+            has_slow_links: false,
+            balances: true,
+            racks,
+            layout,
+            ..self
+        }
     }
 
     /// Returns this cluster in ZooKeeper mode, without the features that need the quorum.
@@ -304,7 +331,7 @@ impl SimClusterSpec {
         let key = if self.is_dynamic { "bootstrap.servers" } else { "voters" };
         let text = format!(
             "process.roles=controller\nnode.id={id}\nlog.dirs=/data\nlisteners=CONTROLLER://{}:{port}\n\
-             controller.listener.names=CONTROLLER\ncontroller.quorum.{key}={}\n",
+             controller.listener.names=CONTROLLER\ncontroller.quorum.{key}={}\nbalancer.mode=off\n",
             Self::host(id),
             servers.join(",")
         );
@@ -358,6 +385,9 @@ impl SimClusterSpec {
         let retention = if self.has_operator && !self.tiered { RETENTION_CHECKS } else { "" };
         let splitting = if self.splits { SPLITTING } else { "" };
         let registry = if self.has_registry { "schema.registry.listener=:8081\n" } else { "" };
+        let balancing = if self.balances { BALANCING } else { "balancer.mode=off\n" };
+        let rack =
+            id.get().checked_rem(self.racks).map(|rack| format!("broker.rack={rack}\n")).unwrap_or_default();
         let (zookeeper, dirs) = (self.zookeeper_config(id), layout.properties());
         let text = format!(
             "process.roles={roles}\nnode.id={id}\n{dirs}listeners={listeners}\n\
@@ -371,7 +401,7 @@ impl SimClusterSpec {
              transaction.state.log.num.partitions=1\ntransaction.state.log.replication.factor=3\n\
              transaction.abort.timed.out.transaction.cleanup.interval.ms=1000\n\
              group.initial.rebalance.delay.ms=100\n{splitting}{compacting}{sharing}{tiering}{retention}{registry}\
-             {zookeeper}"
+             {zookeeper}{balancing}{rack}"
         );
         let properties = Properties::parse("sim.properties", text.as_bytes()).expect("well-formed");
         NodeConfig::from_properties(&properties).unwrap_or_else(|error| panic!("{error}"))

@@ -1,6 +1,7 @@
 //! All simulation tests in one binary, so that a test that runs its seeds sequentially does not leave the
 //! other cores idle.
 
+mod balancer;
 mod invariants;
 mod kinds;
 mod migration;

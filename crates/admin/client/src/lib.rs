@@ -24,6 +24,7 @@ pub mod produce;
 pub mod schemas;
 
 // Topics, groups and transactions.
+pub mod balancer;
 pub mod configs;
 pub mod groups;
 pub mod mirrors;

@@ -5,6 +5,7 @@
 export const SECTIONS = [
   { path: "/", label: "Overview", icon: "overview" },
   { path: "/brokers", label: "Brokers", icon: "brokers" },
+  { path: "/balancer", label: "Balancer", icon: "activity" },
   { path: "/topics", label: "Topics", icon: "topics" },
   { path: "/subjects", label: "Subjects", icon: "subjects" },
   { path: "/groups", label: "Groups", icon: "groups" },
@@ -29,6 +30,7 @@ export const ROUTES = [
   { path: "/groups", section: "/groups", load: async () => (await import("./pages/groups.js")).GroupsPage },
   { path: "/group", section: "/groups", load: async () => (await import("./pages/groups.js")).GroupPage },
   { path: "/transactions", section: "/transactions", load: async () => (await import("./pages/transactions.js")).TransactionsPage },
+  { path: "/balancer", section: "/balancer", load: async () => (await import("./pages/balancer.js")).BalancerPage },
   { path: "/mirrors", section: "/mirrors", load: async () => (await import("./pages/mirrors.js")).MirrorsPage },
   { path: "/access", section: "/access", load: async () => (await import("./pages/access.js")).AccessPage },
   { path: "/trash", section: "/trash", load: async () => (await import("./pages/trash.js")).TrashPage },

@@ -1,6 +1,7 @@
 //! The router of the JSON API. `docs/reference/console-api.md` describes every route, and a test compares the two.
 
 mod access;
+mod balancer;
 mod groups;
 mod history;
 mod mirrors;
@@ -27,6 +28,7 @@ pub(crate) fn router(console: Console) -> Router {
         .merge(groups::routes())
         .merge(transactions::routes())
         .merge(mirrors::routes())
+        .merge(balancer::routes())
         .merge(access::routes())
         .merge(trash::routes())
         .merge(history::routes())

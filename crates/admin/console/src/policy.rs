@@ -10,7 +10,7 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Capability {
     /// Data that the metrics do not have: configs, ACLs, users, quotas, group members, transactions, subjects,
-    /// mirrors, the trash, history and logs.
+    /// mirrors, the balancer, the trash, history and logs.
     Details,
     /// The keys, values and headers of records.
     Records,

@@ -5,6 +5,7 @@
 
 mod addresses;
 mod availability;
+mod balancer;
 mod clocks;
 mod mirrors;
 mod observation;
@@ -20,6 +21,7 @@ mod tests;
 mod versions;
 
 pub use availability::{BrokerState, QuorumHealth};
+pub use balancer::plan_summary;
 pub use clocks::ClockOffset;
 pub use observation::{
     AddressObservation, AddressOutcome, ClusterObservation, CommitBeyondEnd, LogDirObservation,
@@ -46,6 +48,7 @@ pub fn diagnose(cluster: &ClusterObservation, thresholds: &Thresholds) -> Health
     settings::check(cluster, &mut report);
     schema_registry::check(cluster, &mut report);
     mirrors::check(cluster, &mut report);
+    balancer::check(cluster, &mut report);
     report.problems.sort_by_key(|problem| (problem.severity, problem.check));
     report
 }

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use chrono::{DateTime, SecondsFormat};
+pub(crate) use config::units::format_millis as duration;
 
 /// The number of names that one message lists.
 const NAMES_MAX: usize = 5;
@@ -31,22 +32,9 @@ pub(crate) fn time(millis: i64) -> String {
     time.map_or_else(|| millis.to_string(), |time| time.to_rfc3339_opts(SecondsFormat::Secs, true))
 }
 
-/// Formats a duration in the largest unit that keeps it precise enough: `2.5 s`, `10 min`, `3 days`.
-pub(crate) fn duration(millis: u64) -> String {
-    match millis as f64 / 1_000.0 {
-        seconds @ ..120.0 => format!("{seconds:.1} s"),
-        seconds @ ..7_200.0 => format!("{:.0} min", seconds / 60.0),
-        seconds @ ..172_800.0 => format!("{:.0} h", seconds / 3_600.0),
-        seconds => format!("{:.0} days", seconds / 86_400.0),
-    }
-}
-
 /// Formats a size in decimal units: `1.5 GB`.
 pub(crate) fn size(bytes: i64) -> String {
-    const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
-    let power = bytes.max(1).ilog10() / 3;
-    let decimals = usize::from(power > 0);
-    format!("{:.decimals$} {}", bytes as f64 / 1000_i64.pow(power) as f64, UNITS[power as usize])
+    config::units::format_bytes(bytes.max(0).unsigned_abs())
 }
 
 /// Formats `host:port`, with brackets around an IPv6 address.

@@ -163,6 +163,7 @@ impl Endpoints {
             shares: self.node.shares(),
             registry: self.node.schema_registry().map(|it| it.inspect()).unwrap_or_default(),
             mirrors: self.node.mirrors(),
+            balancer: self.node.balancer(),
             quorum: self.node.describe_quorum().await,
             dirs: self.log_dirs().await,
             process: os::read_stats(),

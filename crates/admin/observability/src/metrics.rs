@@ -4,6 +4,7 @@
 //! exporter, and committed offsets and lag use the names from `kafka_exporter`, so that existing dashboards and alerts
 //! work. All other names start with `kastle_`, except for the standard `process_` metrics.
 
+mod balancer;
 mod cluster;
 mod consumer_lag;
 mod log_maintenance;
@@ -33,9 +34,9 @@ use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::registry::Registry;
 use server::{
-    ClientMetricsStats, CommittedOffset, ConsumerLag, GroupsInspection, LogMetricsInspection,
-    MirrorInspection, NodeInspection, QuorumDescription, RegistryInspection, ReplicationInspection,
-    RequestInspection, SharesInspection, TrafficByTopic,
+    BalancerInspection, ClientMetricsStats, CommittedOffset, ConsumerLag, GroupsInspection,
+    LogMetricsInspection, MirrorInspection, NodeInspection, QuorumDescription, RegistryInspection,
+    ReplicationInspection, RequestInspection, SharesInspection, TrafficByTopic,
 };
 
 pub(crate) use crate::metrics::points::OtlpMetrics;
@@ -77,6 +78,7 @@ pub(crate) struct Scrape {
     pub(crate) shares: SharesInspection,
     pub(crate) registry: RegistryInspection,
     pub(crate) mirrors: Vec<MirrorInspection>,
+    pub(crate) balancer: Option<BalancerInspection>,
     pub(crate) dirs: Vec<LogDirSpace>,
     pub(crate) process: ProcessStats,
 }
@@ -126,6 +128,9 @@ impl Scrape {
         cluster::quorum(&inspection, self.quorum.as_ref(), &mut writer)?;
         if inspection.quorum.log.is_some() {
             cluster::controller(&inspection, self.replication.unclean_elections, &mut writer)?;
+        }
+        if let Some(inspection) = &self.balancer {
+            balancer::balancer(inspection, &mut writer)?;
         }
         requests::requests(&self.requests, &recent, &mut writer)?;
         requests::connections(&self.connections, recent.idle(self.busy), &mut writer)?;

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line};
 use crate::progress::Progress;
-use crate::{output, units};
+use crate::{balancer, output, units};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -100,6 +100,7 @@ fn print_report(cluster: &ClusterObservation, report: &HealthReport, ignored: us
             if nodes.is_empty() { String::new() } else { format!(" on node {}", output::list(nodes)) };
         print_line(format_args!("not checked: {}{place}: {reason}", checks.join(", ")))?;
     }
+    cluster.balancer.iter().filter_map(balancer::doctor_note).try_for_each(print_line)?;
     let found = match report.problems.len() {
         0 => "no problems".to_owned(),
         count => output::count(count, "problem"),
@@ -140,6 +141,6 @@ fn to_json(cluster_id: &str, cluster: &ClusterObservation, report: &HealthReport
     json!({
         "clusterId": cluster_id, "status": status, "nodes": cluster.nodes.iter().map(node).collect::<Value>(),
         "problems": report.problems.iter().map(problem).collect::<Value>(), "ignored": ignored,
-        "skipped": report.skipped.iter().map(skipped).collect::<Value>(),
+        "skipped": report.skipped.iter().map(skipped).collect::<Value>(), "balancer": cluster.balancer.as_ref().map(balancer::to_json),
     })
 }

@@ -5,6 +5,7 @@
 //! for invalid arguments or configuration, and 3 if the cluster is unreachable.
 
 pub mod acls;
+pub mod balancer;
 pub mod brokers;
 pub mod change;
 pub mod client_config;

@@ -8,6 +8,7 @@
 //! is a hosted partition, because checkpoints are written from those.
 
 mod backlog;
+mod balancer;
 mod mirror;
 mod new_replica;
 mod removal;
@@ -26,6 +27,7 @@ use model::{LeaderEpoch, Offset, PartitionIndex, TopicPartition, is_internal_top
 use replica::{PartitionAssignment, RoleTransition};
 
 use crate::apply::backlog::{CreationRound, LogDirBacklog};
+use crate::apply::balancer::IncomingMoves;
 use crate::apply::new_replica::{NewReplica, has_other_topic_id, open_partition};
 use crate::apply::removal::{RemovalKind, RemovedLog};
 use crate::apply::restore::RestoreSource;
@@ -61,6 +63,7 @@ pub struct MetadataApplier {
     backlog: LogDirBacklog,
     /// The replicas that are offline because a restore in place failed.
     unrestored: BTreeSet<PartitionKey>,
+    incoming: IncomingMoves,
 }
 
 impl MetadataApplier {
@@ -84,7 +87,7 @@ impl MetadataApplier {
             }
         }
         let moving = loaded.iter().filter_map(|(name, log)| Some((name.clone(), log.moving_to?))).collect();
-        let (versioned, backlog, unrestored) = Default::default();
+        let (versioned, backlog, unrestored, incoming) = Default::default();
         Self {
             plane,
             fetchers,
@@ -97,6 +100,7 @@ impl MetadataApplier {
             versioned,
             backlog,
             unrestored,
+            incoming,
         }
     }
 
@@ -140,6 +144,7 @@ impl MetadataApplier {
         let (urgent, queued): (Vec<PartitionKey>, Vec<PartitionKey>) =
             new_replicas.into_iter().partition(|key| is_first || is_internal(key));
         self.create(CreationRound { completed: urgent.clone(), create: urgent }).await;
+        self.incoming.apply(&self.plane, &self.settings, image, changes);
         self.vanished.clear();
         self.plane.dirs.space.set_trash_min_free(min_free);
         self.backlog.add(&queued);
@@ -427,9 +432,10 @@ impl MetadataApplier {
                 let disks = &self.plane.dirs.space;
                 // All directories may be cordoned before the controller learns of it.
                 let load = |&dir: &usize| (disks.is_cordoned(dir), disks.level(dir), self.dir_counts[dir]);
-                let emptiest = online_dirs.min_by_key(load).unwrap_or(0);
-                self.dir_counts[emptiest] += 1;
-                emptiest
+                let planned = registration.and_then(|it| balancer::target_dir(&self.plane, it));
+                let dir = planned.or_else(|| online_dirs.min_by_key(load)).unwrap_or(0);
+                self.dir_counts[dir] += 1;
+                dir
             }
         };
         let path = self.plane.dirs.all[dir].0.join(name.to_string());
@@ -514,6 +520,7 @@ impl MetadataApplier {
             };
             let mut state = partition.write();
             let (node, is_tiered) = (&self.plane.options.node, state.settings.topic.remote.is_enabled);
+            state.is_handing_over = balancer::is_handing_over(registration, *node);
             state.remote.observe_restore(registration.restore(), is_tiered);
             if let Some(log) = &mut state.log {
                 let is_in_isr = registration.leader.is_some() && registration.isr.contains(node);

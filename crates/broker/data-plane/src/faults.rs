@@ -118,6 +118,14 @@ impl DataPlane {
     }
 }
 
+/// Whether the replica's log is known or suspected to be incomplete, so that a copy of it would be too.
+pub(crate) fn may_lack_records(state: &PartitionState) -> bool {
+    use FaultKind::{Corrupt, Offline, SegmentMissing, Superseded, TieringUnset};
+    faults(state)
+        .iter()
+        .any(|(kind, ..)| matches!(kind, Offline | Corrupt | SegmentMissing | Superseded | TieringUnset))
+}
+
 fn faults(state: &PartitionState) -> Vec<(FaultKind, String, Option<Offset>)> {
     let Some(log) = &state.log else {
         return vec![match &state.faults.unopened {

@@ -19,6 +19,7 @@ mod apply;
 mod deletion_gate;
 mod faults;
 mod inspect;
+mod load_report;
 mod maintenance;
 mod options;
 mod partitions;

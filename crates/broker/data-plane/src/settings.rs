@@ -306,6 +306,11 @@ impl SettingsResolver {
         throttles.remote_reads.set_rate(now, rate("remote.log.manager.fetch.max.bytes.per.second"));
     }
 
+    /// Returns the current `balancer.max.bytes.per.second`.
+    pub fn balancer_rate(&self, image: &Image) -> u64 {
+        self.number(image, config::BALANCER_RATE).map_or(0, i64::unsigned_abs)
+    }
+
     /// Returns the current `remote.log.manager.copier.thread.pool.size` and `remote.log.reader.threads`.
     pub fn remote_threads(&self, image: &Image) -> [usize; 2] {
         let keys = ["remote.log.manager.copier.thread.pool.size", "remote.log.reader.threads"];

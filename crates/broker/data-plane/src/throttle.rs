@@ -9,7 +9,7 @@
 //! while it is being added. `*`, which only operators set, always applies.
 //!
 //! `replica.move.max.bytes.per.second` needs no lists: it limits what this broker fetches for all replicas
-//! that are being added to it.
+//! that are being added to it. `balancer.max.bytes.per.second` also applies to those that the balancer adds.
 
 use std::collections::BTreeSet;
 use std::sync::PoisonError;
@@ -48,6 +48,8 @@ pub struct Throttles {
     pub added: Throttle,
     /// Bytes copied between log directories.
     pub moves: Throttle,
+    /// Bytes copied for the balancer's moves to this broker. It has a rate only while there are any.
+    pub balancer: Throttle,
     /// Bytes uploaded to the remote storage.
     pub uploads: Throttle,
     /// Bytes downloaded for consumers.
@@ -63,6 +65,7 @@ impl Throttles {
             follower: new(),
             added: new(),
             moves: new(),
+            balancer: new(),
             uploads: new(),
             remote_reads: new(),
         }
@@ -82,6 +85,13 @@ impl Throttle {
             *bucket = TokenBucket { rate, balance: 0, filled_at: now };
             bucket.balance = bucket.capacity();
         }
+    }
+
+    /// Changes the rate, and keeps the balance. Frequent changes thus allow no additional bursts.
+    pub fn adjust_rate(&self, now: Millis, rate: Option<u64>) {
+        let mut bucket = self.lock();
+        bucket.fill(now);
+        bucket.rate = rate;
     }
 
     /// Whether a rate is set.

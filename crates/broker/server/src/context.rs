@@ -11,6 +11,7 @@ use cluster_link::{
     BrokerConnections, BrokerState, ControllerHandle, ControllerLink, ControllerLocation, PublishedMetadata,
 };
 use config::NodeConfig;
+use controller_runtime::BalancerInspection;
 use coordinator_runtime::groups::GroupCoordinator;
 use coordinator_runtime::internal_topics::InternalTopics;
 use coordinator_runtime::shares::ShareCoordinator;
@@ -131,6 +132,8 @@ pub struct ControllerComponents {
     pub quorum: Quorum,
     /// The handle of the controller loop.
     pub handle: ControllerHandle,
+    /// The state of the balancer, while this controller is the active one.
+    pub balancer: watch::Receiver<Option<BalancerInspection>>,
     /// The advertised controller address.
     pub address: Option<(String, u16)>,
     /// The SCRAM credentials to use until this node receives newly committed metadata.

@@ -82,6 +82,11 @@ impl InspectionChanges {
 }
 
 impl Node {
+    /// Returns the state of the balancer, if this node is the active controller.
+    pub fn balancer(&self) -> Option<crate::BalancerInspection> {
+        self.context().controller.get()?.balancer.borrow().clone()
+    }
+
     /// Returns the state of each mirror on this broker.
     pub fn mirrors(&self) -> Vec<crate::MirrorInspection> {
         self.shared_context().mirrors().map(|it| it.inspect()).unwrap_or_default()

@@ -35,6 +35,7 @@ mod server;
 mod user_access;
 
 pub use cluster_link::{RegistrationState, VersionedImage};
+pub use controller_runtime::BalancerInspection;
 pub use data_plane::{AppendTiming, BatchTrace, BatchTraceEvent, FetchRecipient, TraceStage};
 pub use data_plane::{
     CleanerBacklog, CleanerInspection, LogInspection, LogMetricsInspection, PartitionInspection,

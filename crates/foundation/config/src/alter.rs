@@ -297,6 +297,7 @@ pub fn broker(changed: &Overrides, for_all: bool) -> Result<(), AlterError> {
         return Err(AlterError::NotPerListener(names));
     }
     for (name, text) in changed {
+        crate::balancer::check_change(name, for_all)?;
         if let Some(key) = find(table::without_listener(name)) {
             key.parse(text).map_err(AlterError::BrokerValue)?;
         }

@@ -7,6 +7,7 @@
 //! `keys.txt` is the only list of keys. This crate reads no file, environment variable or clock itself.
 
 pub mod alter;
+mod balancer;
 mod bounds;
 mod cleaner;
 mod client_metrics;
@@ -49,6 +50,7 @@ pub mod units;
 mod unsupported;
 mod warnings;
 
+pub use balancer::{BALANCER_MODE, BALANCER_RATE, BalancerConfig, BalancerMode};
 pub use cleaner::CleanerConfig;
 pub use client_metrics::{ClientAttribute, ClientMetricsConfig};
 pub use connections::ConnectionLimits;

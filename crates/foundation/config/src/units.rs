@@ -66,6 +66,24 @@ impl ConfigUnit {
     }
 }
 
+/// Formats a size in decimal units: `1.5 GB`.
+pub fn format_bytes(bytes: u64) -> String {
+    const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
+    let power = bytes.max(1).ilog10() / 3;
+    let decimals = usize::from(power > 0);
+    format!("{:.decimals$} {}", bytes as f64 / 1000_u64.pow(power) as f64, UNITS[power as usize])
+}
+
+/// Formats a duration in the largest unit that keeps it precise enough: `2.5 s`, `10 min`, `3 days`.
+pub fn format_millis(millis: u64) -> String {
+    match millis as f64 / 1_000.0 {
+        seconds @ ..120.0 => format!("{seconds:.1} s"),
+        seconds @ ..7_200.0 => format!("{:.0} min", seconds / 60.0),
+        seconds @ ..172_800.0 => format!("{:.0} h", seconds / 3_600.0),
+        seconds => format!("{:.0} days", seconds / 86_400.0),
+    }
+}
+
 /// Converts a duration or size in the value of a config or quota `key` to the number that Kafka expects. Returns
 /// the number and its meaning in words, or `None` if the value has no unit to convert.
 pub fn convert(key: &str, value: &str) -> Result<Option<(String, String)>, String> {

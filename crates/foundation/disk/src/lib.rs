@@ -107,6 +107,10 @@ pub trait Disk: Send + Sync + 'static {
     fn file_id(&self, _path: &Path) -> Option<u128> {
         None
     }
+    /// Returns a number that identifies the file system of `path`, if it is known.
+    fn device_id(&self, _path: &Path) -> Option<u64> {
+        None
+    }
     /// Locks the file at `path`, creating it if necessary. Fails with `WouldBlock` if another process holds
     /// the lock.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DirLock>>;

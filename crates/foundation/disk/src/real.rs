@@ -204,6 +204,11 @@ impl Disk for RealDisk {
         Some(created.unwrap_or_default().as_nanos() << u64::BITS | u128::from(metadata.ino()))
     }
 
+    fn device_id(&self, path: &Path) -> Option<u64> {
+        let _call = Call::begin();
+        Some(fs::metadata(path).ok()?.dev())
+    }
+
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DirLock>> {
         let file = retry_on_emfile(|| File::options().write(true).create(true).truncate(false).open(path))?;
         os::lock(&file)?;

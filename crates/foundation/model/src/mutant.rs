@@ -177,11 +177,19 @@ pub enum Mutant {
     PromotionForgetsTransactions,
     /// A partition is reported as promoted before its followers have the end of the mirrored records.
     PromotedBeforeCommit,
+    /// The balancer removes a replica before the new one is in sync.
+    MoveDropsSourceEarly,
+    /// The balancer starts moves although it only recommends them.
+    MoveIgnoresMode,
+    /// The balancer evens out the load without regard to racks.
+    MoveIgnoresRacks,
+    /// The balancer repairs partitions although many brokers are missing.
+    MoveIgnoresOutage,
 }
 
 impl Mutant {
     /// All mutants.
-    pub const ALL: [Self; 84] = [
+    pub const ALL: [Self; 88] = [
         Self::PartitionSyncSkipped,
         Self::QuorumSyncSkipped,
         Self::VoteNotPersisted,
@@ -266,6 +274,10 @@ impl Mutant {
         Self::PromotionKeepsProducers,
         Self::PromotionForgetsTransactions,
         Self::PromotedBeforeCommit,
+        Self::MoveDropsSourceEarly,
+        Self::MoveIgnoresMode,
+        Self::MoveIgnoresRacks,
+        Self::MoveIgnoresOutage,
     ];
 
     /// Whether this mutant is planted on the current thread.

@@ -47,6 +47,8 @@ private_tags! {
         "StreamsGroupDescribeRequest",
         "StreamsGroupDescribeResponse.DescribedGroup",
     ];
+    /// Requests the status of the balancer in place of the reassignments, and returns it.
+    BALANCER_STATUS: i32 = 0x4b42 in ["ListPartitionReassignmentsRequest", "ListPartitionReassignmentsResponse"];
     /// A restore or a purge. Its request is one that brokers forward to the active controller.
     TRASH_CHANGE: i32 = 0x4b54 in ["DeleteTopicsRequest"];
     /// A change of a mirror, carried in the same way.
@@ -114,6 +116,8 @@ private_tags! {
     UNCLEAN_EPOCH: u32 = 9004 in ["PartitionRecord"];
     /// A restore of the partition from the trash.
     PARTITION_RESTORE: u32 = 9005 in ["PartitionRecord", "PartitionChangeRecord"];
+    /// The balancer's last move of the partition.
+    BALANCER_MOVE: u32 = 9006 in ["PartitionRecord", "PartitionChangeRecord"];
     /// The Raft position of a snapshot (`quorum/src/snapshot/file.rs`).
     SNAPSHOT_POSITION: u32 = 10_000 in ["SnapshotHeaderRecord"];
 }

@@ -102,6 +102,8 @@ pub mod operation {
     pub const SYNC_MIRROR: i8 = 49;
     /// Has the controller store leaders' reports. Only a `MirrorChange` has it.
     pub const REPORT_MIRROR: i8 = 50;
+    /// Returns a broker's disks, and the size and traffic of its replicas.
+    pub const REPORT_LOAD: i8 = 60;
 }
 
 /// The values of [`MirrorReport::kind`].
@@ -196,6 +198,18 @@ impl MirrorChange {
 }
 
 impl SchemaIdReservation {
+    /// Encodes the tagged field.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        to_bytes(self)
+    }
+
+    /// Decodes the tagged field.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, DecodeError> {
+        Self::decode(VERSION, bytes)
+    }
+}
+
+impl BalancerStatus {
     /// Encodes the tagged field.
     pub fn to_bytes(&self) -> Vec<u8> {
         to_bytes(self)

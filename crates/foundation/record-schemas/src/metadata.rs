@@ -7,6 +7,7 @@
 //! An unknown type or version is an error and is never skipped, because a node that skipped a record would have
 //! different metadata than its peers.
 
+mod balancer;
 mod cause;
 mod level;
 mod mirrors;
@@ -21,6 +22,7 @@ use crate::codec::{
     DecodeError, EncodeError, Float64, Form, Message, NullableStruct, Reader, Tags, Wire, get_null_from,
     put_null_from, put_varint,
 };
+pub use balancer::MoveKind;
 pub use cause::ChangeCause;
 pub use level::MetadataVersion;
 pub use mirrors::MirrorState;

@@ -44,8 +44,12 @@ pub struct KastleSpec {
     pub stopped: bool,
     /// Deletes the volumes when the cluster is deleted. Otherwise a new cluster with the same name adopts them.
     pub delete_volumes: bool,
-    /// Moves partitions to new brokers after a pool has grown.
+    /// Moves partitions to new brokers after a pool has grown. With an `Automatic` balancer, that does it instead.
     pub rebalance: bool,
+    /// The mode of the cluster's balancer, which repairs partitions, relieves disks and evens out the load. Without it, the
+    /// operator does not manage the mode, whose default is `Recommend`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub balancer: Option<Balancer>,
     /// Groups of nodes with the same roles, resources and storage.
     #[schemars(length(min = 1, max = 16))]
     pub pools: Vec<Pool>,
@@ -176,7 +180,23 @@ pub struct Tenant {
     pub prefixes: Vec<String>,
 }
 
+/// `Disabled` stands for the mode `off`, which YAML would read as a boolean.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum Balancer {
+    /// No load is measured.
+    Disabled,
+    /// Moves are only planned.
+    Recommend,
+    /// Moves are planned and run.
+    Automatic,
+}
+
 impl KastleSpec {
+    /// Whether the operator moves partitions to new brokers.
+    pub fn rebalances(&self) -> bool {
+        self.rebalance && self.balancer != Some(Balancer::Automatic)
+    }
+
     /// Looks up a pool by name.
     pub fn pool(&self, name: &str) -> Option<&Pool> {
         self.pools.iter().find(|pool| pool.name == name)
@@ -202,6 +222,7 @@ impl Default for KastleSpec {
             stopped: false,
             delete_volumes: false,
             rebalance: true,
+            balancer: None,
             pools: vec![Pool::new("nodes")],
             listeners: vec![Listener::new("plain", 9092)],
             config: BTreeMap::new(),

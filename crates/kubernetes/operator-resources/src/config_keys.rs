@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use config::{Scope, Update};
+use config::{BALANCER_MODE, BalancerMode, Scope, Update};
 
-use crate::cluster::{KastleSpec, Role};
+use crate::cluster::{Balancer, KastleSpec, Role};
 
 pub(crate) const MIN_ISR: &str = "min.insync.replicas";
 const OFFSETS_FACTOR: &str = "offsets.topic.replication.factor";
@@ -30,7 +30,7 @@ pub(crate) const INTERNAL_TOPICS: [(&str, &str, Option<&str>); 3] = [
 ];
 
 /// Keys that the operator owns, with the fix. An entry that ends with a dot is a prefix.
-const OWNED: [(&[&str], &str); 10] = [
+const OWNED: [(&[&str], &str); 11] = [
     (
         &[
             "node.id",
@@ -59,6 +59,7 @@ const OWNED: [(&[&str], &str); 10] = [
         "use spec.listeners",
     ),
     (&["broker.rack"], "use spec.rack"),
+    (&[BALANCER_MODE], "use spec.balancer"),
     (&["authorizer.class.name", "super.users", "allow.everyone.if.no.acl.found"], "use spec.authorization"),
     (&["http.listener", "http.listener."], "use spec.monitoring"),
     (&["schema.registry.listener", "schema.registry.listener."], "use spec.schemaRegistry"),
@@ -98,6 +99,12 @@ pub fn dynamic_config(spec: &KastleSpec) -> BTreeMap<String, String> {
         let parsed = config::find(Scope::Broker, &key).and_then(|key| key.parse(&text).ok());
         values.insert(key, parsed.map_or(text, |value| value.to_string()));
     }
+    let mode = spec.balancer.map(|balancer| match balancer {
+        Balancer::Disabled => BalancerMode::Off,
+        Balancer::Recommend => BalancerMode::Recommend,
+        Balancer::Automatic => BalancerMode::Automatic,
+    });
+    values.extend(mode.map(|mode| (BALANCER_MODE.to_owned(), mode.name().to_owned())));
     values
 }
 

@@ -12,6 +12,7 @@
 //! committed, so clients never see state that may still be lost. On losing leadership, the loop drops the
 //! working image and returns NOT_CONTROLLER.
 
+mod balancer;
 mod decisions;
 mod limits;
 mod liveness;
@@ -24,15 +25,18 @@ use std::time::Duration;
 
 use cluster_link::{NotController, PublishedMetadata, QueuedControllerRequest};
 use controller::ControllerSettings;
+use controller::balancer::BrokerPresence;
+use locks::watch;
 use metrics::Counter;
 use model::NodeId;
 use net::task::Tasks;
-use net::{Clock, Faults, Network};
+use net::{Blocking, Clock, Faults, Network};
 use quorum::Quorum;
 use record_schemas::metadata::MetadataRecord;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+pub use crate::balancer::BalancerInspection;
 use crate::liveness::LivenessMonitor;
 use crate::term::ControllerTerm;
 pub use crate::unclean_recovery::{RecoveryPlan, UncleanRecoveryManager, UncleanRecoveryOptions};
@@ -56,6 +60,10 @@ pub struct ControllerOptions {
     pub clock: Arc<dyn Clock>,
     /// The network for probing brokers and querying their logs.
     pub network: Arc<dyn Network>,
+    /// Runs the balancer's planner.
+    pub blocking: Blocking,
+    /// Receives the state of the balancer, or `None` while this controller is not the active one.
+    pub balancer: watch::Sender<Option<BalancerInspection>>,
     /// The bootstrap records from `storage format`, if any.
     pub bootstrap: Option<Vec<MetadataRecord>>,
     /// Counts unclean leader elections.
@@ -123,6 +131,7 @@ impl ControllerLoop {
         let (node, network) = (self.options.node, self.options.network.clone());
         let mut liveness = LivenessMonitor::new(node, network, session_timeout, probe_tasks.clone());
         let mut published = self.options.published.clone();
+        let mut presence = BrokerPresence::new(self.options.clock.now());
         // A new term in the same epoch must wait until all in-flight batches are committed, because its
         // working image starts from the committed one.
         let mut last_epoch = None;
@@ -133,10 +142,11 @@ impl ControllerLoop {
             if may_lead && self.options.quorum.has_leader_lease() {
                 let (seed, tasks) = (seeds.u64(..), probe_tasks.clone());
                 let term =
-                    ControllerTerm::start(&self.options, current.epoch, seed, current.log_end, tasks).await;
+                    ControllerTerm::start(&self.options, &current, seed, tasks, presence.clone()).await;
                 if let Some(term) = term {
                     tracing::info!(node = %self.options.node, epoch = %current.epoch, "controller: became the active controller");
-                    term.run(&mut self.requests, &mut status, &mut liveness).await;
+                    presence = term.run(&mut self.requests, &mut status, &mut liveness).await;
+                    self.options.balancer.send_replace(None);
                     tracing::info!(node = %self.options.node, epoch = %current.epoch, "controller: no longer the active controller");
                 }
                 last_epoch = Some(current.epoch);
@@ -158,7 +168,9 @@ impl ControllerLoop {
                 () = tokio::time::sleep(REACTIVATION_BACKOFF), if may_lead => {}
                 // A standby probes brokers too, so that it knows their liveness when it becomes active.
                 Some(()) = published.changed() => {
-                    liveness.set_targets(working::probe_targets(&published.get().image, &listener));
+                    let image = &published.get().image;
+                    liveness.set_targets(working::probe_targets(image, &listener));
+                    presence.observe(image, self.options.clock.now());
                 }
             }
         }

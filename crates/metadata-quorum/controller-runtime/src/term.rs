@@ -7,6 +7,7 @@
 use std::collections::VecDeque;
 
 use cluster_link::{NotController, QueuedControllerRequest};
+use controller::balancer::BrokerPresence;
 use controller::batches::{BatchSize, MetadataBatch};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
@@ -59,10 +60,10 @@ impl ControllerTerm {
     /// Builds the working image from the published metadata. Returns `None` if the node stops meanwhile.
     pub(super) async fn start(
         options: &ControllerOptions,
-        epoch: LeaderEpoch,
+        &QuorumStatus { epoch, log_end, .. }: &QuorumStatus,
         seed: u64,
-        log_end: Offset,
         tasks: Tasks,
+        presence: BrokerPresence,
     ) -> Option<Self> {
         let mut published = options.published.clone();
         let ready_at = options.quorum.status().borrow().high_watermark;
@@ -70,7 +71,7 @@ impl ControllerTerm {
         Some(Self {
             epoch,
             quorum: options.quorum.clone(),
-            working: WorkingImage::new(options, &versioned, seed, log_end, tasks),
+            working: WorkingImage::new(options, &versioned, seed, log_end, tasks, presence),
             in_flight: FuturesOrdered::new(),
             in_flight_sizes: VecDeque::new(),
             window: options.tuning.settings.batch_limit,
@@ -79,13 +80,13 @@ impl ControllerTerm {
     }
 
     /// Handles requests until leadership is lost. The outcome of uncommitted requests is then unknown to
-    /// their senders.
+    /// their senders. Returns the brokers' presence, which outlasts the term.
     pub(super) async fn run(
         mut self,
         requests: &mut mpsc::Receiver<QueuedControllerRequest>,
         status: &mut watch::Receiver<QuorumStatus>,
         liveness: &mut LivenessMonitor,
-    ) {
+    ) -> BrokerPresence {
         liveness.on_activation();
         self.working.begin();
         let mut ticks = tokio::time::interval(TICK);
@@ -128,8 +129,14 @@ impl ControllerTerm {
                 }
                 Some(first) = requests.recv(), if has_capacity => self.decide_requests(first, requests, liveness),
                 _ = ticks.tick(), if has_capacity => self.working.handle_event(ControllerEvent::Tick),
+                () = self.working.rounds.ready(&self.working.balancer), if has_capacity => {
+                    for queued in self.working.run_balancer_round() {
+                        self.decide(queued);
+                    }
+                }
             }
         }
+        self.working.presence
     }
 
     /// Decides the queued requests, up to one batch.
@@ -141,7 +148,9 @@ impl ControllerTerm {
     ) {
         let mut next = Some(first);
         while let Some(queued) = next {
-            if let Some(queued) = self.working.recovery.defer(queued) {
+            let queued = self.working.recovery.defer(queued);
+            if let Some(queued) = queued.and_then(|it| self.working.rounds.defer(it, &self.working.balancer))
+            {
                 let request = self.decide(queued);
                 if let Some(broker) = self.working.contacting_broker(&request) {
                     liveness.contacted(broker);

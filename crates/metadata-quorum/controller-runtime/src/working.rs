@@ -11,20 +11,23 @@ use std::time::Duration;
 
 use auth::RequestContext;
 use cluster_link::{QueuedControllerRequest, VersionedImage};
+use controller::balancer::{Balancer, BrokerPresence};
 use controller::batches::{BatchQueue, BatchSize};
 use controller::requests::{delegation_tokens, elect_leaders, trash};
 use controller::{
     BrokerSessions, ControllerSettings, ControllerView, Decision, MutationQuotas, TokenHmacIndex,
 };
+use locks::watch;
 use metadata::{Image, LeaderRecoveryState, MetadataDelta, ReplayError};
 use metrics::Counter;
-use model::{ErrorCode, Millis, NodeId, Offset};
+use model::{ErrorCode, Millis, NodeId, Offset, private_tags};
 use net::Clock;
 use net::faults::catch;
 use net::task::Tasks;
 use record_schemas::metadata::{ChangeCause, MetadataRecord};
-use wire::messages::{RequestKind, ResponseKind};
+use wire::messages::{ListPartitionReassignmentsResponse, RequestKind, ResponseKind};
 
+use crate::balancer::{BalancerInspection, BalancerRounds, is_status_request};
 use crate::decisions::{RegistrationRejections, decide};
 use crate::limits::{Rejection, measure};
 use crate::liveness::{BrokerFailureKind, FailedBroker, ProbeTarget};
@@ -35,6 +38,24 @@ use crate::{ControllerOptions, TICK};
 /// interval then doubles up to the configured one, so a broker that starts late waits for its partitions no
 /// longer than the controller ran without it.
 const FIRST_BALANCE_DELAY: Duration = Duration::from_secs(5);
+
+/// Builds the view from single fields, so that the caller can change the balancer meanwhile.
+macro_rules! view {
+    ($working:ident, $placement_loads:expr) => {
+        ControllerView {
+            image: &$working.image,
+            sessions: &$working.sessions,
+            replica_logs: $working.recovery.logs(),
+            placement_loads: $placement_loads,
+            token_index: &$working.passwords,
+            settings: &$working.settings,
+            now: $working.clock.now(),
+            wall_clock: $working.clock.wall(),
+            next_offset: $working.next_offset,
+            seed: $working.seeds.clone().u64(..),
+        }
+    };
+}
 
 /// An input to the controller other than a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +71,10 @@ pub(super) struct WorkingImage {
     /// Records that are replayed in the image but not appended yet.
     pub(super) batches: BatchQueue,
     pub(super) recovery: UncleanRecoveryManager,
+    pub(super) balancer: Balancer,
+    pub(super) rounds: BalancerRounds,
+    pub(super) presence: BrokerPresence,
+    inspection: watch::Sender<Option<BalancerInspection>>,
     image: Image,
     next_offset: Offset,
     sessions: BrokerSessions,
@@ -110,22 +135,29 @@ impl WorkingImage {
         seed: u64,
         log_end: Offset,
         tasks: Tasks,
+        mut presence: BrokerPresence,
     ) -> Self {
-        let now = options.clock.now();
+        let (now, next_offset) = (options.clock.now(), log_end.max(versioned.end_offset));
+        presence.observe(&versioned.image, now);
+        let balancer = Balancer::new(&versioned.image, &options.tuning.settings, next_offset);
         let balance = options.tuning.balance_interval;
         let recovery = UncleanRecoveryOptions {
             node: options.node,
             network: options.network.clone(),
             listener: options.tuning.inter_broker_listener.clone(),
             interval: options.tuning.unclean_interval,
-            tasks,
+            tasks: tasks.clone(),
         };
         let delegation = options.tuning.settings.delegation.as_ref();
         Self {
             batches: BatchQueue::new(options.tuning.settings.batch_limit),
             recovery: UncleanRecoveryManager::new(recovery, &versioned.image, now),
+            rounds: BalancerRounds::new(options, tasks, &balancer),
+            balancer,
+            presence,
+            inspection: options.balancer.clone(),
             image: versioned.image.clone(),
-            next_offset: log_end.max(versioned.end_offset),
+            next_offset,
             sessions: BrokerSessions::new(now),
             passwords: TokenHmacIndex::new(delegation.map(|it| &it.secret), &versioned.image),
             settings: options.tuning.settings.clone(),
@@ -161,6 +193,11 @@ impl WorkingImage {
 
     /// Decides one request. Later decisions see its records.
     pub(super) fn decide(&mut self, ctx: &RequestContext, request: &RequestKind) -> ResponseKind {
+        if is_status_request(ctx, request) {
+            let status = self.balancer.status(&self.view(), &self.presence, true).to_bytes();
+            let response = ListPartitionReassignmentsResponse::default().with_error_message(None);
+            return response.with_unknown_tagged_field(private_tags::BALANCER_STATUS, status.into()).into();
+        }
         let (mut rejections, mut mutations) =
             (std::mem::take(&mut self.rejections), std::mem::take(&mut self.mutations));
         let result = catch(|| {
@@ -204,6 +241,13 @@ impl WorkingImage {
         requests
     }
 
+    /// Advances the balancer's round. Returns the deferred requests that can be decided now.
+    pub(super) fn run_balancer_round(&mut self) -> Vec<QueuedControllerRequest> {
+        let view = view!(self, None);
+        let brokers = || probe_targets(&self.image, &self.listener);
+        self.rounds.step(&mut self.balancer, (&view, &self.presence), brokers)
+    }
+
     /// Handles an event.
     pub(super) fn handle_event(&mut self, event: ControllerEvent) {
         match event {
@@ -241,6 +285,26 @@ impl WorkingImage {
             let has_more = self.apply_periodic(delegation_tokens::remove_expired(&self.view()));
             self.expiry.as_mut().expect("the task is due").reschedule(now, has_more);
         }
+        self.advance_balancer();
+    }
+
+    fn advance_balancer(&mut self) {
+        let view = view!(self, None);
+        match catch(|| self.balancer.advance(&view, &self.presence)) {
+            Ok(decision) => drop(self.apply_event(decision)),
+            Err(panic) => {
+                tracing::error!(%panic, "balancer: panicked while starting moves");
+                self.balancer = Balancer::new(&self.image, &self.settings, self.next_offset);
+            }
+        }
+        let (status, counts) =
+            (self.balancer.status(&self.view(), &self.presence, false), self.balancer.counts().clone());
+        let is_automatic = self.balancer.config().mode == config::BalancerMode::Automatic;
+        let last = self.inspection.send_replace(Some(BalancerInspection { status: status.clone(), counts }));
+        if is_automatic && last.is_none_or(|last| last.status.state != status.state) {
+            let (moves, pause) = (status.copies + status.leader_moves, &status.pause);
+            tracing::info!(moves, bytes = status.bytes, pause, "balancer: {}", status.state);
+        }
     }
 
     /// Applies one run of a periodic task. Returns whether work remains.
@@ -262,17 +326,7 @@ impl WorkingImage {
     }
 
     fn view(&self) -> ControllerView<'_> {
-        ControllerView {
-            image: &self.image,
-            sessions: &self.sessions,
-            replica_logs: self.recovery.logs(),
-            token_index: &self.passwords,
-            settings: &self.settings,
-            now: self.clock.now(),
-            wall_clock: self.clock.wall(),
-            next_offset: self.next_offset,
-            seed: self.seeds.clone().u64(..),
-        }
+        view!(self, self.balancer.placement_loads(self.clock.now()))
     }
 
     /// Applies a decision to the working image, and queues its records.
@@ -337,6 +391,10 @@ impl WorkingImage {
         self.mutations.apply_delta(&self.image, &changes);
         self.passwords.apply_delta(&self.image, &changes);
         self.brokers_changed |= !changes.brokers.is_empty();
+        self.balancer.observe(&view!(self, None), &changes, &decision.records);
+        if !changes.brokers.is_empty() {
+            self.presence.observe(&self.image, self.clock.now());
+        }
         if controller::unclean_recovery::is_affected_by(&self.image, &decision.records) {
             self.recovery.schedule(&self.image, self.clock.now());
         }

@@ -9,6 +9,7 @@
 //! simulate a year of a cluster in a second.
 
 mod authorize;
+pub mod balancer;
 pub mod batches;
 pub mod bootstrap;
 mod cause;

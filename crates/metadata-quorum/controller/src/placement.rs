@@ -13,10 +13,13 @@
 //! The brokers are shuffled with the seed, so that the first partitions of many small topics do not all land
 //! on the lowest ids.
 
+mod by_load;
+
 use std::collections::BTreeMap;
 
 use model::NodeId;
 
+pub use self::by_load::{BrokerPressure, PlacementLoads};
 use crate::rng::SplitMix64;
 
 /// A broker that can host new replicas.
@@ -103,14 +106,16 @@ pub fn place_replicas(
     replicas: usize,
     seed: u64,
 ) -> Result<Vec<Vec<NodeId>>, PlacementError> {
+    check_brokers(brokers, replicas)?;
+    let mut racks = shuffled_racks(brokers, seed);
+    Ok((0..partitions).map(|start| place_partition(&mut racks, start, replicas)).collect())
+}
+
+fn check_brokers(brokers: &[UsableBroker], replicas: usize) -> Result<(), PlacementError> {
     if replicas > brokers.len() {
         return Err(PlacementError::TooFewBrokers { requested: replicas, brokers: brokers.len() });
     }
-    if brokers.iter().all(|broker| broker.fenced) {
-        return Err(PlacementError::AllFenced);
-    }
-    let mut racks = shuffled_racks(brokers, seed);
-    Ok((0..partitions).map(|start| place_partition(&mut racks, start, replicas)).collect())
+    if brokers.iter().all(|broker| broker.fenced) { Err(PlacementError::AllFenced) } else { Ok(()) }
 }
 
 /// Groups the shuffled brokers by rack. Racks with an unfenced broker come first, since only they can provide

@@ -72,6 +72,7 @@ impl TestCluster {
             image: &self.image,
             sessions: &self.sessions,
             replica_logs: &self.replica_logs,
+            placement_loads: None,
             token_index: &self.token_index,
             settings: &self.settings,
             now: self.now,
@@ -265,6 +266,7 @@ fn partition_record(
         recovered_logs: None,
         unclean_epoch: Default::default(),
         restore: None,
+        balancer_move: None,
     }
 }
 

@@ -97,7 +97,12 @@ pub fn place_automatically(
     replicas: usize,
     seed: u64,
 ) -> Result<Vec<Vec<NodeId>>, ReplicaAssignmentError> {
-    place_replicas(&view.usable_brokers(), count, replicas, seed)
+    let brokers = view.usable_brokers();
+    view.placement_loads
+        .map_or_else(
+            || place_replicas(&brokers, count, replicas, seed),
+            |loads| loads.place(&brokers, count, replicas, seed),
+        )
         .map_err(|cause| ReplicaAssignmentError::Placement { replicas, cause })
 }
 

@@ -166,7 +166,10 @@ impl<'a> UncleanElection<'a> {
 
     fn trigger(&self) -> Option<Trigger> {
         let partition = self.partition;
-        if self.candidates.is_empty() {
+        // Without the balancer's incomplete copy, the partition would wait for one of its own replicas.
+        let is_copy =
+            |it: &LogQuery| partition.running_move().is_some() && partition.adding.contains(&it.broker);
+        if self.candidates.iter().all(is_copy) {
             return None;
         }
         if self.view.unclean_allowed(self.topic.name.as_str()) {

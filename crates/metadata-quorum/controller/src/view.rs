@@ -3,14 +3,14 @@
 //! The image is the controller's working image, which includes uncommitted records. The view adds what the
 //! image lacks: time, a random seed, the log end offset, broker sessions and the logs that replicas reported.
 
-use config::Layers;
+use config::{Layers, Overrides};
 use metadata::{
     BrokerRegistration, ConfigResource, DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED, Image,
     PartitionRegistration, Topic,
 };
 use model::{DirectoryId, Millis, NodeId, Offset, PartitionIndex, Timestamp, TopicId};
 
-use crate::placement::UsableBroker;
+use crate::placement::{PlacementLoads, UsableBroker};
 use crate::replica_logs::ReplicaLogs;
 use crate::sessions::BrokerSessions;
 use crate::settings::{ControllerSettings, ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION_ELR};
@@ -28,6 +28,8 @@ pub struct ControllerView<'a> {
     pub sessions: &'a BrokerSessions,
     /// The reported logs of offline partitions.
     pub replica_logs: &'a ReplicaLogs,
+    /// The brokers' recent loads, if new partitions are placed by them.
+    pub placement_loads: Option<&'a PlacementLoads>,
     /// The delegation tokens by HMAC.
     pub token_index: &'a TokenHmacIndex,
     /// This controller's configuration.
@@ -131,26 +133,32 @@ impl<'a> ControllerView<'a> {
 
     /// Returns the effective `min.insync.replicas` of a topic.
     pub fn min_insync_replicas(&self, topic: &str) -> usize {
-        let value = self.inherited(topic, MIN_INSYNC_REPLICAS);
-        value.and_then(|text| text.trim().parse().ok()).unwrap_or(1)
+        min_insync_replicas(self.image, &self.settings.static_configs, topic)
     }
 
     /// Returns the effective `unclean.leader.election.enable` of a topic.
     pub fn unclean_allowed(&self, topic: &str) -> bool {
-        let value = self.inherited(topic, UNCLEAN_LEADER_ELECTION);
+        let value = inherited(self.image, &self.settings.static_configs, topic, UNCLEAN_LEADER_ELECTION);
         value.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
-    }
-
-    /// Looks up a key that has the same name for topics and brokers: topic, then cluster default, then static
-    /// config. This avoids resolving all configs, since an election may cover thousands of topics.
-    fn inherited(&self, topic: &str, key: &str) -> Option<&'a str> {
-        let lookup = |resource| self.image.configs(&resource).and_then(|configs| configs.get(key));
-        let dynamic = lookup(ConfigResource::topic(topic)).or_else(|| lookup(ConfigResource::all_brokers()));
-        dynamic.or_else(|| self.settings.static_configs.get(key)).map(String::as_str)
     }
 }
 
-fn is_active(broker: &BrokerRegistration) -> bool {
+/// Returns the effective `min.insync.replicas` of a topic, for a controller with the static configs `file`.
+pub(crate) fn min_insync_replicas(image: &Image, file: &Overrides, topic: &str) -> usize {
+    let value = inherited(image, file, topic, MIN_INSYNC_REPLICAS);
+    value.and_then(|text| text.trim().parse().ok()).unwrap_or(1)
+}
+
+/// Looks up a key that has the same name for topics and brokers: topic, then cluster default, then static
+/// config. This avoids resolving all configs, since an election may cover thousands of topics.
+fn inherited<'a>(image: &'a Image, file: &'a Overrides, topic: &str, key: &str) -> Option<&'a str> {
+    let lookup = |resource| image.configs(&resource).and_then(|configs| configs.get(key));
+    let dynamic = lookup(ConfigResource::topic(topic)).or_else(|| lookup(ConfigResource::all_brokers()));
+    dynamic.or_else(|| file.get(key)).map(String::as_str)
+}
+
+/// Whether a broker is neither fenced nor in controlled shutdown.
+pub(crate) fn is_active(broker: &BrokerRegistration) -> bool {
     !broker.fenced && !broker.in_controlled_shutdown
 }
 

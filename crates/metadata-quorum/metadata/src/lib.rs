@@ -37,6 +37,7 @@ pub use image::Image;
 pub use mirrors::MirrorsImage;
 pub use partition::{
     DIRECTORY_LOST, DIRECTORY_MIGRATING, DIRECTORY_UNASSIGNED, LeaderRecoveryState, PartitionRegistration,
+    RareFields,
 };
 pub use resources::{ConfigResource, QuotaEntity, ResourceKind};
 pub use topics::Topic;

@@ -5,7 +5,8 @@
 
 use model::{DirectoryId, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicId, Uuid};
 use record_schemas::metadata::{
-    MetadataVersion, PartitionChangeRecord, PartitionRecord, PartitionRestore, RecoveredLogs,
+    BalancerMove, MetadataVersion, MoveKind, PartitionChangeRecord, PartitionRecord, PartitionRestore,
+    RecoveredLogs,
 };
 
 use crate::error::ReplayError;
@@ -97,24 +98,57 @@ pub struct PartitionRegistration {
     pub partition_epoch: PartitionEpoch,
     /// The leader epoch of the last unclean election, or 0. Its leader may lack committed records of earlier epochs.
     pub unclean_epoch: LeaderEpoch,
-    /// See [`Self::recovered_logs`] and [`Self::restore`]. Few partitions have either, so they share one pointer.
-    pub recovery: Option<Box<(Option<RecoveredLogs>, Option<PartitionRestore>)>>,
+    /// The fields that few partitions have.
+    pub rare: Option<Box<RareFields>>,
+}
+
+/// The fields of a partition that share one pointer. [`PartitionRegistration`] has their accessors.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RareFields {
+    recovered_logs: Option<RecoveredLogs>,
+    restore: Option<PartitionRestore>,
+    balancer_move: Option<BalancerMove>,
+}
+
+impl RareFields {
+    fn boxed(self) -> Option<Box<Self>> {
+        (self != Self::default()).then(|| Box::new(self))
+    }
 }
 
 impl PartitionRegistration {
     /// Returns the ends of the replicas' logs, from a quorum recovery until the partition has a leader.
     pub fn recovered_logs(&self) -> Option<&RecoveredLogs> {
-        self.recovery.as_ref()?.0.as_ref()
+        self.rare.as_ref()?.recovered_logs.as_ref()
     }
 
     /// Returns the last restore from the trash.
     pub fn restore(&self) -> Option<&PartitionRestore> {
-        self.recovery.as_ref()?.1.as_ref()
+        self.rare.as_ref()?.restore.as_ref()
     }
 
-    fn set_recovery(&mut self, logs: Option<&RecoveredLogs>, restore: Option<&PartitionRestore>) {
-        self.recovery =
-            (logs.is_some() || restore.is_some()).then(|| Box::new((logs.cloned(), restore.cloned())));
+    /// Returns the balancer's last move, which may have ended.
+    pub fn balancer_move(&self) -> Option<&BalancerMove> {
+        self.rare.as_ref()?.balancer_move.as_ref()
+    }
+
+    /// Returns the balancer's move in progress.
+    pub fn running_move(&self) -> Option<&BalancerMove> {
+        self.balancer_move().filter(|it| it.is_running)
+    }
+
+    /// Returns the balancer's last move after a change to `next`. Any change of the assignment completes, cancels or
+    /// replaces it, so a later manual reassignment is never taken for the balancer's.
+    fn move_after(&self, next: &Self) -> Option<BalancerMove> {
+        let last = self.balancer_move()?;
+        let target = NodeId::new(last.to);
+        let has_ended = (&self.replicas, &self.adding, &self.removing)
+            != (&next.replicas, &next.adding, &next.removing)
+            || last.kind() == Some(MoveKind::Directory) && self.directory(target) != next.directory(target);
+        Some(match has_ended {
+            true => BalancerMove { is_running: false, reason: String::new(), ..last.clone() },
+            false => last.clone(),
+        })
     }
 
     /// Returns the preferred leader, which is the first replica.
@@ -136,7 +170,12 @@ impl PartitionRegistration {
     pub(crate) fn from_record(record: &PartitionRecord) -> Result<Self, ReplayError> {
         let ctx = ReplayContext::new("PartitionRecord", record.topic_id, record.partition_id);
         let recovery = ctx.recovery(record.leader_recovery_state)?;
-        let mut partition = Self {
+        let rare = RareFields {
+            recovered_logs: record.recovered_logs.clone(),
+            restore: record.restore.clone(),
+            balancer_move: record.balancer_move.clone(),
+        };
+        let partition = Self {
             replicas: nodes(&record.replicas),
             directories: directories_or_default(&record.directories, record.replicas.len()),
             isr: nodes(&record.isr),
@@ -149,9 +188,8 @@ impl PartitionRegistration {
             leader_epoch: LeaderEpoch::new(record.leader_epoch),
             partition_epoch: PartitionEpoch::new(record.partition_epoch),
             unclean_epoch: LeaderEpoch::new(record.unclean_epoch),
-            recovery: None,
+            rare: rare.boxed(),
         };
-        partition.set_recovery(record.recovered_logs.as_ref(), record.restore.as_ref());
         ctx.check(partition)
     }
 
@@ -175,7 +213,12 @@ impl PartitionRegistration {
             next.leader_epoch = LeaderEpoch::new(ctx.next_epoch("leader epoch", self.leader_epoch.get())?);
         }
         let logs = record.recovered_logs.as_ref().or(self.recovered_logs()).filter(|_| next.leader.is_none());
-        next.set_recovery(logs, record.restore.as_ref().or(self.restore()));
+        let rare = RareFields {
+            recovered_logs: logs.cloned(),
+            restore: record.restore.as_ref().or(self.restore()).cloned(),
+            balancer_move: record.balancer_move.clone().or_else(|| self.move_after(&next)),
+        };
+        next.rare = rare.boxed();
         if record.leader_recovery_state != NO_RECOVERY_CHANGE {
             next.leader_recovery_state = ctx.recovery(record.leader_recovery_state)?;
         }
@@ -229,6 +272,7 @@ impl PartitionRegistration {
             recovered_logs: self.recovered_logs().cloned(),
             unclean_epoch: self.unclean_epoch.get(),
             restore: self.restore().cloned(),
+            balancer_move: self.balancer_move().cloned(),
         }
     }
 }

@@ -88,6 +88,7 @@ impl TestNode {
             image: &self.image,
             sessions: &BrokerSessions::new(Millis::new(0)),
             replica_logs: &ReplicaLogs::default(),
+            placement_loads: None,
             token_index: &TokenHmacIndex::new(None, &self.image),
             settings: &ControllerSettings::default(),
             now: Millis::new(0),

@@ -81,6 +81,14 @@ spec:
                       type: string
                     type: array
                 type: object
+              balancer:
+                description: "`Disabled` stands for the mode `off`, which YAML would read as a boolean."
+                enum:
+                - Disabled
+                - Recommend
+                - Automatic
+                nullable: true
+                type: string
               certificates:
                 default:
                   renewBeforeDays: 30
@@ -1169,7 +1177,9 @@ spec:
                 type: object
               rebalance:
                 default: true
-                description: Moves partitions to new brokers after a pool has grown.
+                description: >-
+                  Moves partitions to new brokers after a pool has grown. With an `Automatic`
+                  balancer, that does it instead.
                 type: boolean
               schemaRegistry:
                 description: >-

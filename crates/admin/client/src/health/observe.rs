@@ -28,7 +28,7 @@ use crate::address::Address;
 use crate::cluster_client::{ClusterClient, within};
 use crate::error::Result;
 use crate::nodes::address_of;
-use crate::{quorum, reassignments};
+use crate::{balancer, quorum, reassignments};
 
 /// The number of nodes that are queried at a time, well below the usual limit on open files.
 const CONCURRENT_MAX: usize = 128;
@@ -60,13 +60,14 @@ pub async fn observe(cluster: &mut ClusterClient, timeout: Duration) -> Result<(
         visit::broker(cluster.for_node(address.clone()), Some(id), timeout)
             .map(move |visit| (id, address, visit))
     };
-    let (mut lister, mut describer) = (connect(), connect());
-    let (visits, first, quorum, (mut topics, _), moves) = tokio::join!(
+    let (mut lister, mut describer, mut planner) = (connect(), connect(), connect());
+    let (visits, first, quorum, (mut topics, _), moves, balancer) = tokio::join!(
         stream::iter(brokers).map(visit).buffered(CONCURRENT_MAX).collect::<Vec<_>>(),
         visit::broker(connect(), None, timeout),
         observe_quorum(connect(), &versions, &metadata, timeout),
         topics::observe(&mut describer, &metadata, |_| true, timeout),
         within(timeout, reassignments::list(&mut lister)),
+        within(timeout, balancer::status(&mut planner)),
     );
     topics::add_reassignments(&mut topics, &metadata, &moves.unwrap_or_default());
     survey.add_visits(first.ok().map(|visit| (bootstrap.clone(), visit)), visits);
@@ -107,6 +108,7 @@ pub async fn observe(cluster: &mut ClusterClient, timeout: Duration) -> Result<(
         topics: Ok(topics),
         hanging_transactions: hanging,
         commits_beyond_end,
+        balancer: balancer.ok(),
         nodes: survey.nodes.into_values().collect(),
         addresses: survey.addresses,
     };

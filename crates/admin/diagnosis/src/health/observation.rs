@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use private_rpc::diagnosis::{NodeFacts, OpenTransaction, QuorumFacts, ReplicaFault};
+use private_rpc::diagnosis::{BalancerStatus, NodeFacts, OpenTransaction, QuorumFacts, ReplicaFault};
 
 use crate::health::clocks::ClockOffset;
 
@@ -34,6 +34,8 @@ pub struct ClusterObservation {
     pub hanging_transactions: Observed<Vec<OpenTransaction>>,
     /// The committed offsets that are beyond the end of their logs.
     pub commits_beyond_end: Observed<Vec<CommitBeyondEnd>>,
+    /// The balancer's plan, if the controller has one and the observer may list reassignments.
+    pub balancer: Option<BalancerStatus>,
 }
 
 /// A broker or controller.
@@ -244,6 +246,7 @@ impl ClusterObservation {
             all_topics: Err(reason.to_owned()),
             hanging_transactions: Err(reason.to_owned()),
             commits_beyond_end: Err(reason.to_owned()),
+            balancer: None,
         }
     }
 

@@ -78,6 +78,7 @@ fn healthy() -> ClusterObservation {
         all_topics: Ok(()),
         hanging_transactions: Ok(Vec::new()),
         commits_beyond_end: Ok(Vec::new()),
+        balancer: None,
     }
 }
 
@@ -396,4 +397,21 @@ fn an_open_console_is_reported_unless_a_broker_requires_authentication() {
     check(open(false), "console-open[2]");
     check(open(true), "");
     assert!(fix(open(false), "console-open").starts_with("set console.changes.enable=false in"));
+}
+
+#[test]
+fn the_balancers_urgent_problems_are_warnings_only_in_automatic_mode() {
+    use private_rpc::diagnosis::{BalancerProblem, BalancerStatus};
+    let problem = |is_urgent, message: &str| BalancerProblem {
+        is_urgent,
+        message: message.into(),
+        fix: "add a broker".into(),
+    };
+    for (mode, expected) in [("recommend", &[][..]), ("automatic", &["lost"][..])] {
+        let problems = vec![problem(true, "lost"), problem(false, "uneven")];
+        let balancer = Some(BalancerStatus { mode: mode.into(), problems, ..BalancerStatus::default() });
+        let mut report = HealthReport::default();
+        balancer::check(&ClusterObservation { balancer, ..healthy() }, &mut report);
+        assert_eq!(Vec::from_iter(report.problems.iter().map(|it| it.message.as_str())), expected);
+    }
 }

@@ -5,7 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use record_schemas::metadata::{ChangeCause, ComparedLog, MetadataRecord, PartitionChangeRecord};
+use record_schemas::metadata::{
+    BalancerMove, ChangeCause, ComparedLog, MetadataRecord, MoveKind, PartitionChangeRecord,
+};
 
 use crate::history::event::{Cause, Change, FieldValue};
 use crate::text;
@@ -74,6 +76,7 @@ fn partition(record: &PartitionChangeRecord, change: &Change, facts: &BatchFacts
     }
     let mut found = match ChangeCause::from_code(record.cause) {
         Some(ChangeCause::LeaderRequest) => leader_request(record, change),
+        Some(stored) if let Some(moved) = &record.balancer_move => balancer_move(stored, moved),
         Some(stored) => describe(stored, record.cause_broker),
         None if change.fields.iter().all(|field| field.name == "directories") => return None,
         // A later release stored a cause that this one does not know.
@@ -94,6 +97,21 @@ fn partition(record: &PartitionChangeRecord, change: &Change, facts: &BatchFacts
         found.text += "; no other replica could be elected";
     }
     Some(found)
+}
+
+fn balancer_move(stored: ChangeCause, moved: &BalancerMove) -> Cause {
+    let BalancerMove { from, to, reason, .. } = moved;
+    let subject = match moved.kind() {
+        Some(MoveKind::Leader) => format!("the leadership from broker {from} to {to}"),
+        Some(MoveKind::Directory) => format!("the replica on broker {to} to another log directory"),
+        _ => format!("the replica from broker {from} to {to}"),
+    };
+    let verb = match stored {
+        ChangeCause::BalancerCanceled => "stopped moving",
+        _ if moved.is_running => "started to move",
+        _ => "moved",
+    };
+    Cause { text: format!("the balancer {verb} {subject}: {reason}"), ..describe(stored, -1) }
 }
 
 fn compared_log(log: &ComparedLog) -> String {
@@ -244,6 +262,8 @@ fn describe(stored: ChangeCause, broker: i32) -> Cause {
         C::NoCompleteReplica => {
             return cause("no-complete-replica", "no replica was known to have all committed records");
         }
+        C::BalancerMove => return cause("balancer-move", "the balancer moved the partition"),
+        C::BalancerCanceled => return cause("balancer-canceled", "the balancer canceled its move"),
         C::Reassignment => return cause("reassignment", "a client requested a reassignment"),
         C::ReassignmentCanceled => {
             return cause("reassignment-canceled", "a client canceled the reassignment");

@@ -6,9 +6,9 @@ use std::fmt::Display;
 use auth::acl::{Acl, Pattern, Permission};
 use record_schemas::control::ControlRecord;
 use record_schemas::metadata::{
-    AccessControlEntryRecord, BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord,
-    DelegationTokenRecord, FeatureLevelRecord, MetadataRecord, MetadataVersion, PartitionChangeRecord,
-    PartitionRecord, PartitionRestore, RegisterBrokerRecord, RegisterControllerRecord,
+    AccessControlEntryRecord, BalancerMove, BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord,
+    DelegationTokenRecord, FeatureLevelRecord, MetadataRecord, MetadataVersion, MoveKind,
+    PartitionChangeRecord, PartitionRecord, PartitionRestore, RegisterBrokerRecord, RegisterControllerRecord,
 };
 
 use crate::history::event::{FieldValue, Resource, ResourceKind};
@@ -137,6 +137,7 @@ pub(super) fn change_partition(topic: &str, record: &PartitionChangeRecord) -> U
         .with_some("removing", record.removing_replicas.as_deref().map(sorted))
         .with_some("recovering", (recovery >= 0).then(|| recovering(recovery)))
         .with_some("directories", record.directories.as_ref().map(list))
+        .with_some("moving-to", record.balancer_move.as_ref().and_then(move_target))
         .with_some("restored", record.restore.as_ref().map(restored))
 }
 
@@ -256,6 +257,16 @@ fn endpoint(listener: &str, host: &str, port: u16) -> String {
 
 fn leader(id: i32) -> FieldValue {
     if id < 0 { FieldValue::Absent } else { value(id) }
+}
+
+/// Returns the target of a balancer's move whose start changes no other field.
+fn move_target(moved: &BalancerMove) -> Option<FieldValue> {
+    match moved.kind()? {
+        MoveKind::Replica => None,
+        _ if !moved.is_running => Some(FieldValue::Absent),
+        MoveKind::Leader => Some(value(format_args!("leader {}", moved.to))),
+        MoveKind::Directory => Some(value(format_args!("directory {}", moved.directory))),
+    }
 }
 
 fn restored(restore: &PartitionRestore) -> FieldValue {

@@ -154,6 +154,7 @@ fn empty_scrape(roles: Roles) -> Scrape {
         shares: Default::default(),
         registry: Default::default(),
         mirrors: Vec::new(),
+        balancer: roles.is_quorum_leader.then(Default::default),
         dirs: Vec::new(),
         process,
     }

@@ -80,6 +80,8 @@ pub struct PartitionState {
     pub discarded_at: Option<Millis>,
     /// Whether this follower has records that may be of another history, because its leader has not confirmed any yet.
     pub is_unverified: bool,
+    /// Whether the balancer is about to give the leadership to another broker, which may lack uncommitted records.
+    pub is_handing_over: bool,
     /// The leader epoch of the last restore in place that the log is known to have applied.
     pub restored_epoch: Option<LeaderEpoch>,
 }
@@ -316,6 +318,7 @@ impl PartitionState {
             used_at,
             discarded_at: None,
             is_unverified: false,
+            is_handing_over: false,
             restored_epoch: None,
         }
     }

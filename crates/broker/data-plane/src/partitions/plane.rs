@@ -176,6 +176,16 @@ impl PlaneState {
         Some(CurrentLeader { node: partition.leader?, epoch: partition.leader_epoch })
     }
 
+    /// Whether the balancer is moving the partition, or its leadership.
+    pub fn is_moved_by_balancer(&self, (topic, index): PartitionKey) -> bool {
+        self.options
+            .published
+            .get()
+            .image
+            .partition(topic, index)
+            .is_some_and(|it| it.running_move().is_some())
+    }
+
     /// Whether the first metadata step has assigned the loaded logs to partitions. Until then, neither
     /// checkpoints nor the clean-shutdown marker may be written.
     pub fn has_applied_metadata(&self) -> bool {

@@ -113,6 +113,7 @@ fn write_marker(
         epoch: marker.epoch,
         end: marker.last.next(),
         needs_sync: marker.needs_sync,
+        is_handing_over: false,
     })
 }
 

@@ -186,6 +186,11 @@ impl DiskSpace {
         }
     }
 
+    /// Returns the reserve of directory `dir`.
+    pub fn reserve(&self, dir: usize) -> i64 {
+        self.reserve_of(&self.dirs[dir])
+    }
+
     /// Whether any directory is at `level` or worse.
     pub fn is_any_at(&self, level: SpaceLevel) -> bool {
         self.dirs.iter().any(|dir| self.update_level(dir) >= level)

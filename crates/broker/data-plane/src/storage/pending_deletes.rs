@@ -3,7 +3,7 @@
 //! They are renamed at once, which is fast and frees the name, and deleted later, which is slow. The delay
 //! (`file.delete.delay.ms`) lets reads in progress finish.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 
 use disk::Disk;
@@ -37,6 +37,23 @@ impl PendingDeletes {
                 tracing::warn!(path = %retired.path().display(), %error, "cannot delete a file or directory that was scheduled for deletion");
             }
         }
+    }
+
+    /// Returns the size of the scheduled files and log directories in `log_dir`. Blocks on the file system.
+    pub fn bytes_in(&self, disk: &dyn Disk, log_dir: &Path) -> u64 {
+        let paths = Vec::from_iter(
+            self.lock()
+                .iter()
+                .map(|(_, it)| it.path())
+                .filter(|it| it.starts_with(log_dir))
+                .map(Path::to_owned),
+        );
+        let size = |path: &Path| disk.file_len(path).unwrap_or(0);
+        let total = |path: &PathBuf| match path.parent() == Some(log_dir) {
+            true => disk.list(path).unwrap_or_default().iter().map(|file| size(&path.join(&file.name))).sum(),
+            false => size(path),
+        };
+        paths.iter().map(total).sum()
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<(Millis, Retired)>> {

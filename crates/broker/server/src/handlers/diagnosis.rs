@@ -12,6 +12,7 @@
 //! | summary | none; it covers the topics with Describe, and lists reassignments with Describe on the cluster |
 //! | schema registry | those of the REST request; between brokers, ClusterAction on a listener for nodes |
 //! | mirrors | DescribeConfigs on the cluster to describe them, and otherwise Alter on the cluster |
+//! | load report for the balancer | ClusterAction |
 //! | statistics | Describe on the cluster for the node's history, and otherwise on each topic and group |
 //!
 //! Apart from taking samples, all work is done on request, so that diagnosis costs an undisturbed node nothing.
@@ -121,6 +122,14 @@ async fn perform(
         operation::DESCRIBE_MIRRORS..=operation::DELETE_MIRROR => {
             let request = (request.operation, request.mirror.unwrap_or_default());
             response.mirror = Box::pin(mirrors::handle(context, &ctx, request)).await?;
+            return Ok(());
+        }
+        operation::REPORT_LOAD => {
+            require(&ctx, Operation::ClusterAction)?;
+            if let Some(data) = context.broker.as_ref().map(|broker| broker.data.clone()) {
+                let report = context.blocking.run(move || data.load_report()).await;
+                response.load = Some(report.map_err(|error| (ErrorCode::KafkaStorageError, error))?);
+            }
             return Ok(());
         }
         operation::FACTS | operation::PROBE if is_node() => {}

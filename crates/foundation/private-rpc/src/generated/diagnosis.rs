@@ -152,6 +152,8 @@ pub struct DiagnosisResponse {
     pub registry: Option<RegistryResponse>,
     /// In every version, tag 18, default null.
     pub mirror: Option<MirrorResponse>,
+    /// In every version, tag 19, default null.
+    pub load: Option<LoadReport>,
 }
 
 impl Message for DiagnosisResponse {
@@ -215,6 +217,9 @@ impl Wire for DiagnosisResponse {
         if self.mirror.is_some() {
             tags.put(18, &self.mirror, form)?;
         }
+        if self.load.is_some() {
+            tags.put(19, &self.load, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -240,6 +245,7 @@ impl Wire for DiagnosisResponse {
             sender: None,
             registry: None,
             mirror: None,
+            load: None,
         };
         reader.tags(form, |tag, reader| {
             match tag {
@@ -258,6 +264,7 @@ impl Wire for DiagnosisResponse {
                 16 => record.sender = Wire::get(form, reader)?,
                 17 => record.registry = Wire::get(form, reader)?,
                 18 => record.mirror = Wire::get(form, reader)?,
+                19 => record.load = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -3123,6 +3130,419 @@ impl Wire for MirrorReport {
             kind: Wire::get(form, reader)?,
             from: Wire::get(form, reader)?,
             to: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LoadReport {
+    /// In every version.
+    pub is_migrating: bool,
+    /// In every version.
+    pub directories: Vec<DirectoryLoad>,
+    /// In every version.
+    pub replicas: Vec<ReplicaLoad>,
+}
+
+impl Wire for LoadReport {
+    const SIZE_MIN: usize = <bool as Wire>::SIZE_MIN + <Vec<DirectoryLoad> as Wire>::SIZE_MIN + <Vec<ReplicaLoad> as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.is_migrating.put(form, out)?;
+        self.directories.put(form, out)?;
+        self.replicas.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            is_migrating: Wire::get(form, reader)?,
+            directories: Wire::get(form, reader)?,
+            replicas: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl NullableStruct for LoadReport {
+    const IS_TAGGED: bool = true;
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DirectoryLoad {
+    /// In every version.
+    pub id: Uuid,
+    /// In every version.
+    pub path: String,
+    /// In every version.
+    pub disk: i32,
+    /// In every version.
+    pub is_cordoned: bool,
+    /// In every version.
+    pub total_bytes: i64,
+    /// In every version.
+    pub free_bytes: i64,
+    /// In every version.
+    pub reserve_bytes: i64,
+    /// In every version.
+    pub trash_bytes: i64,
+    /// In every version.
+    pub deleted_bytes: i64,
+}
+
+impl Wire for DirectoryLoad {
+    const SIZE_MIN: usize = <Uuid as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.id.put(form, out)?;
+        self.path.put(form, out)?;
+        self.disk.put(form, out)?;
+        self.is_cordoned.put(form, out)?;
+        self.total_bytes.put(form, out)?;
+        self.free_bytes.put(form, out)?;
+        self.reserve_bytes.put(form, out)?;
+        self.trash_bytes.put(form, out)?;
+        self.deleted_bytes.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            id: Wire::get(form, reader)?,
+            path: Wire::get(form, reader)?,
+            disk: Wire::get(form, reader)?,
+            is_cordoned: Wire::get(form, reader)?,
+            total_bytes: Wire::get(form, reader)?,
+            free_bytes: Wire::get(form, reader)?,
+            reserve_bytes: Wire::get(form, reader)?,
+            trash_bytes: Wire::get(form, reader)?,
+            deleted_bytes: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ReplicaLoad {
+    /// In every version.
+    pub topic_id: Uuid,
+    /// In every version.
+    pub partition: i32,
+    /// In every version.
+    pub directory: i16,
+    /// In every version.
+    pub bytes: i64,
+    /// In every version.
+    pub bytes_in: i64,
+    /// In every version.
+    pub bytes_out: i64,
+    /// In every version.
+    pub is_damaged: bool,
+    /// In every version.
+    pub moved_bytes: i64,
+}
+
+impl Wire for ReplicaLoad {
+    const SIZE_MIN: usize = <Uuid as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i16 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.topic_id.put(form, out)?;
+        self.partition.put(form, out)?;
+        self.directory.put(form, out)?;
+        self.bytes.put(form, out)?;
+        self.bytes_in.put(form, out)?;
+        self.bytes_out.put(form, out)?;
+        self.is_damaged.put(form, out)?;
+        self.moved_bytes.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            topic_id: Wire::get(form, reader)?,
+            partition: Wire::get(form, reader)?,
+            directory: Wire::get(form, reader)?,
+            bytes: Wire::get(form, reader)?,
+            bytes_in: Wire::get(form, reader)?,
+            bytes_out: Wire::get(form, reader)?,
+            is_damaged: Wire::get(form, reader)?,
+            moved_bytes: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+/// A message, version 0.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BalancerStatus {
+    /// In every version.
+    pub mode: String,
+    /// In every version.
+    pub state: String,
+    /// In every version.
+    pub pause: String,
+    /// In every version, default -1.
+    pub age_ms: i64,
+    /// In every version.
+    pub running_moves: i32,
+    /// In every version.
+    pub copies: i32,
+    /// In every version.
+    pub leader_moves: i32,
+    /// In every version.
+    pub bytes: i64,
+    /// In every version.
+    pub duration_ms: i64,
+    /// In every version.
+    pub moves: Vec<BalancerMoveStatus>,
+    /// In every version.
+    pub brokers: Vec<BrokerBalance>,
+    /// In every version.
+    pub problems: Vec<BalancerProblem>,
+}
+
+impl Default for BalancerStatus {
+    fn default() -> Self {
+        Self {
+            mode: String::new(),
+            state: String::new(),
+            pause: String::new(),
+            age_ms: -1,
+            running_moves: 0,
+            copies: 0,
+            leader_moves: 0,
+            bytes: 0,
+            duration_ms: 0,
+            moves: Vec::new(),
+            brokers: Vec::new(),
+            problems: Vec::new(),
+        }
+    }
+}
+
+impl Message for BalancerStatus {
+    const NAME: &'static str = "BalancerStatus";
+    const VERSIONS: RangeInclusive<i16> = 0..=0;
+    const FLEXIBLE_FROM: Option<i16> = Some(0);
+}
+
+impl Wire for BalancerStatus {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <Vec<BalancerMoveStatus> as Wire>::SIZE_MIN + <Vec<BrokerBalance> as Wire>::SIZE_MIN + <Vec<BalancerProblem> as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.mode.put(form, out)?;
+        self.state.put(form, out)?;
+        self.pause.put(form, out)?;
+        self.age_ms.put(form, out)?;
+        self.running_moves.put(form, out)?;
+        self.copies.put(form, out)?;
+        self.leader_moves.put(form, out)?;
+        self.bytes.put(form, out)?;
+        self.duration_ms.put(form, out)?;
+        self.moves.put(form, out)?;
+        self.brokers.put(form, out)?;
+        self.problems.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            mode: Wire::get(form, reader)?,
+            state: Wire::get(form, reader)?,
+            pause: Wire::get(form, reader)?,
+            age_ms: Wire::get(form, reader)?,
+            running_moves: Wire::get(form, reader)?,
+            copies: Wire::get(form, reader)?,
+            leader_moves: Wire::get(form, reader)?,
+            bytes: Wire::get(form, reader)?,
+            duration_ms: Wire::get(form, reader)?,
+            moves: Wire::get(form, reader)?,
+            brokers: Wire::get(form, reader)?,
+            problems: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BalancerMoveStatus {
+    /// In every version.
+    pub topic: String,
+    /// In every version.
+    pub partition: i32,
+    /// In every version.
+    pub kind: String,
+    /// In every version.
+    pub goal: String,
+    /// In every version.
+    pub from: i32,
+    /// In every version.
+    pub to: i32,
+    /// In every version.
+    pub directory: String,
+    /// In every version.
+    pub bytes: i64,
+    /// In every version.
+    pub copied_bytes: i64,
+    /// In every version.
+    pub reason: String,
+}
+
+impl Wire for BalancerMoveStatus {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.topic.put(form, out)?;
+        self.partition.put(form, out)?;
+        self.kind.put(form, out)?;
+        self.goal.put(form, out)?;
+        self.from.put(form, out)?;
+        self.to.put(form, out)?;
+        self.directory.put(form, out)?;
+        self.bytes.put(form, out)?;
+        self.copied_bytes.put(form, out)?;
+        self.reason.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            topic: Wire::get(form, reader)?,
+            partition: Wire::get(form, reader)?,
+            kind: Wire::get(form, reader)?,
+            goal: Wire::get(form, reader)?,
+            from: Wire::get(form, reader)?,
+            to: Wire::get(form, reader)?,
+            directory: Wire::get(form, reader)?,
+            bytes: Wire::get(form, reader)?,
+            copied_bytes: Wire::get(form, reader)?,
+            reason: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BrokerBalance {
+    /// In every version.
+    pub node_id: i32,
+    /// In every version.
+    pub rack: String,
+    /// In every version.
+    pub state: String,
+    /// In every version.
+    pub before: BrokerUsage,
+    /// In every version.
+    pub after: BrokerUsage,
+}
+
+impl Wire for BrokerBalance {
+    const SIZE_MIN: usize = <i32 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <BrokerUsage as Wire>::SIZE_MIN + <BrokerUsage as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.node_id.put(form, out)?;
+        self.rack.put(form, out)?;
+        self.state.put(form, out)?;
+        self.before.put(form, out)?;
+        self.after.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            node_id: Wire::get(form, reader)?,
+            rack: Wire::get(form, reader)?,
+            state: Wire::get(form, reader)?,
+            before: Wire::get(form, reader)?,
+            after: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BrokerUsage {
+    /// In every version.
+    pub replicas: i32,
+    /// In every version.
+    pub leaders: i32,
+    /// In every version.
+    pub bytes: i64,
+    /// In every version.
+    pub produce_rate: i64,
+    /// In every version.
+    pub fetch_rate: i64,
+    /// In every version.
+    pub disk_percent: i32,
+}
+
+impl Wire for BrokerUsage {
+    const SIZE_MIN: usize = <i32 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.replicas.put(form, out)?;
+        self.leaders.put(form, out)?;
+        self.bytes.put(form, out)?;
+        self.produce_rate.put(form, out)?;
+        self.fetch_rate.put(form, out)?;
+        self.disk_percent.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            replicas: Wire::get(form, reader)?,
+            leaders: Wire::get(form, reader)?,
+            bytes: Wire::get(form, reader)?,
+            produce_rate: Wire::get(form, reader)?,
+            fetch_rate: Wire::get(form, reader)?,
+            disk_percent: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BalancerProblem {
+    /// In every version.
+    pub is_urgent: bool,
+    /// In every version.
+    pub message: String,
+    /// In every version.
+    pub fix: String,
+}
+
+impl Wire for BalancerProblem {
+    const SIZE_MIN: usize = <bool as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.is_urgent.put(form, out)?;
+        self.message.put(form, out)?;
+        self.fix.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            is_urgent: Wire::get(form, reader)?,
+            message: Wire::get(form, reader)?,
+            fix: Wire::get(form, reader)?,
         };
         reader.tags(form, |_, _| Ok(false))?;
         Ok(record)

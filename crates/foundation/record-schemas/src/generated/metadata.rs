@@ -437,6 +437,8 @@ pub struct PartitionRecord {
     pub unclean_epoch: i32,
     /// In every version, tag 9005, default null.
     pub restore: Option<PartitionRestore>,
+    /// In every version, tag 9006, default null.
+    pub balancer_move: Option<BalancerMove>,
 }
 
 impl Default for PartitionRecord {
@@ -458,6 +460,7 @@ impl Default for PartitionRecord {
             recovered_logs: None,
             unclean_epoch: 0,
             restore: None,
+            balancer_move: None,
         }
     }
 }
@@ -513,6 +516,9 @@ impl Wire for PartitionRecord {
         if self.restore.is_some() {
             tags.put(9005, &self.restore, form)?;
         }
+        if self.balancer_move.is_some() {
+            tags.put(9006, &self.balancer_move, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -534,6 +540,7 @@ impl Wire for PartitionRecord {
             recovered_logs: None,
             unclean_epoch: 0,
             restore: None,
+            balancer_move: None,
         };
         reader.tags(form, |tag, reader| {
             match tag {
@@ -543,6 +550,7 @@ impl Wire for PartitionRecord {
                 9003 => record.recovered_logs = Wire::get(form, reader)?,
                 9004 => record.unclean_epoch = Wire::get(form, reader)?,
                 9005 => record.restore = Wire::get(form, reader)?,
+                9006 => record.balancer_move = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -572,6 +580,91 @@ impl Arbitrary for PartitionRecord {
             recovered_logs: Arbitrary::arbitrary(form, random),
             unclean_epoch: Arbitrary::arbitrary(form, random),
             restore: Arbitrary::arbitrary(form, random),
+            balancer_move: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(serde::Serialize)]
+pub struct BalancerMove {
+    /// In every version.
+    pub kind: i8,
+    /// In every version.
+    pub goal: i8,
+    /// In every version.
+    pub from: i32,
+    /// In every version.
+    pub to: i32,
+    /// In every version.
+    pub directory: Uuid,
+    /// In every version.
+    pub produce_rate: i64,
+    /// In every version.
+    pub time: i64,
+    /// In every version.
+    pub is_running: bool,
+    /// In every version.
+    pub left: Vec<i32>,
+    /// In every version.
+    pub reason: String,
+}
+
+impl Wire for BalancerMove {
+    const SIZE_MIN: usize = <i8 as Wire>::SIZE_MIN + <i8 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <Uuid as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <Vec<i32> as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.kind.put(form, out)?;
+        self.goal.put(form, out)?;
+        self.from.put(form, out)?;
+        self.to.put(form, out)?;
+        self.directory.put(form, out)?;
+        self.produce_rate.put(form, out)?;
+        self.time.put(form, out)?;
+        self.is_running.put(form, out)?;
+        self.left.put(form, out)?;
+        self.reason.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            kind: Wire::get(form, reader)?,
+            goal: Wire::get(form, reader)?,
+            from: Wire::get(form, reader)?,
+            to: Wire::get(form, reader)?,
+            directory: Wire::get(form, reader)?,
+            produce_rate: Wire::get(form, reader)?,
+            time: Wire::get(form, reader)?,
+            is_running: Wire::get(form, reader)?,
+            left: Wire::get(form, reader)?,
+            reason: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl NullableStruct for BalancerMove {
+    const IS_TAGGED: bool = true;
+}
+
+#[cfg(test)]
+impl Arbitrary for BalancerMove {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            kind: Arbitrary::arbitrary(form, random),
+            goal: Arbitrary::arbitrary(form, random),
+            from: Arbitrary::arbitrary(form, random),
+            to: Arbitrary::arbitrary(form, random),
+            directory: Arbitrary::arbitrary(form, random),
+            produce_rate: Arbitrary::arbitrary(form, random),
+            time: Arbitrary::arbitrary(form, random),
+            is_running: Arbitrary::arbitrary(form, random),
+            left: Arbitrary::arbitrary(form, random),
+            reason: Arbitrary::arbitrary(form, random),
         }
     }
 }
@@ -847,6 +940,8 @@ pub struct PartitionChangeRecord {
     pub recovered_logs: Option<RecoveredLogs>,
     /// In every version, tag 9005, default null.
     pub restore: Option<PartitionRestore>,
+    /// In every version, tag 9006, default null.
+    pub balancer_move: Option<BalancerMove>,
 }
 
 impl Default for PartitionChangeRecord {
@@ -868,6 +963,7 @@ impl Default for PartitionChangeRecord {
             compared_logs: Vec::new(),
             recovered_logs: None,
             restore: None,
+            balancer_move: None,
         }
     }
 }
@@ -939,6 +1035,9 @@ impl Wire for PartitionChangeRecord {
         if self.restore.is_some() {
             tags.put(9005, &self.restore, form)?;
         }
+        if self.balancer_move.is_some() {
+            tags.put(9006, &self.balancer_move, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -960,6 +1059,7 @@ impl Wire for PartitionChangeRecord {
             compared_logs: Vec::new(),
             recovered_logs: None,
             restore: None,
+            balancer_move: None,
         };
         reader.tags(form, |tag, reader| {
             match tag {
@@ -977,6 +1077,7 @@ impl Wire for PartitionChangeRecord {
                 9002 => record.compared_logs = Wire::get(form, reader)?,
                 9003 => record.recovered_logs = Wire::get(form, reader)?,
                 9005 => record.restore = Wire::get(form, reader)?,
+                9006 => record.balancer_move = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -1006,6 +1107,7 @@ impl Arbitrary for PartitionChangeRecord {
             compared_logs: Arbitrary::arbitrary(form, random),
             recovered_logs: Arbitrary::arbitrary(form, random),
             restore: Arbitrary::arbitrary(form, random),
+            balancer_move: Arbitrary::arbitrary(form, random),
         }
     }
 }

@@ -53,10 +53,14 @@ pub enum ChangeCause {
     MinIsrChanged = 22,
     /// No replica was known to have all committed records, so the controller compared the available ones.
     NoCompleteReplica = 23,
+    /// The balancer started or completed the move in the record.
+    BalancerMove = 24,
+    /// The balancer canceled the move in the record.
+    BalancerCanceled = 25,
 }
 
 impl ChangeCause {
-    const ALL: [Self; 23] = [
+    const ALL: [Self; 25] = [
         Self::ConnectionRefused,
         Self::BrokerUnresponsive,
         Self::SessionExpired,
@@ -80,6 +84,8 @@ impl ChangeCause {
         Self::ControllerActivated,
         Self::MinIsrChanged,
         Self::NoCompleteReplica,
+        Self::BalancerMove,
+        Self::BalancerCanceled,
     ];
 
     /// Decodes a record's `cause`. Returns `None` if it has none, or one of a later release.

@@ -135,6 +135,11 @@ fn many_errors_give_a_short_message() {
 fn dynamic_configs_always_have_the_minimum_isr() {
     let dynamic = |spec: &str| format!("{:?}", dynamic_config(&kastle(spec).spec));
     assert!(dynamic("config: {log.cleaner.io.max.bytes.per.second: 102400000}").contains("1.024E8"));
+    assert!(dynamic("balancer: Disabled").contains(r#""balancer.mode": "off""#));
+    assert!(
+        !kastle("balancer: Automatic").spec.rebalances() && kastle("balancer: Recommend").spec.rebalances()
+    );
+    check("config: {balancer.mode: automatic}", "spec.config[balancer.mode]: ", "use spec.balancer");
     assert_eq!(dynamic("pools: [{name: a, replicas: 2}]"), r#"{"min.insync.replicas": "1"}"#);
     assert_eq!(
         dynamic("config: {log.retention.ms: 6.048e+08, num.partitions: 3}"),

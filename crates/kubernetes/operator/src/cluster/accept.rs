@@ -157,7 +157,7 @@ pub(super) fn desired(spec: &KastleSpec) -> Desired {
         dynamic_config: dynamic_config(spec),
         internal_topics: internal_topics(spec).filter_map(replication).collect(),
         metadata_version_max: spec.metadata_version.as_ref().map(level),
-        rebalances: spec.rebalance,
+        rebalances: spec.rebalances(),
         deletes_volumes: spec.delete_volumes,
     }
 }

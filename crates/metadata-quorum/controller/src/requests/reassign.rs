@@ -175,7 +175,7 @@ fn check_target(
 /// Sets the target replicas. Replicas that are not in `target` stay at the end of the list until the new ones
 /// are in sync. This includes replicas that an earlier reassignment was adding, because one of them may be
 /// the leader.
-fn set_target(
+pub(crate) fn set_target(
     change: &mut PartitionChangeBuilder<'_>,
     partition: &PartitionRegistration,
     target: Vec<NodeId>,

@@ -226,6 +226,7 @@ impl ZooKeeperBroker {
             image,
             sessions: &BrokerSessions::new(now),
             replica_logs: self.term.as_ref().map_or(&no_logs, |term| term.recovery.logs()),
+            placement_loads: None,
             token_index: &TokenHmacIndex::new(secret, image),
             settings,
             now,

@@ -129,6 +129,16 @@ events! {
     OffsetMirrored = "group offsets mirrored",
     /// A promotion aborted a transaction of the source.
     PromotionAborted = "transactions aborted by promotions",
+    /// The balancer started to move a replica to another broker.
+    ReplicaMoved = "replicas moved by the balancer",
+    /// It did so because a broker was gone.
+    ReplicaRepaired = "replicas repaired by the balancer",
+    /// The balancer started to move a replica to another log directory.
+    DirectoryMoved = "log directory moves by the balancer",
+    /// The balancer started to move a leadership.
+    LeaderMoved = "leaders moved by the balancer",
+    /// One of the balancer's replica moves was canceled.
+    MoveCanceled = "replica moves canceled",
     /// A Kafka broker became the controller in ZooKeeper mode.
     KafkaElected = "elections of Kafka's controller",
     /// A node became the interim controller.

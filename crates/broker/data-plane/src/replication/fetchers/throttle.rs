@@ -26,12 +26,17 @@ const PAUSED_FETCH_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) struct ThrottleDelays {
     listed: Option<Millis>,
     added: Option<Millis>,
+    balancer: Option<Millis>,
 }
 
 impl ThrottleDelays {
     pub(super) fn current(plane: &PlaneState, now: Millis) -> Self {
         let throttles = &plane.throttles;
-        Self { listed: throttles.follower.throttled_until(now), added: throttles.added.throttled_until(now) }
+        Self {
+            listed: throttles.follower.throttled_until(now),
+            added: throttles.added.throttled_until(now),
+            balancer: throttles.balancer.throttled_until(now),
+        }
     }
 }
 
@@ -46,8 +51,9 @@ pub(super) fn delayed_until(
     let listed =
         delays.listed.filter(|_| is_throttled(plane, partition) && !is_in_sync(plane, partition.key));
     let added = delays.added.filter(|_| is_catching_up(plane, partition.key));
+    let balancer = delays.balancer.filter(|_| is_balancer_copy(plane, partition.key));
     let disk = disk_space_delay(plane, partition).max(checkpoint_delay(plane, partition));
-    followed.not_before.max(listed).max(added).max(disk)
+    followed.not_before.max(listed).max(added).max(balancer).max(disk)
 }
 
 /// Delays a replica while its directory's checkpoints are stale. It must not append at offsets that they list
@@ -79,8 +85,8 @@ pub(super) fn record_fetched<'a>(
     plane: &PlaneState,
     fetched: impl Iterator<Item = (&'a FetchPosition, usize)>,
 ) {
-    let Throttles { follower, added, .. } = &plane.throttles;
-    if !follower.is_limited() && !added.is_limited() {
+    let Throttles { follower, added, balancer, .. } = &plane.throttles;
+    if !follower.is_limited() && !added.is_limited() && !balancer.is_limited() {
         return;
     }
     let now = plane.options.clock.now();
@@ -91,12 +97,19 @@ pub(super) fn record_fetched<'a>(
         if is_catching_up(plane, partition.key) {
             added.record(now, bytes);
         }
+        if is_balancer_copy(plane, partition.key) {
+            balancer.record(now, bytes);
+        }
     }
 }
 
 fn is_throttled(plane: &PlaneState, partition: &Partition) -> bool {
     let is_added = is_added(plane, partition.key);
     partition.peek().settings.throttled_followers.applies_to(partition.key.1, is_added)
+}
+
+fn is_balancer_copy(plane: &PlaneState, key: PartitionKey) -> bool {
+    is_catching_up(plane, key) && plane.is_moved_by_balancer(key)
 }
 
 fn is_catching_up(plane: &PlaneState, key: PartitionKey) -> bool {

@@ -119,13 +119,14 @@ async fn run_move(plane: &Arc<PlaneState>, partition: Arc<Partition>, to: usize)
     }
 }
 
-/// Throttles the copy to `replica.alter.log.dirs.io.max.bytes.per.second`.
+/// Throttles the copy to `replica.alter.log.dirs.io.max.bytes.per.second`, and to the balancer's rate if it is the balancer's.
 async fn throttle(plane: &PlaneState, key: PartitionKey, to: usize, bytes: usize) {
-    let throttle = &plane.throttles.moves;
-    throttle.record(plane.options.clock.now(), bytes);
+    let throttles =
+        [Some(&plane.throttles.moves), plane.is_moved_by_balancer(key).then_some(&plane.throttles.balancer)];
+    throttles.iter().flatten().for_each(|it| it.record(plane.options.clock.now(), bytes));
     while plane.moves.is_pending(key, to) && plane.partition(key).is_some() {
         let now = plane.options.clock.now();
-        match throttle.throttled_until(now) {
+        match throttles.iter().flatten().filter_map(|it| it.throttled_until(now)).max() {
             Some(until) => tokio::time::sleep(until.since(now)).await,
             None => break,
         }

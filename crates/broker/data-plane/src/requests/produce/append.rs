@@ -86,6 +86,7 @@ struct Written {
     epoch: LeaderEpoch,
     log_start: Offset,
     needs_sync: bool,
+    is_handing_over: bool,
     /// Whether the batches can be acknowledged without waiting.
     is_complete: bool,
     actions: PartitionActions,
@@ -306,14 +307,24 @@ impl Appender<'_> {
         }
         let ((info, count), epoch, actions) = result?;
         let (log_start, needs_sync) = (state.log_start_offset(), state.is_sync_due());
-        let is_replicated = acks != Acks::All
+        let is_handing_over = acks == Acks::Leader && state.is_handing_over;
+        let is_replicated = acks != Acks::All && !is_handing_over
             || state.as_leader().is_ok_and(|(_, it)| it.ack_state(info.last_offset.next()) == AckState::Done);
         drop(state);
         let bytes = batches[..count].iter().map(|batch| batch.header().size_bytes).sum();
         self.plane.dirs.space.record_append(dir, bytes);
         let actions = PartitionActions { has_grown: !info.is_duplicate, ..actions };
         let is_complete = is_replicated && !needs_sync;
-        Ok(Written { info, batches: count, epoch, log_start, needs_sync, is_complete, actions })
+        Ok(Written {
+            info,
+            batches: count,
+            epoch,
+            log_start,
+            needs_sync,
+            is_handing_over,
+            is_complete,
+            actions,
+        })
     }
 
     /// Records the result of one write for each of its batches, and wakes the readers.
@@ -325,7 +336,8 @@ impl Appender<'_> {
         written: Written,
         appending: Option<Instant>,
     ) {
-        let Written { info, epoch, log_start, needs_sync, is_complete, actions, .. } = written;
+        let Written { info, epoch, log_start, needs_sync, is_handing_over, is_complete, actions, .. } =
+            written;
         let mut base = info.first_offset;
         for (&(batch, _), valid) in batches.iter().zip(validated) {
             let end = match info.is_duplicate {
@@ -338,7 +350,7 @@ impl Appender<'_> {
             if !is_complete {
                 reply.wait_for(
                     batch.slot,
-                    PendingAppend { partition: partition.clone(), epoch, end, needs_sync },
+                    PendingAppend { partition: partition.clone(), epoch, end, needs_sync, is_handing_over },
                     rejections::successor(valid.header()),
                 );
             }

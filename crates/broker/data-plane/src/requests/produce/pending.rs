@@ -18,18 +18,21 @@ pub(crate) struct PendingAppend {
     /// The offset after its last record.
     pub(crate) end: Offset,
     pub(crate) needs_sync: bool,
+    /// Whether it waits for the ISR despite `acks=1`, because the balancer's change of the leader would otherwise lose it.
+    pub(crate) is_handing_over: bool,
 }
 
 /// Returns the result for an appended batch, or `None` if it must still wait.
 pub(crate) fn try_complete(pending: &PendingAppend, is_acks_all: bool) -> Option<Result<(), ErrorCode>> {
-    if !pending.needs_sync && !is_acks_all {
+    let waits_for_isr = is_acks_all || pending.is_handing_over;
+    if !pending.needs_sync && !waits_for_isr {
         return Some(Ok(()));
     }
     let mut state = pending.partition.peek();
     if pending.needs_sync && state.log.as_ref().is_some_and(|log| log.recovery_point() < pending.end) {
         return None;
     }
-    if !is_acks_all {
+    if !waits_for_isr {
         return Some(Ok(()));
     }
     match state.as_leader() {
@@ -44,6 +47,8 @@ pub(crate) fn try_complete(pending: &PendingAppend, is_acks_all: bool) -> Option
                 return Some(Err(ErrorCode::NotLeaderOrFollower));
             }
             match leader.ack_state(pending.end) {
+                // The high watermark stands still, and `acks=1` must stay available.
+                _ if !is_acks_all && leader.check_min_isr().is_err() => Some(Ok(())),
                 AckState::Waiting => None,
                 AckState::Done => Some(Ok(())),
                 AckState::NotEnoughReplicas => Some(Err(ErrorCode::NotEnoughReplicasAfterAppend)),

@@ -27,12 +27,15 @@ impl NodeStartup {
         let config = &self.config;
         let records = bootstrap.as_deref().unwrap_or_default();
         let first_users = BootstrapCredentials::read(&quorum, published, records, &config.security);
+        let (inspection, balancer) = watch::channel(None);
         let options = ControllerOptions {
             node: config.node_id,
             quorum: quorum.clone(),
             published: published.clone(),
             clock: self.options.clock.clone(),
             network: self.to_brokers.clone(),
+            blocking: self.options.blocking.clone(),
+            balancer: inspection,
             bootstrap,
             unclean_elections: pending.unclean_elections.clone(),
             tuning: self.controller_tuning(),
@@ -46,6 +49,7 @@ impl NodeStartup {
         Ok(ControllerComponents {
             quorum,
             handle: pending.handle.clone(),
+            balancer,
             address,
             bootstrap_credentials: first_users,
         })

@@ -108,6 +108,7 @@ fn partition(args: &LineArgs<'_>) -> PartitionRecord {
         recovered_logs: None,
         unclean_epoch: Default::default(),
         restore: None,
+        balancer_move: None,
     }
 }
 

@@ -8,8 +8,11 @@
 //! Each move is a reassignment (KIP-455), so the controller removes a replica only after the new ones are in
 //! sync. A plan therefore cannot lose records. After an interruption, a new plan is computed from the
 //! cluster's current state.
+//!
+//! [`plan()`] serves an operator's command, and [`automatic`] the controller, which also knows traffic and disks.
 
 mod assignment;
+pub mod automatic;
 mod balancer;
 mod layout;
 mod plan;

@@ -3,7 +3,7 @@
 //! Brokers, topics and partitions are addressed by index, because planning visits each of them many times.
 //! Every change goes through [`WorkingAssignment::set_replicas`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use model::{NodeId, TopicPartition};
@@ -12,15 +12,15 @@ use crate::layout::{BrokerAvailability, ClusterLayout, PartitionLayout, Partitio
 
 /// The index of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct BrokerIdx(usize);
+pub struct BrokerIdx(pub usize);
 
 /// The index of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct TopicIdx(usize);
+pub struct TopicIdx(pub usize);
 
 /// The index of a partition. The partitions of a topic are consecutive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct PartitionIdx(usize);
+pub struct PartitionIdx(pub usize);
 
 /// A broker's role for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,10 +63,10 @@ struct BrokerAssignment {
     counts: [RoleCounts; 2],
 }
 
-#[derive(Clone)]
+#[derive(Default)]
 struct RoleCounts {
     partitions: BTreeSet<PartitionIdx>,
-    by_topic: Vec<usize>,
+    by_topic: BTreeMap<TopicIdx, usize>,
 }
 
 impl<'a> WorkingAssignment<'a> {
@@ -74,7 +74,6 @@ impl<'a> WorkingAssignment<'a> {
     pub fn new(layout: &'a ClusterLayout, leaving: &[NodeId]) -> Self {
         let mut assignment = Self { brokers: Vec::new(), topics: Vec::new(), partitions: Vec::new() };
         layout.partitions.iter().for_each(|(name, original)| assignment.add_partition(name, original));
-        let empty = RoleCounts { partitions: BTreeSet::new(), by_topic: vec![0; assignment.topics.len()] };
         for (&node, broker) in &layout.brokers {
             let rack =
                 BrokerIdx(layout.brokers.values().take_while(|other| other.rack != broker.rack).count());
@@ -84,7 +83,7 @@ impl<'a> WorkingAssignment<'a> {
                 rack,
                 accepts_replicas,
                 bytes: 0,
-                counts: [empty.clone(), empty.clone()],
+                counts: Default::default(),
             });
         }
         for index in assignment.partitions() {
@@ -112,6 +111,11 @@ impl<'a> WorkingAssignment<'a> {
         (0..self.partitions.len()).map(PartitionIdx)
     }
 
+    /// Returns each topic with the indexes of its partitions.
+    pub fn topics(&self) -> impl Iterator<Item = (TopicIdx, Range<usize>)> {
+        self.topics.iter().enumerate().map(|(index, range)| (TopicIdx(index), range.start.0..range.end.0))
+    }
+
     /// Returns a scope for each topic, followed by the scope for all topics.
     pub fn scopes(&self) -> impl Iterator<Item = CountScope> + use<> {
         (0..self.topics.len()).map(|index| CountScope::Topic(TopicIdx(index))).chain([CountScope::All])
@@ -125,7 +129,7 @@ impl<'a> WorkingAssignment<'a> {
     /// Returns the brokers that accept new replicas, least loaded first.
     pub fn ranked(&self, role: ReplicaRole, scope: CountScope) -> Vec<BrokerIdx> {
         let mut brokers: Vec<BrokerIdx> = self.available_brokers().collect();
-        brokers.sort_by_key(|&broker| self.load_key(broker, role, scope));
+        brokers.sort_by_cached_key(|&broker| self.load_key(broker, role, scope));
         brokers
     }
 
@@ -142,6 +146,11 @@ impl<'a> WorkingAssignment<'a> {
         self.brokers[broker.0].node
     }
 
+    /// Returns the first broker of the same rack.
+    pub fn rack(&self, broker: BrokerIdx) -> BrokerIdx {
+        self.brokers[broker.0].rack
+    }
+
     pub fn bytes(&self, broker: BrokerIdx) -> u64 {
         self.brokers[broker.0].bytes
     }
@@ -154,7 +163,7 @@ impl<'a> WorkingAssignment<'a> {
     pub fn count(&self, broker: BrokerIdx, role: ReplicaRole, scope: CountScope) -> usize {
         let role_counts = &self.brokers[broker.0].counts[role as usize];
         match scope {
-            CountScope::Topic(topic) => role_counts.by_topic[topic.0],
+            CountScope::Topic(topic) => role_counts.by_topic.get(&topic).copied().unwrap_or(0),
             CountScope::All => role_counts.partitions.len(),
         }
     }
@@ -232,21 +241,27 @@ impl<'a> WorkingAssignment<'a> {
     /// Sets the replicas of a partition and updates the counts.
     pub fn set_replicas(&mut self, index: PartitionIdx, replicas: Vec<BrokerIdx>) {
         assert!(!replicas.is_empty(), "a partition without replicas");
+        assert!(
+            (1..replicas.len()).all(|at| !replicas[..at].contains(&replicas[at])),
+            "two replicas on one broker"
+        );
         let planned = &mut self.partitions[index.0];
-        for (position, broker) in planned.replicas.iter().enumerate() {
-            let assigned = &mut self.brokers[broker.0];
-            assigned.bytes -= planned.original.bytes;
-            for role_counts in assigned.counts_for(position) {
-                assert!(role_counts.partitions.remove(&index), "a replica is missing from the counts");
-                role_counts.by_topic[planned.topic.0] -= 1;
+        for (role, count) in [(ReplicaRole::Replica, usize::MAX), (ReplicaRole::Leader, 1)] {
+            let [old, new] = [&planned.replicas, &replicas].map(|all| &all[..count.min(all.len())]);
+            let bytes = if role == ReplicaRole::Replica { planned.original.bytes } else { 0 };
+            for broker in old.iter().filter(|broker| !new.contains(broker)) {
+                let assigned = &mut self.brokers[broker.0];
+                let counts = &mut assigned.counts[role as usize];
+                assert!(counts.partitions.remove(&index), "a replica is missing from the counts");
+                *counts.by_topic.entry(planned.topic).or_default() -= 1;
+                assigned.bytes -= bytes;
             }
-        }
-        for (position, broker) in replicas.iter().enumerate() {
-            let assigned = &mut self.brokers[broker.0];
-            assigned.bytes += planned.original.bytes;
-            for role_counts in assigned.counts_for(position) {
-                assert!(role_counts.partitions.insert(index), "two replicas on one broker");
-                role_counts.by_topic[planned.topic.0] += 1;
+            for broker in new.iter().filter(|broker| !old.contains(broker)) {
+                let assigned = &mut self.brokers[broker.0];
+                let counts = &mut assigned.counts[role as usize];
+                assert!(counts.partitions.insert(index), "a replica is counted twice");
+                *counts.by_topic.entry(planned.topic).or_default() += 1;
+                assigned.bytes += bytes;
             }
         }
         planned.replicas = replicas;
@@ -273,13 +288,5 @@ impl<'a> WorkingAssignment<'a> {
 
     fn nodes(&self, index: PartitionIdx) -> impl Iterator<Item = NodeId> {
         self.partition(index).replicas.iter().map(|&broker| self.node(broker))
-    }
-}
-
-impl BrokerAssignment {
-    /// Returns the counts that include a replica at `position` in its partition's replica list.
-    fn counts_for(&mut self, position: usize) -> &mut [RoleCounts] {
-        let last = if position == 0 { ReplicaRole::Leader } else { ReplicaRole::Replica };
-        &mut self.counts[..=last as usize]
     }
 }

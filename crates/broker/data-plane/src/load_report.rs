@@ -1,0 +1,69 @@
+//! Reports this broker's disks, and the size and traffic of its replicas, for the controller's balancer.
+
+use std::collections::BTreeMap;
+
+use private_rpc::diagnosis::{DirectoryLoad, LoadReport, ReplicaLoad};
+
+use crate::DataPlane;
+use crate::faults::may_lack_records;
+use crate::partitions::plane::PlaneState;
+use crate::partitions::traffic::TrafficCounter;
+
+impl DataPlane {
+    /// Returns the current load. Fails if the space of an online directory is unknown. Blocks on the file system.
+    pub fn load_report(&self) -> Result<LoadReport, String> {
+        let plane = &self.plane;
+        let online =
+            Vec::from_iter((0..plane.dirs.all.len()).filter(|dir| !plane.dirs.failed.contains(*dir)));
+        let directories = online.iter().map(|&dir| {
+            directory(plane, dir)
+                .map_err(|error| format!("cannot measure {}: {error}", plane.dirs.all[dir].0.display()))
+        });
+        let directories = directories.collect::<Result<_, _>>()?;
+        let moves = BTreeMap::from_iter(plane.moves.all());
+        let replicas = plane.partitions().into_iter().map(|partition| {
+            let state = partition.peek();
+            ReplicaLoad {
+                topic_id: partition.key.0,
+                partition: partition.key.1.get(),
+                directory: online.iter().position(|dir| *dir == state.dir).map_or(-1, |at| at as i16),
+                bytes: signed(state.log.as_ref().map_or(0, |log| log.size_bytes())),
+                bytes_in: signed(partition.traffic.get(TrafficCounter::BytesIn)),
+                bytes_out: signed(partition.traffic.get(TrafficCounter::BytesOut)),
+                is_damaged: may_lack_records(&state),
+                moved_bytes: moves.get(&partition.key).map_or(-1, |it| signed(it.bytes)),
+            }
+        });
+        let holds_deletions = plane.deletion_gate.as_ref().is_some_and(|gate| gate.is_closed());
+        Ok(LoadReport {
+            is_migrating: holds_deletions || plane.trash.context.is_migrating(),
+            directories,
+            replicas: replicas.collect(),
+        })
+    }
+}
+
+fn directory(plane: &PlaneState, dir: usize) -> std::io::Result<DirectoryLoad> {
+    let (disk, (path, id)) = (plane.dirs.disk.as_ref(), &plane.dirs.all[dir]);
+    let device = disk.device_id(path);
+    let is_same_disk = |&other: &usize| {
+        device.is_some()
+            && !plane.dirs.failed.contains(other)
+            && disk.device_id(&plane.dirs.all[other].0) == device
+    };
+    Ok(DirectoryLoad {
+        id: *id,
+        path: path.display().to_string(),
+        disk: (0..dir).find(is_same_disk).unwrap_or(dir) as i32,
+        is_cordoned: plane.dirs.space.is_cordoned(dir),
+        total_bytes: signed(disk.total_bytes(path)?),
+        free_bytes: signed(disk.free_bytes(path)?),
+        reserve_bytes: plane.dirs.space.reserve(dir),
+        trash_bytes: signed(plane.trash.dirs[dir].entries(|it| !it.is_held).iter().map(|it| it.bytes).sum()),
+        deleted_bytes: signed(plane.dirs.pending_deletes.bytes_in(disk, path)),
+    })
+}
+
+fn signed(bytes: u64) -> i64 {
+    i64::try_from(bytes).unwrap_or(i64::MAX)
+}

@@ -1,0 +1,277 @@
+//! Combines each partition's registration with the reports of its replicas.
+//!
+//! The reports are a little older than the image. The image decides where a replica is, and whatever a report lacks of it
+//! counts as yet to be copied.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use metadata::{PartitionRegistration, Topic};
+use model::{NodeId, PartitionIndex, TopicPartition};
+use private_rpc::diagnosis::{LoadReport, ReplicaLoad};
+use reassignment::PartitionLayout;
+use reassignment::automatic::{BrokerLoads, Goal, LoadedCluster, Mobility, PartitionLoad, Policy};
+use record_schemas::metadata::{BalancerMove, MoveKind};
+
+use super::Snapshot;
+use super::disks::Directories;
+use crate::balancer::moves::{is_recent, recently_left};
+use crate::balancer::traffic::TrafficWindow;
+use crate::view::{TopicIdPartition, is_active, min_insync_replicas};
+
+/// The planner's input, and what else the partitions show.
+pub struct Survey<'a> {
+    pub snapshot: &'a Snapshot,
+    pub cluster: LoadedCluster,
+    pub directories: Directories<'a>,
+    pub running: Vec<Progress<'a>>,
+    /// The brokers that have replicas.
+    pub holders: BTreeSet<NodeId>,
+    /// The goals of running and recent moves.
+    pub started: BTreeSet<Goal>,
+    /// The first reason to pause.
+    pub obstacle: Option<String>,
+    reports: BTreeMap<NodeId, &'a LoadReport>,
+}
+
+/// A running move.
+pub struct Progress<'a> {
+    pub name: TopicPartition,
+    pub stored: &'a BalancerMove,
+    pub bytes: u64,
+    /// The size of the copy, if the target has begun one.
+    pub copied: Option<u64>,
+    /// The load that passes to the target.
+    pub load: BrokerLoads,
+    key: TopicIdPartition,
+    is_source_damaged: bool,
+}
+
+/// A partition with the reports of its replicas, in the order of its registration.
+struct Reported<'a> {
+    key: TopicIdPartition,
+    name: TopicPartition,
+    state: &'a PartitionRegistration,
+    replicas: Vec<(NodeId, Option<&'a ReplicaLoad>)>,
+    bytes: u64,
+}
+
+impl<'a> Survey<'a> {
+    pub fn new(
+        snapshot: &'a Snapshot,
+        reports: &'a BTreeMap<NodeId, LoadReport>,
+        traffic: &TrafficWindow,
+    ) -> Self {
+        let is_up = |node: NodeId| snapshot.image.broker(node).is_some_and(is_active);
+        let reports =
+            BTreeMap::from_iter(reports.iter().map(|(node, it)| (*node, it)).filter(|it| is_up(it.0)));
+        let (cluster, directories, running, holders, started, obstacle) = Default::default();
+        let mut survey =
+            Self { snapshot, cluster, directories, running, holders, started, obstacle, reports };
+        for (&node, report) in &survey.reports {
+            survey.directories.add(node, report, &mut survey.cluster.disks);
+        }
+        let mut partitions = Vec::with_capacity(snapshot.image.partition_count());
+        for topic in snapshot.image.topics() {
+            let name = topic.name.as_str();
+            let min_isr = min_insync_replicas(&snapshot.image, &snapshot.static_configs, name);
+            let limit = if snapshot.config.excludes(name) { Mobility::Excluded } else { Mobility::Free };
+            for (index, state) in topic.partitions() {
+                let partition = survey.reported(topic, index, state);
+                let mobility = partition.mobility(min_isr).min(limit);
+                partitions.push(survey.add(partition, mobility, traffic.rates((topic.id, index))));
+            }
+        }
+        assert!(partitions.is_sorted_by_key(|(name, _)| name), "the loads are in the order of the layout");
+        survey.cluster.layout.partitions = partitions.into_iter().collect();
+        survey
+    }
+
+    /// Returns the running moves that must not or cannot complete, with their start times and the reasons.
+    pub fn failed_moves(&self, policy: &Policy) -> BTreeMap<TopicIdPartition, (i64, String)> {
+        let failure = |it: &Progress<'_>| {
+            let (to, kind) = (NodeId::new(it.stored.to), it.stored.kind());
+            let is_old = !is_recent(it.stored.time, self.snapshot.wall_clock, &self.snapshot.config, 1);
+            let reason = match self.directories.find(to, it.stored.directory) {
+                _ if kind == Some(MoveKind::Leader) || !self.reports.contains_key(&to) => return None,
+                _ if it.is_source_damaged => "a log of the partition is damaged".to_owned(),
+                None => format!("the log directory on broker {to} is offline"),
+                Some((dir, _)) if dir.is_cordoned => format!("{} on broker {to} is cordoned", dir.path),
+                Some((dir, disk))
+                    if self.cluster.disks[disk].room(policy.disk_limit().midpoint(1.0), true) < 0.0 =>
+                {
+                    format!("{} on broker {to} is running out of space", dir.path)
+                }
+                _ if is_old && it.copied.is_none() => {
+                    format!("broker {to} is not copying the replica; see its log")
+                }
+                _ => return None,
+            };
+            Some((it.key, (it.stored.time, reason)))
+        };
+        self.running.iter().filter_map(failure).collect()
+    }
+
+    fn reported(
+        &self,
+        topic: &Topic,
+        index: PartitionIndex,
+        state: &'a PartitionRegistration,
+    ) -> Reported<'a> {
+        let find = |node: NodeId| {
+            let replicas = &self.reports.get(&node).copied()?.replicas;
+            replicas
+                .binary_search_by_key(&(topic.id, index.get()), |it| (it.topic_id, it.partition))
+                .ok()
+                .map(|at| &replicas[at])
+        };
+        let replicas = Vec::from_iter(state.replicas.iter().map(|&node| (node, find(node))));
+        // A copy is as large as the leader's log, but any member of the ISR may become the leader.
+        let in_sync = replicas.iter().filter(|(node, _)| state.isr.contains(node));
+        let bytes = in_sync.filter_map(|(_, report)| report.map(size)).max().unwrap_or(0);
+        let name = TopicPartition { topic: topic.name.clone(), partition: index };
+        Reported { key: (topic.id, index), name, state, replicas, bytes }
+    }
+
+    /// Adds a partition as it will be once its move has completed. Returns its entry in the layout.
+    fn add(
+        &mut self,
+        partition: Reported<'a>,
+        mobility: Mobility,
+        rates: (u64, u64),
+    ) -> (TopicPartition, PartitionLayout) {
+        let (Snapshot { config, wall_clock, .. }, state) = (self.snapshot, partition.state);
+        let mut replicas =
+            Vec::from_iter(state.replicas.iter().copied().filter(|it| !state.removing.contains(it)));
+        if let Some(last) =
+            state.balancer_move().filter(|it| it.is_running || is_recent(it.time, *wall_clock, config, 1))
+        {
+            self.started.extend(Goal::from_code(last.goal));
+        }
+        if let Some(running) = state.running_move() {
+            let target = replicas.iter().position(|node| node.get() == running.to);
+            if let Some(target) = target.filter(|_| running.kind() == Some(MoveKind::Leader)) {
+                replicas.swap(0, target);
+            }
+            self.running.push(partition.progress(running, rates, target == Some(0)));
+        }
+        self.holders.extend(&state.replicas);
+        self.claim_space(&partition);
+        if self.obstacle.is_none() {
+            self.obstacle = self.obstacle_in(&partition);
+        }
+        let left = recently_left(state, *wall_clock, config).iter().copied().map(NodeId::new).collect();
+        self.cluster.loads.push(PartitionLoad { produce_rate: rates.0, fetch_rate: rates.1, mobility, left });
+        let layout = PartitionLayout {
+            replicas,
+            isr: state.isr.to_vec(),
+            leader: state.leader,
+            bytes: partition.bytes,
+        };
+        (partition.name, layout)
+    }
+
+    /// Assigns each remaining replica to its disk, with the bytes that it still lacks.
+    fn claim_space(&mut self, partition: &Reported<'_>) {
+        let (state, position) = (partition.state, self.cluster.loads.len());
+        for &(node, report) in partition.replicas.iter().filter(|(node, _)| !state.removing.contains(node)) {
+            let last = state.balancer_move().filter(|it| it.to == node.get());
+            let planned = last.and_then(|it| self.directories.find(node, it.directory)).map(|(_, disk)| disk);
+            let actual = report.and_then(|it| self.directories.disk_at(node, it.directory));
+            let is_relocated = last.is_some_and(|it| it.is_running && it.kind() == Some(MoveKind::Directory));
+            let Some(at) = (if is_relocated { planned.or(actual) } else { actual.or(planned) }) else {
+                continue;
+            };
+            let (disk, own) = (&mut self.cluster.disks[at], report.map_or(0, size));
+            disk.partitions.push(position);
+            if actual == Some(at) {
+                disk.leaving -= own;
+                disk.arriving +=
+                    if state.isr.contains(&node) { 0 } else { partition.bytes.saturating_sub(own) };
+            } else {
+                disk.arriving += partition.bytes.saturating_sub(report.and_then(moved_size).unwrap_or(0));
+            }
+        }
+    }
+
+    /// Returns the reason to pause if a client moves the partition, or if a broker still catches up after its restart.
+    fn obstacle_in(&self, partition: &Reported<'_>) -> Option<String> {
+        let (Snapshot { config, presence, now, .. }, Reported { state, name, .. }) =
+            (self.snapshot, partition);
+        let was_relocated = state.balancer_move().is_some_and(|it| it.kind() == Some(MoveKind::Directory));
+        let is_relocating =
+            partition.replicas.iter().any(|(_, report)| report.and_then(moved_size).is_some());
+        if state.is_reassigning() && state.running_move().is_none() || is_relocating && !was_relocated {
+            return Some(format!("a client is reassigning {name}; see `kastle brokers moves`"));
+        }
+        // A replica on a full or failed disk does not catch up by waiting.
+        let is_catching_up = |(node, report): &&(NodeId, Option<&ReplicaLoad>)| {
+            let disk = report
+                .filter(|it| !it.is_damaged)
+                .and_then(|it| self.directories.disk_at(*node, it.directory));
+            disk.is_some_and(|disk| self.cluster.disks[disk].room(1.0, true) > 0.0)
+                && presence.unchanged_for(*node, *now) < config.broker_timeout
+        };
+        let mut lagging = partition.replicas.iter().filter(|(node, _)| {
+            state.leader.is_some()
+                && !state.isr.contains(node)
+                && !state.adding.contains(node)
+                && !state.removing.contains(node)
+        });
+        lagging
+            .find(is_catching_up)
+            .map(|(node, _)| format!("broker {node} is catching up on {name} after its start"))
+    }
+}
+
+impl<'a> Reported<'a> {
+    fn report_of(&self, node: NodeId) -> Option<&'a ReplicaLoad> {
+        self.replicas.iter().find(|(other, _)| *other == node)?.1
+    }
+
+    /// Whether the log of a replica other than an incomplete copy is damaged.
+    fn has_damaged_log(&self) -> bool {
+        self.replicas
+            .iter()
+            .any(|(node, it)| it.is_some_and(|it| it.is_damaged) && !self.state.adding.contains(node))
+    }
+
+    fn mobility(&self, min_isr: usize) -> Mobility {
+        let state = self.state;
+        match state.leader.map(|leader| self.report_of(leader)) {
+            _ if state.is_reassigning() || state.running_move().is_some() => Mobility::Moving,
+            // Its size is unknown until the next report.
+            Some(None) => Mobility::Moving,
+            None | Some(Some(ReplicaLoad { is_damaged: true, .. })) => Mobility::NoSource,
+            // The minimum ISR is capped at the number of replicas, which a move raises. Producers would be rejected meanwhile.
+            _ if self.has_damaged_log() || state.replicas.len() < min_isr => Mobility::Repair,
+            _ if state.isr.len() < state.replicas.len() => Mobility::Relief,
+            _ => Mobility::Free,
+        }
+    }
+
+    /// `takes_leadership` says that the target of a copy is the preferred leader.
+    fn progress(&self, stored: &'a BalancerMove, rates: (u64, u64), takes_leadership: bool) -> Progress<'a> {
+        let (target, load) = (self.report_of(NodeId::new(stored.to)), |leads| {
+            BrokerLoads::of_replica(self.bytes, rates, leads)
+        });
+        let (bytes, copied, load) = match stored.kind() {
+            Some(MoveKind::Replica) => (self.bytes, target.map(size), load(takes_leadership)),
+            Some(MoveKind::Directory) => (self.bytes, target.and_then(moved_size), BrokerLoads::default()),
+            _ => (0, Some(0), load(true).plus(-1.0, &load(false))),
+        };
+        let is_leader_damaged =
+            self.state.leader.and_then(|it| self.report_of(it)).is_some_and(|it| it.is_damaged);
+        let is_source_damaged =
+            is_leader_damaged || self.has_damaged_log() && stored.goal != Goal::Repair as i8;
+        Progress { name: self.name.clone(), stored, bytes, copied, load, key: self.key, is_source_damaged }
+    }
+}
+
+fn size(report: &ReplicaLoad) -> u64 {
+    report.bytes.max(0).unsigned_abs()
+}
+
+/// Returns the size of the replica's copy in another log directory, while it is being moved.
+fn moved_size(report: &ReplicaLoad) -> Option<u64> {
+    u64::try_from(report.moved_bytes).ok()
+}

@@ -1,0 +1,94 @@
+//! Replaces the replicas of brokers that are gone, and those that share a rack although another one is free.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::input::Mobility;
+use super::output::{Goal, Obstacle, Reason, UnmetGoal};
+use super::planner::Planner;
+use crate::assignment::{BrokerIdx, CountScope, PartitionIdx, ReplicaRole};
+
+/// The partitions that cannot move, by the reason.
+type Blocked = BTreeMap<Obstacle, BTreeSet<PartitionIdx>>;
+
+/// Plans the repairs. Partitions with the fewest in-sync replicas come first, and then the largest, so that small ones
+/// fill the gaps.
+pub fn replace_gone_replicas(planner: &mut Planner<'_>) {
+    let (assignment, mut blocked) = (&planner.assignment, Blocked::new());
+    let brokers = (0..planner.loads.len()).map(BrokerIdx);
+    let gone = brokers.filter(|&broker| planner.cluster.gone.contains(&assignment.node(broker)));
+    let mut lost = Vec::from_iter(gone.flat_map(|broker| {
+        assignment.partitions_of(broker, ReplicaRole::Replica, CountScope::All).map(move |it| (it, broker))
+    }));
+    lost.sort_by_key(|&(index, _)| {
+        (assignment.partition(index).original.isr.len(), Reverse(planner.bytes(index)))
+    });
+    for (index, from) in lost {
+        let fits = |to| planner.disk_for(index, to, planner.policy.disk_limit());
+        let obstacle = match planner.mobility(index) {
+            Mobility::Moving => continue,
+            Mobility::Excluded => Obstacle::Excluded,
+            Mobility::NoSource => Obstacle::NoSource,
+            _ if let Some((to, disk)) = planner.best_target(index, from, fits) => {
+                planner.copy(index, (from, to), disk, Reason::of(Goal::Repair));
+                continue;
+            }
+            _ if planner.assignment.best_broker(index, Some(from)).is_none() => Obstacle::NoBroker,
+            _ => Obstacle::NoSpace,
+        };
+        blocked.entry(obstacle).or_default().insert(index);
+    }
+    report(planner, Goal::Repair, blocked);
+}
+
+/// Plans the moves to racks where a partition has fewer replicas.
+pub fn spread_over_racks(planner: &mut Planner<'_>) {
+    let racks = BTreeSet::from_iter(planner.pool.iter().map(|&broker| planner.assignment.rack(broker)));
+    if racks.len() < 2 {
+        return;
+    }
+    // While racks are being introduced, the first broker with one would get a replica of every partition.
+    let mut nodes = planner.pool.iter().map(|&broker| planner.assignment.node(broker));
+    if let Some(node) = nodes.find(|node| planner.cluster.layout.brokers[node].rack.is_none()) {
+        planner.unmet.push(UnmetGoal::MissingRack(node));
+        return;
+    }
+    let mut blocked = Blocked::new();
+    for index in
+        planner.assignment.partitions().filter(|&it| planner.cluster.loads[it.0].mobility == Mobility::Free)
+    {
+        while let Some((from, others)) = crowded_replica(planner, index) {
+            let is_better =
+                |to: BrokerIdx| planner.assignment.replicas_in_rack(index, to, Some(from)) < others;
+            if !racks.iter().copied().any(is_better) {
+                break;
+            }
+            let fits =
+                |to| planner.disk_for(index, to, planner.policy.disk_limit()).filter(|_| is_better(to));
+            let Some((to, disk)) = planner.best_target(index, from, fits) else {
+                if planner.assignment.best_broker(index, Some(from)).is_some_and(is_better) {
+                    blocked.entry(Obstacle::NoSpace).or_default().insert(index);
+                }
+                break;
+            };
+            planner.copy(index, (from, to), disk, Reason::of(Goal::Racks));
+        }
+    }
+    report(planner, Goal::Racks, blocked);
+}
+
+/// Returns the most loaded replica in the partition's fullest rack, and the number of others there, if there are any.
+fn crowded_replica(planner: &Planner<'_>, index: PartitionIdx) -> Option<(BrokerIdx, usize)> {
+    let assignment = &planner.assignment;
+    let replicas = assignment.partition(index).replicas.iter().filter(|&&it| planner.is_original(index, it));
+    let crowded = replicas.map(|&it| (it, assignment.replicas_in_rack(index, it, Some(it))));
+    crowded.filter(|(_, others)| *others > 0).max_by_key(|&(it, others)| (others, assignment.bytes(it)))
+}
+
+fn report(planner: &mut Planner<'_>, goal: Goal, blocked: Blocked) {
+    for (obstacle, partitions) in blocked {
+        let first = planner.assignment.partition(*partitions.first().expect("an entry has a partition"));
+        let (first, count) = (first.name.clone(), partitions.len());
+        planner.unmet.push(UnmetGoal::Partitions { goal, obstacle, first, count });
+    }
+}

@@ -1,0 +1,175 @@
+//! Runs a cluster whose balancer is in automatic mode.
+//!
+//! During the faults, an operator switches the mode, and disks become too full. Afterwards two brokers fail, which must move
+//! nothing, and one of them stays down, whose replicas must be replaced. [`checks`] watches every move.
+
+mod checks;
+
+use std::cell::RefCell;
+use std::path::Path;
+use std::rc::Rc;
+use std::time::Duration;
+
+use config::{BALANCER_MODE, BalancerMode};
+use disk::Disk;
+use metadata::{Image, PartitionRegistration};
+use model::NodeId;
+use tokio::task::{JoinHandle, spawn_local};
+use tokio::time::{Instant, sleep};
+use wire::api::ApiKey;
+use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use wire::messages::{IncrementalAlterConfigsRequest, text};
+use world::trace;
+
+use crate::cluster::{DATA_DIR, SimCluster};
+use crate::monitor::RunMonitor;
+use crate::workload::client::{SimClient, await_response, start_request};
+use crate::workload::queue::Workload;
+
+/// Time limit for a repair, and for the end of all moves.
+const TIMEOUT: Duration = Duration::from_secs(90);
+/// The time for which two brokers are down: well above `balancer.broker.timeout.ms`.
+const OUTAGE: Duration = Duration::from_secs(8);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const BROKER_RESOURCE: i8 = 4;
+/// A disk of this many times its contents is above the simulation's threshold of 1%, and never runs out of space.
+const CAPACITY_FACTOR: u64 = 40;
+
+/// The tasks that accompany the balancer.
+pub struct Balancing {
+    cluster: Rc<SimCluster>,
+    monitor: Rc<RefCell<RunMonitor>>,
+    client: SimClient,
+    disturbing: JoinHandle<()>,
+    checking: JoinHandle<()>,
+}
+
+impl Balancing {
+    /// Starts the tasks.
+    pub fn start(
+        seed: u64,
+        cluster: &Rc<SimCluster>,
+        monitor: &Rc<RefCell<RunMonitor>>,
+        workload: &Workload,
+    ) -> Self {
+        let rng = fastrand::Rng::with_seed(!seed);
+        Self {
+            disturbing: spawn_local(disturb(cluster.clone(), workload.client("balancing").0, rng)),
+            checking: spawn_local(checks::watch(cluster.clone(), monitor.clone())),
+            cluster: cluster.clone(),
+            monitor: monitor.clone(),
+            client: workload.client("repairing").0,
+        }
+    }
+
+    /// Checks a repair in the healed cluster, and then stops the balancer.
+    pub async fn complete(mut self, await_healthy: impl AsyncFn() -> bool) {
+        self.disturbing.abort();
+        self.cluster.machines.values().for_each(|machine| machine.disk.set_capacity(None));
+        if await_healthy().await {
+            self.require_mode(BalancerMode::Automatic).await;
+            let [returning, lost] = [4, 5].map(NodeId::new);
+            trace!("nodes {returning} and {lost} fail");
+            [returning, lost].into_iter().for_each(|node| self.cluster.kill(node));
+            sleep(OUTAGE).await;
+            self.cluster.boot(returning);
+            self.await_repair(lost).await;
+            self.cluster.boot(lost);
+        }
+        self.require_mode(BalancerMode::Off).await;
+        self.await_none("is still moving although the balancer is off", |it| it.running_move().is_some())
+            .await;
+        self.checking.abort();
+    }
+
+    /// A manual reassignment pauses the balancer, and one that involves the lost broker never ends.
+    async fn await_repair(&self, lost: NodeId) {
+        let is_manual = |it: &PartitionRegistration| it.is_reassigning() && it.running_move().is_none();
+        let is_paused = || self.find(&is_manual).is_some();
+        let is_lacking =
+            |it: &PartitionRegistration| it.leader.is_some() && it.replicas.contains(&lost) && !is_paused();
+        self.await_none(&format!("still has a replica on the lost node {lost}"), is_lacking).await;
+    }
+
+    /// Waits until no partition is in a state. One with a flipped bit may need an operator.
+    async fn await_none(&self, state: &str, is_in_state: impl Fn(&PartitionRegistration) -> bool) {
+        let deadline = Instant::now() + TIMEOUT;
+        while let Some(name) = self.find(&is_in_state) {
+            if Instant::now() >= deadline {
+                return self.monitor.borrow_mut().report(format!("balancer: {name} {state}"));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn find(&self, is_selected: &dyn Fn(&PartitionRegistration) -> bool) -> Option<String> {
+        let metadata = self.cluster.newest_metadata()?;
+        metadata.image.topics().find_map(|topic| {
+            let mut selected = topic.partitions().filter(|(_, partition)| is_selected(partition));
+            let intact = selected
+                .find(|(index, _)| !self.monitor.borrow().is_flipped(topic.name.as_str(), index.get()));
+            intact.map(|(index, _)| format!("{}-{index}", topic.name))
+        })
+    }
+
+    async fn require_mode(&mut self, mode: BalancerMode) {
+        let deadline = Instant::now() + TIMEOUT;
+        while Instant::now() < deadline {
+            set_mode(&mut self.client, mode).await;
+            // A request of the aborted task may still arrive.
+            sleep(Duration::from_secs(1)).await;
+            if self.cluster.newest_metadata().is_some_and(|it| mode_of(&it.image) == mode.name()) {
+                return;
+            }
+        }
+    }
+}
+
+/// Returns the mode. That of the nodes' files is automatic.
+fn mode_of(image: &Image) -> &str {
+    let dynamic =
+        image.configs(&metadata::ConfigResource::all_brokers()).and_then(|it| it.get(BALANCER_MODE));
+    dynamic.map_or(BalancerMode::Automatic.name(), String::as_str)
+}
+
+async fn disturb(cluster: Rc<SimCluster>, mut client: SimClient, mut rng: fastrand::Rng) {
+    let pause = |rng: &mut fastrand::Rng, max_ms| sleep(Duration::from_millis(rng.u64(..max_ms)));
+    loop {
+        pause(&mut rng, 8_000).await;
+        if rng.u8(..3) == 0 {
+            set_mode(&mut client, BalancerMode::Recommend).await;
+            pause(&mut rng, 4_000).await;
+            set_mode(&mut client, BalancerMode::Automatic).await;
+            continue;
+        }
+        let node = NodeId::new(rng.i32(1..=cluster.spec.nodes));
+        let disk = cluster.machine(node).disk.raw();
+        let (capacity, total) =
+            (disk.used_bytes() * CAPACITY_FACTOR, || disk.total_bytes(Path::new(DATA_DIR)).ok());
+        // The fault of a full disk takes precedence.
+        if total() == Some(u64::MAX) {
+            trace!("the disk of node {node} is above the threshold");
+            disk.set_capacity(Some(capacity));
+            pause(&mut rng, 8_000).await;
+            if total() == Some(capacity) {
+                disk.set_capacity(None);
+            }
+        }
+    }
+}
+
+/// Sends one request, which may fail.
+async fn set_mode(client: &mut SimClient, mode: BalancerMode) {
+    trace!("an operator sets the balancer's mode to {}", mode.name());
+    let config =
+        AlterableConfig::default().with_name(text(BALANCER_MODE)).with_value(Some(text(mode.name())));
+    let resource =
+        AlterConfigsResource::default().with_resource_type(BROKER_RESOURCE).with_configs(vec![config]);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let address = client.any_address();
+    if let Ok(link) = client.link(&address).await
+        && let Some(version) = link.any_version(ApiKey::IncrementalAlterConfigs)
+    {
+        drop(await_response(start_request(&link, version, request, client.request_timeout)).await);
+    }
+}
