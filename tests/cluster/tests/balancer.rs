@@ -54,10 +54,6 @@ fn loads(status: &Value, field: &str) -> Vec<u64> {
     brokers.filter_map(|broker| broker["before"][field].as_u64()).collect()
 }
 
-fn is_paused_by(status: &Value, part: &str) -> bool {
-    status["state"] == "paused" && status["pause"].as_str().is_some_and(|it| it.contains(part))
-}
-
 #[test]
 fn three_brokers_become_five_and_even_out() -> Result<()> {
     let mut cluster = Cluster::prepare(spec(5))?;
@@ -125,7 +121,6 @@ fn a_killed_controllers_replicas_are_replaced_across_a_failover() -> Result<()> 
 fn moves_are_throttled_survive_a_failover_and_are_reverted_when_turned_off() -> Result<()> {
     let mut cluster = Cluster::start(spec(4).with_controllers(3).with("balancer.moves.per.broker=2"))?;
     create(&cluster, "--replica-assignment 1:2,2:3,3:1,1:2,2:3,3:1,1:2,2:3", 32)?;
-    let before = kastle(&cluster, "topics describe t")?;
     kastle(
         &cluster,
         "configs set --broker-defaults balancer.max.bytes.per.second=1024 balancer.mode=automatic",
@@ -147,11 +142,9 @@ fn moves_are_throttled_survive_a_failover_and_are_reverted_when_turned_off() -> 
         require(kastle(&cluster, "brokers moves --json")?.trim() == "[]", "no moves")
     })?;
     let brokers: Value = serde_json::from_str(&kastle(&cluster, "brokers list --json")?)?;
-    assert_eq!(brokers[3]["replicas"], 0, "{brokers}\n{before}");
+    assert_eq!(brokers[3]["replicas"], 0, "{brokers}");
     ensure!(kastle(&cluster, "explain partition t --limit 1000")?.contains("to 4: balancer.mode is off"));
-
-    kastle(&cluster, "configs set --broker-defaults balancer.window.ms=1h balancer.mode=automatic")?;
-    await_status(&cluster, |it| is_paused_by(it, "measures the traffic")).map(drop)
+    Ok(())
 }
 
 /// Fills the disk of `dir` with another file, until `free` bytes are left.

@@ -11,7 +11,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use config::{BALANCER_MODE, BalancerMode};
-use disk::Disk;
 use metadata::{Image, PartitionRegistration};
 use model::NodeId;
 use tokio::task::{JoinHandle, spawn_local};
@@ -21,7 +20,7 @@ use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, Al
 use wire::messages::{IncrementalAlterConfigsRequest, text};
 use world::trace;
 
-use crate::cluster::{DATA_DIR, SimCluster};
+use crate::cluster::SimCluster;
 use crate::monitor::RunMonitor;
 use crate::workload::client::{SimClient, await_response, start_request};
 use crate::workload::queue::Workload;
@@ -32,8 +31,6 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 const OUTAGE: Duration = Duration::from_secs(8);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const BROKER_RESOURCE: i8 = 4;
-/// A disk of this many times its contents is above the simulation's threshold of 1%, and never runs out of space.
-const CAPACITY_FACTOR: u64 = 40;
 
 /// The tasks that accompany the balancer.
 pub struct Balancing {
@@ -65,7 +62,7 @@ impl Balancing {
     /// Checks a repair in the healed cluster, and then stops the balancer.
     pub async fn complete(mut self, await_healthy: impl AsyncFn() -> bool) {
         self.disturbing.abort();
-        self.cluster.machines.values().for_each(|machine| machine.disk.set_capacity(None));
+        self.cluster.machines.values().for_each(|machine| machine.disk.set_crowded(None));
         if await_healthy().await {
             self.require_mode(BalancerMode::Automatic).await;
             let [returning, lost] = [4, 5].map(NodeId::new);
@@ -143,18 +140,12 @@ async fn disturb(cluster: Rc<SimCluster>, mut client: SimClient, mut rng: fastra
             continue;
         }
         let node = NodeId::new(rng.i32(1..=cluster.spec.nodes));
-        let disk = cluster.machine(node).disk.raw();
-        let (capacity, total) =
-            (disk.used_bytes() * CAPACITY_FACTOR, || disk.total_bytes(Path::new(DATA_DIR)).ok());
-        // The fault of a full disk takes precedence.
-        if total() == Some(u64::MAX) {
-            trace!("the disk of node {node} is above the threshold");
-            disk.set_capacity(Some(capacity));
-            pause(&mut rng, 8_000).await;
-            if total() == Some(capacity) {
-                disk.set_capacity(None);
-            }
-        }
+        let (disk, dirs) = (&cluster.machine(node).disk, &cluster.spec.layout.log_dirs);
+        let dir = &dirs[rng.usize(..dirs.len())];
+        trace!("{dir} of node {node} is above the threshold");
+        disk.set_crowded(Some(Path::new(dir)));
+        pause(&mut rng, 8_000).await;
+        disk.set_crowded(None);
     }
 }
 

@@ -520,7 +520,7 @@ impl MetadataApplier {
             };
             let mut state = partition.write();
             let (node, is_tiered) = (&self.plane.options.node, state.settings.topic.remote.is_enabled);
-            state.is_handing_over = balancer::is_handing_over(registration, *node);
+            balancer::observe(&mut state, image, registration, *node);
             state.remote.observe_restore(registration.restore(), is_tiered);
             if let Some(log) = &mut state.log {
                 let is_in_isr = registration.leader.is_some() && registration.isr.contains(node);
@@ -570,6 +570,9 @@ impl MetadataApplier {
         self.plane.remove(partition.key);
         self.plane.dirs.missing.remove(partition.key);
         let mut state = partition.write();
+        let reassigned = self.versioned.image.partition(partition.key.0, partition.key.1);
+        let is_unchecked =
+            reassigned.is_some_and(|it| balancer::is_replaced_unchecked(&state, it, self.plane.options.node));
         state.replica.go_offline();
         self.dir_counts[state.dir] -= 1;
         // A log that never held a record has no checkpoint entries.
@@ -578,7 +581,6 @@ impl MetadataApplier {
         }
         if let Some(mut log) = state.log.take() {
             // The remaining replicas may lack records that this one has, after an unclean election or if none can lead.
-            let reassigned = self.versioned.image.partition(partition.key.0, partition.key.1);
             let is_overlooked = reassigned.is_some_and(|it| {
                 log.observe_election(it.unclean_epoch, false) || it.leader.is_none() && log.size_bytes() > 0
             });
@@ -586,6 +588,9 @@ impl MetadataApplier {
                 _ if is_overlooked => RemovalKind::Stray("the other replicas may lack its records"),
                 _ if self.versioned.has_vanished(partition.key.0) => {
                     RemovalKind::Stray("its topic's znode was removed without a deletion")
+                }
+                Some(_) if is_unchecked => {
+                    RemovalKind::Replaced("the balancer moved a follower of a compacted topic")
                 }
                 Some(_) => RemovalKind::Reassigned,
                 None => RemovalKind::Deleted(partition.key.0),

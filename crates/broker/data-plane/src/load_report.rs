@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use private_rpc::diagnosis::{DirectoryLoad, LoadReport, ReplicaLoad};
+use config::{Overrides, TopicConfig};
+use private_rpc::diagnosis::{BrokerSetting, DirectoryLoad, LoadReport, ReplicaLoad};
 
 use crate::DataPlane;
 use crate::faults::may_lack_records;
 use crate::partitions::plane::PlaneState;
 use crate::partitions::traffic::TrafficCounter;
+use crate::settings::layers;
 
 impl DataPlane {
     /// Returns the current load. Fails if the space of an online directory is unknown. Blocks on the file system.
@@ -32,15 +34,47 @@ impl DataPlane {
                 bytes_out: signed(partition.traffic.get(TrafficCounter::BytesOut)),
                 is_damaged: may_lack_records(&state),
                 moved_bytes: moves.get(&partition.key).map_or(-1, |it| signed(it.bytes)),
+                copy_error: state.incoming.as_ref().and_then(|it| it.error.clone()),
             }
         });
         let holds_deletions = plane.deletion_gate.as_ref().is_some_and(|gate| gate.is_closed());
         Ok(LoadReport {
             is_migrating: holds_deletions || plane.trash.context.is_migrating(),
+            settings: settings(plane),
             directories,
             replicas: replicas.collect(),
         })
     }
+}
+
+/// Returns the effective defaults that decide which records this broker keeps, accepts and can read.
+fn settings(plane: &PlaneState) -> Vec<BrokerSetting> {
+    let metadata = plane.options.published.get();
+    let layers = layers(&metadata.image, plane.options.node, &plane.options.config.file);
+    let topic = TopicConfig::resolve(&Overrides::new(), &layers);
+    let policies = [(topic.cleanup.compact, "compact"), (topic.cleanup.delete, "delete")];
+    let policy = Vec::from_iter(policies.iter().filter(|it| it.0).map(|it| it.1)).join(",");
+    let has_remote_storage = plane.remote_logs.is_some() && plane.stalls.location_error().is_none();
+    let numbers = [
+        ("log.retention.ms", topic.retention.map(|it| it.as_millis() as u64)),
+        ("log.retention.bytes", topic.retention_bytes),
+        ("log.cleaner.delete.retention.ms", Some(topic.tombstone_retention.as_millis() as u64)),
+        ("log.cleaner.min.compaction.lag.ms", Some(topic.compaction_lag_min.as_millis() as u64)),
+        ("log.flush.interval.messages", Some(topic.flush_records)),
+        ("message.max.bytes", Some(topic.batch_bytes_max.into())),
+        ("min.insync.replicas", Some(topic.min_insync_replicas.into())),
+        ("offsets.retention.minutes", layers.number("offsets.retention.minutes").map(i64::unsigned_abs)),
+    ];
+    let texts = [
+        ("log.cleanup.policy", policy),
+        ("the remote storage", if has_remote_storage { "usable" } else { "disabled or failing" }.to_owned()),
+    ];
+    let numbers = numbers.map(|(name, value)| (name, value.map_or(-1, signed).to_string()));
+    numbers
+        .into_iter()
+        .chain(texts)
+        .map(|(name, value)| BrokerSetting { name: name.to_owned(), value })
+        .collect()
 }
 
 fn directory(plane: &PlaneState, dir: usize) -> std::io::Result<DirectoryLoad> {

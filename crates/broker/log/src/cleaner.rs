@@ -190,5 +190,7 @@ pub(crate) struct LogView {
     /// The last batch of each producer. These are retained, if necessary without records, to preserve
     /// producer state.
     pub last_batches: BTreeMap<ProducerId, LastBatch>,
+    /// The offsets at which the leader epoch changes, sorted.
+    pub epoch_starts: Vec<Offset>,
     pub aborted: Vec<AbortedTxn>,
 }

@@ -13,7 +13,7 @@ use model::ErrorCode;
 use crate::key::{InvalidValue, Key, Scope, Update, Value};
 use crate::layers::{Layers, Overrides};
 use crate::topic::effective;
-use crate::{bounds, client_metrics, security, table};
+use crate::{balancer, bounds, client_metrics, security, table};
 
 /// The cluster-wide config that binds a cluster to its remote storage location.
 pub const LOCATION_ID: &str = "remote.log.storage.location.id";
@@ -297,7 +297,7 @@ pub fn broker(changed: &Overrides, for_all: bool) -> Result<(), AlterError> {
         return Err(AlterError::NotPerListener(names));
     }
     for (name, text) in changed {
-        crate::balancer::check_change(name, for_all)?;
+        balancer::check_change(name, for_all).map_err(AlterError::Conflict)?;
         if let Some(key) = find(table::without_listener(name)) {
             key.parse(text).map_err(AlterError::BrokerValue)?;
         }

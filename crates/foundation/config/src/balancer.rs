@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::alter::AlterError;
 use crate::key::{Scope, Value};
 use crate::layers::Layers;
 use crate::table;
@@ -100,12 +99,12 @@ impl BalancerConfig {
 }
 
 /// Rejects a dynamic config that would have no effect, so that nobody believes to have stopped the balancer with it.
-pub(crate) fn check_change(name: &str, for_all: bool) -> Result<(), AlterError> {
+pub(crate) fn check_change(name: &str, for_all: bool) -> Result<(), String> {
     let problem = match table::find(Scope::Broker, name) {
         _ if !name.starts_with("balancer.") => return Ok(()),
         None => "is not a config of the balancer",
         Some(_) if for_all || name == BALANCER_RATE => return Ok(()),
         Some(_) => "can be set only for all brokers, because the active controller reads it",
     };
-    Err(AlterError::Conflict(format!("{name} {problem}")))
+    Err(format!("{name} {problem}"))
 }

@@ -43,6 +43,7 @@ fn check_metadata(sample: &Sample<'_>) {
         ", unclean_epoch: 0",
         ", origin: None",
         ", restore: None",
+        ", balancer_move: None",
         ", deletion: None",
         ", trash_retention_ms: -1",
         " { deleted_topic: None, purge: None, mirrors: [], mirrored_topics: [], mirrored_partitions: [], schema_ids: [] }",

@@ -53,7 +53,7 @@ pub struct BalancerInspection {
 /// The result of a step beside the event loop.
 enum RoundEvent {
     Reported(LoadReports),
-    /// Without an assessment, the planner has panicked.
+    /// There is no assessment if the round only took a sample, or if the planner panicked.
     Planned(TrafficWindow, Option<Box<Assessment>>),
 }
 
@@ -139,6 +139,16 @@ impl BalancerRounds {
         let (now, sender) = (Instant::now(), self.events.0.clone());
         let mut served_until = None;
         match self.received.take() {
+            Some(RoundEvent::Reported(reports))
+                if self.deferred.is_empty() && !balancer.needs_plan(view.now) =>
+            {
+                let (window, mut traffic) = (balancer.config().window, std::mem::take(&mut self.traffic));
+                let sampling = self.blocking.run(move || {
+                    reports.sample(window, &mut traffic);
+                    RoundEvent::Planned(traffic, None)
+                });
+                self.spawn(sender, sampling);
+            }
             Some(RoundEvent::Reported(reports)) => {
                 let (snapshot, mut traffic) =
                     (balancer.snapshot(view, presence), std::mem::take(&mut self.traffic));

@@ -19,6 +19,7 @@ mod explain;
 mod moves;
 mod pause;
 mod presence;
+mod survey;
 #[cfg(test)]
 mod tests;
 mod traffic;
@@ -33,8 +34,10 @@ use private_rpc::diagnosis::BalancerStatus;
 use reassignment::automatic::Goal;
 use record_schemas::metadata::{BalancerMove, ChangeCause, MetadataRecord, MoveKind};
 
-pub use self::assess::{Assessment, LoadReports, Snapshot, assess};
+pub use self::assess::{Assessment, LoadReports, assess};
+use self::moves::Cancellation;
 pub use self::presence::BrokerPresence;
+pub use self::survey::Snapshot;
 pub use self::traffic::{SAMPLES, TrafficWindow};
 use crate::decision::Decision;
 use crate::placement::PlacementLoads;
@@ -161,6 +164,12 @@ impl Balancer {
         self.assessment.as_ref().is_some_and(|it| it.offset >= self.valid_from)
     }
 
+    /// Whether a plan that nobody has requested is worth its cost. Only metrics show one that is not going to run.
+    pub fn needs_plan(&self, now: Millis) -> bool {
+        self.config.mode == BalancerMode::Automatic
+            || self.assessment.as_ref().is_none_or(|it| now.since(it.reported_at) >= self.config.window)
+    }
+
     /// Returns the loads by which new partitions are placed, in automatic mode and if they are recent.
     pub fn placement_loads(&self, now: Millis) -> Option<&PlacementLoads> {
         let assessment = self.assessment.as_ref().filter(|_| self.config.mode == BalancerMode::Automatic)?;
@@ -177,9 +186,12 @@ impl Balancer {
             // It is not known whether the leader has seen the move. The next plan repeats it.
             let interrupted =
                 (is_leader_move && state.offset.is_none()).then(|| "the controller failed over".to_owned());
-            if let Some(reason) = self.cancel_reason(view, presence, key, partition, running).or(interrupted)
+            let reason = self.cancel_reason(view, presence, key, partition, running).or(interrupted);
+            let reported = self.assessment.as_ref().and_then(|it| it.failed.get(&key));
+            let reported = reported.filter(|(time, _)| *time == running.time).map(|(_, it)| it.clone());
+            if let Some(cause) = reason.map(|reason| Cancellation { reason, has_failed: false }).or(reported)
             {
-                let record = moves::cancel(view, key, running, reason);
+                let record = moves::cancel(view, key, running, cause);
                 if record.is_some() {
                     self.valid_from = view.next_offset.next();
                     self.counts.canceled += 1;
@@ -254,11 +266,8 @@ impl Balancer {
             && (is_leader_move || presence.unchanged_for(to, view.now) >= config.window)
         {
             Some(format!("broker {to} is down"))
-        } else if is_leader_move && !partition.isr.contains(&to) {
-            Some(format!("broker {to} left the ISR"))
         } else {
-            let (time, reason) = self.assessment.as_ref()?.failed.get(&key)?;
-            (*time == running.time).then(|| reason.clone())
+            (is_leader_move && !partition.isr.contains(&to)).then(|| format!("broker {to} left the ISR"))
         }
     }
 

@@ -146,7 +146,7 @@ impl PartitionRegistration {
             != (&next.replicas, &next.adding, &next.removing)
             || last.kind() == Some(MoveKind::Directory) && self.directory(target) != next.directory(target);
         Some(match has_ended {
-            true => BalancerMove { is_running: false, reason: String::new(), ..last.clone() },
+            true => BalancerMove { is_running: false, failed_at: 0, reason: String::new(), ..last.clone() },
             false => last.clone(),
         })
     }

@@ -211,3 +211,26 @@ fn topic_deleted_during_throttled_compaction_leaves_no_files() {
         cluster.stop(2).await;
     });
 }
+
+#[test]
+fn a_late_replica_knows_where_an_epoch_starts_although_its_first_records_are_compacted() {
+    run(async {
+        let mut cluster = Cluster::start_configured(1, 4, FREQUENT_CLEANING).await;
+        let client = cluster.client(3).await;
+        create_on(&client, "t", &[2, 3], &COMPACTED).await;
+        write(&cluster.client(2).await, "t", 10).await;
+        cluster.stop(2).await;
+        cluster.boot(2).await;
+        wait_for_isr(&client, "t", "3 [2, 3]").await;
+        write(&client, "t", 100).await;
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        assert!(read(&client, leader(&client, "t").await.1).await.1 < 50, "the log is compacted");
+        crate::support::records::reassign(&client, "t", &[3, 4]).await;
+        wait_for_isr(&client, "t", "3 [3, 4]").await;
+        cluster.stop(4).await;
+        let path = std::path::Path::new("/data/t-0/leader-epoch-checkpoint");
+        let epochs = disk::read_file(cluster.disk(4), path, 1 << 10).expect("it exists");
+        let epochs = String::from_utf8(epochs).expect("text");
+        assert!(epochs.contains("\n1 10\n"), "{epochs}");
+    });
+}

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use checker::voters::VoterRequest;
 use disk::Disk;
-use model::NodeId;
+use model::{NodeId, TopicPartition};
 use net::Clock;
 use quorum::recovery::log_dir;
 use quorum_recovery::{NodeDirs, RecoveryError, RecoveryOptions, RecoveryPlan, Survivor};
@@ -48,6 +48,7 @@ impl Nemesis {
             cluster.boot(restarted);
             sleep(Duration::from_millis(self.rng.u64(1_000..6_000))).await;
         }
+        self.permit_loss_of_deleted_topics(survivor);
         cluster.spec.nodes().for_each(|id| cluster.kill(id));
         cluster.network.heal_links();
         for &id in others.iter().filter(|_| is_destroyed) {
@@ -84,6 +85,19 @@ impl Nemesis {
             "the other metadata logs were {}",
             if is_destroyed { "destroyed" } else { "left in place" }
         ))
+    }
+
+    /// A topic whose deletion the survivor has missed returns without its records.
+    fn permit_loss_of_deleted_topics(&self, survivor: NodeId) {
+        let stale = self.cluster.machine(survivor).node().map(|node| node.metadata());
+        let Some((stale, newest)) = stale.zip(self.cluster.newest_metadata()) else { return };
+        for topic in stale.image.topics().filter(|it| newest.image.topic_by_id(it.id).is_none()) {
+            for (partition, _) in topic.partitions() {
+                self.monitor
+                    .borrow_mut()
+                    .permit_loss(TopicPartition { topic: topic.name.clone(), partition });
+            }
+        }
     }
 
     /// Compares all nodes, and replaces the metadata logs of `targets`.

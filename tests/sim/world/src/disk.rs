@@ -50,6 +50,7 @@ struct DiskState {
 #[derive(Default)]
 struct DiskFaults {
     full: bool,
+    crowded: Option<PathBuf>,
     read_only: bool,
     slow: Option<(Duration, Duration)>,
     next_sync: Option<PathBuf>,
@@ -239,6 +240,11 @@ impl SimDisk {
     pub fn set_full(&self, full: bool) {
         self.lock().faults.full = full;
         self.mem.set_capacity(full.then(|| self.mem.used_bytes()));
+    }
+
+    /// Makes an unlimited disk report a tenth of its capacity as used below `dir`, as if other files were there.
+    pub fn set_crowded(&self, dir: Option<&Path>) {
+        self.lock().faults.crowded = dir.map(Path::to_owned);
     }
 
     /// Sets the capacity in bytes, or removes the limit.

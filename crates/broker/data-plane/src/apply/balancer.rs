@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use metadata::{Image, MetadataDelta, PartitionRegistration};
 use model::NodeId;
 use record_schemas::metadata::{BalancerMove, MoveKind};
+use replica::ReplicaRole;
 
-use crate::partitions::partition::PartitionKey;
+use crate::partitions::incoming::IncomingCopy;
+use crate::partitions::partition::{PartitionKey, PartitionState};
 use crate::partitions::plane::PlaneState;
 use crate::settings::SettingsResolver;
 
@@ -53,8 +55,41 @@ pub(super) fn target_dir(plane: &PlaneState, partition: &PartitionRegistration) 
     online_dir(plane, incoming(partition, plane.options.node)?)
 }
 
+/// Records the part of the replica on `node` in the partition's running move.
+pub(super) fn observe(
+    state: &mut PartitionState,
+    image: &Image,
+    partition: &PartitionRegistration,
+    node: NodeId,
+) {
+    state.is_handing_over = is_handing_over(partition, node);
+    state.incoming = incoming(partition, node).map(|running| {
+        let known = state.incoming.take().filter(|it| it.started_at == running.time);
+        let (mut copy, from) =
+            (known.unwrap_or_else(|| Box::new(IncomingCopy::new(running.time))), NodeId::new(running.from));
+        // A broker that is down moves its log to the trash when it returns.
+        copy.replaces_follower =
+            partition.leader != Some(from) && image.broker(from).is_some_and(|it| !it.fenced);
+        copy
+    });
+}
+
+/// Whether the balancer took a follower of a compacted topic from `node`. A gap in the leader's log cannot be detected in
+/// such a topic. A full disk needs the space.
+pub(super) fn is_replaced_unchecked(
+    state: &PartitionState,
+    partition: &PartitionRegistration,
+    node: NodeId,
+) -> bool {
+    state.settings.topic.cleanup.compact
+        && matches!(state.replica.role(), ReplicaRole::Follower(_))
+        && partition
+            .balancer_move()
+            .is_some_and(|it| it.from == node.get() && it.goal != BalancerMove::DISK_GOAL)
+}
+
 /// Whether another broker is about to take the leadership from `node`.
-pub(super) fn is_handing_over(partition: &PartitionRegistration, node: NodeId) -> bool {
+fn is_handing_over(partition: &PartitionRegistration, node: NodeId) -> bool {
     partition.running_move().is_some_and(|it| match it.kind() {
         Some(MoveKind::Leader) => it.to != node.get(),
         Some(MoveKind::Replica) => it.from == node.get(),

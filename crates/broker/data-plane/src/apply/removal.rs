@@ -29,8 +29,8 @@ pub(super) enum RemovalKind {
     Deleted(TopicId),
     /// The other replicas have its records.
     Reassigned,
-    /// They probably have, but this broker has not seen the reassignment.
-    Replaced,
+    /// They probably have, but nothing has confirmed it, for the given reason.
+    Replaced(&'static str),
     /// It may be the only copy, for the given reason.
     Stray(&'static str),
 }
@@ -62,9 +62,9 @@ impl RemovedLog {
                 }),
             },
             RemovalKind::Reassigned => Disposal::Routine,
-            RemovalKind::Replaced => Disposal::Trash(Reason {
+            RemovalKind::Replaced(detail) => Disposal::Trash(Reason {
                 may_precede_purges: true,
-                ..Reason::new(TrashCause::Replaced, "the replica was reassigned while its broker was down")
+                ..Reason::new(TrashCause::Replaced, detail)
             }),
             RemovalKind::Stray(detail) => Disposal::Trash(Reason::new(TrashCause::Stray, detail)),
         };
@@ -87,7 +87,7 @@ impl RemovalKind {
             Some(is_continued && !log.observe_election(current.unclean_epoch, false))
         });
         match is_replaced {
-            Some(true) => Self::Replaced,
+            Some(true) => Self::Replaced("the replica was reassigned while its broker was down"),
             _ => Self::Stray("the partition is not assigned to this broker"),
         }
     }

@@ -27,6 +27,7 @@ use replica::{
 
 use crate::partitions::batch_traces::{BatchTracer, TraceFlag};
 use crate::partitions::faults::FaultState;
+use crate::partitions::incoming::IncomingCopy;
 use crate::partitions::remote::RemoteLog;
 use crate::partitions::traffic::Traffic;
 use crate::partitions::waiters::Waiters;
@@ -82,6 +83,8 @@ pub struct PartitionState {
     pub is_unverified: bool,
     /// Whether the balancer is about to give the leadership to another broker, which may lack uncommitted records.
     pub is_handing_over: bool,
+    /// The balancer's running move to this broker.
+    pub incoming: Option<Box<IncomingCopy>>,
     /// The leader epoch of the last restore in place that the log is known to have applied.
     pub restored_epoch: Option<LeaderEpoch>,
 }
@@ -319,6 +322,7 @@ impl PartitionState {
             discarded_at: None,
             is_unverified: false,
             is_handing_over: false,
+            incoming: None,
             restored_epoch: None,
         }
     }
@@ -402,6 +406,13 @@ impl PartitionState {
         self.is_syncing = false;
         self.dirty_since = None;
         self.replica.go_offline();
+    }
+
+    /// Records why the balancer's copy to this broker cannot complete, if there is one.
+    pub fn fail_incoming(&mut self, error: String) {
+        if let Some(copy) = &mut self.incoming {
+            copy.error = Some(error);
+        }
     }
 
     /// Records why the log cannot be compacted.

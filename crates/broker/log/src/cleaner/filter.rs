@@ -4,6 +4,9 @@
 //! delete horizon (KIP-534) has passed, or if its transaction was aborted. The last batch of a producer and
 //! the last batch of a segment are retained even without records.
 //!
+//! Unlike in Kafka, so is the first batch of a leader epoch. A new replica would otherwise take the epoch to start later,
+//! and as a leader let a follower keep uncommitted records of the epoch before.
+//!
 //! Messages of formats 0 and 1 keep their format, which has neither delete horizons nor empty batches.
 
 use std::collections::BTreeMap;
@@ -48,13 +51,13 @@ struct RecordSelection {
 }
 
 impl BatchFilter<'_> {
-    /// Appends the retained part of `batch` to `out`. With `is_last`, the batch ends its segment and at least
-    /// its header is retained.
+    /// Appends the retained part of `batch` to `out`. With `is_boundary`, the batch ends its segment or starts
+    /// a leader epoch, and at least its header is retained.
     pub(super) fn filter(
         &self,
         batch: &BatchRef<'_>,
         transactions: &mut CleanedTransactionMetadata,
-        is_last: bool,
+        is_boundary: bool,
         out: &mut Vec<u8>,
     ) -> Result<FilterResult, String> {
         let header = &batch.header;
@@ -65,7 +68,7 @@ impl BatchFilter<'_> {
             false => transactions.is_aborted(header),
         };
         if discard || header.count == 0 {
-            return Ok(self.drop_records(header, is_last, out));
+            return Ok(self.drop_records(header, is_boundary, out));
         }
         let records = batch.records(DECOMPRESSED_BYTES_MAX).map_err(|error| error.to_string())?;
         let mut selection = RecordSelection { retained: Vec::new(), has_tombstones: false };
@@ -80,7 +83,7 @@ impl BatchFilter<'_> {
             selection.retained.push(retain);
         }
         if !selection.retained.contains(&true) {
-            return Ok(self.drop_records(header, is_last, out));
+            return Ok(self.drop_records(header, is_boundary, out));
         }
         let sets_horizon =
             (selection.has_tombstones || is_obsolete_marker) && horizon.is_none() && !header.is_legacy();
@@ -120,8 +123,8 @@ impl BatchFilter<'_> {
     }
 
     /// Drops all records of a batch. Writes the header if it is still needed.
-    fn drop_records(&self, header: &BatchHeader, is_last: bool, out: &mut Vec<u8>) -> FilterResult {
-        if header.is_legacy() || (!is_last && !self.is_last_of_producer(header)) {
+    fn drop_records(&self, header: &BatchHeader, is_boundary: bool, out: &mut Vec<u8>) -> FilterResult {
+        if header.is_legacy() || (!is_boundary && !self.is_last_of_producer(header)) {
             return FilterResult::Removed;
         }
         write_empty_batch(header, out);

@@ -240,8 +240,9 @@ impl CleanerPass {
             let batch = batch.map_err(|error| reader.corrupt(reader.chunk_position(), &error))?;
             position += batch.bytes().len();
             group.has_legacy |= batch.header.is_legacy();
-            let (start, is_last) = (out.len(), ends_group && position == bytes.len());
-            let result = filter.filter(&batch, &mut self.transactions, is_last, &mut out);
+            let starts_epoch = self.view.epoch_starts.binary_search(&batch.header.base_offset).is_ok();
+            let (start, is_boundary) = (out.len(), starts_epoch || ends_group && position == bytes.len());
+            let result = filter.filter(&batch, &mut self.transactions, is_boundary, &mut out);
             let result = result.map_err(|reason| {
                 let base = batch.header.base_offset;
                 reader.corrupt(reader.chunk_position(), &format!("the batch at offset {base}: {reason}"))

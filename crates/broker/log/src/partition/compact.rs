@@ -124,6 +124,7 @@ impl Log {
             clean_modified,
             truncations: self.truncations,
             last_batches: self.producers.last_batches(),
+            epoch_starts: self.epochs.starts().skip(1).collect(),
             aborted,
         };
         Ok(CleanerPass::new(view, limits, *rules, now))

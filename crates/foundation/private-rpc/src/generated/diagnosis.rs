@@ -3142,16 +3142,19 @@ pub struct LoadReport {
     /// In every version.
     pub is_migrating: bool,
     /// In every version.
+    pub settings: Vec<BrokerSetting>,
+    /// In every version.
     pub directories: Vec<DirectoryLoad>,
     /// In every version.
     pub replicas: Vec<ReplicaLoad>,
 }
 
 impl Wire for LoadReport {
-    const SIZE_MIN: usize = <bool as Wire>::SIZE_MIN + <Vec<DirectoryLoad> as Wire>::SIZE_MIN + <Vec<ReplicaLoad> as Wire>::SIZE_MIN;
+    const SIZE_MIN: usize = <bool as Wire>::SIZE_MIN + <Vec<BrokerSetting> as Wire>::SIZE_MIN + <Vec<DirectoryLoad> as Wire>::SIZE_MIN + <Vec<ReplicaLoad> as Wire>::SIZE_MIN;
 
     fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         self.is_migrating.put(form, out)?;
+        self.settings.put(form, out)?;
         self.directories.put(form, out)?;
         self.replicas.put(form, out)?;
         Tags::default().finish(form, out)
@@ -3160,6 +3163,7 @@ impl Wire for LoadReport {
     fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let record = Self {
             is_migrating: Wire::get(form, reader)?,
+            settings: Wire::get(form, reader)?,
             directories: Wire::get(form, reader)?,
             replicas: Wire::get(form, reader)?,
         };
@@ -3170,6 +3174,34 @@ impl Wire for LoadReport {
 
 impl NullableStruct for LoadReport {
     const IS_TAGGED: bool = true;
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BrokerSetting {
+    /// In every version.
+    pub name: String,
+    /// In every version.
+    pub value: String,
+}
+
+impl Wire for BrokerSetting {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.name.put(form, out)?;
+        self.value.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            name: Wire::get(form, reader)?,
+            value: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
 }
 
 /// A nested struct.
@@ -3247,10 +3279,12 @@ pub struct ReplicaLoad {
     pub is_damaged: bool,
     /// In every version.
     pub moved_bytes: i64,
+    /// In every version, default null.
+    pub copy_error: Option<String>,
 }
 
 impl Wire for ReplicaLoad {
-    const SIZE_MIN: usize = <Uuid as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i16 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN;
+    const SIZE_MIN: usize = <Uuid as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i16 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <Option<String> as Wire>::SIZE_MIN;
 
     fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         self.topic_id.put(form, out)?;
@@ -3261,6 +3295,7 @@ impl Wire for ReplicaLoad {
         self.bytes_out.put(form, out)?;
         self.is_damaged.put(form, out)?;
         self.moved_bytes.put(form, out)?;
+        self.copy_error.put(form, out)?;
         Tags::default().finish(form, out)
     }
 
@@ -3274,6 +3309,7 @@ impl Wire for ReplicaLoad {
             bytes_out: Wire::get(form, reader)?,
             is_damaged: Wire::get(form, reader)?,
             moved_bytes: Wire::get(form, reader)?,
+            copy_error: Wire::get(form, reader)?,
         };
         reader.tags(form, |_, _| Ok(false))?;
         Ok(record)

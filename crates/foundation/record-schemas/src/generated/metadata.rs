@@ -606,13 +606,15 @@ pub struct BalancerMove {
     /// In every version.
     pub is_running: bool,
     /// In every version.
+    pub failed_at: i64,
+    /// In every version.
     pub left: Vec<i32>,
     /// In every version.
     pub reason: String,
 }
 
 impl Wire for BalancerMove {
-    const SIZE_MIN: usize = <i8 as Wire>::SIZE_MIN + <i8 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <Uuid as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <Vec<i32> as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN;
+    const SIZE_MIN: usize = <i8 as Wire>::SIZE_MIN + <i8 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <Uuid as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <Vec<i32> as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN;
 
     fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         self.kind.put(form, out)?;
@@ -623,6 +625,7 @@ impl Wire for BalancerMove {
         self.produce_rate.put(form, out)?;
         self.time.put(form, out)?;
         self.is_running.put(form, out)?;
+        self.failed_at.put(form, out)?;
         self.left.put(form, out)?;
         self.reason.put(form, out)?;
         Tags::default().finish(form, out)
@@ -638,6 +641,7 @@ impl Wire for BalancerMove {
             produce_rate: Wire::get(form, reader)?,
             time: Wire::get(form, reader)?,
             is_running: Wire::get(form, reader)?,
+            failed_at: Wire::get(form, reader)?,
             left: Wire::get(form, reader)?,
             reason: Wire::get(form, reader)?,
         };
@@ -663,6 +667,7 @@ impl Arbitrary for BalancerMove {
             produce_rate: Arbitrary::arbitrary(form, random),
             time: Arbitrary::arbitrary(form, random),
             is_running: Arbitrary::arbitrary(form, random),
+            failed_at: Arbitrary::arbitrary(form, random),
             left: Arbitrary::arbitrary(form, random),
             reason: Arbitrary::arbitrary(form, random),
         }

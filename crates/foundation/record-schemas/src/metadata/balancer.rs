@@ -26,6 +26,9 @@ impl MoveKind {
 }
 
 impl BalancerMove {
+    /// The `goal` of a move that relieves a full disk.
+    pub const DISK_GOAL: i8 = 3;
+
     /// Returns the kind, or `None` for one of a later release.
     pub fn kind(&self) -> Option<MoveKind> {
         [MoveKind::Replica, MoveKind::Directory, MoveKind::Leader]

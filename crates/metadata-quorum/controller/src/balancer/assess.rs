@@ -1,14 +1,11 @@
 //! Turns an image and the brokers' load reports into a plan. This takes seconds in a large cluster, so the caller runs it
 //! beside the event loop.
 
-mod disks;
-mod partitions;
-
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use config::{BalancerConfig, Overrides};
 use metadata::Image;
-use model::{Millis, NodeId, Offset, Timestamp};
+use model::{Millis, NodeId, Offset};
 use private_rpc::diagnosis::{BalancerMoveStatus, BalancerStatus, BrokerBalance, LoadReport};
 use reassignment::automatic::{
     self, BalancePlan, BrokerLoads, DiskLoad, Goal, PlannedMove, Policy, Transfer,
@@ -16,9 +13,9 @@ use reassignment::automatic::{
 use reassignment::{BrokerAvailability, BrokerLayout};
 use record_schemas::metadata::{BalancerMove, MoveKind};
 
-pub(super) use self::partitions::Survey;
 use super::explain;
-use super::presence::BrokerPresence;
+use super::moves::Cancellation;
+use super::survey::{Snapshot, Survey};
 use super::traffic::TrafficWindow;
 use crate::placement::{BrokerPressure, PlacementLoads};
 use crate::view::{TopicIdPartition, is_active};
@@ -27,18 +24,6 @@ use crate::view::{TopicIdPartition, is_active};
 const QUEUED_MAX: usize = 10_000;
 /// The most planned moves in a status.
 const LISTED_MAX: usize = 200;
-
-/// The controller's state at one time.
-pub struct Snapshot {
-    pub(super) image: Image,
-    /// The offset after the image's last record.
-    pub(super) offset: Offset,
-    pub(super) static_configs: Overrides,
-    pub(super) config: BalancerConfig,
-    pub(super) presence: BrokerPresence,
-    pub(super) now: Millis,
-    pub(super) wall_clock: Timestamp,
-}
 
 /// The results of one query to all brokers that are up.
 #[derive(Debug, Default)]
@@ -64,7 +49,7 @@ pub struct Assessment {
     pub(super) is_complete: bool,
     pub(super) queue: Vec<(TopicIdPartition, BalancerMove)>,
     /// The running moves that must be canceled, with their start time and the reason.
-    pub(super) failed: BTreeMap<TopicIdPartition, (i64, String)>,
+    pub(super) failed: BTreeMap<TopicIdPartition, (i64, Cancellation)>,
     pub(super) placement: Option<PlacementLoads>,
     /// The totals and the problems.
     pub(super) summary: BalancerStatus,
@@ -72,12 +57,19 @@ pub struct Assessment {
     pub(super) brokers: Vec<BrokerBalance>,
 }
 
+impl LoadReports {
+    /// Adds the reports to `traffic`, unless one is missing.
+    pub fn sample(&self, window: Duration, traffic: &mut TrafficWindow) {
+        if self.errors.is_empty() {
+            traffic.record(self.time, window, &self.reports);
+        }
+    }
+}
+
 /// Adds the reports to `traffic`, and plans the moves.
 pub fn assess(snapshot: &Snapshot, loads: &LoadReports, traffic: &mut TrafficWindow) -> Assessment {
     let (image, config) = (&snapshot.image, &snapshot.config);
-    if loads.errors.is_empty() {
-        traffic.record(loads.time, config.window, &loads.reports);
-    }
+    loads.sample(config.window, traffic);
     let mut survey = Survey::new(snapshot, &loads.reports, traffic);
     add_brokers(&mut survey, snapshot, loads);
     let policy = Policy {
@@ -94,6 +86,9 @@ pub fn assess(snapshot: &Snapshot, loads: &LoadReports, traffic: &mut TrafficWin
         (Some(broker), _) => Some(explain::missing_report(broker.id, loads.errors.get(&broker.id))),
         (_, Some((node, _))) => {
             Some(format!("broker {node} has not finalized its migration, or confirmed its deletions"))
+        }
+        _ if let Some([_, (_, setting)]) = survey.differing_setting() => {
+            Some(format!("the brokers differ in {}", setting.name))
         }
         _ => survey.obstacle.take(),
     };

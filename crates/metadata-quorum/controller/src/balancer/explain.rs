@@ -10,11 +10,12 @@ use private_rpc::diagnosis::{
 };
 use reassignment::BrokerAvailability;
 use reassignment::automatic::{
-    BalancePlan, BrokerLoads, DiskLoad, Goal, Obstacle, Reason, Transfer, UnmetGoal,
+    BalancePlan, BrokerLoads, DiskLoad, Goal, Mobility, Obstacle, Reason, Transfer, UnmetGoal,
 };
 use record_schemas::metadata::{BalancerMove, MoveKind};
 
-use super::assess::Survey;
+use super::moves::LEFT_WINDOWS;
+use super::survey::Survey;
 
 /// The time that a copy takes apart from its bytes: its start, its entry into the ISR, and the next tick.
 const COPY_OVERHEAD_MS: u64 = 1_000;
@@ -22,6 +23,7 @@ const COPY_OVERHEAD_MS: u64 = 1_000;
 const LEADER_ROUND_MS: u64 = 3_000;
 /// A copy counts as stalled after a window and this many times its expected duration.
 const STALL_FACTOR: u64 = 3;
+const MORE_SPACE: &str = "add disks or brokers, or raise balancer.disk.threshold.percent";
 
 /// Returns the figures that called for a move between two brokers.
 pub(super) fn reason(reason: &Reason, [from, to]: [NodeId; 2], kind: MoveKind) -> String {
@@ -173,6 +175,16 @@ fn usage(loads: &BrokerLoads, disk_share: Option<f64>) -> BrokerUsage {
 fn problems(survey: &Survey<'_>, plan: &BalancePlan) -> Vec<BalancerProblem> {
     let (snapshot, config) = (survey.snapshot, &survey.snapshot.config);
     let mut problems = Vec::from_iter(plan.unmet.iter().map(|unmet| unmet_goal(survey, unmet)));
+    problems.extend(survey.differing_setting().map(|[(one, ours), (other, theirs)]| BalancerProblem {
+        is_urgent: true,
+        message: format!("{} is {} on broker {one} and {} on broker {other}, so a move could lose records, and none starts", ours.name, ours.value, theirs.value),
+        fix: "give all brokers the setting under which their records were written".to_owned(),
+    }));
+    problems.extend(survey.failed.first().map(|(name, reason)| BalancerProblem {
+        is_urgent: true,
+        message: format!("{} not moving after a failed copy: {reason}", subject(name, survey.failed.len(), ["is", "are"])),
+        fix: format!("run `kastle doctor`; the balancer tries again after {LEFT_WINDOWS} windows, or after one for a repair"),
+    }));
     let stalled = survey.running.iter().filter_map(|it| {
         let age_ms = u64::try_from(snapshot.wall_clock.get() - it.stored.time).ok()?;
         let expected_ms = copy_ms(it.bytes, config).saturating_mul(config.moves_per_broker * STALL_FACTOR);
@@ -182,7 +194,7 @@ fn problems(survey: &Survey<'_>, plan: &BalancePlan) -> Vec<BalancerProblem> {
     problems.extend(stalled.max_by_key(|(age_ms, _)| *age_ms).map(|(age_ms, it)| BalancerProblem {
         is_urgent: true,
         message: format!("the move of {} to broker {} has not completed in {}", it.name, it.stored.to, format_millis(age_ms)),
-        fix: "check that the partition has a leader, and raise balancer.max.bytes.per.second if its traffic has grown".to_owned(),
+        fix: "run `kastle doctor`, and raise balancer.max.bytes.per.second if the partition's traffic has grown".to_owned(),
     }));
     let is_unused =
         |entry: &&String| !snapshot.image.topics().any(|it| BalancerConfig::matches(entry, it.name.as_str()));
@@ -199,14 +211,9 @@ fn problems(survey: &Survey<'_>, plan: &BalancePlan) -> Vec<BalancerProblem> {
 }
 
 fn unmet_goal(survey: &Survey<'_>, unmet: &UnmetGoal) -> BalancerProblem {
-    const MORE_SPACE: &str = "add disks or brokers, or raise balancer.disk.threshold.percent";
     let (is_urgent, message, fix) = match unmet {
         UnmetGoal::Partitions { goal, obstacle, first, count } => {
-            let subject = if *count == 1 {
-                format!("{first} has")
-            } else {
-                format!("{first} and {} more have", count - 1)
-            };
+            let subject = subject(first, *count, ["has", "have"]);
             let fault = if *goal == Goal::Repair {
                 "a replica on a broker that is gone"
             } else {
@@ -221,6 +228,10 @@ fn unmet_goal(survey: &Survey<'_>, unmet: &UnmetGoal) -> BalancerProblem {
                     ("no leader with an intact log", "start the broker, and see `kastle doctor`")
                 }
                 Obstacle::NoBroker => ("every available broker has one", "start, add or uncordon a broker"),
+                Obstacle::NoSpace if *goal == Goal::Racks => (
+                    "the other racks lack the disk space",
+                    "check broker.rack on the fullest brokers, and add disks or brokers to their racks",
+                ),
                 Obstacle::NoSpace => ("no suitable broker has the disk space", MORE_SPACE),
             };
             (true, format!("{subject} {fault}, and {cause}"), fix)
@@ -228,11 +239,8 @@ fn unmet_goal(survey: &Survey<'_>, unmet: &UnmetGoal) -> BalancerProblem {
         UnmetGoal::Disk(disk) => {
             let (path, disk) = (&survey.directories.target(*disk).path, &survey.cluster.disks[*disk]);
             let (node, used) = (disk.node, disk.used_share() * 100.0);
-            (
-                true,
-                format!("{path} on broker {node} is {used:.0}% full, and too few of its replicas can move"),
-                MORE_SPACE,
-            )
+            let (cause, fix) = full_disk_cause(survey, disk);
+            (true, format!("{path} on broker {node} is {used:.0}% full, and {cause}"), fix)
         }
         UnmetGoal::MissingRack(node) => {
             let message =
@@ -245,4 +253,37 @@ fn unmet_goal(survey: &Survey<'_>, unmet: &UnmetGoal) -> BalancerProblem {
         }
     };
     BalancerProblem { is_urgent, message, fix: fix.to_owned() }
+}
+
+/// Returns the likely reason why a disk cannot be relieved, and its fix.
+fn full_disk_cause(survey: &Survey<'_>, disk: &DiskLoad) -> (String, &'static str) {
+    let cluster = &survey.cluster;
+    let mut mobilities = Vec::from_iter(disk.partitions.iter().map(|at| cluster.loads[*at].mobility));
+    mobilities.sort_unstable();
+    let commonest = mobilities.chunk_by(PartialEq::eq).max_by_key(|it| it.len()).map(|it| it[0]);
+    let rack = &cluster.layout.brokers[&disk.node].rack;
+    let is_alone = cluster.layout.brokers.values().filter(|it| it.rack == *rack).count() == 1;
+    let (cause, fix) = match (commonest, rack) {
+        (Some(Mobility::Excluded), _) => ("its topics are excluded", "change balancer.excluded.topics"),
+        (Some(Mobility::NoSource | Mobility::Repair), _) => {
+            ("its partitions are offline or damaged", "run `kastle doctor`")
+        }
+        (Some(Mobility::Local), _) => (
+            "its partitions have fewer replicas than min.insync.replicas, so a copy to another broker would stop their producers",
+            "set the topics' min.insync.replicas to at most their replication factor, or add a disk to this broker",
+        ),
+        (_, Some(rack)) if is_alone => {
+            return (
+                format!("no other broker is in its rack '{rack}'"),
+                "correct broker.rack, or add a broker or a disk to that rack",
+            );
+        }
+        _ => ("too few of its replicas can move", MORE_SPACE),
+    };
+    (cause.to_owned(), fix)
+}
+
+/// Names `count` partitions by the first, followed by the singular or the plural of a verb.
+fn subject(first: &TopicPartition, count: usize, [one, several]: [&str; 2]) -> String {
+    if count == 1 { format!("{first} {one}") } else { format!("{first} and {} more {several}", count - 1) }
 }

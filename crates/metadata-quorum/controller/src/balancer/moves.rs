@@ -1,7 +1,7 @@
 //! The records that start, complete and cancel one move.
 
 use config::BalancerConfig;
-use metadata::{LeaderRecoveryState, PartitionRegistration};
+use metadata::PartitionRegistration;
 use model::{Mutant, NodeId, Timestamp};
 use reassignment::automatic::Goal;
 use record_schemas::metadata::{BalancerMove, ChangeCause, MetadataRecord, MoveKind, PartitionChangeRecord};
@@ -12,14 +12,23 @@ use crate::partition_change::PartitionChangeBuilder;
 use crate::requests::reassign::set_target;
 use crate::view::{ControllerView, TopicIdPartition};
 
-/// The number of windows for which a replica does not return to a broker that it left: an hour by default.
-const LEFT_WINDOWS: u32 = 12;
+/// The number of windows for which a replica does not return to a broker that it left, and a failed copy is not repeated:
+/// an hour by default.
+pub(super) const LEFT_WINDOWS: u32 = 12;
 /// The most brokers that a partition remembers to have left.
 const LEFT_MAX: usize = 16;
 
 /// Whether `time` is within `windows` windows of the current time, in either direction, since clocks differ.
 pub(super) fn is_recent(time: i64, now: Timestamp, config: &BalancerConfig, windows: u32) -> bool {
     u128::from(time.abs_diff(now.get())) < (config.window * windows).as_millis()
+}
+
+/// The reason to cancel a move.
+#[derive(Clone)]
+pub(super) struct Cancellation {
+    pub reason: String,
+    /// Whether the copy failed, so that the next one probably would too.
+    pub has_failed: bool,
 }
 
 /// Returns the brokers that the partition left recently.
@@ -48,7 +57,6 @@ pub(super) fn may_start(
     };
     fits && view.is_active(to)
         && partition.leader.is_some()
-        && partition.leader_recovery_state == LeaderRecoveryState::Recovered
         && !partition.is_reassigning()
         && (is_urgent || partition.isr.len() == partition.replicas.len())
 }
@@ -77,7 +85,7 @@ pub(super) fn start(
             }
             set_target(change, partition, target);
             if Mutant::MoveDropsSourceEarly.is_planted() {
-                change.adding.clear();
+                change.isr.retain(|node| node.get() != planned.from || Some(*node) == partition.leader);
             }
         }
     })
@@ -103,14 +111,15 @@ pub(super) fn cancel(
     view: &ControllerView<'_>,
     key: TopicIdPartition,
     running: &BalancerMove,
-    reason: String,
+    Cancellation { reason, has_failed }: Cancellation,
 ) -> Option<MetadataRecord> {
     let partition = view.image.partition(key.0, key.1)?;
     let is_replica = running.kind() == Some(MoveKind::Replica);
     if is_replica && (partition.leader.is_none() || partition.isr.contains(&NodeId::new(running.to))) {
         return None;
     }
-    let ended = BalancerMove { is_running: false, reason, ..running.clone() };
+    let failed_at = if has_failed { view.wall_clock.get() } else { 0 };
+    let ended = BalancerMove { is_running: false, failed_at, reason, ..running.clone() };
     Some(record(view, key, (ended, ChangeCause::BalancerCanceled), |change| {
         if is_replica {
             change.replicas.retain(|node| node.get() != running.from);

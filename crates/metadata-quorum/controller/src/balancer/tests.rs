@@ -1,6 +1,6 @@
 //! Tests of when the balancer moves, pauses and cancels. The planner has its own.
 
-use private_rpc::diagnosis::{DirectoryLoad, LoadReport, ReplicaLoad};
+use private_rpc::diagnosis::{BrokerSetting, DirectoryLoad, LoadReport, ReplicaLoad};
 use record_schemas::metadata::{BrokerRegistrationChangeRecord, ConfigRecord, PartitionChangeRecord};
 use wire::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use wire::messages::{AlterPartitionReassignmentsRequest, BrokerId, topic};
@@ -88,7 +88,7 @@ impl Fixture {
             free_bytes: 90 * GB,
             ..DirectoryLoad::default()
         };
-        LoadReport { is_migrating: false, directories: vec![dir], replicas: replicas.collect() }
+        LoadReport { directories: vec![dir], replicas: replicas.collect(), ..LoadReport::default() }
     }
 
     fn plan(&mut self) {
@@ -139,6 +139,12 @@ impl Fixture {
         assert_eq!(self.run(samples), [""; 0]);
         let status = self.balancer.status(&self.cluster.view(), &self.presence, false);
         assert!(status.state == "paused" && status.pause.contains(part), "{status:?}");
+    }
+
+    #[track_caller]
+    fn assert_problem(&self, part: &str) {
+        let status = self.balancer.status(&self.cluster.view(), &self.presence, false);
+        assert!(status.problems.iter().any(|it| it.is_urgent && it.message.contains(part)), "{status:?}");
     }
 
     fn partition(&self, index: i32) -> &PartitionRegistration {
@@ -348,4 +354,75 @@ fn a_burst_moves_nothing_and_lasting_traffic_moves_a_leader_once_it_knows() {
     fixture.cluster.record_heartbeat(1, fixture.cluster.next_offset.get() - 1);
     assert_eq!(fixture.run(2), [moves[0].replace('+', "-")]);
     assert_eq!((0..2).filter(|index| fixture.partition(*index).leader == Some(NodeId::new(2))).count(), 1);
+}
+
+#[test]
+fn brokers_with_different_settings_get_no_replica_from_each_other() {
+    let mut fixture = Fixture::new(UNEVEN);
+    fixture.edit = Box::new(|node, report| {
+        let value = if node == 3 { "604800000" } else { "-1" }.to_owned();
+        report.settings.push(BrokerSetting { name: "log.retention.ms".to_owned(), value });
+        None
+    });
+    fixture.assert_paused(20, "differ in log.retention.ms");
+    fixture.assert_problem("-1 on broker 1 and 604800000 on broker 3");
+}
+
+#[test]
+fn a_failed_copy_is_canceled_reported_and_not_repeated() {
+    let mut fixture = Fixture::moving(UNEVEN);
+    fixture.edit = Box::new(|_, report| {
+        report.replicas.iter_mut().for_each(|it| it.copy_error = Some("a bad CRC".to_owned()));
+        None
+    });
+    let moves = fixture.run(30);
+    let count = |sign| moves.iter().filter(|it| it.starts_with(sign)).count();
+    assert_eq!((count('+'), count('-')), (1, 3), "only the third partition is tried: {moves:?}");
+    fixture.assert_problem(
+        "t-0 and 2 more are not moving after a failed copy: broker 3 cannot copy it: a bad CRC",
+    );
+}
+
+#[test]
+fn a_partition_is_repaired_after_an_unclean_election() {
+    let mut fixture = Fixture::new("broker 1\nbroker 2\nbroker 3\nt-0 replicas=1,2 isr=1 leader=1");
+    let change = PartitionChangeRecord {
+        topic_id: topic_id("t"),
+        partition_id: 0,
+        leader_recovery_state: 1,
+        ..Default::default()
+    };
+    fixture.apply(vec![change.into()]);
+    fixture.fence(2, true);
+    let moves = fixture.run(25);
+    assert!(moves.len() == 1 && moves[0].starts_with("+replica 0 2>3"), "{moves:?}");
+}
+
+#[test]
+fn below_the_min_isr_a_full_disk_is_relieved_only_within_its_broker() {
+    let spec = "broker 1\nbroker 2\nt-0 replicas=1 leader=1\nconfig topic t min.insync.replicas=2";
+    for has_second_disk in [false, true] {
+        let mut fixture = Fixture::new(spec);
+        fixture.edit = Box::new(move |node, report| {
+            if node == 1 {
+                let second = DirectoryLoad { id: directory(9), disk: 1, ..report.directories[0].clone() };
+                (report.directories[0].total_bytes, report.directories[0].free_bytes) =
+                    (GB + GB / 10, GB / 10);
+                report.directories.extend(has_second_disk.then_some(second));
+            }
+            None
+        });
+        let moves = fixture.run(10);
+        if has_second_disk {
+            assert!(moves.len() == 1 && moves[0].starts_with("+directory 0 1>1"), "{moves:?}");
+        } else {
+            assert_eq!(moves, [""; 0]);
+            fixture.assert_problem("fewer replicas than min.insync.replicas");
+        }
+    }
+}
+
+#[test]
+fn brokers_know_the_code_of_a_disk_move() {
+    assert_eq!(Goal::from_code(BalancerMove::DISK_GOAL), Some(Goal::Disk));
 }

@@ -45,7 +45,9 @@ pub enum Mobility {
     NoSource,
     /// Only a repair. A follower's log is damaged, so a move could delete a good copy.
     Repair,
-    /// Also the relief of a disk. It is under-replicated, possibly because that disk is full.
+    /// Also a move between the disks of a broker. It has fewer replicas than its minimum ISR.
+    Local,
+    /// Also the relief of a disk by another broker. It is under-replicated, possibly because that disk is full.
     Relief,
     /// All.
     #[default]
@@ -69,7 +71,7 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// Returns the share to which a repair or the rack rule may fill a disk.
+    /// Returns the share to which a repair may fill a disk.
     pub fn disk_limit(&self) -> f64 {
         self.disk_threshold.midpoint(1.0)
     }

@@ -34,7 +34,7 @@ fn relieve(planner: &mut Planner<'_>, disk: usize) {
         ..Reason::of(Goal::Disk)
     };
     let is_movable = |&index: &PartitionIdx| {
-        planner.mobility(index) >= Mobility::Relief
+        planner.mobility(index) >= Mobility::Local
             && planner.bytes(index) > 0
             && planner.assignment.partition(index).replicas.contains(&from)
     };
@@ -70,6 +70,6 @@ fn target(
     let own = planner.disk_for(index, from, limit).filter(|disk| *disk != source);
     own.map(|disk| (from, disk)).or_else(|| {
         let fits = |to| planner.disk_for(index, to, limit).filter(|_| planner.may_copy(index, (from, to)));
-        planner.best_target(index, from, fits)
+        planner.best_target(index, from, fits).filter(|_| planner.mobility(index) >= Mobility::Relief)
     })
 }

@@ -64,7 +64,7 @@ pub fn spread_over_racks(planner: &mut Planner<'_>) {
                 break;
             }
             let fits =
-                |to| planner.disk_for(index, to, planner.policy.disk_limit()).filter(|_| is_better(to));
+                |to| planner.disk_for(index, to, planner.policy.disk_threshold).filter(|_| is_better(to));
             let Some((to, disk)) = planner.best_target(index, from, fits) else {
                 if planner.assignment.best_broker(index, Some(from)).is_some_and(is_better) {
                     blocked.entry(Obstacle::NoSpace).or_default().insert(index);

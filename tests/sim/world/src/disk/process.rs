@@ -69,6 +69,12 @@ impl ProcessDisk {
         result
     }
 
+    /// Returns the bytes in use, if `path` is on a crowded disk.
+    fn crowded_bytes(&self, state: &DiskState, path: &Path) -> Option<u64> {
+        let is_unlimited = self.disk.mem.total_bytes(path).is_ok_and(|total| total == u64::MAX);
+        (is_unlimited && is_affected(path, state.faults.crowded.as_ref())).then(|| self.disk.mem.used_bytes())
+    }
+
     fn check_faults(&self, state: &mut DiskState, path: &Path, access: DiskAccess) -> io::Result<()> {
         let is_write = matches!(access, DiskAccess::Modify | DiskAccess::Create);
         if is_affected(path, state.faults.dead.as_ref()) {
@@ -154,11 +160,17 @@ impl Disk for ProcessDisk {
     }
 
     fn free_bytes(&self, path: &Path) -> io::Result<u64> {
-        self.run(path, DiskAccess::Stat, |_| self.disk.mem.free_bytes(path))
+        self.run(path, DiskAccess::Stat, |state| {
+            self.crowded_bytes(state, path)
+                .map_or_else(|| self.disk.mem.free_bytes(path), |used| Ok(9 * used))
+        })
     }
 
     fn total_bytes(&self, path: &Path) -> io::Result<u64> {
-        self.run(path, DiskAccess::Stat, |_| self.disk.mem.total_bytes(path))
+        self.run(path, DiskAccess::Stat, |state| {
+            self.crowded_bytes(state, path)
+                .map_or_else(|| self.disk.mem.total_bytes(path), |used| Ok(10 * used))
+        })
     }
 }
 

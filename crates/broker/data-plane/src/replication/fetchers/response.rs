@@ -154,6 +154,14 @@ fn process_partition(
     let start = state.log.as_ref().map(Log::start_offset);
     let bytes = data.records.as_ref().map_or(0, |records| records.len());
     position.partition.traffic.add(TrafficCounter::ReplicationBytesIn, bytes);
+    if let (Some(copy), Some(records)) = (&state.incoming, &data.records)
+        && !state.settings.topic.cleanup.compact
+        && let Err(error) = copy.check_gaps(position.offset, records)
+    {
+        tracing::error!(partition = %name, %leader, error, "cannot copy a replica");
+        state.fail_incoming(error);
+        return PartitionOutcome::Failed;
+    }
     let result = match diverging(data) {
         Some(theirs) => {
             let dir = &plane.dirs.all[state.dir].0;
@@ -172,6 +180,8 @@ fn process_partition(
             }
             if matches!(error, AppendError::Log(_)) {
                 state.fail_if_poisoned();
+            } else {
+                state.fail_incoming(format!("the leader's log is corrupt: {error}"));
             }
             return PartitionOutcome::Failed;
         }
@@ -195,6 +205,9 @@ fn process_partition(
         return PartitionOutcome::StaleMetadata;
     }
     let is_due = state.settings.flush_records().is_some_and(|limit| state.unsynced_records() >= limit);
+    let dirty_since = state.dirty_since;
+    let caught_up = state.incoming.as_mut().filter(|_| end.get() >= data.high_watermark);
+    let is_due = is_due || caught_up.is_some_and(|it| it.takes_sync(plane.options.clock.now(), dirty_since));
     if is_due { PartitionOutcome::Sync(end) } else { PartitionOutcome::Applied }
 }
 

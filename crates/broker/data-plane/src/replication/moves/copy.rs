@@ -112,6 +112,7 @@ async fn run_move(plane: &Arc<PlaneState>, partition: Arc<Partition>, to: usize)
             }
             Err(error) => {
                 tracing::error!(partition = %name, path = %copy.path.display(), %error, "cannot move a replica; it stays in its current log directory");
+                copy.partition.peek().fail_incoming(error.to_string());
                 plane.options.blocking.run(move || copy.discard()).await;
                 return None;
             }

@@ -404,7 +404,7 @@ fn leader_epochs_survive_compaction_and_a_crash_without_a_checkpoint() {
     let before = ends(&mut log);
     assert_eq!(before, [Some(1), Some(3), Some(3), Some(3), Some(6)]);
     clean(&mut log, 5_000);
-    assert_eq!(show(&mut log), "3:a=3, 4:b=2, 5:c=1");
+    assert_eq!(show(&mut log), "[1-1], 3:a=3, 4:b=2, 5:c=1");
     assert_eq!(ends(&mut log), before);
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     let killed = Log::open(shared, PathBuf::from(DIR), options(), Default::default());

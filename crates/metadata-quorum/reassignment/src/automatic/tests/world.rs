@@ -180,7 +180,7 @@ impl World {
         };
         assert!(from == to || position(to).is_none(), "two replicas on one broker: {planned:?}");
         assert!(self.disks[disk].node == to && self.disks[disk].accepts_replicas, "{planned:?}");
-        let limit = if goal <= Goal::Racks { self.policy.disk_limit() } else { self.policy.disk_threshold };
+        let limit = if goal == Goal::Repair { self.policy.disk_limit() } else { self.policy.disk_threshold };
         assert!(self.disks[disk].room(limit, true) >= bytes as f64 - 1.0, "a disk is filled: {planned:?}");
         assert!(goal <= Goal::Racks || !before.load.left.contains(&to), "a replica returns: {planned:?}");
         self.resize(disk, bytes as i64);

@@ -3,20 +3,35 @@
 //! The reports are a little older than the image. The image decides where a replica is, and whatever a report lacks of it
 //! counts as yet to be copied.
 
+mod disks;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::{PartitionRegistration, Topic};
-use model::{NodeId, PartitionIndex, TopicPartition};
-use private_rpc::diagnosis::{LoadReport, ReplicaLoad};
+use config::{BalancerConfig, Overrides};
+use metadata::{Image, PartitionRegistration, Topic};
+use model::{Millis, NodeId, Offset, PartitionIndex, Timestamp, TopicPartition};
+use private_rpc::diagnosis::{BrokerSetting, LoadReport, ReplicaLoad};
 use reassignment::PartitionLayout;
 use reassignment::automatic::{BrokerLoads, Goal, LoadedCluster, Mobility, PartitionLoad, Policy};
 use record_schemas::metadata::{BalancerMove, MoveKind};
 
-use super::Snapshot;
-use super::disks::Directories;
-use crate::balancer::moves::{is_recent, recently_left};
-use crate::balancer::traffic::TrafficWindow;
+use self::disks::Directories;
+use super::moves::{Cancellation, LEFT_WINDOWS, is_recent, recently_left};
+use super::presence::BrokerPresence;
+use super::traffic::TrafficWindow;
 use crate::view::{TopicIdPartition, is_active, min_insync_replicas};
+
+/// The controller's state at one time.
+pub struct Snapshot {
+    pub(super) image: Image,
+    /// The offset after the image's last record.
+    pub(super) offset: Offset,
+    pub(super) static_configs: Overrides,
+    pub(super) config: BalancerConfig,
+    pub(super) presence: BrokerPresence,
+    pub(super) now: Millis,
+    pub(super) wall_clock: Timestamp,
+}
 
 /// The planner's input, and what else the partitions show.
 pub struct Survey<'a> {
@@ -28,6 +43,8 @@ pub struct Survey<'a> {
     pub holders: BTreeSet<NodeId>,
     /// The goals of running and recent moves.
     pub started: BTreeSet<Goal>,
+    /// The partitions whose last copy failed recently, with the reasons.
+    pub failed: Vec<(TopicPartition, &'a str)>,
     /// The first reason to pause.
     pub obstacle: Option<String>,
     reports: BTreeMap<NodeId, &'a LoadReport>,
@@ -44,6 +61,7 @@ pub struct Progress<'a> {
     pub load: BrokerLoads,
     key: TopicIdPartition,
     is_source_damaged: bool,
+    copy_error: Option<&'a str>,
 }
 
 /// A partition with the reports of its replicas, in the order of its registration.
@@ -64,9 +82,9 @@ impl<'a> Survey<'a> {
         let is_up = |node: NodeId| snapshot.image.broker(node).is_some_and(is_active);
         let reports =
             BTreeMap::from_iter(reports.iter().map(|(node, it)| (*node, it)).filter(|it| is_up(it.0)));
-        let (cluster, directories, running, holders, started, obstacle) = Default::default();
+        let (cluster, directories, running, holders, started, failed, obstacle) = Default::default();
         let mut survey =
-            Self { snapshot, cluster, directories, running, holders, started, obstacle, reports };
+            Self { snapshot, cluster, directories, running, holders, started, failed, obstacle, reports };
         for (&node, report) in &survey.reports {
             survey.directories.add(node, report, &mut survey.cluster.disks);
         }
@@ -77,7 +95,8 @@ impl<'a> Survey<'a> {
             let limit = if snapshot.config.excludes(name) { Mobility::Excluded } else { Mobility::Free };
             for (index, state) in topic.partitions() {
                 let partition = survey.reported(topic, index, state);
-                let mobility = partition.mobility(min_isr).min(limit);
+                let mobility =
+                    partition.mobility(min_isr).min(limit).min(survey.limit_after_failure(&partition));
                 partitions.push(survey.add(partition, mobility, traffic.rates((topic.id, index))));
             }
         }
@@ -87,12 +106,13 @@ impl<'a> Survey<'a> {
     }
 
     /// Returns the running moves that must not or cannot complete, with their start times and the reasons.
-    pub fn failed_moves(&self, policy: &Policy) -> BTreeMap<TopicIdPartition, (i64, String)> {
+    pub fn failed_moves(&self, policy: &Policy) -> BTreeMap<TopicIdPartition, (i64, Cancellation)> {
         let failure = |it: &Progress<'_>| {
             let (to, kind) = (NodeId::new(it.stored.to), it.stored.kind());
             let is_old = !is_recent(it.stored.time, self.snapshot.wall_clock, &self.snapshot.config, 1);
             let reason = match self.directories.find(to, it.stored.directory) {
                 _ if kind == Some(MoveKind::Leader) || !self.reports.contains_key(&to) => return None,
+                _ if let Some(error) = it.copy_error => format!("broker {to} cannot copy it: {error}"),
                 _ if it.is_source_damaged => "a log of the partition is damaged".to_owned(),
                 None => format!("the log directory on broker {to} is offline"),
                 Some((dir, _)) if dir.is_cordoned => format!("{} on broker {to} is cordoned", dir.path),
@@ -106,7 +126,7 @@ impl<'a> Survey<'a> {
                 }
                 _ => return None,
             };
-            Some((it.key, (it.stored.time, reason)))
+            Some((it.key, (it.stored.time, Cancellation { reason, has_failed: it.copy_error.is_some() })))
         };
         self.running.iter().filter_map(failure).collect()
     }
@@ -130,6 +150,30 @@ impl<'a> Survey<'a> {
         let bytes = in_sync.filter_map(|(_, report)| report.map(size)).max().unwrap_or(0);
         let name = TopicPartition { topic: topic.name.clone(), partition: index };
         Reported { key: (topic.id, index), name, state, replicas, bytes }
+    }
+
+    /// Records a recent failure of the partition's copy, and returns the goals for which another one may start.
+    fn limit_after_failure(&mut self, partition: &Reported<'a>) -> Mobility {
+        let Snapshot { config, wall_clock, .. } = self.snapshot;
+        let has_failed = |last: &BalancerMove, windows| {
+            last.failed_at != 0 && is_recent(last.failed_at, *wall_clock, config, windows)
+        };
+        let Some(last) = partition.state.balancer_move().filter(|it| has_failed(it, LEFT_WINDOWS)) else {
+            return Mobility::Free;
+        };
+        self.failed.push((partition.name.clone(), &last.reason));
+        if has_failed(last, 1) { Mobility::NoSource } else { Mobility::Repair }
+    }
+
+    /// Returns the first setting in which two brokers differ, so that a partition would not be the same on both.
+    pub fn differing_setting(&self) -> Option<[(NodeId, &'a BrokerSetting); 2]> {
+        let (&first, reference) = self.reports.first_key_value()?;
+        let mut all =
+            self.reports.iter().flat_map(|(&node, it)| it.settings.iter().map(move |it| (node, it)));
+        all.find_map(|(node, own)| {
+            let other = reference.settings.iter().find(|it| it.name == own.name && it.value != own.value)?;
+            Some([(first, other), (node, own)])
+        })
     }
 
     /// Adds a partition as it will be once its move has completed. Returns its entry in the layout.
@@ -197,10 +241,9 @@ impl<'a> Survey<'a> {
     fn obstacle_in(&self, partition: &Reported<'_>) -> Option<String> {
         let (Snapshot { config, presence, now, .. }, Reported { state, name, .. }) =
             (self.snapshot, partition);
-        let was_relocated = state.balancer_move().is_some_and(|it| it.kind() == Some(MoveKind::Directory));
         let is_relocating =
             partition.replicas.iter().any(|(_, report)| report.and_then(moved_size).is_some());
-        if state.is_reassigning() && state.running_move().is_none() || is_relocating && !was_relocated {
+        if (state.is_reassigning() || is_relocating) && state.running_move().is_none() {
             return Some(format!("a client is reassigning {name}; see `kastle brokers moves`"));
         }
         // A replica on a full or failed disk does not catch up by waiting.
@@ -242,8 +285,9 @@ impl<'a> Reported<'a> {
             // Its size is unknown until the next report.
             Some(None) => Mobility::Moving,
             None | Some(Some(ReplicaLoad { is_damaged: true, .. })) => Mobility::NoSource,
+            _ if self.has_damaged_log() => Mobility::Repair,
             // The minimum ISR is capped at the number of replicas, which a move raises. Producers would be rejected meanwhile.
-            _ if self.has_damaged_log() || state.replicas.len() < min_isr => Mobility::Repair,
+            _ if state.replicas.len() < min_isr => Mobility::Local,
             _ if state.isr.len() < state.replicas.len() => Mobility::Relief,
             _ => Mobility::Free,
         }
@@ -263,7 +307,17 @@ impl<'a> Reported<'a> {
             self.state.leader.and_then(|it| self.report_of(it)).is_some_and(|it| it.is_damaged);
         let is_source_damaged =
             is_leader_damaged || self.has_damaged_log() && stored.goal != Goal::Repair as i8;
-        Progress { name: self.name.clone(), stored, bytes, copied, load, key: self.key, is_source_damaged }
+        let copy_error = target.and_then(|it| it.copy_error.as_deref());
+        Progress {
+            name: self.name.clone(),
+            stored,
+            bytes,
+            copied,
+            load,
+            key: self.key,
+            is_source_damaged,
+            copy_error,
+        }
     }
 }
 
