@@ -520,7 +520,7 @@ impl MetadataApplier {
             };
             let mut state = partition.write();
             let (node, is_tiered) = (&self.plane.options.node, state.settings.topic.remote.is_enabled);
-            balancer::observe(&mut state, image, registration, *node);
+            balancer::observe(&mut state, registration, *node);
             state.remote.observe_restore(registration.restore(), is_tiered);
             if let Some(log) = &mut state.log {
                 let is_in_isr = registration.leader.is_some() && registration.isr.contains(node);
@@ -590,7 +590,7 @@ impl MetadataApplier {
                     RemovalKind::Stray("its topic's znode was removed without a deletion")
                 }
                 Some(_) if is_unchecked => {
-                    RemovalKind::Replaced("the balancer moved a follower of a compacted topic")
+                    RemovalKind::Replaced("the balancer moved the replica without a check for gaps")
                 }
                 Some(_) => RemovalKind::Reassigned,
                 None => RemovalKind::Deleted(partition.key.0),

@@ -1,6 +1,6 @@
 //! Reports this broker's disks, and the size and traffic of its replicas, for the controller's balancer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use config::{Overrides, TopicConfig};
 use private_rpc::diagnosis::{BrokerSetting, DirectoryLoad, LoadReport, ReplicaLoad};
@@ -47,7 +47,7 @@ impl DataPlane {
     }
 }
 
-/// Returns the effective defaults that decide which records this broker keeps, accepts and can read.
+/// Returns the effective defaults that decide which records this broker keeps, accepts and can read, and who reaches them.
 fn settings(plane: &PlaneState) -> Vec<BrokerSetting> {
     let metadata = plane.options.published.get();
     let layers = layers(&metadata.image, plane.options.node, &plane.options.config.file);
@@ -55,6 +55,13 @@ fn settings(plane: &PlaneState) -> Vec<BrokerSetting> {
     let policies = [(topic.cleanup.compact, "compact"), (topic.cleanup.delete, "delete")];
     let policy = Vec::from_iter(policies.iter().filter(|it| it.0).map(|it| it.1)).join(",");
     let has_remote_storage = plane.remote_logs.is_some() && plane.stalls.location_error().is_none();
+    let endpoints = metadata.image.broker(plane.options.node).into_iter().flat_map(|it| &it.listeners);
+    let listeners = BTreeSet::from_iter(endpoints.map(|it| it.name.as_str()));
+    let authorizer = match &plane.options.config.security.authorizer {
+        Some(it) if it.is_open_by_default => "enabled with allow.everyone.if.no.acl.found",
+        Some(_) => "enabled",
+        None => "disabled",
+    };
     let numbers = [
         ("log.retention.ms", topic.retention.map(|it| it.as_millis() as u64)),
         ("log.retention.bytes", topic.retention_bytes),
@@ -67,6 +74,9 @@ fn settings(plane: &PlaneState) -> Vec<BrokerSetting> {
     ];
     let texts = [
         ("log.cleanup.policy", policy),
+        ("log.message.timestamp.type", format!("{:?}", topic.timestamp_type)),
+        ("the authorizer", authorizer.to_owned()),
+        ("the set of listeners", Vec::from_iter(listeners).join(",")),
         ("the remote storage", if has_remote_storage { "usable" } else { "disabled or failing" }.to_owned()),
     ];
     let numbers = numbers.map(|(name, value)| (name, value.map_or(-1, signed).to_string()));

@@ -146,7 +146,6 @@ impl Balancer {
         Snapshot {
             image: view.image.clone(),
             offset: view.next_offset,
-            static_configs: view.settings.static_configs.clone(),
             config: self.config.clone(),
             presence: presence.clone(),
             now: view.now,

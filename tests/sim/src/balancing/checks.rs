@@ -22,8 +22,6 @@ use crate::cluster::SimCluster;
 use crate::monitor::RunMonitor;
 
 const INTERVAL: Duration = Duration::from_millis(10);
-/// The stored code of a repair.
-const REPAIR: i8 = 1;
 
 /// Compares each new image with the one before, until it is aborted.
 pub(super) async fn watch(cluster: Rc<SimCluster>, monitor: Rc<RefCell<RunMonitor>>) {
@@ -86,7 +84,7 @@ fn broken_rule(
         Some("a move started while several brokers were down")
     } else if is_single
         && is_replica
-        && last.goal != REPAIR
+        && last.goal != BalancerMove::REPAIR_GOAL
         && racks(images[1], before, Some((from, to))) < racks(images[1], before, None)
     {
         Some("a move left a partition in fewer racks")
@@ -101,7 +99,7 @@ fn count(started: &BalancerMove, coverage: &mut Coverage) {
         Some(MoveKind::Directory) => Event::DirectoryMoved,
         _ => Event::ReplicaMoved,
     });
-    coverage.count_many(Event::ReplicaRepaired, u64::from(started.goal == REPAIR));
+    coverage.count_many(Event::ReplicaRepaired, u64::from(started.goal == BalancerMove::REPAIR_GOAL));
 }
 
 fn missing_brokers(image: &Image) -> usize {

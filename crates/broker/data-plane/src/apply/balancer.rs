@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use metadata::{Image, MetadataDelta, PartitionRegistration};
 use model::NodeId;
 use record_schemas::metadata::{BalancerMove, MoveKind};
-use replica::ReplicaRole;
 
 use crate::partitions::incoming::IncomingCopy;
 use crate::partitions::partition::{PartitionKey, PartitionState};
@@ -56,36 +55,29 @@ pub(super) fn target_dir(plane: &PlaneState, partition: &PartitionRegistration) 
 }
 
 /// Records the part of the replica on `node` in the partition's running move.
-pub(super) fn observe(
-    state: &mut PartitionState,
-    image: &Image,
-    partition: &PartitionRegistration,
-    node: NodeId,
-) {
+pub(super) fn observe(state: &mut PartitionState, partition: &PartitionRegistration, node: NodeId) {
     state.is_handing_over = is_handing_over(partition, node);
     state.incoming = incoming(partition, node).map(|running| {
         let known = state.incoming.take().filter(|it| it.started_at == running.time);
-        let (mut copy, from) =
-            (known.unwrap_or_else(|| Box::new(IncomingCopy::new(running.time))), NodeId::new(running.from));
-        // A broker that is down moves its log to the trash when it returns.
+        let mut copy = known.unwrap_or_else(|| Box::new(IncomingCopy::new(running.time)));
         copy.replaces_follower =
-            partition.leader != Some(from) && image.broker(from).is_some_and(|it| !it.fenced);
+            partition.leader != Some(NodeId::new(running.from)) && running.goal != BalancerMove::REPAIR_GOAL;
         copy
     });
 }
 
-/// Whether the balancer took a follower of a compacted topic from `node`. A gap in the leader's log cannot be detected in
-/// such a topic. A full disk needs the space.
+/// Whether the balancer took the replica from `node` although the source of the copy may have had a gap. A repair must not wait for
+/// that, and a compacted topic has gaps by design. A full disk needs the space.
 pub(super) fn is_replaced_unchecked(
     state: &PartitionState,
     partition: &PartitionRegistration,
     node: NodeId,
 ) -> bool {
-    state.settings.topic.cleanup.compact
-        && matches!(state.replica.role(), ReplicaRole::Follower(_))
-        && partition
-            .balancer_move()
-            .is_some_and(|it| it.from == node.get() && it.goal != BalancerMove::DISK_GOAL)
+    let is_unchecked = |goal| {
+        goal == BalancerMove::REPAIR_GOAL
+            || state.settings.topic.cleanup.compact && goal != BalancerMove::DISK_GOAL
+    };
+    partition.balancer_move().is_some_and(|it| it.from == node.get() && is_unchecked(it.goal))
 }
 
 /// Whether another broker is about to take the leadership from `node`.

@@ -31,7 +31,7 @@ impl IncomingCopy {
         for batch in Batches::new(records).map_while(Result::ok).take_while(|_| self.replaces_follower) {
             if batch.header.base_offset > end && !batch.header.is_legacy() {
                 return Err(format!(
-                    "the leader lacks offsets {end} to {}",
+                    "the leader lacks offsets {end} to {}, after a lost segment or an earlier compaction",
                     batch.header.base_offset.plus(-1)
                 ));
             }

@@ -26,6 +26,8 @@ impl MoveKind {
 }
 
 impl BalancerMove {
+    /// The `goal` of a move that replaces a lost replica.
+    pub const REPAIR_GOAL: i8 = 1;
     /// The `goal` of a move that relieves a full disk.
     pub const DISK_GOAL: i8 = 3;
 

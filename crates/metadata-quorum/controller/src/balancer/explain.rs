@@ -177,8 +177,8 @@ fn problems(survey: &Survey<'_>, plan: &BalancePlan) -> Vec<BalancerProblem> {
     let mut problems = Vec::from_iter(plan.unmet.iter().map(|unmet| unmet_goal(survey, unmet)));
     problems.extend(survey.differing_setting().map(|[(one, ours), (other, theirs)]| BalancerProblem {
         is_urgent: true,
-        message: format!("{} is {} on broker {one} and {} on broker {other}, so a move could lose records, and none starts", ours.name, ours.value, theirs.value),
-        fix: "give all brokers the setting under which their records were written".to_owned(),
+        message: format!("{} is {} on broker {one} and {} on broker {other}, so nothing moves", ours.name, ours.value, theirs.value),
+        fix: "correct the broker that differs; it could delete, expose or fail to serve the records that it gets".to_owned(),
     }));
     problems.extend(survey.failed.first().map(|(name, reason)| BalancerProblem {
         is_urgent: true,

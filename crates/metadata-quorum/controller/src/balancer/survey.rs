@@ -26,7 +26,6 @@ pub struct Snapshot {
     pub(super) image: Image,
     /// The offset after the image's last record.
     pub(super) offset: Offset,
-    pub(super) static_configs: Overrides,
     pub(super) config: BalancerConfig,
     pub(super) presence: BrokerPresence,
     pub(super) now: Millis,
@@ -88,10 +87,13 @@ impl<'a> Survey<'a> {
         for (&node, report) in &survey.reports {
             survey.directories.add(node, report, &mut survey.cluster.disks);
         }
+        // The brokers' own defaults apply to producers, and a dedicated controller may have others.
+        let settings = survey.reports.values().take(1).flat_map(|report| &report.settings);
+        let defaults = Overrides::from_iter(settings.map(|it| (it.name.clone(), it.value.clone())));
         let mut partitions = Vec::with_capacity(snapshot.image.partition_count());
         for topic in snapshot.image.topics() {
             let name = topic.name.as_str();
-            let min_isr = min_insync_replicas(&snapshot.image, &snapshot.static_configs, name);
+            let min_isr = min_insync_replicas(&snapshot.image, &defaults, name);
             let limit = if snapshot.config.excludes(name) { Mobility::Excluded } else { Mobility::Free };
             for (index, state) in topic.partitions() {
                 let partition = survey.reported(topic, index, state);
@@ -107,12 +109,16 @@ impl<'a> Survey<'a> {
 
     /// Returns the running moves that must not or cannot complete, with their start times and the reasons.
     pub fn failed_moves(&self, policy: &Policy) -> BTreeMap<TopicIdPartition, (i64, Cancellation)> {
+        let differing = self.differing_setting();
         let failure = |it: &Progress<'_>| {
             let (to, kind) = (NodeId::new(it.stored.to), it.stored.kind());
             let is_old = !is_recent(it.stored.time, self.snapshot.wall_clock, &self.snapshot.config, 1);
             let reason = match self.directories.find(to, it.stored.directory) {
                 _ if kind == Some(MoveKind::Leader) || !self.reports.contains_key(&to) => return None,
                 _ if let Some(error) = it.copy_error => format!("broker {to} cannot copy it: {error}"),
+                _ if let Some([(_, setting), _]) = differing => {
+                    format!("the brokers differ in {}", setting.name)
+                }
                 _ if it.is_source_damaged => "a log of the partition is damaged".to_owned(),
                 None => format!("the log directory on broker {to} is offline"),
                 Some((dir, _)) if dir.is_cordoned => format!("{} on broker {to} is cordoned", dir.path),

@@ -366,6 +366,23 @@ fn brokers_with_different_settings_get_no_replica_from_each_other() {
     });
     fixture.assert_paused(20, "differ in log.retention.ms");
     fixture.assert_problem("-1 on broker 1 and 604800000 on broker 3");
+
+    let mut running = Fixture { edit: fixture.edit, ..Fixture::moving(UNEVEN) };
+    let moves = running.run(3);
+    assert!(
+        moves.len() == 2 && moves.iter().all(|it| it.starts_with('-') && it.contains("differ in")),
+        "{moves:?}"
+    );
+}
+
+#[test]
+fn the_min_isr_in_the_brokers_files_counts() {
+    let mut fixture = Fixture::new(UNEVEN);
+    fixture.edit = Box::new(|_, report| {
+        report.settings.push(BrokerSetting { name: "min.insync.replicas".to_owned(), value: "3".to_owned() });
+        None
+    });
+    assert_eq!(fixture.run(20), [""; 0]);
 }
 
 #[test]
@@ -423,6 +440,7 @@ fn below_the_min_isr_a_full_disk_is_relieved_only_within_its_broker() {
 }
 
 #[test]
-fn brokers_know_the_code_of_a_disk_move() {
+fn brokers_know_the_codes_of_the_urgent_goals() {
+    assert_eq!(Goal::from_code(BalancerMove::REPAIR_GOAL), Some(Goal::Repair));
     assert_eq!(Goal::from_code(BalancerMove::DISK_GOAL), Some(Goal::Disk));
 }
