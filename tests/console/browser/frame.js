@@ -62,7 +62,7 @@ test(
     assert.equal(await focused(), "Skip to content");
     await page.keyboard.press("Enter");
     assert.equal(await focused(), "main");
-    await link(t, "Brokers").focus();
+    await link(t, "Balancer").focus();
     await page.keyboard.press("Tab");
     await page.keyboard.press("Enter");
     await heading(t, "Topics");
