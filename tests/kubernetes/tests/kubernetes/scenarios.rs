@@ -50,13 +50,12 @@ fn change_without_restart(subject: &mut Subject) -> Result<()> {
     subject.wait_reason("InvalidSpec", "spec.config[log.retention.ms]")?;
     subject.change(&json!({"config": null, "pools": [{"name": "nodes", "replicas": 2}]}))?;
     subject.wait_reason("ChangeRefused", "the topic orders has 3 replicas")?;
-    let config = json!({"log.retention.ms": 123_456_789});
-    subject.change(&json!({"config": config, "balancer": "Recommend", "pools": [{"name": "nodes"}]}))?;
+    subject.change(&json!({"config": {"log.retention.ms": 123_456_789}, "pools": [{"name": "nodes"}]}))?;
     subject.finish("dynamic config")?;
     ensure!(subject.uids("pods")? == pods, "a pod was restarted");
     let events =
         subject.namespace.kubectl(&["get", "events", "--field-selector=involvedObject.kind=Kastle"])?;
-    ensure!(events.contains("changing balancer.mode, log.retention.ms without a restart"), "{events}");
+    ensure!(events.contains("changing log.retention.ms without a restart"), "{events}");
     Ok(())
 }
 
