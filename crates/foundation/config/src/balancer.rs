@@ -98,7 +98,7 @@ impl BalancerConfig {
     }
 }
 
-/// Rejects a dynamic config that would have no effect, so that nobody believes to have stopped the balancer with it.
+/// Rejects a dynamic config that would have no effect, because it would seem to stop the balancer.
 pub(crate) fn check_change(name: &str, for_all: bool) -> Result<(), String> {
     let problem = match table::find(Scope::Broker, name) {
         _ if !name.starts_with("balancer.") => return Ok(()),

@@ -163,7 +163,7 @@ impl Balancer {
         self.assessment.as_ref().is_some_and(|it| it.offset >= self.valid_from)
     }
 
-    /// Whether a plan that nobody has requested is worth its cost. Only metrics show one that is not going to run.
+    /// Whether a plan without a request is worth its cost. Only metrics show one that is not going to run.
     pub fn needs_plan(&self, now: Millis) -> bool {
         self.config.mode == BalancerMode::Automatic
             || self.assessment.as_ref().is_none_or(|it| now.since(it.reported_at) >= self.config.window)

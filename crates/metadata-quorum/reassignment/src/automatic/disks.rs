@@ -27,7 +27,7 @@ pub struct DiskLoad {
     pub trash: u64,
     /// The size of the files that are about to be deleted.
     pub deleted: u64,
-    /// What moves have yet to copy to it.
+    /// The bytes that moves have yet to copy to it.
     pub arriving: u64,
     /// The size of the logs that moves will remove from it.
     pub leaving: u64,

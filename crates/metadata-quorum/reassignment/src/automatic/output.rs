@@ -58,7 +58,7 @@ pub struct PlannedMove {
     pub from: NodeId,
     /// The broker that gets it, which is the same one for a move between disks.
     pub to: NodeId,
-    /// What it gets.
+    /// The replica or the leadership.
     pub transfer: Transfer,
     /// The partition's produce traffic in bytes per second.
     pub produce_rate: u64,

@@ -1,4 +1,4 @@
-//! Moves replicas off disks that are above the threshold, to another disk of the same broker if one has room.
+//! Moves replicas off disks that are above the threshold, to another disk of the same broker if one has space.
 
 use super::input::Mobility;
 use super::output::{Goal, Reason, UnmetGoal};
