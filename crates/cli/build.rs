@@ -15,6 +15,8 @@ const SIZE_FLAGS: [&str; 2] = ["-Wl,--icf=all", "-Wl,-z,pack-relative-relocs"];
 fn main() {
     let version = env::var("CARGO_PKG_VERSION").expect("cargo sets it");
     let is_release = env::var("PROFILE").is_ok_and(|profile| profile == "release");
+    let has_test_features = env::var_os("CARGO_FEATURE_TEST_FEATURES").is_some();
+    assert!(!(is_release && has_test_features), "`test-features` is only for the `dev` and `sim` profiles");
     let commit = if is_release { commit() } else { Some("unoptimized build".to_owned()) };
     let commit = commit.map(|commit| format!(" ({commit})")).unwrap_or_default();
     println!("cargo::rustc-env=KASTLE_VERSION={version}{commit}");

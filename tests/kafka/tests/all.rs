@@ -26,3 +26,4 @@ mod tiered;
 mod tool_output;
 mod tools;
 mod transactions;
+mod znodes;

@@ -8,11 +8,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use checker::coverage::{Coverage, Event, MinimumCoverage};
-use model::Mutant;
 
 use crate::faults::FaultKind;
 use crate::migration::MigrationFault;
 use crate::mirroring::PromotionStep;
+use crate::mutant::Mutant;
 use crate::operator::OperatorAction;
 use crate::run::{RunOptions, RunOutcome, run};
 

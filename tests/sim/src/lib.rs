@@ -2,6 +2,8 @@
 //! injected faults, and are checked after every step. A seed determines the whole run, which replays bit for
 //! bit.
 
+#![cfg(feature = "test-features")]
+
 pub mod balancing;
 pub mod campaign;
 pub mod cluster;
@@ -12,6 +14,7 @@ pub mod logs;
 pub mod migration;
 pub mod mirroring;
 mod monitor;
+pub mod mutant;
 pub mod observe;
 pub mod operator;
 mod panics;

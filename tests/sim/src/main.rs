@@ -12,9 +12,9 @@ use kastle_sim::campaign::{
     mirror_minimums, operator_minimums, schema_minimums, test_mutants,
 };
 use kastle_sim::faults::FaultKind;
+use kastle_sim::mutant::Mutant;
 use kastle_sim::operator::OperatorAction;
 use kastle_sim::run::RunOptions;
-use model::Mutant;
 
 /// Simulate one cluster per seed under injected faults, and check it after every step.
 #[derive(Debug, Parser)]
@@ -65,7 +65,7 @@ struct Args {
     /// Run no clients, so that nothing but the faults writes metadata.
     #[arg(long)]
     idle: bool,
-    /// Enable this bug from `model::Mutant`, or `all` of them in turn, and count the seeds until it is
+    /// Enable this bug from `mutant.rs`, or `all` of them in turn, and count the seeds until it is
     /// caught.
     #[arg(long)]
     mutant: Option<String>,
@@ -152,9 +152,9 @@ fn mutants(name: &str) -> Result<Vec<Mutant>, String> {
     if name == "all" {
         return Ok(Mutant::ALL.to_vec());
     }
-    let found = Mutant::ALL.into_iter().find(|mutant| format!("{mutant:?}") == name);
+    let found = Mutant::ALL.iter().copied().find(|mutant| mutant.name() == name);
     found.map(|mutant| vec![mutant]).ok_or_else(|| {
-        let names: Vec<String> = Mutant::ALL.iter().map(|mutant| format!("{mutant:?}")).collect();
+        let names: Vec<&str> = Mutant::ALL.iter().map(|mutant| mutant.name()).collect();
         format!("unknown mutant '{name}'; valid names are all, {}", names.join(", "))
     })
 }

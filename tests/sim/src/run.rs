@@ -15,7 +15,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use checker::coverage::{Coverage, Event};
-use model::{Mutant, NodeId};
+use model::NodeId;
 use server::{Stall, StallCause};
 use tokio::runtime::{Builder, RngSeed};
 use tokio::task::LocalSet;
@@ -33,6 +33,7 @@ use crate::logs;
 use crate::migration::{Migration, MigrationFault};
 use crate::mirroring::{self, Standby};
 use crate::monitor::{RunMonitor, RunVerdict};
+use crate::mutant::Mutant;
 use crate::operator::{Operator, OperatorAction};
 use crate::panics;
 use crate::remote_storage;
@@ -185,7 +186,7 @@ impl RunOutcome {
 
 /// Runs a seed on this thread.
 pub fn run(seed: u64, options: &RunOptions) -> RunOutcome {
-    Mutant::plant(options.mutant);
+    model::mutant::plant(options.mutant.map(Mutant::name));
     panics::collect();
     logs::install();
     // Discard the log lines that an earlier run has left.
@@ -204,7 +205,7 @@ pub fn run(seed: u64, options: &RunOptions) -> RunOutcome {
     };
     // Catch panics so that a campaign can continue with the next seed.
     let result = catch_unwind(AssertUnwindSafe(|| LocalSet::new().block_on(&runtime, running)));
-    Mutant::plant(None);
+    model::mutant::plant(None);
     match result {
         Ok(Ok(outcome)) => outcome,
         // A run that does not terminate is a failure.

@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use kastle_sim::campaign::{Campaign, migration_minimums, test_mutants};
+use kastle_sim::mutant::Mutant;
 use kastle_sim::run::{RunOptions, run};
-use model::Mutant;
 
 fn options() -> RunOptions {
     RunOptions { zookeeper: true, length: Duration::from_secs(30), ..RunOptions::default() }

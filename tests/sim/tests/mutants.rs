@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use kastle_sim::campaign::{Campaign, test_mutants};
 use kastle_sim::faults::FaultKind;
+use kastle_sim::mutant::Mutant;
 use kastle_sim::run::RunOptions;
-use model::Mutant;
 
 #[test]
 fn injected_bugs_are_caught() {

@@ -38,7 +38,7 @@ use std::sync::Arc;
 
 use disk::descriptors::is_exhausted;
 use disk::{Disk, DiskFile, OpenMode, is_temporary};
-use model::{ErrorCode, LeaderEpoch, Mutant, Offset, TopicId};
+use model::{ErrorCode, LeaderEpoch, Offset, TopicId, is_planted};
 use records::batch::{BatchError, ValidationError};
 
 use crate::epochs::LeaderEpochCache;
@@ -186,7 +186,7 @@ pub struct CompletedSync {
 impl PendingSync {
     /// Syncs the files. Pass the result to [`Log::complete_sync`].
     pub fn sync(&self) -> io::Result<CompletedSync> {
-        if !Mutant::PartitionSyncSkipped.is_planted() {
+        if !is_planted!(PartitionSyncSkipped) {
             self.files.iter().try_for_each(|file| file.sync())?;
         }
         if let Some((disk, dir)) = &self.dir {

@@ -14,7 +14,7 @@ mod verification;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use model::{Mutant, Offset, ProducerEpoch, ProducerId, Timestamp};
+use model::{Offset, ProducerEpoch, ProducerId, Timestamp, is_planted};
 use records::batch::{BatchHeader, BatchProducer, EndMarker};
 
 pub use snapshot::ProducerSnapshotError;
@@ -197,7 +197,7 @@ impl ProducerStateManager {
     /// Returns the first offset of the earliest transaction that is open or whose marker is not below
     /// `high_watermark`. `read_committed` consumers must not read past it.
     pub fn first_unstable_offset(&mut self, high_watermark: Offset) -> Option<Offset> {
-        if Mutant::StableAheadOfTransaction.is_planted() {
+        if is_planted!(StableAheadOfTransaction) {
             return None;
         }
         self.unreplicated_txns.retain(|_, marker| *marker >= high_watermark);

@@ -16,7 +16,7 @@ mod isr_shrink_expand;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use model::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, Mutant, NodeId, Offset, PartitionEpoch};
+use model::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionEpoch, is_planted};
 
 use crate::assignment::PartitionAssignment;
 
@@ -273,7 +273,7 @@ impl Leader {
     /// Checks that the ISR is large enough to append an `acks=all` write.
     pub fn check_min_isr(&self) -> Result<(), WriteError> {
         let (isr, min_isr) = (self.isr.len(), self.min_isr());
-        if isr < min_isr && !Mutant::MinIsrIgnored.is_planted() {
+        if isr < min_isr && !is_planted!(MinIsrIgnored) {
             Err(WriteError::NotEnoughReplicas { isr, min_isr })
         } else {
             Ok(())
@@ -282,11 +282,11 @@ impl Leader {
 
     /// Returns the state of an `acks=all` write that ends at `end`.
     pub fn ack_state(&self, end: Offset) -> AckState {
-        if Mutant::AckedBeforeWatermark.is_planted() {
+        if is_planted!(AckedBeforeWatermark) {
             AckState::Done
         } else if self.high_watermark < end {
             AckState::Waiting
-        } else if self.isr.len() < self.min_isr() && !Mutant::MinIsrIgnored.is_planted() {
+        } else if self.isr.len() < self.min_isr() && !is_planted!(MinIsrIgnored) {
             AckState::NotEnoughReplicas
         } else {
             AckState::Done
@@ -366,7 +366,7 @@ impl Leader {
 
     /// Advances the high watermark as far as the ISR allows.
     pub(crate) fn maybe_advance_high_watermark(&mut self, now: Millis, effects: &mut Vec<LeaderEffect>) {
-        if self.isr.len() < self.min_isr() && !Mutant::MinIsrIgnored.is_planted() {
+        if self.isr.len() < self.min_isr() && !is_planted!(MinIsrIgnored) {
             return;
         }
         let replicated_end = self

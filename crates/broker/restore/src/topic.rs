@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use metadata::Image;
-use model::{Mutant, TrashCause};
+use model::{TrashCause, is_planted};
 use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashEntry, TrashListing, TrashQuery};
 use record_schemas::metadata::{DeletedPartition, DeletedTopic};
 
@@ -181,7 +181,7 @@ fn ranked<'a>(mut copies: Vec<&'a TrashEntry>, partition: &DeletedPartition) -> 
             partition.replicas.iter().position(|node| *node == it.broker_id).unwrap_or(usize::MAX);
         (-epoch, -it.end_offset, !partition.complete.contains(&it.broker_id), it.start_offset, preference)
     });
-    if Mutant::RestorePicksWorstCopy.is_planted() {
+    if is_planted!(RestorePicksWorstCopy) {
         copies.reverse();
     }
     copies

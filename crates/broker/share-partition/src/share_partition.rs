@@ -22,7 +22,7 @@ mod tests;
 
 use std::ops::Range;
 
-use model::{Millis, Mutant, Offset};
+use model::{Millis, Offset, is_planted};
 
 pub use self::acknowledge::{AcknowledgeError, AcknowledgeType, Acknowledgement};
 pub use self::acquire::{AcquireRequest, AcquiredRange, FetchedBatches};
@@ -137,10 +137,9 @@ impl SharePartition {
     ///
     /// As in Kafka, this delivery counts toward the limit, because the record may have crashed the consumer.
     pub fn release(&mut self, member_id: &str, limits: &SharePartitionLimits) -> Option<ShareWriteId> {
-        let is_own = |lock: &AcquisitionLock| {
-            *lock.member_id == *member_id || Mutant::SharedRecordsConfused.is_planted()
-        };
-        if Mutant::ShareDeliveryUncounted.is_planted() {
+        let is_own =
+            |lock: &AcquisitionLock| *lock.member_id == *member_id || is_planted!(SharedRecordsConfused);
+        if is_planted!(ShareDeliveryUncounted) {
             self.runs.update(self.start()..self.end(), |in_flight| {
                 let is_own = matches!(&in_flight.state, RecordState::Acquired(lock) if is_own(lock));
                 is_own.then(|| InFlightState {

@@ -5,16 +5,18 @@
 //! acquired the same locks in the opposite order. So a test finds a possible deadlock even if it runs on one thread.
 //! `RUST_LIB_BACKTRACE=1` shows both places.
 //!
+//! The feature has no effect without debug assertions, so no release build or benchmark has the checks.
+//!
 //! Two read locks count too: a writer that waits between them blocks the second.
 
-#[cfg(feature = "checked")]
+#[cfg(all(feature = "checked", debug_assertions))]
 mod checked;
 
-#[cfg(not(feature = "checked"))]
+#[cfg(not(all(feature = "checked", debug_assertions)))]
 pub use std::sync::{Mutex, MutexGuard, RwLock};
 
-#[cfg(not(feature = "checked"))]
+#[cfg(not(all(feature = "checked", debug_assertions)))]
 pub use tokio::sync::watch;
 
-#[cfg(feature = "checked")]
+#[cfg(all(feature = "checked", debug_assertions))]
 pub use self::checked::{Guard, Mutex, MutexGuard, RwLock, watch};

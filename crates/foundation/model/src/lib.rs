@@ -10,7 +10,7 @@ mod error_code;
 mod escape;
 mod hex;
 mod mechanism;
-mod mutant;
+pub mod mutant;
 mod names;
 mod numbers;
 mod partitioning;
@@ -26,7 +26,6 @@ pub use error_code::ErrorCode;
 pub use escape::{escape_controls, escape_controls_in_lines};
 pub use hex::hex;
 pub use mechanism::Mechanism;
-pub use mutant::Mutant;
 pub use names::{
     METADATA_TOPIC, METADATA_TOPIC_ID, OFFSETS_TOPIC, SCHEMAS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC,
     TopicName, TopicNameError, TopicPartition, is_internal_topic,

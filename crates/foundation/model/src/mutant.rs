@@ -1,312 +1,35 @@
-//! Deliberate bugs for mutation testing of the simulation.
+//! The switch for planted bugs, which the simulation must detect.
 //!
-//! Each mutant violates one safety rule. The simulation plants one mutant at a time and must detect it.
-//! Mutants can be planted only with the `mutants` feature, which no production crate enables. Without it,
-//! [`Mutant::is_planted`] is a constant `false` and the compiler removes the faulty branch.
+//! Their list is `tests/sim/src/mutant.rs`, so a new one rebuilds only the crate that contains it and its dependents.
+//!
+//! The bugs exist only if this crate has debug assertions, as in the `dev` and `sim` profiles. A Cargo feature would
+//! reach a release binary that is built together with the simulation.
 
-/// A bug that the simulation can enable.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Mutant {
-    /// A partition log reports a successful fsync without performing it.
-    PartitionSyncSkipped,
-    /// The metadata log reports a successful fsync without performing it.
-    QuorumSyncSkipped,
-    /// A vote is granted without being persisted.
-    VoteNotPersisted,
-    /// A voter that lost its disk votes before it has caught up.
-    WipedVoterVotes,
-    /// A voter with a new directory id is treated as the voter in the voter set.
-    ReplacedDiskVotes,
-    /// A voter change is acknowledged before it is committed.
-    VoterChangeAckedEarly,
-    /// A leader decides on a voter change without confirming that it is still the leader.
-    StaleLeaderChangesVoters,
-    /// A voter that rejects the leader's requests is described as in sync.
-    RejectingVoterInSync,
-    /// The address that a voter announces is ignored.
-    AnnouncedAddressIgnored,
-    /// The leader advises replacing a voter that was an observer before.
-    HealthyVoterBlamed,
-    /// A node fetches from a quorum leader without checking that the leader's log continues its own.
-    ForeignLeaderFollowed,
-    /// A recovered quorum accepts requests from the voters of the old one.
-    OldVoterAccepted,
-    /// A quorum recovery trusts the leaders in the surviving metadata instead of comparing the replicas.
-    RecoveryTrustsLeaders,
-    /// A quorum recovery continues with the next leader epoch, which lost metadata may have used.
-    RecoveryReusesEpochs,
-    /// The response to a quorum heartbeat is discarded when it arrives after the next heartbeat is due.
-    LateHeartbeatDropped,
-    /// A log that an installed snapshot made obsolete is not cleared.
-    LastPurgedDropped,
-    /// A snapshot omits the configs.
-    SnapshotIncomplete,
-    /// A produce request with `acks=all` is acknowledged before the high watermark has passed its records.
-    AckedBeforeWatermark,
-    /// `min.insync.replicas` is not enforced on writes.
-    MinIsrIgnored,
-    /// A proposed ISR takes effect before the controller has committed it.
-    IsrCountedBeforeCommitted,
-    /// Consumers read up to the log end offset instead of the high watermark.
-    ReadAboveWatermark,
-    /// The controller accepts an AlterPartition request with a stale leader epoch or partition epoch.
-    LeaderEpochUnchecked,
-    /// The leader does not return a diverging epoch to a follower whose log has diverged.
-    DivergenceIgnored,
-    /// A new follower truncates its log to its own high watermark, as before KIP-101.
-    TruncatedByWatermark,
-    /// Fenced and restarted replicas may join the ISR.
-    FenceIgnored,
-    /// Any live replica may be elected leader, even if it is not in the ISR.
-    ElectedUncleanly,
-    /// Producer sequence numbers are not validated.
-    SequenceUnchecked,
-    /// Batches that are appended with one write are all acknowledged with the offset of the first.
-    CoalescedOffsetsShared,
-    /// Producer state is not restored when a log is reopened.
-    ProducersForgotten,
-    /// A follower appends fetched batches without verifying their CRC.
-    ChecksumUnchecked,
-    /// A broker that crashed reports a clean shutdown.
-    CleanShutdownClaimed,
-    /// A replica that lost its log stays eligible, and becomes leader with an empty log.
-    MissingLogLeads,
-    /// A registration that spans several batches is committed before the previous incarnation's leaderships
-    /// are removed.
-    RegisteredBeforeCleanup,
-    /// The last stable offset passes an open transaction, so `read_committed` consumers read its records.
-    StableAheadOfTransaction,
-    /// The epochs of transactional batches and of transaction markers are not validated.
-    TransactionEpochUnchecked,
-    /// Transaction markers are written before the coordinator's prepare record is committed.
-    MarkedBeforeCommitted,
-    /// Offsets committed in a transaction survive topic deletion and apply to a recreated topic.
-    OffsetsOutliveTopics,
-    /// Compaction removes the latest record of a key and retains the earlier ones.
-    LatestCompacted,
-    /// Compaction removes tombstones that an offline replica has not yet replicated.
-    DeletionsForgotten,
-    /// A share state write is acknowledged before it is committed.
-    ShareStateAnsweredEarly,
-    /// A member that leaves a share group also releases records that other members have acquired.
-    SharedRecordsConfused,
-    /// Closing a share session rolls back the delivery count of the records that it had acquired.
-    ShareDeliveryUncounted,
-    /// A share group starts a partition that was added to its topic at `share.auto.offset.reset`.
-    ShareAddedPartitionSkipped,
-    /// Local segments of a tiered topic are deleted before they are uploaded.
-    UncopiedDeleted,
-    /// A manifest written by a deposed leader takes effect.
-    DeposedManifestCounts,
-    /// DeleteRecords on a tiered topic is acknowledged before the remote manifest is updated.
-    DeletionNotStored,
-    /// After tiering is disabled for a topic, its remote segments are deleted while the manifest still lists
-    /// them.
-    RemovedWhileNamed,
-    /// A missing or outdated manifest is treated as proof that the records below the local log were deleted.
-    MissingManifestTrusted,
-    /// A listing that lacks the object just written is trusted.
-    IncompleteListingTrusted,
-    /// A broker uploads to a location that lacks its cluster's marker.
-    LocationUnchecked,
-    /// On ZooKeeper, a partition state replaces the current one whatever its version.
-    OlderStateWins,
-    /// On ZooKeeper, the replicas in LeaderAndIsr are applied before the topic znode has them.
-    RequestReplicasTrusted,
-    /// On ZooKeeper, a deletion marker removes the topic and its logs.
-    DeletionMarkerTrusted,
-    /// On ZooKeeper, a new process runs its replicas before the controller has started them.
-    ReplicaRunsUnactivated,
-    /// On ZooKeeper, a partition without a state znode gets its first replica as the leader.
-    MissingStateSynthesized,
-    /// On ZooKeeper, the ID in a topic's znode takes precedence over the recorded one.
-    ChangedTopicIdTrusted,
-    /// On ZooKeeper, a coordinator treats a topic that is missing from its image as deleted.
-    AbsenceProvesDeletion,
-    /// A node without a metadata log founds a new cluster although its log directories hold partitions.
-    FoundedBesideLogs,
-    /// A broker that starts without one of its log directories serves that directory's partitions empty.
-    MissingDirServedEmpty,
-    /// A change of `min.insync.replicas` clears the ELR of a partition that has no leader.
-    LeaderlessElrCleared,
-    /// An unclean election chooses the first available replica without comparing the logs.
-    UncleanElectsFirstReplica,
-    /// A remote segment is assumed to hold the local records because their epochs and offsets are equal.
-    RemoteContentAssumed,
-    /// Tiering that is enabled again after a quorum recovery deletes the topic's remote segments.
-    RecoveredTieringPurged,
-    /// A quorum recovery elects a replica that it saw only in the copy of a lost disk.
-    RecoveryElectsCopy,
-    /// A replica that missed an unclean election deletes the records that the new leader lacks.
-    UncleanElectionForgotten,
-    /// Local retention assumes that the leader's own uploads are still in the remote storage.
-    UploadsAssumedPresent,
-    /// A batch is accepted although the producer's previous one on its connection was just rejected.
-    RejectedBatchOvertaken,
-    /// The logs of a deleted topic are deleted without a trash entry.
-    DeletedTopicBypassesTrash,
-    /// Records that only a changed retention setting removes are deleted without a trash entry.
-    ChangedRetentionIsRoutine,
-    /// A deleted topic is restored from its least advanced copy.
-    RestorePicksWorstCopy,
-    /// A follower without the trash entry stays in the ISR after a restore in place.
-    UnrestoredFollowerInSync,
-    /// A restore commits the transactions that were open when the topic was deleted.
-    RestoreCommitsTransactions,
-    /// The committed offsets of a deleted topic do not return with it.
-    RestoreDropsOffsets,
-    /// A broker ignores the purges that were ordered while it was down.
-    MissedPurgeForgotten,
-    /// The schema registry acknowledges a write before it is committed.
-    SchemaAckedBeforeCommit,
-    /// The schema registry decides a write before it has replayed its whole log.
-    SchemaDecidedBeforeReplay,
-    /// A broker reports a schema as missing without catching up with the leader.
-    SchemaMissingUnchecked,
-    /// The schema registry's leader does not confirm with the ISR that it is still the leader.
-    RegistryLeaderUnconfirmed,
-    /// The schema registry does not store the highest ID when it deletes that ID's schema.
-    HighestSchemaIdForgotten,
-    /// A mirror continues without comparing its last batch with the source's.
-    MirrorSkipsComparison,
-    /// A mirror applies group offsets before it has the records that the source had at that time.
-    OffsetsSyncedEarly,
-    /// A promoted log remembers the source's producers.
-    PromotionKeepsProducers,
-    /// A promoted log forgets the source's open transactions instead of aborting them.
-    PromotionForgetsTransactions,
-    /// A partition is reported as promoted before its followers have the end of the mirrored records.
-    PromotedBeforeCommit,
-    /// The balancer removes a replica before the new one is in sync.
-    MoveDropsSourceEarly,
-    /// The balancer starts moves although it only recommends them.
-    MoveIgnoresMode,
-    /// The balancer evens out the load without regard to racks.
-    MoveIgnoresRacks,
-    /// The balancer repairs partitions although many brokers are missing.
-    MoveIgnoresOutage,
+use std::cell::Cell;
+
+thread_local! {
+    static PLANTED: Cell<Option<&'static str>> = const { Cell::new(None) };
 }
 
-impl Mutant {
-    /// All mutants.
-    pub const ALL: [Self; 88] = [
-        Self::PartitionSyncSkipped,
-        Self::QuorumSyncSkipped,
-        Self::VoteNotPersisted,
-        Self::WipedVoterVotes,
-        Self::ReplacedDiskVotes,
-        Self::VoterChangeAckedEarly,
-        Self::StaleLeaderChangesVoters,
-        Self::RejectingVoterInSync,
-        Self::AnnouncedAddressIgnored,
-        Self::HealthyVoterBlamed,
-        Self::ForeignLeaderFollowed,
-        Self::OldVoterAccepted,
-        Self::RecoveryTrustsLeaders,
-        Self::RecoveryReusesEpochs,
-        Self::LateHeartbeatDropped,
-        Self::LastPurgedDropped,
-        Self::SnapshotIncomplete,
-        Self::AckedBeforeWatermark,
-        Self::MinIsrIgnored,
-        Self::IsrCountedBeforeCommitted,
-        Self::ReadAboveWatermark,
-        Self::LeaderEpochUnchecked,
-        Self::DivergenceIgnored,
-        Self::TruncatedByWatermark,
-        Self::FenceIgnored,
-        Self::ElectedUncleanly,
-        Self::SequenceUnchecked,
-        Self::CoalescedOffsetsShared,
-        Self::ProducersForgotten,
-        Self::ChecksumUnchecked,
-        Self::CleanShutdownClaimed,
-        Self::MissingLogLeads,
-        Self::RegisteredBeforeCleanup,
-        Self::StableAheadOfTransaction,
-        Self::TransactionEpochUnchecked,
-        Self::MarkedBeforeCommitted,
-        Self::OffsetsOutliveTopics,
-        Self::LatestCompacted,
-        Self::DeletionsForgotten,
-        Self::ShareStateAnsweredEarly,
-        Self::SharedRecordsConfused,
-        Self::ShareDeliveryUncounted,
-        Self::ShareAddedPartitionSkipped,
-        Self::UncopiedDeleted,
-        Self::DeposedManifestCounts,
-        Self::DeletionNotStored,
-        Self::RemovedWhileNamed,
-        Self::MissingManifestTrusted,
-        Self::IncompleteListingTrusted,
-        Self::LocationUnchecked,
-        Self::OlderStateWins,
-        Self::RequestReplicasTrusted,
-        Self::DeletionMarkerTrusted,
-        Self::ReplicaRunsUnactivated,
-        Self::MissingStateSynthesized,
-        Self::ChangedTopicIdTrusted,
-        Self::AbsenceProvesDeletion,
-        Self::FoundedBesideLogs,
-        Self::MissingDirServedEmpty,
-        Self::LeaderlessElrCleared,
-        Self::UncleanElectsFirstReplica,
-        Self::RemoteContentAssumed,
-        Self::RecoveredTieringPurged,
-        Self::RecoveryElectsCopy,
-        Self::UncleanElectionForgotten,
-        Self::UploadsAssumedPresent,
-        Self::RejectedBatchOvertaken,
-        Self::DeletedTopicBypassesTrash,
-        Self::ChangedRetentionIsRoutine,
-        Self::RestorePicksWorstCopy,
-        Self::UnrestoredFollowerInSync,
-        Self::RestoreCommitsTransactions,
-        Self::RestoreDropsOffsets,
-        Self::MissedPurgeForgotten,
-        Self::SchemaAckedBeforeCommit,
-        Self::SchemaDecidedBeforeReplay,
-        Self::SchemaMissingUnchecked,
-        Self::RegistryLeaderUnconfirmed,
-        Self::HighestSchemaIdForgotten,
-        Self::MirrorSkipsComparison,
-        Self::OffsetsSyncedEarly,
-        Self::PromotionKeepsProducers,
-        Self::PromotionForgetsTransactions,
-        Self::PromotedBeforeCommit,
-        Self::MoveDropsSourceEarly,
-        Self::MoveIgnoresMode,
-        Self::MoveIgnoresRacks,
-        Self::MoveIgnoresOutage,
-    ];
+/// Whether this build contains the planted bugs.
+pub const IS_AVAILABLE: bool = cfg!(debug_assertions);
 
-    /// Whether this mutant is planted on the current thread.
-    #[cfg(not(feature = "mutants"))]
-    #[inline(always)]
-    pub const fn is_planted(self) -> bool {
-        false
-    }
-
-    /// Whether this mutant is planted on the current thread.
-    #[cfg(feature = "mutants")]
-    pub fn is_planted(self) -> bool {
-        planted::PLANTED.get() == Some(self)
-    }
-
-    /// Plants `mutant` on the current thread, replacing any other. `None` removes it.
-    #[cfg(feature = "mutants")]
-    pub fn plant(mutant: Option<Self>) {
-        planted::PLANTED.set(mutant);
-    }
+/// Whether the named bug is planted on the current thread. In a release build it is the constant `false`.
+#[macro_export]
+macro_rules! is_planted {
+    ($name:ident) => {
+        $crate::mutant::IS_AVAILABLE && $crate::mutant::is_current(stringify!($name))
+    };
 }
 
-#[cfg(feature = "mutants")]
-mod planted {
-    use std::cell::Cell;
+/// Plants the named bug on the current thread, replacing any other. `None` removes it.
+pub fn plant(name: Option<&'static str>) {
+    assert!(name.is_none() || IS_AVAILABLE, "this build has no planted bugs; use the `sim` profile");
+    PLANTED.set(name);
+}
 
-    use super::Mutant;
-
-    thread_local! {
-        pub static PLANTED: Cell<Option<Mutant>> = const { Cell::new(None) };
-    }
+/// The run-time part of [`is_planted`].
+#[inline]
+pub fn is_current(name: &str) -> bool {
+    PLANTED.get() == Some(name)
 }

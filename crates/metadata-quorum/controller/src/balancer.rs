@@ -29,7 +29,7 @@ use std::time::Duration;
 
 use config::{BalancerConfig, BalancerMode, Layers};
 use metadata::{ConfigResource, Image, MetadataDelta, PartitionRegistration, ResourceKind};
-use model::{Millis, Mutant, NodeId, Offset};
+use model::{Millis, NodeId, Offset, is_planted};
 use private_rpc::diagnosis::BalancerStatus;
 use reassignment::automatic::Goal;
 use record_schemas::metadata::{BalancerMove, ChangeCause, MetadataRecord, MoveKind};
@@ -202,7 +202,7 @@ impl Balancer {
             slots.take(running, partition, u64::MAX);
             self.running.insert(key, state);
         }
-        let may_move = self.config.mode == BalancerMode::Automatic || Mutant::MoveIgnoresMode.is_planted();
+        let may_move = self.config.mode == BalancerMode::Automatic || is_planted!(MoveIgnoresMode);
         if may_move && self.is_current() && self.pause(view, presence).is_none() {
             self.start_moves(view, slots, &mut records);
         }
@@ -257,7 +257,7 @@ impl Balancer {
     ) -> Option<String> {
         let (config, to) = (&self.config, NodeId::new(running.to));
         let is_leader_move = running.kind() == Some(MoveKind::Leader);
-        if config.mode != BalancerMode::Automatic && !Mutant::MoveIgnoresMode.is_planted() {
+        if config.mode != BalancerMode::Automatic && !is_planted!(MoveIgnoresMode) {
             Some(format!("balancer.mode is {}", config.mode.name()))
         } else if view.image.topic_by_id(key.0).is_some_and(|topic| config.excludes(topic.name.as_str())) {
             Some("the topic is in balancer.excluded.topics".to_owned())

@@ -5,7 +5,7 @@
 //! an unclean election, which can lose records. [`crate::unclean_recovery`] makes that choice, by comparing the
 //! logs, unless the partition has only one replica.
 
-use model::{Mutant, NodeId};
+use model::{NodeId, is_planted};
 
 /// The type of an election.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -77,7 +77,7 @@ pub fn elect(
     let any_replica = candidates.replicas.iter().copied().find(|&node| acceptable(node));
     match (election, any_replica) {
         (ElectionType::Unclean(leader), _) if acceptable(leader) => unclean(leader),
-        (_, Some(leader)) if Mutant::ElectedUncleanly.is_planted() => unclean(leader),
+        (_, Some(leader)) if is_planted!(ElectedUncleanly) => unclean(leader),
         _ => ElectionResult { leader: None, unclean: false },
     }
 }

@@ -18,7 +18,7 @@
 use std::time::Duration;
 
 use metadata::{Image, LeaderRecoveryState, PartitionRegistration, Topic};
-use model::{LeaderEpoch, Mutant, NodeId, PartitionIndex};
+use model::{LeaderEpoch, NodeId, PartitionIndex, is_planted};
 use record_schemas::metadata::{ChangeCause, ComparedLog, MetadataRecord};
 
 use crate::cause::set_cause;
@@ -147,7 +147,7 @@ impl<'a> UncleanElection<'a> {
         }
         let (view, partition) = (self.view, self.partition);
         let logs: Vec<_> = self.candidates.iter().map(|it| (it.broker, self.log_end(it))).collect();
-        let leader = match Mutant::UncleanElectsFirstReplica.is_planted() {
+        let leader = match is_planted!(UncleanElectsFirstReplica) {
             true => partition.replicas.iter().copied().find(|node| self.is_available(*node)),
             false => most_advanced(&logs, partition.last_known_elr.first().copied()),
         }?;

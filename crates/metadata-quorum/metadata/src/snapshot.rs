@@ -1,6 +1,6 @@
 //! Converts an image to the records of a snapshot (KIP-630).
 
-use model::Mutant;
+use model::is_planted;
 use record_schemas::metadata::{BeginTransactionRecord, MetadataRecord, MetadataVersion};
 
 use crate::image::Image;
@@ -11,7 +11,7 @@ impl Image {
     pub fn to_records(&self) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
         self.for_each_record(self.metadata_version(), &mut |record| records.push(record));
-        if Mutant::SnapshotIncomplete.is_planted() {
+        if is_planted!(SnapshotIncomplete) {
             records.retain(|record| !matches!(record, MetadataRecord::Config(_)));
         }
         records

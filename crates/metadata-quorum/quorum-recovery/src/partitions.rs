@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use metadata::{DIRECTORY_UNASSIGNED, Image, PartitionRegistration, ResourceKind};
 use model::recovery::PARTITION_EPOCH_GAP;
 use model::{
-    DirectoryId, LeaderEpoch, Mutant, NodeId, OFFSETS_TOPIC, Offset, PartitionIndex, TRANSACTIONS_TOPIC,
-    TopicId, TopicName, TopicPartition,
+    DirectoryId, LeaderEpoch, NodeId, OFFSETS_TOPIC, Offset, PartitionIndex, TRANSACTIONS_TOPIC, TopicId,
+    TopicName, TopicPartition, is_planted,
 };
 use record_schemas::metadata::{
     ConfigRecord, MetadataRecord, PartitionRecord, RecoveredLog, RecoveredLogs, TopicRecord,
@@ -146,8 +146,7 @@ pub(crate) fn repair_partitions(
         if had_lost_leader && !recovered.is_behind {
             report.lost_leader.push(name.clone());
         }
-        let is_trusted =
-            Mutant::RecoveryElectsCopy.is_planted() || Mutant::RecoveryTrustsLeaders.is_planted();
+        let is_trusted = is_planted!(RecoveryElectsCopy) || is_planted!(RecoveryTrustsLeaders);
         partition.recovered_logs = (!is_trusted).then_some(recovered);
         advance_epochs(partition, disk_epoch, voter)
             .ok_or_else(|| RecoveryError::Overflow(format!("an epoch of {name}")))?;
@@ -312,7 +311,7 @@ fn best_replica<'a>(
     let is_eligible = |log: &ReplicaLog| eligible.contains(&log.node.get());
     // A later epoch shows that the metadata's ISR is obsolete. Otherwise electing a replica outside it is unclean.
     let is_clean = ranked.iter().any(|log| is_eligible(log) || log.end.epoch > Some(epoch));
-    if has_lost_eligible && !is_clean || Mutant::RecoveryTrustsLeaders.is_planted() {
+    if has_lost_eligible && !is_clean || is_planted!(RecoveryTrustsLeaders) {
         return None;
     }
     // A log outside the ISR may end with uncommitted records of an earlier leader, and would still rank first.
@@ -349,7 +348,7 @@ fn distinct(ids: impl Iterator<Item = i32>) -> Vec<i32> {
 /// Moves both epochs above any that lost metadata or a lost broker can have. Returns `None` on overflow.
 fn advance_epochs(partition: &mut PartitionRecord, disk_epoch: i32, voter: i32) -> Option<()> {
     let advance = |epoch: i32| epoch.checked_add(2 * PARTITION_EPOCH_GAP).map(|it| it - PARTITION_EPOCH_GAP);
-    partition.leader_epoch = match Mutant::RecoveryReusesEpochs.is_planted() {
+    partition.leader_epoch = match is_planted!(RecoveryReusesEpochs) {
         true => partition.leader_epoch + 1,
         false => {
             advance(partition.leader_epoch.max(disk_epoch))? + voter % VOTER_EPOCH_SLOTS * VOTER_EPOCH_STEP

@@ -1,6 +1,6 @@
 //! The replicas of the quorum and their progress, as returned by DescribeQuorum.
 
-use model::{DirectoryId, LeaderEpoch, Mutant, NodeId, Offset, Timestamp};
+use model::{DirectoryId, LeaderEpoch, NodeId, Offset, Timestamp, is_planted};
 
 /// The leader's view of every replica of the metadata log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ impl QuorumDescription {
     /// The state of `voter`, one of [`Self::voters`].
     pub fn health(&self, voter: &ReplicaState) -> VoterHealth {
         let has_new_directory = |observer: &&ReplicaState| {
-            let differs = observer.directory != voter.directory || Mutant::HealthyVoterBlamed.is_planted();
+            let differs = observer.directory != voter.directory || is_planted!(HealthyVoterBlamed);
             let are_known = !observer.directory.is_zero() && !voter.directory.is_zero();
             observer.id == voter.id && are_known && differs && self.is_recent(observer.last_fetch)
         };

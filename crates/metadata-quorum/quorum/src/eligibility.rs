@@ -27,7 +27,7 @@ mod marker;
 mod survey;
 
 use locks::{Mutex, MutexGuard, watch};
-use model::{LeaderEpoch, Mutant, NodeId};
+use model::{LeaderEpoch, NodeId, is_planted};
 
 use crate::raft::types::LogId;
 pub(crate) use marker::MetadataLogMarker;
@@ -63,7 +63,7 @@ impl VoterEligibility {
 
     /// Whether the log is complete, so that this voter is unrestricted.
     pub(crate) fn is_complete(&self) -> bool {
-        *self.lock() == State::Complete || Mutant::WipedVoterVotes.is_planted()
+        *self.lock() == State::Complete || is_planted!(WipedVoterVotes)
     }
 
     /// Whether this voter may follow a leader of `epoch`. A deposed leader could commit entries that
@@ -74,7 +74,7 @@ impl VoterEligibility {
             State::Surveying => None,
             State::CatchingUp(limits) => Some(limits),
         };
-        limits.is_some_and(|limits| limits.epoch <= epoch) || Mutant::WipedVoterVotes.is_planted()
+        limits.is_some_and(|limits| limits.epoch <= epoch) || is_planted!(WipedVoterVotes)
     }
 
     /// Whether it may vote in `epoch` for a candidate whose log ends with `last`.
@@ -86,7 +86,7 @@ impl VoterEligibility {
                 limits.must_vote && limits.epoch < epoch && limits.min_last_entry <= last
             }
         };
-        may || Mutant::WipedVoterVotes.is_planted()
+        may || is_planted!(WipedVoterVotes)
     }
 
     /// Starts catching up under `limits`.

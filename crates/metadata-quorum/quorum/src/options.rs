@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use disk::Disk;
-use model::{ClusterId, DirectoryId, Mutant, NodeId};
+use model::{ClusterId, DirectoryId, NodeId, is_planted};
 pub use net::Blocking;
 use net::{Clock, Faults, Network};
 
@@ -52,7 +52,7 @@ impl QuorumOptions {
     /// whose votes and acknowledgements are lost.
     pub(crate) fn may_become_candidate(&self, voters: &Voters) -> bool {
         let is_other = voters.0.contains_key(&self.node) && !voters.contains(self.node, self.directory);
-        !is_other || Mutant::ReplacedDiskVotes.is_planted()
+        !is_other || is_planted!(ReplacedDiskVotes)
     }
 }
 

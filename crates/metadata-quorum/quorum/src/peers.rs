@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use locks::{Mutex, MutexGuard};
 use model::recovery::is_metadata_gap;
-use model::{ClusterId, DirectoryId, LeaderEpoch, Mutant, NodeId, Offset, Timestamp};
+use model::{ClusterId, DirectoryId, LeaderEpoch, NodeId, Offset, Timestamp, is_planted};
 use net::{Clock, ConnectError, ConnectOptions, Connection, Dialer, LogLimiter, Network};
 use private_rpc::quorum::Route;
 use tokio::time::Instant;
@@ -305,7 +305,7 @@ impl Peers {
         let known = self.lock().voters.0.get(&from).map(|voter| voter.directory);
         let theirs = route.and_then(|route| uuid(&route.from_directory)).unwrap_or_default();
         match known.filter(|known| !known.is_zero() && *known != theirs) {
-            Some(_) if Mutant::ReplacedDiskVotes.is_planted() => Ok(from),
+            Some(_) if is_planted!(ReplacedDiskVotes) => Ok(from),
             Some(known) => Err(RouteError::TheirDirectory { node: from, known, theirs }),
             None => Ok(from),
         }
@@ -327,7 +327,7 @@ impl Peers {
             return Err(RouteError::DuplicateNodeId(from));
         }
         let theirs = uuid(&route.to_directory).filter(|theirs| *theirs != self.directory);
-        match theirs.filter(|_| !Mutant::ReplacedDiskVotes.is_planted()) {
+        match theirs.filter(|_| !is_planted!(ReplacedDiskVotes)) {
             Some(theirs) => Err(RouteError::MyDirectory { node: to, mine: self.directory, theirs }),
             None => Ok(from),
         }

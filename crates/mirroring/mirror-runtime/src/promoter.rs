@@ -8,7 +8,7 @@ use std::time::Duration;
 use data_plane::{LeaderHandle, MirrorWriteError};
 use futures_util::{StreamExt, stream};
 use metadata::Image;
-use model::{Mutant, TopicId};
+use model::{TopicId, is_planted};
 use private_rpc::diagnosis::{MirrorReport, report_kind};
 use record_schemas::metadata::MirrorState;
 use tokio::time::{sleep, timeout};
@@ -67,8 +67,7 @@ async fn prepare(
     };
     handle.sync().await;
     let waiter = handle.subscribe();
-    while handle.offsets().map(|it| it.high_watermark < it.end)? && !Mutant::PromotedBeforeCommit.is_planted()
-    {
+    while handle.offsets().map(|it| it.high_watermark < it.end)? && !is_planted!(PromotedBeforeCommit) {
         timeout(COMMIT_TIMEOUT, waiter.progress()).await.ok()?;
     }
     let leader_epoch = handle.epoch().get();

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use model::Mutant;
+use model::is_planted;
 
 /// A topic's name and a partition.
 pub type Partition = (String, i32);
@@ -44,7 +44,7 @@ impl OffsetSnapshot {
     pub fn applicable(&self, last_stable: &Offsets) -> Result<BTreeMap<String, GroupOffsets>, &Partition> {
         if let Some((lagging, _)) =
             self.high_watermarks.iter().find(|(it, end)| last_stable.get(*it) < Some(*end))
-            && !Mutant::OffsetsSyncedEarly.is_planted()
+            && !is_planted!(OffsetsSyncedEarly)
         {
             return Err(lagging);
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use model::Mutant;
+use model::is_planted;
 use private_rpc::diagnosis::{RegistryRequest, operation};
 use registry::RegistryErrorCode::{Forwarding, NoLeader, Timeout};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -21,7 +21,7 @@ impl SchemaRegistry {
     /// Returns a current image. Creates the topic if necessary.
     pub(crate) async fn catch_up(self: &Arc<Self>, deadline: Instant) -> Result<Arc<Replayed>> {
         self.follow();
-        if let Some(replayed) = self.loaded().filter(|_| Mutant::SchemaMissingUnchecked.is_planted()) {
+        if let Some(replayed) = self.loaded().filter(|_| is_planted!(SchemaMissingUnchecked)) {
             return Ok(replayed);
         }
         let mut last_error = NoLeader.error("the leader of _schemas is unresponsive");

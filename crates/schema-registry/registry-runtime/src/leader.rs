@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use data_plane::{LeaderHandle, LogOffsets};
 use futures_util::future::try_join_all;
-use model::{LeaderEpoch, Mutant, NodeId, Offset, PartitionIndex, SCHEMAS_TOPIC, TopicId};
+use model::{LeaderEpoch, NodeId, Offset, PartitionIndex, SCHEMAS_TOPIC, TopicId, is_planted};
 use private_rpc::diagnosis::{RegistryRequest, RegistryResponse, operation};
 use records::batch::Batches;
 use registry::RegistryErrorCode::{NoLeader, Storage};
@@ -116,8 +116,7 @@ impl SchemaRegistry {
         let committed =
             committed.map_err(|_| NoLeader.error("the ISR of _schemas is too small, or lags"))??;
         let position = leader.position(committed.high_watermark);
-        let confirmations =
-            successors.into_iter().filter(|_| !Mutant::RegistryLeaderUnconfirmed.is_planted());
+        let confirmations = successors.into_iter().filter(|_| !is_planted!(RegistryLeaderUnconfirmed));
         try_join_all(confirmations.map(|node| self.confirm_with(&leader, node, deadline))).await?;
         leader.offsets().map(|_| position)
     }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use model::{ErrorCode, LeaderEpoch, Mutant, TopicId, private_tags};
+use model::{ErrorCode, LeaderEpoch, TopicId, is_planted, private_tags};
 use private_rpc::diagnosis::{HighestSchemaId, SchemaIdReservation};
 use registry::RegistryErrorCode::NoLeader;
 use registry::{Context, ContextId, Image, SchemaId};
@@ -71,7 +71,7 @@ impl SchemaRegistry {
 
 /// The reservation would hide these planted bugs.
 fn is_disabled() -> bool {
-    [Mutant::HighestSchemaIdForgotten, Mutant::SchemaAckedBeforeCommit, Mutant::SchemaDecidedBeforeReplay]
-        .iter()
-        .any(|it| it.is_planted())
+    is_planted!(HighestSchemaIdForgotten)
+        || is_planted!(SchemaAckedBeforeCommit)
+        || is_planted!(SchemaDecidedBeforeReplay)
 }

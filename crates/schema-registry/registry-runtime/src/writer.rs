@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use data_plane::LeaderHandleError;
-use model::{LeaderEpoch, Mutant, Offset, Timestamp};
+use model::{LeaderEpoch, Offset, Timestamp, is_planted};
 use net::faults::caught;
 use private_rpc::diagnosis::RegistryResponse;
 use records::batch::{BatchBuilder, NewRecord};
@@ -132,7 +132,7 @@ impl SchemaRegistry {
     ) -> Result<Arc<Replayed>> {
         while Instant::now() < deadline {
             let end = leader.position(leader.offsets()?.end);
-            if let Some(stale) = self.loaded().filter(|_| Mutant::SchemaDecidedBeforeReplay.is_planted()) {
+            if let Some(stale) = self.loaded().filter(|_| is_planted!(SchemaDecidedBeforeReplay)) {
                 return Ok(Arc::new(Replayed { position: end, ..Replayed::clone(&stale) }));
             }
             let Ok(committed) = timeout_at(deadline, leader.committed(end.offset)).await else { break };
@@ -242,7 +242,7 @@ fn append(
 
 async fn commit(leader: &LocalLeader, end: Position) -> Result {
     leader.handle.sync().await;
-    if Mutant::SchemaAckedBeforeCommit.is_planted() {
+    if is_planted!(SchemaAckedBeforeCommit) {
         return Ok(());
     }
     let committed = tokio::time::timeout(STEP_TIMEOUT, leader.committed(end.offset)).await;

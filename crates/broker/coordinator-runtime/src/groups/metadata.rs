@@ -8,7 +8,7 @@ use cluster_link::VersionedImage;
 use coordinator::groups::ClusterView;
 use coordinator::groups::cluster::{DeletedTopicState, OffsetSync, TopicSummary};
 use metadata::{ConfigResource, ResourceKind};
-use model::{Mutant, PartitionIndex, Timestamp, TopicId};
+use model::{PartitionIndex, Timestamp, TopicId, is_planted};
 use record_schemas::metadata::MirrorState;
 
 /// The feature that enables the consumer protocol (KIP-848).
@@ -89,7 +89,7 @@ impl ClusterView for GroupMetadataView {
     }
 
     fn proves_deletion(&self) -> bool {
-        self.versioned.zookeeper.is_none() || Mutant::AbsenceProvesDeletion.is_planted()
+        self.versioned.zookeeper.is_none() || is_planted!(AbsenceProvesDeletion)
     }
 
     fn deleted_topic(&self, id: TopicId) -> Option<DeletedTopicState> {

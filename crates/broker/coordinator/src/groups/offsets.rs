@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::sync::{Arc, LazyLock};
 
 use imbl::OrdMap;
-use model::{LeaderEpoch, Mutant, Timestamp, TopicId};
+use model::{LeaderEpoch, Timestamp, TopicId, is_planted};
 use record_schemas::EncodeError;
 use record_schemas::offsets::{OffsetCommitValue, offset_key_bytes};
 
@@ -95,7 +95,7 @@ impl CommittedOffset {
 
     /// Whether the offset belongs to the topic with this ID. True if either ID is unknown.
     pub fn is_for(&self, topic: Option<TopicId>) -> bool {
-        let is_known = !self.topic_id.is_zero() && !Mutant::OffsetsOutliveTopics.is_planted();
+        let is_known = !self.topic_id.is_zero() && !is_planted!(OffsetsOutliveTopics);
         !is_known || topic.is_none_or(|topic| topic == self.topic_id)
     }
 

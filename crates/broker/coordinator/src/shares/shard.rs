@@ -12,7 +12,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::{Millis, Mutant, Offset, TopicId};
+use model::{Millis, Offset, TopicId, is_planted};
 
 use crate::call::{Now, ShardReply, ShardRequest};
 use crate::failure::AppendFailure;
@@ -236,7 +236,7 @@ impl ShareShard {
             self.appending.take().expect("an append is in progress");
         self.states = states;
         let mut replies: Vec<ShardReply> = reply.into_iter().collect();
-        if Mutant::ShareStateAnsweredEarly.is_planted() {
+        if is_planted!(ShareStateAnsweredEarly) {
             replies.drain(..).for_each(|reply| self.commits.reply_now(reply));
         }
         self.commits.push(now.clock, last, superseding_records(written, last), replies);

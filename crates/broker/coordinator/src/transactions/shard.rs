@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use imbl::OrdMap;
-use model::{ErrorCode, LeaderEpoch, Millis, Mutant, Offset, ProducerId, Timestamp};
+use model::{ErrorCode, LeaderEpoch, Millis, Offset, ProducerId, Timestamp, is_planted};
 use wire::messages::{RequestKind, ResponseKind};
 
 use crate::call::{Caller, Now, ShardReply, ShardRequest};
@@ -304,7 +304,7 @@ impl TransactionShard {
         let appending = self.appending.take().expect("an append is in progress");
         for transition in &appending.transitions {
             apply(&mut self.written, transition);
-            if Mutant::MarkedBeforeCommitted.is_planted() {
+            if is_planted!(MarkedBeforeCommitted) {
                 self.on_state_change(&transition.id, transition.next.as_ref(), appending.now);
             }
         }

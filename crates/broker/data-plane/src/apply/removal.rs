@@ -7,7 +7,7 @@ use log::Log;
 use log::trash::{Disposal, Reason};
 use metadata::Image;
 use model::recovery::is_leader_epoch_gap;
-use model::{Mutant, TopicId, TopicPartition, TrashCause};
+use model::{TopicId, TopicPartition, TrashCause, is_planted};
 
 use crate::partitions::plane::PlaneState;
 use crate::storage::open::LoadedLog;
@@ -53,7 +53,7 @@ impl RemovedLog {
         partition: &TopicPartition,
     ) -> std::io::Result<()> {
         let disposal = match self.kind {
-            RemovalKind::Deleted(_) if Mutant::DeletedTopicBypassesTrash.is_planted() => Disposal::Routine,
+            RemovalKind::Deleted(_) if is_planted!(DeletedTopicBypassesTrash) => Disposal::Routine,
             RemovalKind::Deleted(id) => match image.deleted_topic(id) {
                 Some(_) if image.is_erased(id) => Disposal::Routine,
                 topic => Disposal::Trash(Reason {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use log::trash::Entry;
 use metadata::Image;
-use model::Mutant;
+use model::is_planted;
 
 use crate::partitions::plane::PlaneState;
 
@@ -21,7 +21,7 @@ pub async fn run(plane: Arc<PlaneState>) {
         return;
     }
     let ignored =
-        if Mutant::MissedPurgeForgotten.is_planted() { plane.trash.context.purge_stamp() } else { i64::MIN };
+        if is_planted!(MissedPurgeForgotten) { plane.trash.context.purge_stamp() } else { i64::MIN };
     while plane.stop.run_until_cancelled(tokio::time::sleep(delay)).await.is_some() {
         let (versioned, is_creating) = {
             let progress = plane.progress.borrow();

@@ -16,8 +16,8 @@ use locks::{Mutex, MutexGuard};
 use log::transactions::AbortedTxn;
 use log::{AppendError, CompletedSync, FileSlice, Log, LogError, LogPrefetcher, PendingSync};
 use model::{
-    BrokerEpoch, ErrorCode, LeaderEpoch, Millis, Mutant, NodeId, Offset, PartitionIndex, TopicId,
-    TopicPartition,
+    BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, TopicId, TopicPartition,
+    is_planted,
 };
 use record_schemas::metadata::MirrorState;
 use replica::{
@@ -341,7 +341,7 @@ impl PartitionState {
         let transition = self.replica.assign(now, assignment, log.end_offset(), leader, &mut effects);
         match transition {
             RoleTransition::BecomeLeader { epoch } => log.begin_epoch(epoch),
-            RoleTransition::BecomeFollower { .. } if Mutant::TruncatedByWatermark.is_planted() => {
+            RoleTransition::BecomeFollower { .. } if is_planted!(TruncatedByWatermark) => {
                 let _ = log.truncate_to(self.replica.high_watermark());
             }
             RoleTransition::BecomeFollower { epoch, .. } => {
@@ -578,7 +578,7 @@ impl PartitionState {
             return self.read_tiered(now, params, allows_follower);
         }
         let (log, high_watermark) = self.log_for_consumer(params.current_epoch, allows_follower)?;
-        let upper = if Mutant::ReadAboveWatermark.is_planted() { log.end_offset() } else { high_watermark };
+        let upper = if is_planted!(ReadAboveWatermark) { log.end_offset() } else { high_watermark };
         read(log, params, high_watermark, upper)
     }
 
@@ -708,7 +708,7 @@ pub enum SyncStart {
 }
 
 fn divergence(log: &mut Log, params: &ReadParams) -> Option<EpochEnd> {
-    let last = params.last_epoch.filter(|_| !Mutant::DivergenceIgnored.is_planted())?;
+    let last = params.last_epoch.filter(|_| !is_planted!(DivergenceIgnored))?;
     match EpochValidation::validate(
         last,
         params.offset,

@@ -30,7 +30,7 @@ use locks::{Mutex, MutexGuard};
 use log::FileSlice;
 use log::transactions::AbortedTxn;
 use log::trash::{Disposal, Reason};
-use model::{ClusterId, LeaderEpoch, Millis, Mutant, Offset, PartitionIndex, TopicId, TrashCause};
+use model::{ClusterId, LeaderEpoch, Millis, Offset, PartitionIndex, TopicId, TrashCause, is_planted};
 use record_schemas::metadata::PartitionRestore;
 use records::batch::Batches;
 use remote_storage::RemoteStorage;
@@ -288,7 +288,7 @@ impl RemoteLog {
     /// deletion the log keeps its start. Only the leader knows that it has not deleted uploaded records since.
     pub fn enable(&mut self, start: Offset, is_leader: bool) {
         self.start_when_enabled = start;
-        if is_leader && (self.saw_deletion || Mutant::RecoveredTieringPurged.is_planted()) {
+        if is_leader && (self.saw_deletion || is_planted!(RecoveredTieringPurged)) {
             self.advance_start(start, Disposal::Trash(tiering_disabled()));
         }
         self.restart(false);

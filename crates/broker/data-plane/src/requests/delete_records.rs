@@ -16,7 +16,7 @@ use std::time::Duration;
 use auth::{Operation, RequestContext, Resource};
 use log::checkpoint::LOG_START;
 use log::trash::{Disposal, Reason};
-use model::{ErrorCode, Mutant, NodeId, Offset, TrashCause, is_internal_topic};
+use model::{ErrorCode, NodeId, Offset, TrashCause, is_internal_topic, is_planted};
 use tokio::time::Instant;
 use wire::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use wire::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
@@ -229,5 +229,5 @@ fn low_watermark(plane: &PlaneState, partition: &Partition) -> Result<Option<Off
 
 fn needs_manifest_update(plane: &PlaneState, state: &PartitionState) -> bool {
     let is_tiered = plane.remote_logs.is_some() && state.settings.topic.remote.is_enabled;
-    is_tiered && !Mutant::DeletionNotStored.is_planted()
+    is_tiered && !is_planted!(DeletionNotStored)
 }

@@ -10,7 +10,7 @@ use locks::{Mutex, MutexGuard, watch};
 use log::LogError;
 use log::dirs::{DirGuard, RunningMarker, log_dir};
 use log::trash::Trash;
-use model::{DirectoryId, Millis, Mutant, NodeId, TopicPartition};
+use model::{DirectoryId, Millis, NodeId, TopicPartition, is_planted};
 
 use crate::storage::checkpoints::Checkpoints;
 use crate::storage::disk_space::{DiskSpace, LowDiskSpace};
@@ -172,7 +172,7 @@ impl LogDirs {
         match self.all.iter().position(|(_, id)| *id == directory) {
             Some(at) if !self.failed.contains(at) => return false,
             None if directory.is_reserved() => return false,
-            None if self.absent.is_empty() && Mutant::MissingDirServedEmpty.is_planted() => return false,
+            None if self.absent.is_empty() && is_planted!(MissingDirServedEmpty) => return false,
             None if self.absent.is_empty() => {
                 self.missing.insert(replica);
                 tracing::warn!(

@@ -18,7 +18,7 @@ use log::checkpoint::{
 use log::dirs::log_dir::{self, DirName};
 use log::trash::{Disposal, LogTrash, Trash};
 use log::{Log, LogConfig, LogError, RecoveryParams, RecoveryReport};
-use model::{Mutant, Offset, TopicPartition};
+use model::{Offset, TopicPartition, is_planted};
 use wire::inventory::{Coverage, Inventory};
 
 use crate::options::DataPlaneError;
@@ -117,7 +117,7 @@ impl LoadedLogs {
     /// `log.dirs`, and its replicas must remain eligible, or a replica with fewer records would be elected.
     pub fn inventory(&self, saw_all_dirs: bool) -> Inventory {
         let present = self.logs.iter().filter(|(_, loaded)| !loaded.is_emptied);
-        let is_new = self.is_new || Mutant::MissingDirServedEmpty.is_planted();
+        let is_new = self.is_new || is_planted!(MissingDirServedEmpty);
         let is_complete = is_new && saw_all_dirs && self.failed.is_empty();
         let coverage = if is_complete { Coverage::Complete } else { Coverage::Partial };
         Inventory::new(&present.map(|(partition, _)| partition).collect::<Vec<_>>(), coverage)

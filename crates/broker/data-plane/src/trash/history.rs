@@ -17,7 +17,7 @@ use locks::{Mutex, MutexGuard};
 use log::RetentionLimits;
 use log::deletion_hold::DeletionKind;
 use log::trash::{Disposal, Reason};
-use model::{Millis, Mutant, TopicId, TrashCause};
+use model::{Millis, TopicId, TrashCause, is_planted};
 use net::Clock;
 
 use crate::settings::TopicSettings;
@@ -135,9 +135,8 @@ impl SettingsHistory {
         let [age, bytes, ..] = history.earlier.0;
         let limits = RetentionLimits { age: age.map(Duration::from_millis), bytes };
         SettingsChange {
-            retention: (history.earlier.0[..2] != current.0[..2]
-                && !Mutant::ChangedRetentionIsRoutine.is_planted())
-            .then(|| (limits, reason(history.change.0, true))),
+            retention: (history.earlier.0[..2] != current.0[..2] && !is_planted!(ChangedRetentionIsRoutine))
+                .then(|| (limits, reason(history.change.0, true))),
             compaction: match history.earlier.0[2..] == current.0[2..] {
                 true => Disposal::Routine,
                 false => Disposal::Trash(reason(TrashCause::CompactionChanged, false)),

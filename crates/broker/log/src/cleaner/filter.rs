@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 
-use model::{Mutant, Offset, ProducerId, Timestamp};
+use model::{Offset, ProducerId, Timestamp, is_planted};
 use records::batch::{BatchHeader, BatchRef, Record, Records, write_empty_batch};
 
 use crate::cleaner::CompactionConfig;
@@ -106,7 +106,7 @@ impl BatchFilter<'_> {
         }
         // The record was written before compaction was enabled for the topic. Kafka drops it too.
         let Some(key) = record.key else { return false };
-        let is_latest = self.map.get(key).is_none_or(|latest| match Mutant::LatestCompacted.is_planted() {
+        let is_latest = self.map.get(key).is_none_or(|latest| match is_planted!(LatestCompacted) {
             true => offset != latest,
             false => offset >= latest,
         });

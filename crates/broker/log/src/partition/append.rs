@@ -7,7 +7,7 @@ use std::io::IoSlice;
 use std::time::Duration;
 
 use disk::is_full;
-use model::{LeaderEpoch, Mutant, Offset, Timestamp};
+use model::{LeaderEpoch, Offset, Timestamp, is_planted};
 use records::batch::{
     BatchHeader, BatchRef, Batches, EndMarker, HEADER_BYTES, TimestampType, ValidBatch, ValidationError,
     ValidationRules, patch, validate, validate_internal,
@@ -251,7 +251,7 @@ impl Log {
                 Err(records::batch::BatchError::Partial { .. }) => break,
                 Err(error) => return Err(error.into()),
             };
-            if !Mutant::ChecksumUnchecked.is_planted() {
+            if !is_planted!(ChecksumUnchecked) {
                 batch.check_crc()?;
             }
             if batch.header.base_offset < end {

@@ -5,7 +5,7 @@
 
 use std::io::IoSlice;
 
-use model::{LeaderEpoch, Mutant, Offset, Timestamp, TopicId};
+use model::{LeaderEpoch, Offset, Timestamp, TopicId, is_planted};
 use records::batch::{BatchHeader, BatchRef, patch, producer_reset};
 
 use crate::error::LogError;
@@ -74,10 +74,10 @@ impl Log {
         if let Some(stored) = stored {
             return Ok(Offset::new(i64::from_be_bytes(stored)));
         }
-        if !Mutant::PromotionForgetsTransactions.is_planted() {
+        if !is_planted!(PromotionForgetsTransactions) {
             self.abort_transactions(Offset::new(i64::MAX), epoch, now)?;
         }
-        if end > Offset::ZERO && !Mutant::PromotionKeepsProducers.is_planted() {
+        if end > Offset::ZERO && !is_planted!(PromotionKeepsProducers) {
             let cause = [&topic.as_bytes()[..], &end.get().to_be_bytes()].concat();
             self.append_reset(&producer_reset(now, self.end_offset, epoch, &cause), now)?;
         }

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use disk::{DirEntry, Disk, OpenMode};
-use model::{LeaderEpoch, Mutant, Offset, TopicId, TrashCause};
+use model::{LeaderEpoch, Offset, TopicId, TrashCause, is_planted};
 use records::batch::{BatchError, BatchRef};
 
 use crate::epochs::LeaderEpochCache;
@@ -155,7 +155,7 @@ impl Log {
         log.verify_epochs(epochs_error, rescanned)?;
         log.verify_start_offset(first_epoch_start.filter(|_| !log.epochs_verified), params.start_offset);
         log.remove_stale_snapshots(&entries)?;
-        if !Mutant::ProducersForgotten.is_planted() {
+        if !is_planted!(ProducersForgotten) {
             log.reload_producers(rescanned)?;
         }
         // Close the files, because a node may have more logs than file descriptors. They are reopened on use.

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use disk::{read_file, write_atomically};
-use model::{LeaderEpoch, Mutant, Offset, ProducerId, Timestamp, TopicId};
+use model::{LeaderEpoch, Offset, ProducerId, Timestamp, TopicId, is_planted};
 
 use crate::dirs::log_dir::RESTORED_FILE;
 use crate::error::LogError;
@@ -96,7 +96,7 @@ impl Log {
             let end = TransactionEnd {
                 producer: producer.id,
                 epoch: producer.epoch,
-                commit: is_committed(producer.id) || Mutant::RestoreCommitsTransactions.is_planted(),
+                commit: is_committed(producer.id) || is_planted!(RestoreCommitsTransactions),
                 coordinator_epoch: producer.coordinator_epoch.max(0),
                 version: 0,
                 attempt: None,

@@ -7,7 +7,7 @@
 use std::ops::Range;
 
 use model::recovery::is_leader_epoch_gap;
-use model::{LeaderEpoch, Mutant, Offset, TrashCause};
+use model::{LeaderEpoch, Offset, TrashCause, is_planted};
 
 use crate::error::LogError;
 use crate::partition::Log;
@@ -64,7 +64,7 @@ impl Log {
     pub fn observe_election(&mut self, unclean_epoch: LeaderEpoch, is_in_isr: bool) -> bool {
         let is_missed = unclean_epoch > self.unclean_epoch.max(self.last_record_epoch())
             && self.start_offset < self.end_offset
-            && !Mutant::UncleanElectionForgotten.is_planted();
+            && !is_planted!(UncleanElectionForgotten);
         self.unclean_epoch = unclean_epoch;
         self.was_overlooked = !is_in_isr && (self.was_overlooked || is_missed);
         self.was_overlooked

@@ -4,7 +4,7 @@
 //! no sequence. A marker is validated by its producer epoch and coordinator epoch. Batches fetched from a
 //! leader were validated there.
 
-use model::{ErrorCode, Mutant, Offset, ProducerEpoch, ProducerId};
+use model::{ErrorCode, Offset, ProducerEpoch, ProducerId, is_planted};
 use records::batch::{BatchHeader, BatchProducer};
 
 use crate::producers::{
@@ -151,7 +151,7 @@ impl ProducerStateManager {
             check_verified(&batch, verification, verifications)?;
         }
         check_epoch(entry, batch.id, batch.epoch, header.is_transactional())?;
-        if is_client && !Mutant::SequenceUnchecked.is_planted() {
+        if is_client && !is_planted!(SequenceUnchecked) {
             check_sequence(entry, &batch, verifications)?;
         }
         match entry.and_then(|entry| entry.transaction_start) {
@@ -180,7 +180,7 @@ impl ProducerStateManager {
     /// Validates a marker before it is appended.
     pub fn validate_marker(&self, end: &TransactionEnd) -> Result<(), ProducerError> {
         let Some(entry) = self.entries.get(&end.producer) else { return Ok(()) };
-        if Mutant::TransactionEpochUnchecked.is_planted() {
+        if is_planted!(TransactionEpochUnchecked) {
             return Ok(());
         }
         let is_stale = if end.version >= EPOCH_BUMPED_FROM {
@@ -234,7 +234,7 @@ impl ProducerStateManager {
 impl ProducerStateEntry {
     /// Returns the tracked batch with the same sequence range, if any.
     fn find_duplicate(&self, header: &BatchHeader, batch: &BatchProducer) -> Option<BatchMetadata> {
-        if batch.epoch != self.epoch || Mutant::SequenceUnchecked.is_planted() {
+        if batch.epoch != self.epoch || is_planted!(SequenceUnchecked) {
             return None;
         }
         let same = |duplicate: &&BatchMetadata| {
@@ -256,9 +256,9 @@ fn check_epoch(
     is_transactional: bool,
 ) -> Result<(), ProducerError> {
     let ignored = if is_transactional {
-        Mutant::TransactionEpochUnchecked.is_planted()
+        is_planted!(TransactionEpochUnchecked)
     } else {
-        Mutant::SequenceUnchecked.is_planted()
+        is_planted!(SequenceUnchecked)
     };
     match entry {
         Some(entry) if got < entry.epoch && !ignored => {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use model::{Millis, Mutant, NodeId};
+use model::{Millis, NodeId, is_planted};
 
 use super::{
     AlterPartitionResult, FollowerProgress, IsrMember, IsrProposal, Leader, LeaderEffect, PendingIsrChange,
@@ -45,7 +45,7 @@ impl Leader {
 
     fn propose_isr(&mut self, isr: BTreeSet<NodeId>, effects: &mut Vec<LeaderEffect>) {
         effects.push(LeaderEffect::ProposeIsr(self.proposal(&isr)));
-        if Mutant::IsrCountedBeforeCommitted.is_planted() {
+        if is_planted!(IsrCountedBeforeCommitted) {
             self.isr = isr.clone();
         }
         self.pending = Some(PendingIsrChange { isr, needs_retry: false });

@@ -2,7 +2,7 @@
 
 use config::BalancerConfig;
 use metadata::PartitionRegistration;
-use model::{Mutant, NodeId, Timestamp};
+use model::{NodeId, Timestamp, is_planted};
 use reassignment::automatic::Goal;
 use record_schemas::metadata::{BalancerMove, ChangeCause, MetadataRecord, MoveKind, PartitionChangeRecord};
 
@@ -84,7 +84,7 @@ pub(super) fn start(
                 target.swap(0, leader);
             }
             set_target(change, partition, target);
-            if Mutant::MoveDropsSourceEarly.is_planted() {
+            if is_planted!(MoveDropsSourceEarly) {
                 change.isr.retain(|node| node.get() != planned.from || Some(*node) == partition.leader);
             }
         }

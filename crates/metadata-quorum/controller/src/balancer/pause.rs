@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use config::BalancerConfig;
 use config::units::format_millis;
-use model::{Millis, Mutant, NodeId};
+use model::{Millis, NodeId, is_planted};
 
 use super::assess::Assessment;
 use super::presence::BrokerPresence;
@@ -26,7 +26,7 @@ pub(super) fn reason(
     let total = active.len() + missing.len();
     let missing_max = (total * config.missing_brokers_percent as usize / 100).max(1);
     let manual_age = manual_at.map(|at| view.now.since(at)).filter(|age| *age < config.window);
-    Some(if missing.len() > missing_max && !Mutant::MoveIgnoresOutage.is_planted() {
+    Some(if missing.len() > missing_max && !is_planted!(MoveIgnoresOutage) {
         format!(
             "{} of {total} brokers are down, which may be a network problem; if they are lost, run `kastle brokers drain` \
              or raise balancer.missing.brokers.percent",

@@ -8,7 +8,7 @@
 //! NOT_CONTROLLER, so that the leader looks for that controller.
 
 use metadata::{Image, LeaderRecoveryState, MetadataDelta, PartitionRegistration, Topic};
-use model::{ErrorCode, Mutant, NodeId, Offset, PartitionIndex};
+use model::{ErrorCode, NodeId, Offset, PartitionIndex, is_planted};
 use record_schemas::metadata::{ChangeCause, MetadataRecord, PartitionChangeRecord};
 use wire::messages::alter_partition_request::{BrokerState, PartitionData as PartitionRequest};
 use wire::messages::alter_partition_response::{PartitionData, TopicData};
@@ -143,7 +143,7 @@ fn check(
     requested: &PartitionRequest,
     members: &[BrokerState],
 ) -> Result<(), AlterPartitionError> {
-    if !Mutant::LeaderEpochUnchecked.is_planted() {
+    if !is_planted!(LeaderEpochUnchecked) {
         check_epochs(partition, leader, requested)?;
     }
     let ids: Vec<NodeId> = members.iter().map(|member| NodeId::new(member.broker_id.0)).collect();
@@ -160,7 +160,7 @@ fn check(
     if recovering && (ids.len() > 1 || !was_recovering) {
         return Err(AlterPartitionError::InvalidRecovery);
     }
-    if members.iter().all(|member| is_eligible(view, member)) || Mutant::FenceIgnored.is_planted() {
+    if members.iter().all(|member| is_eligible(view, member)) || is_planted!(FenceIgnored) {
         Ok(())
     } else {
         Err(AlterPartitionError::Ineligible)

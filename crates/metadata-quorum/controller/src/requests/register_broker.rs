@@ -21,7 +21,7 @@ mod recovered;
 use std::collections::BTreeSet;
 
 use metadata::{BrokerRegistration, PartitionRegistration};
-use model::{BrokerEpoch, DirectoryId, ErrorCode, IncarnationId, Mutant, NodeId, private_tags};
+use model::{BrokerEpoch, DirectoryId, ErrorCode, IncarnationId, NodeId, is_planted, private_tags};
 use record_schemas::metadata::{
     BrokerEndpoint, BrokerFeature, ChangeCause, MetadataRecord, PRIVATE_RECORDS_FEATURE,
     PartitionChangeRecord, RegisterBrokerRecord,
@@ -154,7 +154,7 @@ pub fn decide(
         }
     }
     let is_split = !records.is_empty() && !fits_one_batch(view, &record, &records);
-    let position = if is_split && !Mutant::RegisteredBeforeCleanup.is_planted() { records.len() } else { 0 };
+    let position = if is_split && !is_planted!(RegisteredBeforeCleanup) { records.len() } else { 0 };
     // The broker epoch is the offset of the registration record, which the broker must replay to be unfenced.
     record.broker_epoch += position as i64;
     let epoch = BrokerEpoch::new(record.broker_epoch);
@@ -197,7 +197,7 @@ fn lost_tails(
     });
     let previous_epoch = reported_epoch.map_or(request.previous_broker_epoch, BrokerEpoch::get);
     let unclean = existing.filter(|registered| registered.epoch.get() != previous_epoch);
-    let Some(registered) = unclean.filter(|_| !Mutant::CleanShutdownClaimed.is_planted()) else {
+    let Some(registered) = unclean.filter(|_| !is_planted!(CleanShutdownClaimed)) else {
         return LostTails::Only(damaged);
     };
     // The marker of an earlier run shows a backup. A disk that was unmounted has missed a run: its directory is not in
@@ -230,7 +230,7 @@ fn missing_logs(
     });
     let was_read = |dir: DirectoryId| dir.is_reserved() || request.log_dirs.contains(&to_wire_uuid(dir));
     let directory = |&(topic, index): &TopicIdPartition| view.image.partition(topic, index)?.directory(node);
-    match coverage.filter(|_| !Mutant::MissingLogLeads.is_planted()) {
+    match coverage.filter(|_| !is_planted!(MissingLogLeads)) {
         Some(Coverage::Complete) => {}
         Some(Coverage::Partial) => {
             missing.retain(|partition_id| directory(partition_id).is_some_and(was_read))

@@ -11,7 +11,7 @@ use std::time::Duration;
 use config::{DELETION_PROTECTION, Layers, Overrides};
 use metadata::{ConfigResource, ResourceKind};
 use model::{
-    ErrorCode, LeaderEpoch, Mutant, NodeId, PartitionIndex, TRASH_RETENTION_KEY, TopicId, private_tags,
+    ErrorCode, LeaderEpoch, NodeId, PartitionIndex, TRASH_RETENTION_KEY, TopicId, is_planted, private_tags,
 };
 use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashChange, TrashQuery};
 use record_schemas::metadata::{
@@ -124,7 +124,7 @@ fn restore_in_place(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Vec
         let isr: Vec<NodeId> = holders
             .filter(|it| partition.leader.is_some() && partition.isr.contains(it) && can_lead(it))
             .collect();
-        let isr = if Mutant::UnrestoredFollowerInSync.is_planted() { partition.isr.to_vec() } else { isr };
+        let isr = if is_planted!(UnrestoredFollowerInSync) { partition.isr.to_vec() } else { isr };
         let cleared = |list: &[NodeId]| (!list.is_empty()).then(Vec::new);
         Some(MetadataRecord::from(PartitionChangeRecord {
             partition_id: restored.partition,

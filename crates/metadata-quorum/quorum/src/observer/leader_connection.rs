@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use disk::Disk;
-use model::{ErrorCode, LeaderEpoch, Mutant, NodeId, Offset};
+use model::{ErrorCode, LeaderEpoch, NodeId, Offset, is_planted};
 use net::{ConnectError, ConnectOptions, Connection, Dialer, LogLimiter, SendError};
 
 use super::ObserverOptions;
@@ -122,7 +122,7 @@ impl LeaderConnection {
         last_epoch: LeaderEpoch,
         committed: Option<CommittedBatchId>,
     ) -> Result<MetadataFetchResult, FollowError> {
-        let committed = committed.filter(|_| !Mutant::ForeignLeaderFollowed.is_planted());
+        let committed = committed.filter(|_| !is_planted!(ForeignLeaderFollowed));
         if let Some(committed) = committed {
             self.trusted.1 = self.trusted.1.max(committed.epoch).max(last_epoch);
             if self.controllers.leader_and_epoch().1 < self.trusted.1 {

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use locks::watch;
-use model::{DirectoryId, Mutant, NodeId};
+use model::{DirectoryId, NodeId, is_planted};
 use openraft::ChangeMembers;
 use openraft::async_runtime::{AsyncRuntime, WatchReceiver};
 use openraft::entry::RaftPayload;
@@ -87,7 +87,7 @@ impl VoterChanger {
         tracing::info!(node = %self.peers.node, ?change, %voters, "changing the voters of the metadata quorum");
         let moves = matches!(change, VoterChange::Move { .. });
         let committed = Runtime::spawn(self.append(voters, basis.entry, moves, change_lock));
-        if !wait_for_commit || Mutant::VoterChangeAckedEarly.is_planted() {
+        if !wait_for_commit || is_planted!(VoterChangeAckedEarly) {
             return Ok(());
         }
         wait_until(deadline, committed).await
@@ -100,8 +100,7 @@ impl VoterChanger {
         loop {
             self.check_leading()?;
             let basis = self.basis(since).await?;
-            let decided = match basis.context.is_confirmed() || Mutant::StaleLeaderChangesVoters.is_planted()
-            {
+            let decided = match basis.context.is_confirmed() || is_planted!(StaleLeaderChangesVoters) {
                 true => validate_change(&basis.context, change),
                 false => Err(VoterError::Unconfirmed),
             };

@@ -8,7 +8,7 @@
 use std::io;
 use std::sync::Arc;
 
-use model::Mutant;
+use model::is_planted;
 use openraft::storage::IOFlushed;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -58,7 +58,7 @@ impl RaftLogStore {
             state.log.begin_sync();
             (std::mem::take(&mut state.waiting), std::mem::take(&mut state.dirty))
         };
-        let dirty = if Mutant::QuorumSyncSkipped.is_planted() { Vec::new() } else { dirty };
+        let dirty = if is_planted!(QuorumSyncSkipped) { Vec::new() } else { dirty };
         let started = Instant::now();
         let synced = self.shared.blocking.run(move || dirty.iter().try_for_each(|file| file.sync())).await;
         self.shared.sync_times.record(started.elapsed());
@@ -67,7 +67,7 @@ impl RaftLogStore {
             state.syncing = false;
             // A successful sync after a failed one proves nothing, because the lost pages are no longer
             // dirty.
-            let is_trustworthy = state.poisoned.is_none() && !Mutant::QuorumSyncSkipped.is_planted();
+            let is_trustworthy = state.poisoned.is_none() && !is_planted!(QuorumSyncSkipped);
             let result = synced.and_then(|()| if is_trustworthy { state.log.end_sync() } else { Ok(()) });
             if let Err(error) = &result {
                 state.poison(error);

@@ -5,7 +5,7 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 
 use bytes::Bytes;
-use model::{Mutant, Offset};
+use model::{Offset, is_planted};
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 
 use super::flush::FlushWaiter;
@@ -98,7 +98,7 @@ impl RaftLogStorage<Types> for RaftLogStore {
             .shared
             .blocking
             .run(move || {
-                if Mutant::VoteNotPersisted.is_planted() {
+                if is_planted!(VoteNotPersisted) {
                     return Ok(());
                 }
                 quorum_state::write(shared.disk.as_ref(), &shared.dir, &vote, directory)
@@ -156,7 +156,7 @@ impl RaftLogStorage<Types> for RaftLogStore {
                 // A snapshot was installed beyond the log end, so reset the log to start after it.
                 let installed = state.anchor.filter(|anchor| anchor.index == upto.index());
                 let offset = installed.map_or(state.log.map.end_offset(), |anchor| anchor.end_offset);
-                if Mutant::LastPurgedDropped.is_planted() {
+                if is_planted!(LastPurgedDropped) {
                     return Ok(());
                 }
                 state.log.reset_to(upto.index() + 1, offset)?;

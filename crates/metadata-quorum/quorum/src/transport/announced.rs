@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use model::{Mutant, NodeId, Uuid};
+use model::{NodeId, Uuid, is_planted};
 use private_rpc::quorum as messages;
 
 use super::PeerFactory;
@@ -30,7 +30,7 @@ pub(super) async fn accept(
     let voter = Voter { directory, endpoints: vec![endpoint.clone()] };
     let survey = PeerFactory(peers.clone()).client_at(node, &voter).survey().await;
     let is_there = survey.is_ok_and(|survey| survey.directory == Some(directory));
-    if is_there && !Mutant::AnnouncedAddressIgnored.is_planted() {
+    if is_there && !is_planted!(AnnouncedAddressIgnored) {
         let (host, port) = (&endpoint.host, endpoint.port);
         tracing::info!(node = %peers.node, voter = %node, host, port, "a voter has a new address");
         peers.record_announced(node, endpoint);

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{FuturesOrdered, Stream, StreamExt, once, unfold};
-use model::{DirectoryId, LeaderEpoch, Mutant, NodeId, Offset, Uuid};
+use model::{DirectoryId, LeaderEpoch, NodeId, Offset, Uuid, is_planted};
 use net::Connection;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -153,7 +153,7 @@ impl PeerClient {
         let (link, body) = (self.link()?, append_message(self, &request));
         let sent = SentAppend::now(&request);
         let response = link.request(keys::APPEND_ENTRIES, &body).await.map_err(unreachable)?;
-        if Mutant::LateHeartbeatDropped.is_planted() && sent.at.elapsed() > interval {
+        if is_planted!(LateHeartbeatDropped) && sent.at.elapsed() > interval {
             return Err(RPCError::Unreachable(Unreachable::from_string("the response is late")));
         }
         append_outcome(&self.peers, self.target, sent, decode(&self.peers, self.target, response)?)

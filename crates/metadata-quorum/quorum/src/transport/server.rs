@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::recovery::{QUORUM_EPOCH_GAP, is_metadata_gap};
-use model::{LeaderEpoch, Mutant, NodeId, Offset};
+use model::{LeaderEpoch, NodeId, Offset, is_planted};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::RaftError;
@@ -234,7 +234,7 @@ impl QuorumServer {
             0 => vote.is_some_and(|vote| (1..known.epoch.get() - QUORUM_EPOCH_GAP / 2).contains(&vote.epoch)),
             end => is_metadata_gap(Offset::new(end), known.end),
         };
-        if is_old && !Mutant::OldVoterAccepted.is_planted() {
+        if is_old && !is_planted!(OldVoterAccepted) {
             return Err(ServeError::Recovered(NodeId::new(route.from_node), known));
         }
         Ok(())

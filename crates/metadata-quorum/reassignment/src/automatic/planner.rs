@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::Mutant;
+use model::is_planted;
 
 use super::disks::DiskLoad;
 use super::input::{LoadedCluster, Mobility, Policy};
@@ -114,7 +114,7 @@ impl<'a> Planner<'a> {
     pub fn may_copy(&self, index: PartitionIdx, pair @ (from, to): BrokerPair) -> bool {
         let (planned, target) = (self.assignment.partition(index), self.assignment.node(to));
         (self.assignment.can_move(index, pair)
-            || Mutant::MoveIgnoresRacks.is_planted() && !planned.replicas.contains(&to))
+            || is_planted!(MoveIgnoresRacks) && !planned.replicas.contains(&to))
             && self.is_original(index, from)
             && !self.is_original(index, to)
             && !self.cluster.loads[index.0].left.contains(&target)

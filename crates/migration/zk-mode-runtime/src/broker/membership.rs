@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use metadata::Endpoint;
-use model::{BrokerEpoch, ErrorCode, Mutant, Offset};
+use model::{BrokerEpoch, ErrorCode, Offset, is_planted};
 use tokio::time::Instant;
 use wire::messages::{
     BrokerId, BrokerRegistrationRequest, ControlledShutdownRequest, ResponseKind, text, to_wire_uuid,
@@ -194,7 +194,7 @@ impl ZooKeeperBroker {
     async fn must_wait_for_isr_removal(&mut self) -> Result<bool, Interruption> {
         let has_all_records =
             self.membership.was_registered() || self.options.description.previous_epoch.is_some();
-        if has_all_records || Mutant::ReplicaRunsUnactivated.is_planted() {
+        if has_all_records || is_planted!(ReplicaRunsUnactivated) {
             return Ok(false);
         }
         let now = Instant::now();

@@ -4,7 +4,7 @@
 //! the topic's znode must be read: at the end of a reassignment, Kafka sends a list that it has not stored yet and may
 //! never store. The caller therefore checks a request, reads what it asks for, and then applies it.
 
-use model::{BrokerEpoch, ErrorCode, Mutant, TopicId, TopicName};
+use model::{BrokerEpoch, ErrorCode, TopicId, TopicName, is_planted};
 use wire::messages::leader_and_isr_response::{LeaderAndIsrPartitionError, LeaderAndIsrTopicError};
 use wire::messages::stop_replica_response::StopReplicaPartitionError;
 use wire::messages::{
@@ -200,7 +200,7 @@ impl Mirror {
                     is_recovering: requested.leader_recovery_state == 1,
                     version: requested.partition_epoch,
                 };
-                if Mutant::RequestReplicasTrusted.is_planted()
+                if is_planted!(RequestReplicasTrusted)
                     && let Some(topic) = self.topics.get_mut(topic.topic_name.as_str())
                     && let Some(partition) = topic.partitions.get_mut(&requested.partition_index)
                 {

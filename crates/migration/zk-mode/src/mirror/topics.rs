@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use imbl::OrdSet;
 use metadata::ResourceKind;
-use model::{Mutant, NodeId, PartitionIndex, TopicId, TopicName};
+use model::{NodeId, PartitionIndex, TopicId, TopicName, is_planted};
 use record_schemas::metadata::{ConfigRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
 
 use super::{Mirror, PartitionKey};
@@ -116,7 +116,7 @@ impl Mirror {
             let partition = topic.partitions.entry(index).or_insert_with(|| MirroredPartition {
                 assignment: Assignment::default(),
                 state: None,
-                is_stopped: !self.is_activated && !Mutant::ReplicaRunsUnactivated.is_planted(),
+                is_stopped: !self.is_activated && !is_planted!(ReplicaRunsUnactivated),
                 started_epoch: -1,
                 started_replicas: Vec::new(),
             });
@@ -187,7 +187,7 @@ impl Mirror {
             return;
         };
         let version = |state: &Option<PartitionState>| state.as_ref().map(|state| state.version);
-        let is_current = is_current || (Mutant::OlderStateWins.is_planted() && state.is_some());
+        let is_current = is_current || (is_planted!(OlderStateWins) && state.is_some());
         if partition.state != state && (is_current || version(&state) > version(&partition.state)) {
             if state.is_none() {
                 self.maybe_incomplete.insert(name.clone());
@@ -205,7 +205,7 @@ impl Mirror {
     /// Replaces the deletion markers. Returns the partitions of the topics that lost theirs, which must be read
     /// again: if the deletion was canceled, Kafka's controller may have changed their states without sending them.
     pub fn set_markers(&mut self, markers: BTreeSet<String>) -> BTreeMap<String, BTreeSet<i32>> {
-        if Mutant::DeletionMarkerTrusted.is_planted() {
+        if is_planted!(DeletionMarkerTrusted) {
             markers.iter().for_each(|name| self.remove_topic(name));
         }
         let canceled = &self.markers - &markers;
@@ -364,7 +364,7 @@ impl MirroredPartition {
     }
 
     fn to_record(&self, topic_id: TopicId, partition_id: i32) -> PartitionRecord {
-        if Mutant::MissingStateSynthesized.is_planted() && self.state.is_none() {
+        if is_planted!(MissingStateSynthesized) && self.state.is_none() {
             let (assignment, isr) = (self.assignment.clone(), self.assignment.replicas.clone());
             let state =
                 PartitionState { leader: isr[0], leader_epoch: 0, isr, is_recovering: false, version: 0 };

@@ -4,7 +4,7 @@
 //! (KAFKA-14190). To a node that was down, that looks like a topic that was deleted and created again. Only the czxid
 //! of the znode tells them apart.
 
-use model::{Mutant, TopicId};
+use model::{TopicId, is_planted};
 use serde::{Deserialize, Serialize};
 
 use super::json_znode;
@@ -38,7 +38,7 @@ json_znode!(RecordedTopicId);
 impl RecordedTopicId {
     /// Returns the record that must replace `previous`, or `None` if the topic's ID is unknown.
     pub fn resolve(previous: Option<&Self>, found: TopicIdEvidence) -> Option<Self> {
-        let is_overridden = |id| Mutant::ChangedTopicIdTrusted.is_planted() && found.stored != Some(id);
+        let is_overridden = |id| is_planted!(ChangedTopicIdTrusted) && found.stored != Some(id);
         let previous = previous.filter(|it| it.id().is_some_and(|id| !is_overridden(id)));
         let id = match previous {
             Some(same) if same.czxid == found.czxid && same.in_logs => return Some(same.clone()),

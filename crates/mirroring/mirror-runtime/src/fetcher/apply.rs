@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use data_plane::{LogOffsets, MirrorWriteError, MirroredLog};
 use mirror::compare::{compacted_offsets, compare, complete_batches};
-use model::{ErrorCode, Mutant, Offset};
+use model::{ErrorCode, Offset, is_planted};
 use records::batch::BatchRef;
 use wire::messages::fetch_response::PartitionData;
 
@@ -57,7 +57,7 @@ impl Position {
             false => offsets,
         };
         let (fetch_offset, last_batch) =
-            match partition.is_verified || start == end || Mutant::MirrorSkipsComparison.is_planted() {
+            match partition.is_verified || start == end || is_planted!(MirrorSkipsComparison) {
                 true => (partition.skip_to.unwrap_or(end), None),
                 false => (end.plus(-1), Some(partition.handle.read_with_remote(end.plus(-1), 1).await?)),
             };

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use model::{Mutant, Offset, Timestamp};
+use model::{Offset, Timestamp, is_planted};
 use serde::Serialize;
 
 use crate::definition::StoredSchema;
@@ -77,7 +77,7 @@ impl<'a> Batch<'a> {
     pub fn record_highest_id(&mut self, context: &Context) {
         let highest_id = self.after.highest_id(context).expect("the context has had a version");
         let is_recorded = self.after.recorded_highest_ids.get(context) == Some(&highest_id);
-        if !is_recorded && !Mutant::HighestSchemaIdForgotten.is_planted() {
+        if !is_recorded && !is_planted!(HighestSchemaIdForgotten) {
             self.put(Key::HighestId(context.clone()), &HighestIdValue { highest_id });
         }
     }

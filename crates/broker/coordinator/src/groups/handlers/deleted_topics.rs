@@ -17,7 +17,7 @@
 
 use std::sync::Arc;
 
-use model::{Mutant, TopicId};
+use model::{TopicId, is_planted};
 use wire::messages::RequestKind;
 
 use crate::groups::classic::ClassicGroup;
@@ -139,7 +139,7 @@ fn remove_offsets<'a>(
     pending: impl Iterator<Item = &'a OffsetKey>,
     owner: impl Fn(&str, TopicId) -> Option<TopicId>,
 ) {
-    let includes_pending = !Mutant::OffsetsOutliveTopics.is_planted();
+    let includes_pending = !is_planted!(OffsetsOutliveTopics);
     let pending_only = pending.filter(|key| includes_pending && hard.offsets().get(key).is_none());
     let mut batch = BatchSize::default();
     for key in committed.chain(pending_only.cloned()) {
@@ -211,9 +211,7 @@ fn place(op: &mut Operation<'_>, key: TrashKey, committed: &CommittedOffset) {
 fn restore(op: &mut Operation<'_>, from: &TrashKey, topic: TopicId, committed: &CommittedOffset) {
     let Some(name) = op.cluster.topic_name(topic) else { return };
     let key = OffsetKey::new(&from.group, name, from.partition);
-    if offsets_at(&op.state.hard, &key).any(|it| it.is_for(Some(topic)))
-        || Mutant::RestoreDropsOffsets.is_planted()
-    {
+    if offsets_at(&op.state.hard, &key).any(|it| it.is_for(Some(topic))) || is_planted!(RestoreDropsOffsets) {
         return;
     }
     match op.state.groups.get(&from.group) {

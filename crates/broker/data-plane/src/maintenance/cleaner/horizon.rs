@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::{Millis, Mutant, Offset, PartitionEpoch};
+use model::{Millis, Offset, PartitionEpoch, is_planted};
 
 use crate::partitions::partition::{Partition, PartitionKey};
 use crate::partitions::plane::PlaneState;
@@ -94,7 +94,7 @@ impl TombstoneHorizons {
 
     /// Returns the offset below which every replica has synced all tombstones and markers.
     pub fn horizon(&self, key: PartitionKey) -> Offset {
-        if Mutant::DeletionsForgotten.is_planted() {
+        if is_planted!(DeletionsForgotten) {
             return Offset::new(i64::MAX);
         }
         self.by_partition.get(&key).map_or(Offset::ZERO, |tracked| tracked.horizon)

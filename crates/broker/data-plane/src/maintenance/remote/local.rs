@@ -8,7 +8,7 @@
 
 use log::trash::Disposal;
 use log::{ClosedSegment, LogError, RetentionLimits};
-use model::{Mutant, Offset, Timestamp};
+use model::{Offset, Timestamp, is_planted};
 use tiering::{InactiveSegment, Manifest, RemoteRetention, UploadBacklog};
 
 use crate::maintenance::remote::trash::{TrashRules, local_disposal};
@@ -31,7 +31,7 @@ pub fn retain(
     let changed = changed.map(|reason| (remote_retention(state), Disposal::Trash(reason)));
     let Some(log) = &mut state.log else { return Ok(0) };
     let manifest = &loaded.manifest;
-    let uploaded = match Mutant::UncopiedDeleted.is_planted() {
+    let uploaded = match is_planted!(UncopiedDeleted) {
         true => committed,
         false => manifest.end().unwrap_or(Offset::ZERO).min(unverified.unwrap_or(committed)).min(committed),
     };
@@ -134,7 +134,7 @@ fn local_retention(state: &PartitionState) -> RetentionLimits {
 /// Returns the first local offset whose remote copy is not known to be equal.
 fn first_unverified(state: &PartitionState) -> Option<Offset> {
     let from = state.remote.verified_end.max(state.log.as_ref()?.start_offset());
-    (from < state.remote.inherited_end || !Mutant::UploadsAssumedPresent.is_planted()).then_some(from)
+    (from < state.remote.inherited_end || !is_planted!(UploadsAssumedPresent)).then_some(from)
 }
 
 /// Returns the size of the local log that is not uploaded.

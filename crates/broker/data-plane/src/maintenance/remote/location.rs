@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use config::alter::LOCATION_ID;
 use metadata::{ConfigResource, Image, ResourceKind};
-use model::{Mutant, Offset};
+use model::{Offset, is_planted};
 use net::Chunk;
 use tokio::time::{Instant, sleep, timeout_at};
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -85,7 +85,7 @@ pub async fn watch(plane: &PlaneState, remote_logs: &RemoteLogManager) {
 
 /// Checks that the location has the marker, if the cluster is bound.
 pub async fn verify(plane: &PlaneState, remote_logs: &RemoteLogManager) -> Result<(), LocationError> {
-    match bound_id(plane).filter(|_| !Mutant::LocationUnchecked.is_planted()) {
+    match bound_id(plane).filter(|_| !is_planted!(LocationUnchecked)) {
         Some(id) => find_marker(remote_logs, &id).await,
         None => Ok(()),
     }

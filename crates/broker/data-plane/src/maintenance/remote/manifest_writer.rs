@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use log::LogError;
-use model::{LeaderEpoch, Mutant, Offset, Timestamp, TrashCause};
+use model::{LeaderEpoch, Offset, Timestamp, TrashCause, is_planted};
 use tiering::names::{ManifestGeneration, ObjectName, SegmentId};
 use tiering::{
     Gap, IncompleteListing, Listing, LogStart, Manifest, RECOVER, RecoveredSegment, SegmentIndexError,
@@ -159,7 +159,7 @@ impl ManifestWriter<'_> {
         let mut manifest =
             match start.check(found.as_ref(), &listing, &retention, self.plane.options.clock.wall()) {
                 Ok(()) => found.unwrap_or_default(),
-                Err(_) if Mutant::MissingManifestTrusted.is_planted() => found.unwrap_or_default(),
+                Err(_) if is_planted!(MissingManifestTrusted) => found.unwrap_or_default(),
                 Err(Gap::Outdated { to, .. }) if self.trash_explains(to) => found.unwrap_or_default(),
                 Err(_) if listing.requests_recovery() => {
                     self.recover(found.unwrap_or_default(), &listing, &start).await?
@@ -202,7 +202,7 @@ impl ManifestWriter<'_> {
             let named =
                 state.remote.loaded_manifest(self.epoch).map(|old| old.manifest.ids()).unwrap_or_default();
             listing.obsolete_segments(&pending.manifest, |id| {
-                let is_later = id.epoch > self.epoch && Mutant::DeposedManifestCounts.is_planted();
+                let is_later = id.epoch > self.epoch && is_planted!(DeposedManifestCounts);
                 named.contains(&id) || state.remote.writes.has_failed(id) || is_later
             })
         };
@@ -225,7 +225,7 @@ impl ManifestWriter<'_> {
             return Err(TieringError::Disabled(self.objects.folder().to_owned()));
         }
         let start = self.partition.peek().as_leader_in(Some(self.epoch))?.0.start_offset();
-        if Mutant::RemovedWhileNamed.is_planted() {
+        if is_planted!(RemovedWhileNamed) {
             for id in listing.segments() {
                 self.objects.remove_segment(*id, Erasure::FailedUpload).await?;
             }
@@ -282,7 +282,7 @@ impl ManifestWriter<'_> {
             tokio::join!(location::verify(self.plane, self.remote_logs), self.objects.listing());
         verified?;
         let listing = listing?;
-        if !Mutant::IncompleteListingTrusted.is_planted() {
+        if !is_planted!(IncompleteListingTrusted) {
             listing.check(written)?;
         }
         let own = self.partition.peek().remote.writes.last().filter(|last| last.epoch == self.epoch);
@@ -290,7 +290,7 @@ impl ManifestWriter<'_> {
         let is_foreign =
             |found: &ManifestGeneration| found.epoch > self.epoch || own.is_some_and(|own| *found > own);
         match listing.last_write().filter(is_foreign) {
-            Some(found) if !Mutant::DeposedManifestCounts.is_planted() => Err(TieringError::Fenced {
+            Some(found) if !is_planted!(DeposedManifestCounts) => Err(TieringError::Fenced {
                 found,
                 epoch: self.epoch,
                 folder: self.objects.folder().to_owned(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use auth::{ListenerSpec, Operation, RequestContext, Resource};
 use config::ReplicaSelector;
 use metadata::Image;
-use model::{BrokerEpoch, ErrorCode, LeaderEpoch, Mutant, NodeId, Offset};
+use model::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, is_planted};
 use tokio::time::Instant;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::{FetchRequest, StrBytes, text};
@@ -208,7 +208,7 @@ fn reader(image: &Image, version: i16, request: &FetchRequest) -> Option<Fetchin
     let broker_epoch = BrokerEpoch::from_wire(epoch);
     let eligible = image.broker(node).is_some_and(|broker| {
         let is_same = broker_epoch.is_none_or(|epoch| epoch == broker.epoch);
-        Mutant::FenceIgnored.is_planted() || (!broker.fenced && !broker.in_controlled_shutdown && is_same)
+        is_planted!(FenceIgnored) || (!broker.fenced && !broker.in_controlled_shutdown && is_same)
     });
     Some(FetchingFollower { node, broker_epoch, eligible })
 }

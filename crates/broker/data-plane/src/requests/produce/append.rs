@@ -11,7 +11,7 @@ use bytes::Bytes;
 use log::producers::{AppendOrigin, TxnVerification};
 use log::{AppendError, LeaderAppendRules, LogAppendInfo, ValidatedBatch};
 use metadata::Image;
-use model::{ErrorCode, LeaderEpoch, Millis, Mutant, Offset, Timestamp};
+use model::{ErrorCode, LeaderEpoch, Millis, Offset, Timestamp, is_planted};
 use records::batch::{BatchHeader, single_batch};
 use records::codec::Codec;
 use replica::AckState;
@@ -345,7 +345,7 @@ impl Appender<'_> {
                 false => base.plus(i64::from(valid.header().count)),
             };
             let reply = &mut self.replies[batch.request];
-            let reported = if Mutant::CoalescedOffsetsShared.is_planted() { info.first_offset } else { base };
+            let reported = if is_planted!(CoalescedOffsetsShared) { info.first_offset } else { base };
             reply.set_appended(batch.slot, reported, info.log_append_time, log_start);
             if !is_complete {
                 reply.wait_for(

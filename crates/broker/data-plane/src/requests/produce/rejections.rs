@@ -17,7 +17,7 @@ use auth::Peer;
 use locks::{Mutex, MutexGuard};
 use log::AppendError;
 use log::producers::{ProducerError, next_sequence};
-use model::{ErrorCode, Mutant, ProducerId};
+use model::{ErrorCode, ProducerId, is_planted};
 use records::batch::{BatchHeader, BatchProducer};
 
 use crate::partitions::partition::LeaderAppendError;
@@ -74,7 +74,7 @@ pub(super) fn check(
 ) -> Result<(), ErrorCode> {
     let Some(producer) = peer.connection.produce_state.get().and(header.producer()) else { return Ok(()) };
     match lock_with_space(peer).next.remove(&(producer.id, partition())) {
-        Some((next, code)) if next == producer && !Mutant::RejectedBatchOvertaken.is_planted() => Err(code),
+        Some((next, code)) if next == producer && !is_planted!(RejectedBatchOvertaken) => Err(code),
         _ => Ok(()),
     }
 }

@@ -28,7 +28,7 @@ use log::dirs::{RunningMarker, clean_shutdown};
 use log::{partition_metadata, trash};
 use metadata::Image;
 use model::recovery::METADATA_OFFSET_GAP;
-use model::{Mutant, TopicId};
+use model::{TopicId, is_planted};
 use quorum::format::{is_unused, log_dir, log_end, read_voters};
 use quorum::{Observer, OpenError, Voters};
 
@@ -53,7 +53,7 @@ pub(super) struct UnconfirmedTopics {
 impl NodeStartup {
     /// Refuses the start if this node could found a quorum beside its data. Changes no file before that is ruled out.
     pub(super) async fn check_founding(&self) -> Result<Option<UnconfirmedTopics>, StartError> {
-        if Mutant::FoundedBesideLogs.is_planted() {
+        if is_planted!(FoundedBesideLogs) {
             return Ok(None);
         }
         let (disk, dir) = (self.options.disk.as_ref(), &self.config.metadata_log_dir);

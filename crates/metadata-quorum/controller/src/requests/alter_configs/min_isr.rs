@@ -5,7 +5,7 @@
 //! clears every ELR of the topic, and with it the only record of which replicas may lead an offline partition.
 
 use metadata::{MetadataDelta, ResourceKind};
-use model::Mutant;
+use model::is_planted;
 use record_schemas::metadata::{ChangeCause, ClearElrRecord, ConfigRecord, MetadataRecord};
 
 use crate::decision::Decision;
@@ -19,7 +19,7 @@ pub(super) fn with_elr_changes<R>(
     configs: Vec<MetadataRecord>,
     response: R,
 ) -> Decision<R> {
-    let mut records = match Mutant::LeaderlessElrCleared.is_planted() {
+    let mut records = match is_planted!(LeaderlessElrCleared) {
         true => min_isr_changes(&configs).filter(|_| view.elr_enabled()).map(clear_all).collect(),
         false => clear_outdated_elrs(view, &configs),
     };

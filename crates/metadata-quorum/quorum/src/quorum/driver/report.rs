@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::{DirectoryId, LeaderEpoch, Mutant, NodeId, Timestamp};
+use model::{DirectoryId, LeaderEpoch, NodeId, Timestamp, is_planted};
 use net::LogLimiter;
 use openraft::async_runtime::{Instant as _, WatchReceiver};
 use tokio::time::Instant;
@@ -100,7 +100,7 @@ impl QuorumDriver {
         let is_observer = |(id, fetcher): &(NodeId, ObserverProgress)| {
             let is_voter =
                 voters.contains(*id, fetcher.directory) || self.is_superseded(&metrics, *id, fetcher);
-            !is_voter || Mutant::HealthyVoterBlamed.is_planted()
+            !is_voter || is_planted!(HealthyVoterBlamed)
         };
         let observers = self.shared.observers.current(status.epoch).into_iter().filter(is_observer);
         let observers = observers.map(|(id, fetcher)| ReplicaState {
@@ -133,8 +133,7 @@ impl QuorumDriver {
         let earlier = last_contact
             .filter(|last_contact| progress.is_some_and(|progress| *last_contact <= progress.elected_at));
         let acked = since_acked(metrics, &self.peers, id).map(|age| before(now, age));
-        let last_fetch =
-            if Mutant::RejectingVoterInSync.is_planted() { last_contact } else { acked.or(earlier) };
+        let last_fetch = if is_planted!(RejectingVoterInSync) { last_contact } else { acked.or(earlier) };
         let caught_up = progress.and_then(|progress| progress.voters.get(&id)?.last);
         let last_caught_up = caught_up.map(|at| before(now, at.elapsed()));
         ReplicaState { id, directory, log_end, last_fetch, last_caught_up }

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::{Mutant, Offset, TopicId};
+use model::{Offset, TopicId, is_planted};
 
 use crate::groups::operation::Operation;
 use crate::groups::record::{GroupRecord, ShareGroupRecord};
@@ -100,7 +100,7 @@ fn start_offset(states: &StatePartitionMetadata, topic: TopicId, partition: i32)
     // A retry of a topic's first initialization adds no partition.
     let is_added = states.initialized.contains_key(&topic)
         || (states.initializing.contains_key(&topic) && !states.is_initializing(topic, partition));
-    (is_added && !Mutant::ShareAddedPartitionSkipped.is_planted()).then_some(Offset::ZERO)
+    (is_added && !is_planted!(ShareAddedPartitionSkipped)).then_some(Offset::ZERO)
 }
 
 /// Writes the group's state partition metadata.

@@ -13,7 +13,7 @@ use std::ops::Range;
 use log::LogError;
 use metadata::ConfigResource;
 use model::recovery::is_leader_epoch_gap;
-use model::{LeaderEpoch, Mutant, Offset};
+use model::{LeaderEpoch, Offset, is_planted};
 use records::batch::Batches;
 use tiering::{Listing, LocalLog, Manifest, RecoveredSegment, RemoteEpochs, RemoteSegment};
 
@@ -124,7 +124,7 @@ impl ManifestWriter<'_> {
             let remote = &self.partition.peek().remote;
             (remote.saw_deletion(), remote.is_disabled(), remote.writes.committed())
         };
-        if saw_deletion || listing.segments().is_empty() || Mutant::RecoveredTieringPurged.is_planted() {
+        if saw_deletion || listing.segments().is_empty() || is_planted!(RecoveredTieringPurged) {
             return Ok(true);
         }
         let Some((manifest, newest)) = self.read_newest(listing).await?.zip(listing.newest()) else {
@@ -177,7 +177,7 @@ impl ManifestWriter<'_> {
     /// Whether the log has the first remote records, which shows that the deletion before them concerns this log.
     async fn shares_first_chunk(&self, manifest: &Manifest) -> Result<bool, TieringError> {
         let Some(first) = manifest.segments().first() else {
-            return Ok(Mutant::RemoteContentAssumed.is_planted());
+            return Ok(is_planted!(RemoteContentAssumed));
         };
         let from = manifest.start().max(first.base());
         Ok(from < self.local_range()?.end && self.first_difference(first, from..from.next()).await?.is_none())
@@ -190,7 +190,7 @@ impl ManifestWriter<'_> {
         start: Offset,
     ) -> Result<Vec<RemoteSegment>, TieringError> {
         segments.retain(|it| it.base() < start && start <= it.end);
-        if segments.len() < 2 || Mutant::RemoteContentAssumed.is_planted() {
+        if segments.len() < 2 || is_planted!(RemoteContentAssumed) {
             return Ok(Vec::new());
         }
         let (partition, epoch) =
@@ -223,7 +223,7 @@ impl ManifestWriter<'_> {
         segment: &RemoteSegment,
         offsets: Range<Offset>,
     ) -> Result<Option<Offset>, TieringError> {
-        if Mutant::RemoteContentAssumed.is_planted() {
+        if is_planted!(RemoteContentAssumed) {
             return Ok(None);
         }
         let mut base = segment.base();

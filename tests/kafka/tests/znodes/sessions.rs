@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use kafka_tests::Kafka;
-use kastle_zookeeper::{
-    ClientOptions, CreateMode, MultiError, WatchKind, ZkClient, ZkError, ZkEvent, ZkEvents, ZkOp, ZkOpResult,
-};
+use kastle_kafka_tests::Kafka;
 use net::TcpNetwork;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
+use zookeeper::{
+    ClientOptions, CreateMode, MultiError, WatchKind, ZkClient, ZkError, ZkEvent, ZkEvents, ZkOp, ZkOpResult,
+};
 
 /// The behavior of the proxy in front of the server.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -6,20 +6,20 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use cluster::free_port;
-use kafka_tests::{JavaServer, Kafka};
-use kastle_zookeeper::{
+use kastle_kafka_tests::{JavaServer, Kafka};
+use model::Uuid;
+use record_schemas::metadata::{ConfigRecord, MetadataRecord};
+use zookeeper::{
     ClientOptions, FenceOutcome, RestoreOptions, TranslateOptions, ZnodeTree, ZnodeWrite, fence,
     read_data_dir, read_ensemble, restore, translate, unfence, write,
 };
-use model::Uuid;
-use record_schemas::metadata::{ConfigRecord, MetadataRecord};
 
 mod secure;
 mod sessions;
 
-const EXPORT: &str = include_str!("../fixtures/kafka-3.9.2.jsonl");
+const EXPORT: &str = include_str!("../../../crates/migration/zookeeper/tests/fixtures/kafka-3.9.2.jsonl");
 /// A Java program that prints the records of Kafka's own migration.
-const MIGRATION: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kafka/Migration.java");
+const MIGRATION: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/znodes/Migration.java");
 const PRODUCER: &str = "org.apache.kafka.tools.ProducerPerformance";
 const OFFSETS: &str = "org.apache.kafka.tools.GetOffsetShell";
 const SECRET: &str = "topsecret";

@@ -6,8 +6,8 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use cluster::free_port;
 use config::Properties;
-use kafka_tests::{JavaServer, Kafka};
-use kastle_zookeeper::{ClientOptions, ZnodeWrite, read_ensemble, write};
+use kastle_kafka_tests::{JavaServer, Kafka};
+use zookeeper::{ClientOptions, ZnodeWrite, read_ensemble, write};
 
 /// The znode of a Kafka user, which only the brokers' ZooKeeper user may read.
 const SECRET: &str = "/config/users/alice";
