@@ -6,8 +6,6 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use model::private_tags::{self, PrivateTag};
-
 /// The records and structs of one file, in order.
 #[derive(Debug, Default, PartialEq)]
 pub struct Schema {
@@ -46,8 +44,6 @@ pub struct Field {
     pub default: Option<String>,
     /// The tag that carries the field in versions before its first one.
     pub backport: Option<u32>,
-    /// The private tag that `tag` or `backport` names.
-    pub private_tag: Option<&'static PrivateTag>,
     /// Whether the field exists only in memory and is never encoded.
     pub internal: bool,
     pub on_error: Option<OnError>,
@@ -279,7 +275,6 @@ fn field(words: &[&str]) -> Result<Field, String> {
         ignorable: false,
         default: None,
         backport: None,
-        private_tag: None,
         internal: false,
         on_error: None,
     };
@@ -287,10 +282,10 @@ fn field(words: &[&str]) -> Result<Field, String> {
     while let Some(word) = rest.next() {
         let mut next = || rest.next().ok_or_else(|| format!("{name}: '{word}' needs a value"));
         match (*word, &mut field.on_error) {
-            ("tag", _) => (field.tag, field.private_tag) = tag(next()?)?,
+            ("tag", _) => field.tag = Some(number(next()?)?),
             ("=", _) => field.default = Some((*next()?).to_owned()),
             ("ignorable", _) => field.ignorable = true,
-            ("backport", _) => (field.backport, field.private_tag) = tag(next()?)?,
+            ("backport", _) => field.backport = Some(number(next()?)?),
             ("internal", _) => field.internal = true,
             ("on_error", on_error) => {
                 *on_error = Some(OnError { value: error_value(next()?)?, versions: Versions::ALL });
@@ -300,14 +295,6 @@ fn field(words: &[&str]) -> Result<Field, String> {
         }
     }
     Ok(field)
-}
-
-/// Parses a number, or the name of a private tag.
-fn tag(text: &str) -> Result<(Option<u32>, Option<&'static PrivateTag>), String> {
-    match private_tags::ALL.iter().find(|it| it.name == text) {
-        Some(private) => Ok((Some(private.tag), Some(private))),
-        None => Ok((Some(number(text)?), None)),
-    }
 }
 
 fn error_value(text: &str) -> Result<ErrorValue, String> {

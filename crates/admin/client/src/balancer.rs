@@ -1,8 +1,8 @@
 //! Reads the plan of the controller's balancer, and sets its mode.
 
 use config::{BALANCER_MODE, BalancerMode};
-use model::private_tags;
 use private_rpc::diagnosis::BalancerStatus;
+use private_rpc::private_tags;
 use wire::messages::ListPartitionReassignmentsRequest;
 
 use crate::cluster_client::{ClusterClient, Destination};

@@ -10,9 +10,10 @@ use config::Protocol;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use metadata::{BrokerRegistration, Endpoint};
-use model::{NodeId, private_tags};
+use model::NodeId;
 use net::{ConnectOptions, Connection};
 use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, SenderCheck, operation};
+use private_rpc::private_tags;
 use wire::api::ListenerKind;
 use wire::messages::{DescribeClusterRequest, ResponseKind};
 

@@ -13,7 +13,6 @@ use std::fmt;
 use std::ops::Range;
 use std::str::FromStr;
 
-use model::private_tags::{PRINCIPAL_ALIAS_FIRST, PRINCIPAL_ALIAS_LAST};
 use records::varint;
 
 /// The type of all principals that Kafka's default builder creates.
@@ -23,6 +22,13 @@ const ANONYMOUS: &str = "ANONYMOUS";
 const VERSION: i16 = 0;
 /// The tagged fields for aliases.
 const ALIAS_TAGS: Range<u32> = PRINCIPAL_ALIAS_FIRST..PRINCIPAL_ALIAS_LAST + 1;
+
+model::private_tags! {
+    /// The first alias of a forwarded request's principal. Further aliases have the next tags.
+    PRINCIPAL_ALIAS_FIRST: u32 = 10_000 in ["DefaultPrincipalData"];
+    /// The last possible alias.
+    PRINCIPAL_ALIAS_LAST: u32 = 10_007 in ["DefaultPrincipalData"];
+}
 
 /// The authenticated identity of a client.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,4 +1,4 @@
-//! Basic types shared by all crates: ids, offsets, epochs, topic names, error codes and private tags.
+//! Basic types shared by all crates: ids, offsets, epochs, topic names and error codes.
 //!
 //! This crate depends on no other Kastle crate, and encodes no wire or disk format. Each newtype offers only the
 //! operations that make sense for it: an [`Offset`] advances by a record count, a [`LeaderEpoch`] has a
@@ -14,7 +14,7 @@ pub mod mutant;
 mod names;
 mod numbers;
 mod partitioning;
-pub mod private_tags;
+mod private_tags;
 pub mod recovery;
 mod time;
 mod trash;

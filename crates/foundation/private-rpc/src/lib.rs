@@ -6,6 +6,7 @@
 //! Nodes and tools of different releases exchange these messages, so a released field never changes.
 
 pub mod diagnosis;
+pub mod private_tags;
 pub mod rebalances;
 
 /// The RPC messages of the metadata quorum, generated from `proto/quorum.proto`.

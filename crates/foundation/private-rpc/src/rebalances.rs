@@ -10,6 +10,20 @@ use record_schemas::codec::{DecodeError, EncodeError, Form, Message, Reader, Tag
 
 include!("generated/rebalances.rs");
 
+model::private_tags! {
+    /// The causes of a group's rebalances.
+    pub REBALANCES: i32 = 0x4b53 in [
+        "DescribeGroupsRequest",
+        "DescribeGroupsResponse.DescribedGroup",
+        "ConsumerGroupDescribeRequest",
+        "ConsumerGroupDescribeResponse.DescribedGroup",
+        "ShareGroupDescribeRequest",
+        "ShareGroupDescribeResponse.DescribedGroup",
+        "StreamsGroupDescribeRequest",
+        "StreamsGroupDescribeResponse.DescribedGroup",
+    ];
+}
+
 /// The only version.
 const VERSION: i16 = 0;
 

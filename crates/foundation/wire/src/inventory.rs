@@ -11,13 +11,22 @@
 //! that replaces a missing one must not become leader, so the broker reports its logs before it creates any.
 
 use bytes::{Buf, Bytes};
-use model::{
-    BrokerEpoch, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition, private_tags,
-};
+use model::{BrokerEpoch, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
 
 use crate::codec::{Format, Value};
 use crate::messages::assign_replicas_to_dirs_request::PartitionData;
 use crate::messages::{BrokerRegistrationRequest, StrBytes, WireUuid, from_wire_uuid, text, to_wire_uuid};
+
+model::private_tags! {
+    /// The logs that a broker found when it started.
+    INVENTORY_LOGS: i32 = 0x4b49 in ["BrokerRegistrationRequest"];
+    /// The broker's previous epoch, and its damaged logs.
+    INVENTORY_DAMAGE: i32 = 0x4b4a in ["BrokerRegistrationRequest"];
+    /// The ends of the broker's logs.
+    INVENTORY_ENDS: i32 = 0x4b4b in ["BrokerRegistrationRequest"];
+    /// Marks a log as non-empty.
+    HAS_RECORDS: i32 = 0x4b49 in ["AssignReplicasToDirsRequest.PartitionData"];
+}
 
 /// The logs that a broker found when it started.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,20 +98,16 @@ impl Inventory {
 
     /// Adds the inventory to `request`.
     pub fn add_to(&self, mut request: BrokerRegistrationRequest) -> BrokerRegistrationRequest {
-        request.unknown_tagged_fields.insert(private_tags::INVENTORY_LOGS, self.logs.clone());
-        request
-            .unknown_tagged_fields
-            .extend(self.damage.clone().map(|field| (private_tags::INVENTORY_DAMAGE, field)));
-        request
-            .unknown_tagged_fields
-            .extend(self.ends.clone().map(|field| (private_tags::INVENTORY_ENDS, field)));
+        request.unknown_tagged_fields.insert(INVENTORY_LOGS, self.logs.clone());
+        request.unknown_tagged_fields.extend(self.damage.clone().map(|field| (INVENTORY_DAMAGE, field)));
+        request.unknown_tagged_fields.extend(self.ends.clone().map(|field| (INVENTORY_ENDS, field)));
         request
     }
 }
 
 /// Calls `each` for every log in a registration's inventory. Returns `None` if the inventory is missing or invalid.
 pub fn read(request: &BrokerRegistrationRequest, each: impl FnMut(&str, PartitionIndex)) -> Option<Coverage> {
-    let mut field = request.unknown_tagged_fields.get(&private_tags::INVENTORY_LOGS)?.clone();
+    let mut field = request.unknown_tagged_fields.get(&INVENTORY_LOGS)?.clone();
     let is_complete = bool::read(&mut field, Format::TAGGED).ok()?;
     read_logs(field, each)?;
     Some(if is_complete { Coverage::Complete } else { Coverage::Partial })
@@ -114,7 +119,7 @@ pub fn read_damage(
     request: &BrokerRegistrationRequest,
     each: impl FnMut(&str, PartitionIndex),
 ) -> Option<BrokerEpoch> {
-    let mut field = request.unknown_tagged_fields.get(&private_tags::INVENTORY_DAMAGE)?.clone();
+    let mut field = request.unknown_tagged_fields.get(&INVENTORY_DAMAGE)?.clone();
     let epoch = i64::read(&mut field, Format::TAGGED).ok()?;
     read_logs(field, each)?;
     BrokerEpoch::from_wire(epoch)
@@ -125,7 +130,7 @@ pub fn read_ends(
     request: &BrokerRegistrationRequest,
     mut each: impl FnMut(&str, ReportedLogEnd),
 ) -> Option<()> {
-    let mut field = request.unknown_tagged_fields.get(&private_tags::INVENTORY_ENDS)?.clone();
+    let mut field = request.unknown_tagged_fields.get(&INVENTORY_ENDS)?.clone();
     while !field.is_empty() {
         let topic = StrBytes::read(&mut field, Format::TAGGED).ok()?;
         let id = from_wire_uuid(WireUuid::read(&mut field, Format::TAGGED).ok()?);
@@ -165,13 +170,13 @@ fn read_logs(mut field: Bytes, mut each: impl FnMut(&str, PartitionIndex)) -> Op
 
 /// Marks the log of `replica` as non-empty. If it is in a new directory, it was therefore copied there.
 pub fn with_records(mut replica: PartitionData) -> PartitionData {
-    replica.unknown_tagged_fields.insert(private_tags::HAS_RECORDS, Bytes::new());
+    replica.unknown_tagged_fields.insert(HAS_RECORDS, Bytes::new());
     replica
 }
 
 /// Whether the broker marked the log of `replica` as non-empty.
 pub fn has_records(replica: &PartitionData) -> bool {
-    replica.unknown_tagged_fields.contains_key(&private_tags::HAS_RECORDS)
+    replica.unknown_tagged_fields.contains_key(&HAS_RECORDS)
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ pub mod request;
 pub mod response;
 pub mod server;
 pub mod throttle;
+pub mod trash_retention;
 pub mod upload_stalls;
 
 mod codec;

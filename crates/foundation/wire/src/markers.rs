@@ -4,13 +4,20 @@
 //! so a delayed marker would otherwise end the producer's next transaction.
 
 use bytes::Bytes;
-use model::{LeaderEpoch, private_tags};
+use model::LeaderEpoch;
 
 use crate::messages::write_txn_markers_request::WritableTxnMarkerTopic;
 
+model::private_tags! {
+    /// The leader epoch of each partition of the topic, four bytes each.
+    MARKER_EPOCHS: i32 = 0x4b4c in ["WriteTxnMarkersRequest.WritableTxnMarkerTopic"];
+    /// The coordinator's attempt number, eight bytes.
+    MARKER_ATTEMPT: i32 = 0x4b4d in ["WriteTxnMarkersRequest.WritableTxnMarkerTopic"];
+}
+
 /// The leader epoch that the coordinator expects for the partition at `position`, if the request has one.
 pub fn leader_epoch(topic: &WritableTxnMarkerTopic, position: usize) -> Option<LeaderEpoch> {
-    let epochs = topic.unknown_tagged_fields.get(&private_tags::MARKER_EPOCHS)?;
+    let epochs = topic.unknown_tagged_fields.get(&MARKER_EPOCHS)?;
     let epoch = epochs.as_chunks().0.get(position)?;
     Some(LeaderEpoch::new(i32::from_be_bytes(*epoch)))
 }
@@ -20,12 +27,12 @@ pub fn leader_epoch(topic: &WritableTxnMarkerTopic, position: usize) -> Option<L
 /// This fences a marker that reaches a broker after it lost and regained leadership.
 pub fn with_leader_epochs(topic: WritableTxnMarkerTopic, epochs: &[LeaderEpoch]) -> WritableTxnMarkerTopic {
     let epochs: Vec<u8> = epochs.iter().flat_map(|epoch| epoch.get().to_be_bytes()).collect();
-    topic.with_unknown_tagged_field(private_tags::MARKER_EPOCHS, epochs.into())
+    topic.with_unknown_tagged_field(MARKER_EPOCHS, epochs.into())
 }
 
 /// The coordinator's attempt number, if the request has one.
 pub fn attempt(topic: &WritableTxnMarkerTopic) -> Option<u64> {
-    let number = topic.unknown_tagged_fields.get(&private_tags::MARKER_ATTEMPT)?;
+    let number = topic.unknown_tagged_fields.get(&MARKER_ATTEMPT)?;
     Some(u64::from_be_bytes(*number.first_chunk()?))
 }
 
@@ -33,10 +40,7 @@ pub fn attempt(topic: &WritableTxnMarkerTopic) -> Option<u64> {
 ///
 /// This fences a marker that an abandoned connection delivers after the coordinator has already retried.
 pub fn with_attempt(topic: WritableTxnMarkerTopic, attempt: u64) -> WritableTxnMarkerTopic {
-    topic.with_unknown_tagged_field(
-        private_tags::MARKER_ATTEMPT,
-        Bytes::copy_from_slice(&attempt.to_be_bytes()),
-    )
+    topic.with_unknown_tagged_field(MARKER_ATTEMPT, Bytes::copy_from_slice(&attempt.to_be_bytes()))
 }
 
 #[cfg(test)]

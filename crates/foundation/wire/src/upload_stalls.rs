@@ -4,31 +4,35 @@
 //! clients never see it, and brokers that do not know the tag ignore it.
 
 use bytes::Bytes;
-use model::private_tags;
 
 use crate::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
+model::private_tags! {
+    /// Stalled uploads of tiered topics.
+    UPLOAD_STALLS: i32 = 9998 in ["DescribeLogDirsRequest", "DescribeLogDirsResponse"];
+}
+
 /// Marks `request` as a request for stalled uploads.
 pub fn request(mut request: DescribeLogDirsRequest) -> DescribeLogDirsRequest {
-    request.unknown_tagged_fields.insert(private_tags::UPLOAD_STALLS, Bytes::new());
+    request.unknown_tagged_fields.insert(UPLOAD_STALLS, Bytes::new());
     request
 }
 
 /// Whether `request` is a request for stalled uploads.
 pub fn are_requested(request: &DescribeLogDirsRequest) -> bool {
-    request.unknown_tagged_fields.contains_key(&private_tags::UPLOAD_STALLS)
+    request.unknown_tagged_fields.contains_key(&UPLOAD_STALLS)
 }
 
 /// Adds `problems` to `response`, one per line.
 pub fn with(mut response: DescribeLogDirsResponse, problems: &[String]) -> DescribeLogDirsResponse {
     let lines: Vec<String> = problems.iter().map(|problem| problem.replace(char::is_control, " ")).collect();
-    response.unknown_tagged_fields.insert(private_tags::UPLOAD_STALLS, lines.join("\n").into());
+    response.unknown_tagged_fields.insert(UPLOAD_STALLS, lines.join("\n").into());
     response
 }
 
 /// The problems that `response` reports.
 pub fn of(response: &DescribeLogDirsResponse) -> Vec<String> {
-    let Some(field) = response.unknown_tagged_fields.get(&private_tags::UPLOAD_STALLS) else {
+    let Some(field) = response.unknown_tagged_fields.get(&UPLOAD_STALLS) else {
         return Vec::new();
     };
     String::from_utf8_lossy(field).lines().map(str::to_owned).collect()

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use locks::watch;
-use model::{BrokerEpoch, ClusterId, DirectoryId, ErrorCode, IncarnationId, NodeId, Offset, private_tags};
+use model::{BrokerEpoch, ClusterId, DirectoryId, ErrorCode, IncarnationId, NodeId, Offset};
 use net::LogLimiter;
 use quorum::migration::KASTLE_BROKER_FEATURE;
 use record_schemas::metadata::PRIVATE_RECORDS_FEATURE;
@@ -378,7 +378,7 @@ impl BrokerLifecycle {
         let mirroring = kastle.clone().with_name(text(PRIVATE_RECORDS_FEATURE));
         let offline = self.offline_dirs.borrow();
         let online = description.log_dirs.iter().copied().filter(|dir| !offline.contains(dir));
-        let mut request = BrokerRegistrationRequest::default()
+        let request = BrokerRegistrationRequest::default()
             .with_broker_id(BrokerId(description.node.get()))
             .with_cluster_id(text(description.cluster.as_str()))
             .with_incarnation_id(to_wire_uuid(description.incarnation))
@@ -387,10 +387,7 @@ impl BrokerLifecycle {
             .with_rack(description.rack.as_deref().map(text))
             .with_log_dirs(online.map(to_wire_uuid).collect())
             .with_previous_broker_epoch(description.previous_epoch.map_or(-1, BrokerEpoch::get));
-        let retention = description
-            .trash_retention_ms
-            .map(|it| (private_tags::TRASH_RETENTION, it.to_be_bytes().to_vec().into()));
-        request.unknown_tagged_fields.extend(retention);
+        let request = wire::trash_retention::with(request, description.trash_retention_ms);
         match &self.inventory {
             Some(inventory) => inventory.add_to(request),
             None => request,

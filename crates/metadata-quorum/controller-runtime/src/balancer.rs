@@ -20,11 +20,12 @@ use controller::ControllerView;
 use controller::balancer::{
     Assessment, Balancer, BrokerPresence, LoadReports, MoveCounts, SAMPLES, TrafficWindow, assess,
 };
-use model::{NodeId, private_tags};
+use model::NodeId;
 use net::faults::catch;
 use net::task::Tasks;
 use net::{Blocking, Network};
 use private_rpc::diagnosis::BalancerStatus;
+use private_rpc::private_tags;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use wire::messages::RequestKind;

@@ -20,10 +20,11 @@ use controller::{
 use locks::watch;
 use metadata::{Image, LeaderRecoveryState, MetadataDelta, ReplayError};
 use metrics::Counter;
-use model::{ErrorCode, Millis, NodeId, Offset, private_tags};
+use model::{ErrorCode, Millis, NodeId, Offset};
 use net::Clock;
 use net::faults::catch;
 use net::task::Tasks;
+use private_rpc::private_tags;
 use record_schemas::metadata::{ChangeCause, MetadataRecord};
 use wire::messages::{ListPartitionReassignmentsResponse, RequestKind, ResponseKind};
 

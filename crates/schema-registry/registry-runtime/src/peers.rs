@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use cluster_link::BrokerConnections;
 use futures_util::future::{Either, select};
-use model::{ErrorCode, NodeId, private_tags};
+use model::{ErrorCode, NodeId};
 use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, RegistryRequest, RegistryResponse};
+use private_rpc::private_tags;
 use registry::RegistryErrorCode::{Forwarding, NoLeader};
 use wire::messages::{DescribeClusterRequest, ResponseKind};
 

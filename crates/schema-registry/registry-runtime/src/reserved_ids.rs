@@ -5,8 +5,9 @@
 
 use std::time::Duration;
 
-use model::{ErrorCode, LeaderEpoch, TopicId, is_planted, private_tags};
+use model::{ErrorCode, LeaderEpoch, TopicId, is_planted};
 use private_rpc::diagnosis::{HighestSchemaId, SchemaIdReservation};
+use private_rpc::private_tags;
 use registry::RegistryErrorCode::NoLeader;
 use registry::{Context, ContextId, Image, SchemaId};
 use tokio::time::Instant;

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use model::{ErrorCode, private_tags};
-use private_rpc::rebalances::Rebalances;
+use model::ErrorCode;
+use private_rpc::rebalances::{REBALANCES, Rebalances};
 use wire::messages::delete_topics_request::DeleteTopicState;
 use wire::messages::metadata_request::MetadataRequestTopic;
 use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -99,15 +99,15 @@ fn rebalance_reasons_are_returned_on_request() {
             panic!("unexpected response type")
         };
         assert!(plain.groups.iter().all(|group| group.unknown_tagged_fields.is_empty()));
-        let with_tag = request.with_unknown_tagged_field(private_tags::REBALANCES, Bytes::new());
+        let with_tag = request.with_unknown_tagged_field(REBALANCES, Bytes::new());
         // Before version 5 there are no tagged fields.
         client.send(4, with_tag.clone()).await;
         let ResponseKind::DescribeGroups(described) = client.send(6, with_tag).await else {
             panic!("unexpected response type")
         };
         for group in &described.groups {
-            let described = Rebalances::from_bytes(&group.unknown_tagged_fields[&private_tags::REBALANCES])
-                .expect("the field decodes");
+            let described =
+                Rebalances::from_bytes(&group.unknown_tagged_fields[&REBALANCES]).expect("the field decodes");
             let described: Vec<&str> =
                 described.rebalances.iter().map(|described| described.reason.as_str()).collect();
             let expected: &[&str] = match group.group_id.as_str() {

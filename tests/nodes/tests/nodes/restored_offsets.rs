@@ -1,7 +1,8 @@
 //! The committed offsets and share groups of a topic that is deleted and restored.
 
-use model::{ErrorCode, private_tags};
+use model::ErrorCode;
 use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, TrashQuery, operation};
+use private_rpc::private_tags;
 use wire::messages::delete_topics_request::DeleteTopicState;
 use wire::messages::{DeleteTopicsRequest, DescribeClusterRequest, ResponseKind, topic};
 

@@ -6,10 +6,11 @@ mod validation;
 use std::time::Duration;
 
 use auth::Operation;
-use model::{ErrorCode, private_tags};
+use model::ErrorCode;
 use private_rpc::diagnosis::{
     DiagnosisRequest, DiagnosisResponse, RegistryFacts, RegistryRequest, operation,
 };
+use private_rpc::private_tags;
 use serde_json::{Value, json};
 use wire::messages::{DescribeClusterRequest, ResponseKind};
 

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use checker::coverage::Event;
-use model::{ErrorCode, NodeId, TopicId, TopicPartition, private_tags};
+use model::{ErrorCode, NodeId, TopicId, TopicPartition};
 use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, TrashQuery};
+use private_rpc::private_tags;
 use tokio::time::Instant;
 use wire::api::ApiKey;
 use wire::messages::create_topics_request::{

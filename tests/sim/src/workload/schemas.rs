@@ -8,8 +8,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use checker::schemas::SchemaHistory;
-use model::private_tags;
 use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, RegistryRequest, operation};
+use private_rpc::private_tags;
 use serde_json::{Value, json};
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::{Instant, sleep};

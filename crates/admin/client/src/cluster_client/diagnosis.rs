@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use model::ErrorCode;
-use model::private_tags;
 use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse};
+use private_rpc::private_tags;
 use wire::messages::{ApiVersionsResponse, DescribeClusterRequest};
 
 use super::{ClusterClient, Destination, api_versions_request};

@@ -4,8 +4,8 @@ mod streams;
 
 use std::collections::BTreeMap;
 
-use model::{ErrorCode, private_tags};
-use private_rpc::rebalances::{Rebalance, Rebalances};
+use model::ErrorCode;
+use private_rpc::rebalances::{REBALANCES, Rebalance, Rebalances};
 use record_schemas::DecodeError;
 use record_schemas::codec::Reader;
 use wire::messages::consumer_group_describe_response::{
@@ -97,20 +97,20 @@ const REQUESTS: [fn(Vec<GroupId>) -> RequestKind; 4] = [
     |ids| {
         DescribeGroupsRequest::default()
             .with_groups(ids)
-            .with_unknown_tagged_field(private_tags::REBALANCES, Bytes::new())
+            .with_unknown_tagged_field(REBALANCES, Bytes::new())
             .into()
     },
     |ids| {
         let request = ConsumerGroupDescribeRequest::default().with_group_ids(ids);
-        request.with_unknown_tagged_field(private_tags::REBALANCES, Bytes::new()).into()
+        request.with_unknown_tagged_field(REBALANCES, Bytes::new()).into()
     },
     |ids| {
         let request = ShareGroupDescribeRequest::default().with_group_ids(ids);
-        request.with_unknown_tagged_field(private_tags::REBALANCES, Bytes::new()).into()
+        request.with_unknown_tagged_field(REBALANCES, Bytes::new()).into()
     },
     |group_ids| {
         let request = StreamsGroupDescribeRequest { group_ids, ..Default::default() };
-        request.with_unknown_tagged_field(private_tags::REBALANCES, Bytes::new()).into()
+        request.with_unknown_tagged_field(REBALANCES, Bytes::new()).into()
     },
 ];
 
@@ -269,7 +269,7 @@ fn from_share(coordinator: i32, group: ShareGroup) -> GroupSummary {
 /// Decodes the rebalance history from its tagged field. A format of a later release is ignored, so that the
 /// rest of the description is still shown.
 fn rebalances(fields: &BTreeMap<i32, Bytes>) -> Vec<Rebalance> {
-    let decoded = fields.get(&private_tags::REBALANCES).and_then(|bytes| Rebalances::from_bytes(bytes).ok());
+    let decoded = fields.get(&REBALANCES).and_then(|bytes| Rebalances::from_bytes(bytes).ok());
     decoded.map(|decoded| decoded.rebalances).unwrap_or_default()
 }
 

@@ -30,10 +30,11 @@ mod trash;
 use std::sync::Arc;
 
 use auth::{Operation, RequestContext, Resource};
-use model::{ErrorCode, private_tags};
+use model::ErrorCode;
 use private_rpc::diagnosis::{
     DiagnosisRequest, DiagnosisResponse, NodeFacts, RestartCheck, SenderCheck, operation,
 };
+use private_rpc::private_tags;
 use wire::messages::{DescribeClusterRequest, DescribeClusterResponse, text};
 
 use crate::context::NodeContext;

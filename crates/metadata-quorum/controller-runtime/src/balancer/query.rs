@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use controller::balancer::LoadReports;
 use futures_util::future::join_all;
-use model::{ErrorCode, Millis, NodeId, private_tags};
+use model::{ErrorCode, Millis, NodeId};
 use net::{ConnectOptions, Connection, Network};
 use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, LoadReport, operation};
+use private_rpc::private_tags;
 use wire::messages::{DescribeClusterRequest, ResponseKind};
 
 use crate::liveness::ProbeTarget;

@@ -12,8 +12,9 @@ use std::collections::BTreeMap;
 
 use metadata::{ConfigResource, Image, Topic};
 use mirror::{MirrorOptions, SourceSettings};
-use model::{ErrorCode, SCHEMAS_TOPIC, private_tags};
+use model::{ErrorCode, SCHEMAS_TOPIC};
 use private_rpc::diagnosis::{MirrorChange, MirrorEntry, MirrorRequest, operation};
+use private_rpc::private_tags;
 use record_schemas::metadata::{
     MetadataRecord, Mirror, MirrorSetting, MirrorState, MirrorTruncation, MirroredPartition, MirroredTopic,
     PartitionChangeRecord,

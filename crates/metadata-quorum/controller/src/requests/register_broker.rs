@@ -21,7 +21,7 @@ mod recovered;
 use std::collections::BTreeSet;
 
 use metadata::{BrokerRegistration, PartitionRegistration};
-use model::{BrokerEpoch, DirectoryId, ErrorCode, IncarnationId, NodeId, is_planted, private_tags};
+use model::{BrokerEpoch, DirectoryId, ErrorCode, IncarnationId, NodeId, is_planted};
 use record_schemas::metadata::{
     BrokerEndpoint, BrokerFeature, ChangeCause, MetadataRecord, PRIVATE_RECORDS_FEATURE,
     PartitionChangeRecord, RegisterBrokerRecord,
@@ -352,10 +352,6 @@ fn registration_record(
         min_supported_version: feature.min_supported_version,
         max_supported_version: feature.max_supported_version,
     });
-    let retention = request
-        .unknown_tagged_fields
-        .get(&private_tags::TRASH_RETENTION)
-        .and_then(|it| it[..].try_into().ok());
     RegisterBrokerRecord {
         broker_id: node.get(),
         incarnation_id: incarnation,
@@ -364,7 +360,7 @@ fn registration_record(
         rack: request.rack.as_ref().map(ToString::to_string),
         fenced: true,
         log_dirs: request.log_dirs.iter().copied().map(from_wire_uuid).collect(),
-        trash_retention_ms: retention.map_or(-1, i64::from_be_bytes),
+        trash_retention_ms: wire::trash_retention::of(request).unwrap_or(-1),
         ..RegisterBrokerRecord::default()
     }
 }

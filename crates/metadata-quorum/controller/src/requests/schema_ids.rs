@@ -5,8 +5,9 @@
 use std::collections::BTreeMap;
 
 use metadata::Image;
-use model::{ErrorCode, PartitionIndex, private_tags};
+use model::{ErrorCode, PartitionIndex};
 use private_rpc::diagnosis::SchemaIdReservation;
+use private_rpc::private_tags;
 use record_schemas::metadata::{MetadataRecord, ReservedSchemaId};
 use wire::messages::delete_topics_response::DeletableTopicResult;
 use wire::messages::{DeleteTopicsRequest, DeleteTopicsResponse};

@@ -10,10 +10,9 @@ use std::time::Duration;
 
 use config::{DELETION_PROTECTION, Layers, Overrides};
 use metadata::{ConfigResource, ResourceKind};
-use model::{
-    ErrorCode, LeaderEpoch, NodeId, PartitionIndex, TRASH_RETENTION_KEY, TopicId, is_planted, private_tags,
-};
+use model::{ErrorCode, LeaderEpoch, NodeId, PartitionIndex, TRASH_RETENTION_KEY, TopicId, is_planted};
 use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashChange, TrashQuery};
+use private_rpc::private_tags;
 use record_schemas::metadata::{
     ConfigRecord, DeletedTopic, MetadataRecord, PartitionChangeRecord, PartitionRecord, PartitionRestore,
     TopicOrigin, TopicRecord, TrashPurge, deleted_state,

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use bytes::Buf;
 use disk::{Disk, DiskFile, OpenMode};
-use model::{LeaderEpoch, Offset, Timestamp, private_tags};
+use model::{LeaderEpoch, Offset, Timestamp};
 use record_schemas::control::{ControlRecord, SnapshotFooterRecord, SnapshotHeaderRecord};
 use record_schemas::metadata::MetadataRecord;
 
@@ -24,6 +24,11 @@ use crate::store::{
     encode_records, read_batch, voters_in, voters_records,
 };
 use crate::voters::Voters;
+
+model::private_tags! {
+    /// The Raft position of a snapshot.
+    SNAPSHOT_POSITION: u32 = 10_000 in ["SnapshotHeaderRecord"];
+}
 
 /// The header record's version and timestamp, which come before its tagged fields.
 const HEADER_FIELD_BYTES: usize = 10;
@@ -217,7 +222,7 @@ fn header_pair(head: &SnapshotHead) -> ([u8; 4], Vec<u8>) {
     let no_fields = value.pop();
     assert_eq!(no_fields, Some(0), "the header record ends with its number of tagged fields");
     value.push(1);
-    put_unsigned_varint(private_tags::SNAPSHOT_POSITION, &mut value);
+    put_unsigned_varint(SNAPSHOT_POSITION, &mut value);
     put_unsigned_varint(field.len() as u32, &mut value);
     value.extend_from_slice(&field);
     (key, value)
@@ -233,7 +238,7 @@ fn position_of(value: &[u8]) -> Result<Option<SnapshotPosition>, BatchError> {
         let length = get_unsigned_varint(&mut rest).ok_or_else(truncated)? as usize;
         let (mut field, after) = rest.split_at_checked(length).ok_or_else(truncated)?;
         rest = after;
-        if tag == private_tags::SNAPSHOT_POSITION {
+        if tag == SNAPSHOT_POSITION {
             let index = field.try_get_u64().map_err(|_| truncated())?;
             let voters = match (field.try_get_i32(), field.try_get_u64()) {
                 (Ok(epoch), Ok(index)) => Some((LeaderEpoch::new(epoch), index)),

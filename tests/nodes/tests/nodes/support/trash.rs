@@ -1,7 +1,7 @@
 //! Lists the trash of a cluster.
 
-use model::private_tags;
 use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, TrashEntry, TrashQuery, operation};
+use private_rpc::private_tags;
 use wire::messages::{DescribeClusterRequest, ResponseKind};
 
 use super::Client;

@@ -1,8 +1,9 @@
 //! Connections that act as a user: authorization, quotas, limits and the audit log.
 
 use auth::{Operation, ResourceType};
-use model::{ErrorCode, private_tags};
+use model::ErrorCode;
 use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, SenderCheck, operation};
+use private_rpc::private_tags;
 use serde_json::{Value, json};
 use wire::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use wire::messages::create_acls_request::AclCreation;

@@ -1,7 +1,8 @@
 //! The recent log of a dedicated controller, which a broker fetches for its client.
 
-use model::{ErrorCode, private_tags};
+use model::ErrorCode;
 use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, operation};
+use private_rpc::private_tags;
 use wire::messages::{DescribeClusterRequest, ResponseKind};
 
 use super::start_separate;

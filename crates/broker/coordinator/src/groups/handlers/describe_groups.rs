@@ -1,6 +1,7 @@
 //! DescribeGroups: returns classic groups with their members and last assignments.
 
-use model::{ErrorCode, private_tags};
+use model::ErrorCode;
+use private_rpc::rebalances::REBALANCES;
 use wire::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use wire::messages::{DescribeGroupsRequest, DescribeGroupsResponse, GroupId, StrBytes, text};
 
@@ -17,14 +18,12 @@ const DEAD: &str = "Dead";
 
 /// Handles the request and responds immediately.
 pub(crate) fn handle(op: &mut Operation<'_>, call: &ShardRequest, request: &DescribeGroupsRequest) {
-    let include_causes = request.unknown_tagged_fields.contains_key(&private_tags::REBALANCES);
+    let include_causes = request.unknown_tagged_fields.contains_key(&REBALANCES);
     let describe = |id: &GroupId| match op.state.groups.get(id.as_str()) {
         Some(Group::Classic(group)) => {
             let described = described(id, group);
             match include_causes {
-                true => {
-                    described.with_unknown_tagged_field(private_tags::REBALANCES, group.causes.to_bytes())
-                }
+                true => described.with_unknown_tagged_field(REBALANCES, group.causes.to_bytes()),
                 false => described,
             }
         }

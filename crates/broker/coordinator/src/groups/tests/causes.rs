@@ -1,7 +1,7 @@
 //! The rebalance causes that describe responses and the log report.
 
-use model::{Bounded, private_tags};
-use private_rpc::rebalances::Rebalances;
+use model::Bounded;
+use private_rpc::rebalances::{REBALANCES, Rebalances};
 use wire::messages::*;
 
 use crate::groups::settings::{ConsumerSettings, GroupSettings};
@@ -33,9 +33,9 @@ fn check(script: &str, expected: &[&str]) {
 fn causes(harness: &mut GroupHarness) -> Vec<String> {
     let group = vec![GroupId(text("g"))];
     let classic = DescribeGroupsRequest::default().with_groups(group.clone());
-    harness.send("-", 6, classic.with_unknown_tagged_field(private_tags::REBALANCES, Bytes::new()).into());
+    harness.send("-", 6, classic.with_unknown_tagged_field(REBALANCES, Bytes::new()).into());
     let consumer = ConsumerGroupDescribeRequest::default().with_group_ids(group);
-    harness.send("-", 1, consumer.with_unknown_tagged_field(private_tags::REBALANCES, Bytes::new()).into());
+    harness.send("-", 1, consumer.with_unknown_tagged_field(REBALANCES, Bytes::new()).into());
     let [.., (_, classic), (_, consumer)] = &harness.responses[..] else {
         panic!("both requests have a response")
     };
@@ -45,8 +45,7 @@ fn causes(harness: &mut GroupHarness) -> Vec<String> {
         panic!("{classic:?} {consumer:?}");
     };
     let fields = [&classic.groups[0].unknown_tagged_fields, &consumer.groups[0].unknown_tagged_fields];
-    let found: Vec<&Bytes> =
-        fields.into_iter().filter_map(|fields| fields.get(&private_tags::REBALANCES)).collect();
+    let found: Vec<&Bytes> = fields.into_iter().filter_map(|fields| fields.get(&REBALANCES)).collect();
     assert_eq!(found.len(), 1, "exactly one response describes the group");
     let decoded = Rebalances::from_bytes(found[0]).expect("the field is valid");
     let format_cause = |decoded: &private_rpc::rebalances::Rebalance| {

@@ -6,9 +6,10 @@
 
 use std::time::Duration;
 
-use model::{ErrorCode, private_tags};
+use model::ErrorCode;
 use net::{ConnectOptions, Connection};
 use private_rpc::diagnosis::{AdvertisedEndpoint, DiagnosisRequest, ProbeResult, operation};
+use private_rpc::private_tags;
 use wire::messages::{ApiKey, ApiVersionsRequest, DescribeClusterRequest, ResponseKind};
 
 use super::{Rejection, facts};

@@ -9,11 +9,12 @@ use auth::{Operation, RequestContext, Resource};
 use config::Layers;
 use futures_util::future::join_all;
 use metadata::Image;
-use model::{ErrorCode, NodeId, TRASH_RETENTION_KEY, TopicName, private_tags};
+use model::{ErrorCode, NodeId, TRASH_RETENTION_KEY, TopicName};
 use private_rpc::diagnosis::{
     DiagnosisRequest, DiagnosisResponse, RestorableTopic, RestorePlan, TrashChange, TrashEntry, TrashListing,
     TrashQuery, operation,
 };
+use private_rpc::private_tags;
 use quorum::migration::KASTLE_BROKER_FEATURE;
 use tokio::time::{Instant, timeout};
 use wire::messages::{DeleteTopicsRequest, DescribeClusterRequest, ResponseKind};

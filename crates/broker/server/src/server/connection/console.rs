@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use auth::{Peer, Principal, RequestContext};
 use bytes::Bytes;
-use model::{Mechanism, Timestamp, private_tags};
+use model::{Mechanism, Timestamp};
 use net::HandlerResult;
+use private_rpc::private_tags;
 use wire::messages::{DescribeClusterResponse, text};
 
 use super::{ClientConnection, CloseReason, ResponseMeta};

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use model::{ErrorCode, PartitionIndex, private_tags};
+use model::{ErrorCode, PartitionIndex};
 use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashChange, TrashQuery};
+use private_rpc::private_tags;
 use record_schemas::metadata::deleted_state::{ERASED, RESTORABLE, RESTORED};
 use wire::messages::{DeleteTopicsRequest, topic};
 

@@ -1,6 +1,6 @@
 //! ConsumerGroupDescribe: returns consumer groups with each member's current and target assignment.
 
-use model::private_tags;
+use private_rpc::rebalances::REBALANCES;
 use wire::messages::consumer_group_describe_response::*;
 use wire::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId, StrBytes, text, to_wire_uuid,
@@ -23,13 +23,13 @@ const MEMBER_TYPE_CONSUMER: i8 = 1;
 pub(crate) fn handle(op: &mut Operation<'_>, call: &ShardRequest, request: &ConsumerGroupDescribeRequest) {
     op.awaits_commit = true;
     let enabled = heartbeat::check_enabled(op);
-    let include_causes = request.unknown_tagged_fields.contains_key(&private_tags::REBALANCES);
+    let include_causes = request.unknown_tagged_fields.contains_key(&REBALANCES);
     let describe = |id: &GroupId| match op.state.groups.get(id.as_str()) {
         _ if enabled.is_err() => error_result(id, &GroupError::ConsumerProtocolDisabled),
         Some(group::Group::Consumer(live)) => {
             let described = described(op, id, live.group());
             match include_causes {
-                true => described.with_unknown_tagged_field(private_tags::REBALANCES, live.causes.to_bytes()),
+                true => described.with_unknown_tagged_field(REBALANCES, live.causes.to_bytes()),
                 false => described,
             }
         }

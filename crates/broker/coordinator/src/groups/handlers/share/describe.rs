@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use model::private_tags;
+use private_rpc::rebalances::REBALANCES;
 use wire::messages::share_group_describe_response::*;
 use wire::messages::{
     GroupId, ShareGroupDescribeRequest, ShareGroupDescribeResponse, StrBytes, text, to_wire_uuid, topic,
@@ -20,14 +20,14 @@ use crate::groups::share::{self, ShareGroup, assignor};
 pub(crate) fn handle(op: &mut Operation<'_>, call: &ShardRequest, request: &ShareGroupDescribeRequest) {
     op.awaits_commit = true;
     let enabled = heartbeat::check_enabled(op);
-    let include_causes = request.unknown_tagged_fields.contains_key(&private_tags::REBALANCES);
+    let include_causes = request.unknown_tagged_fields.contains_key(&REBALANCES);
     let describe = |id: &GroupId| match op.state.groups.get(id.as_str()) {
         _ if enabled.is_err() => error_result(id, &GroupError::ShareGroupsDisabled),
         _ if id.is_empty() => error_result(id, &GroupError::InvalidGroupId).with_error_message(None),
         Some(group::Group::Share(live)) => {
             let described = described(op.cluster, id, live.group());
             match include_causes {
-                true => described.with_unknown_tagged_field(private_tags::REBALANCES, live.causes.to_bytes()),
+                true => described.with_unknown_tagged_field(REBALANCES, live.causes.to_bytes()),
                 false => described,
             }
         }

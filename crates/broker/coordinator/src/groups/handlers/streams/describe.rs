@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::private_tags;
+use private_rpc::rebalances::REBALANCES;
 use record_schemas::offsets::StreamsTopic;
 use wire::messages::streams_group_describe_response::*;
 use wire::messages::{
@@ -28,7 +28,7 @@ const NOT_STORED: i8 = 1;
 pub(crate) fn handle(op: &mut Operation<'_>, call: &ShardRequest, request: &StreamsGroupDescribeRequest) {
     op.awaits_commit = true;
     let enabled = check_enabled(op);
-    let include_causes = request.unknown_tagged_fields.contains_key(&private_tags::REBALANCES);
+    let include_causes = request.unknown_tagged_fields.contains_key(&REBALANCES);
     let describe = |id: &GroupId| match op.state.groups.get(id.as_str()) {
         _ if enabled.is_err() => error_result(id, &GroupError::StreamsGroupsDisabled),
         _ if id.is_empty() => {
@@ -40,7 +40,7 @@ pub(crate) fn handle(op: &mut Operation<'_>, call: &ShardRequest, request: &Stre
                 described.topology_description_status = NOT_STORED;
             }
             if include_causes {
-                described.unknown_tagged_fields.insert(private_tags::REBALANCES, live.causes.to_bytes());
+                described.unknown_tagged_fields.insert(REBALANCES, live.causes.to_bytes());
             }
             described
         }
