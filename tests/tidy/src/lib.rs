@@ -16,6 +16,7 @@ pub const MAP: &[(&str, Kind)] = &[
     ("private-rpc", Kind::Pure),
     ("records", Kind::Pure),
     ("wire", Kind::Pure),
+    ("config-types", Kind::Pure),
     ("config", Kind::Pure),
     ("metadata", Kind::Pure),
     ("auth", Kind::Pure),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use config::{CleanerConfig, Compression, Layers, NodeConfig, Overrides, TimestampType, TopicConfig, Value};
 use log::cleaner::CompactionConfig;
-use log::deletion_hold::{DeletionKind, DeletionRule};
+use log::deletion_hold::DeletionKind;
 use log::{LeaderAppendRules, LogConfig, RetentionLimits};
 use metadata::{ConfigResource, Image};
 use model::{Millis, NodeId, Offset, Timestamp};
@@ -241,7 +241,7 @@ impl SettingsResolver {
         if let Some(gate) = self.gate.as_ref().filter(|gate| gate.is_closed()) {
             let overrides = overrides.cloned().unwrap_or_default();
             let settings = self.resolve(image, &overrides);
-            let rules = DeletionRule::of_topic(&settings.topic, &overrides, &self.layers(image));
+            let rules = settings.topic.deletion_rules(&overrides, &self.layers(image));
             return Arc::new(TopicSettings { hold: Some(gate.for_topic(topic, &rules)), ..settings });
         }
         match overrides {
@@ -334,7 +334,7 @@ impl SettingsResolver {
         let topic = TopicConfig::resolve(overrides, &self.layers(image));
         let throttled = |key| ThrottledReplicas::parse(overrides, key, self.node);
         let mut settings = TopicSettings::new(topic, &self.config);
-        let mut rules = DeletionRule::of_topic(&settings.topic, overrides, &self.layers(image)).into_iter();
+        let mut rules = settings.topic.deletion_rules(overrides, &self.layers(image)).into_iter();
         settings.is_retention_dynamic = rules.any(|rule| rule.kind.is_retention() && rule.is_dynamic());
         settings.throttled_leaders = throttled("leader.replication.throttled.replicas");
         settings.throttled_followers = throttled("follower.replication.throttled.replicas");

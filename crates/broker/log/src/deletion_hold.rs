@@ -14,9 +14,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
-use std::time::Duration;
 
-use config::{Layers, Overrides, TopicConfig};
+pub use config_types::{DeletionKind, DeletionRule};
 use disk::{Disk, read_file, write_atomically};
 use model::{Offset, PartitionIndex, TopicName, TopicPartition, is_internal_topic};
 
@@ -25,32 +24,6 @@ pub const FILE_NAME: &str = "kastle-migration.hold";
 /// A line has at most about 300 bytes, and there are a few per topic and partition.
 const BYTES_MAX: u64 = 512 << 20;
 const LAST_LINE: &str = "end\n";
-
-/// The ways in which a broker deletes records without a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum DeletionKind {
-    /// Retention by time.
-    Age,
-    /// Retention by size.
-    Size,
-    /// Compaction.
-    Compaction,
-    /// The removal of tombstones during compaction.
-    Tombstones,
-}
-
-/// One way in which a topic's configs delete records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct DeletionRule {
-    /// The kind of deletion.
-    pub kind: DeletionKind,
-    /// The effective value of [`DeletionKind::topic_key`].
-    pub limit: u64,
-    /// Whether that value is from the metadata, which no option of Kafka's process can override.
-    pub is_limit_dynamic: bool,
-    /// The same for `cleanup.policy`.
-    pub is_policy_dynamic: bool,
-}
 
 /// The content of the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -63,72 +36,6 @@ pub struct DeletionHold {
     pub overdue: BTreeMap<(TopicPartition, DeletionKind), Offset>,
     /// Whether the file cannot be read. Every rule is then held.
     pub is_unreadable: bool,
-}
-
-impl DeletionKind {
-    /// All kinds.
-    pub const ALL: [Self; 4] = [Self::Age, Self::Size, Self::Compaction, Self::Tombstones];
-
-    /// Returns the name used in the file and in output.
-    pub fn name(self) -> &'static str {
-        if self == Self::Compaction { "compaction" } else { self.topic_key() }
-    }
-
-    /// Returns the topic config that limits this kind.
-    pub fn topic_key(self) -> &'static str {
-        match self {
-            Self::Age => "retention.ms",
-            Self::Size => "retention.bytes",
-            Self::Compaction => "min.compaction.lag.ms",
-            Self::Tombstones => "delete.retention.ms",
-        }
-    }
-
-    /// Whether it belongs to `cleanup.policy=delete`.
-    pub fn is_retention(self) -> bool {
-        matches!(self, Self::Age | Self::Size)
-    }
-}
-
-impl DeletionRule {
-    /// Returns the rules of a topic. `config` is the result of `overrides` and `broker`.
-    pub fn of_topic(config: &TopicConfig, overrides: &Overrides, broker: &Layers<'_>) -> Vec<Self> {
-        let is_dynamic = |prefix: &str, key: &str| {
-            let synonym = format!("{prefix}{key}");
-            overrides.contains_key(key)
-                || [broker.broker, broker.cluster].iter().any(|it| it.contains_key(&synonym))
-        };
-        let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-        let rule = |kind: DeletionKind| {
-            let limit = match kind {
-                DeletionKind::Age => millis(config.retention?),
-                DeletionKind::Size => config.retention_bytes?,
-                DeletionKind::Compaction => millis(config.compaction_lag_min),
-                DeletionKind::Tombstones => millis(config.tombstone_retention),
-            };
-            let (applies, prefix) = match kind.is_retention() {
-                true => (config.cleanup.delete, "log."),
-                false => (config.cleanup.compact, "log.cleaner."),
-            };
-            applies.then(|| Self {
-                kind,
-                limit,
-                is_limit_dynamic: is_dynamic(prefix, kind.topic_key()),
-                is_policy_dynamic: is_dynamic("log.", "cleanup.policy"),
-            })
-        };
-        DeletionKind::ALL.into_iter().filter_map(rule).collect()
-    }
-
-    /// Whether the config that causes the deletions is from the metadata.
-    pub fn is_dynamic(&self) -> bool {
-        if self.kind.is_retention() { self.is_limit_dynamic } else { self.is_policy_dynamic }
-    }
-
-    /// Returns the limit if it is from the metadata.
-    pub fn dynamic_limit(&self) -> Option<u64> {
-        self.is_limit_dynamic.then_some(self.limit)
-    }
 }
 
 impl DeletionHold {

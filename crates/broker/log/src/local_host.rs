@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 /// Limit on a JAAS file or a config provider's file, so that a path such as `/dev/zero` fails quickly.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// The [`config::Host`] of this process.
+/// The [`config_types::Host`] of this process.
 #[derive(Clone, Copy, Debug)]
 pub struct LocalHost;
 
-impl config::Host for LocalHost {
+impl config_types::Host for LocalHost {
     fn variable(&self, name: &str) -> Option<String> {
         std::env::var(name).ok()
     }

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use config::BucketConfig;
+use config_types::BucketConfig;
 use futures_util::{StreamExt, stream};
 use net::Chunk;
 use object_store::list::PaginatedListOptions;

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use config::StoreLocation;
+use config_types::StoreLocation;
 use disk::Disk;
 use net::{Blocking, Chunk};
 

@@ -8,10 +8,11 @@ mod tiered;
 
 use std::ops::RangeInclusive;
 
+use config_types::Overrides;
 use model::ErrorCode;
 
 use crate::key::{InvalidValue, Key, Scope, Update, Value};
-use crate::layers::{Layers, Overrides};
+use crate::layers::Layers;
 use crate::topic::effective;
 use crate::{balancer, bounds, client_metrics, security, table};
 

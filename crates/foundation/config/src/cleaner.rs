@@ -74,8 +74,10 @@ pub(crate) fn check(reader: &mut Reader<'_>) {
 mod tests {
     use std::time::Duration;
 
+    use config_types::Overrides;
+
     use super::CleanerConfig;
-    use crate::layers::{Layers, Overrides};
+    use crate::layers::Layers;
 
     #[test]
     fn dynamic_configs_override_the_file() {

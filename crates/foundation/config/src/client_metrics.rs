@@ -7,10 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use config_types::Overrides;
 use regex::{Regex, RegexBuilder};
 
 use crate::key::{Scope, Value};
-use crate::layers::Overrides;
 use crate::table;
 
 /// The maximum size of a compiled expression. Patterns for names are small.
@@ -112,8 +112,9 @@ fn compile_anchored(expression: &str) -> Option<Regex> {
 
 #[cfg(test)]
 mod tests {
+    use config_types::Overrides;
+
     use super::ClientMetricsConfig;
-    use crate::layers::Overrides;
 
     /// Checks the result of parsing `NAME=VALUE` pairs separated by `;`.
     fn check(set: &str, outcome: &str) {

@@ -76,8 +76,10 @@ pub(crate) fn read_overrides(text: &str) -> Result<BTreeMap<String, u32>, String
 
 #[cfg(test)]
 mod tests {
+    use config_types::Overrides;
+
     use super::ConnectionLimits;
-    use crate::layers::{Layers, Overrides};
+    use crate::layers::Layers;
 
     fn set(pairs: &[(&str, &str)]) -> Overrides {
         pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use config_types::{Secret, TlsConfig};
+
 use crate::reader::Reader;
-use crate::security::{Secret, TlsConfig, tls_of_endpoint};
+use crate::security::tls_of_endpoint;
 
 const HOSTS: &str = "console.allowed.hosts";
 const REGISTRY: &str = "console.schema.registry.url";
@@ -96,8 +98,9 @@ fn read_schema_registry(reader: &mut Reader<'_>) -> Option<SchemaRegistryConfig>
 
 #[cfg(test)]
 mod tests {
+    use config_types::Properties;
+
     use super::ConsoleConfig;
-    use crate::properties::Properties;
     use crate::reader::Reader;
 
     /// Reads a file whose lines are separated by spaces, and returns the settings or the first problem.

@@ -5,8 +5,10 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use config_types::Overrides;
+
 use crate::key::{Default, Key, Kind, Scope, Update};
-use crate::layers::{Layers, Overrides, Source, broker_synonyms, topic_synonyms};
+use crate::layers::{Layers, Source, broker_synonyms, topic_synonyms};
 use crate::topic::effective;
 use crate::{legacy, table};
 

@@ -6,9 +6,10 @@
 
 use std::path::Path;
 
+use config_types::Properties;
+
 use crate::key;
 use crate::problem::Problem;
-use crate::properties::Properties;
 
 /// The keys that name directories. `cordoned.log.dirs` is last because it refers to the others.
 const KEYS: [&str; 4] = ["log.dirs", "log.dir", "metadata.log.dir", "cordoned.log.dirs"];
@@ -54,8 +55,9 @@ fn ambiguity_problem(properties: &Properties, key: &str, dir: &str, java_name: &
 mod tests {
     use std::path::Path;
 
+    use config_types::Properties;
+
     use super::resolve_directories;
-    use crate::properties::Properties;
 
     /// Returns the resolved `log.dirs` when the given directories exist.
     fn check(file: &[u8], existing: &[&str]) -> Result<String, String> {

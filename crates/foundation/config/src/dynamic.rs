@@ -12,13 +12,14 @@ mod security_changes;
 
 use std::collections::BTreeSet;
 
+use config_types::{Overrides, Properties};
+
 use crate::alter::{self, AlterError};
 use crate::key::{Key, Kind, Scope, Value};
-use crate::layers::{Layers, Overrides};
+use crate::layers::Layers;
 use crate::listener::Listener;
 use crate::node::NodeConfig;
 use crate::problem::Problem;
-use crate::properties::Properties;
 use crate::{providers, security, table};
 
 /// The name of such a configuration in messages.
@@ -160,7 +161,7 @@ impl NodeConfig {
         is_skipped: impl Fn(&str) -> bool,
     ) -> Properties {
         let mut properties = Properties::from_overrides(SOURCE, &self.file);
-        properties.jaas_file.clone_from(&self.jaas_file);
+        properties.set_jaas_file(self.jaas_file.clone());
         for (name, text) in changes.entries().filter(|(name, _)| !is_skipped(name)) {
             properties.set(name, text);
         }
@@ -256,10 +257,10 @@ fn retention(key: &str, layers: &Layers<'_>) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
+    use config_types::{Overrides, Properties};
+
     use super::DynamicConfigs;
-    use crate::layers::Overrides;
     use crate::node::NodeConfig;
-    use crate::properties::Properties;
 
     const FILE: &str = "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@h:2\n\
                         controller.listener.names=C\nlisteners=PLAINTEXT://:1,C://h:2\n";

@@ -2,10 +2,9 @@
 
 use std::path::Path;
 
-use crate::host::{Host, KAFKA_OPTS, SystemProperties};
-use crate::jaas::{JAAS_FILE, JaasFile};
+use config_types::{Host, JAAS_FILE, JaasFile, KAFKA_OPTS, Properties, SystemProperties};
+
 use crate::problem::Problem;
-use crate::properties::Properties;
 use crate::providers;
 
 /// Replaces config provider placeholders and loads the JAAS file. A value with a problem stays as it was written.
@@ -25,14 +24,14 @@ fn load_jaas_file(properties: &mut Properties, host: &dyn Host) -> Result<(), Pr
     };
     let Some(entry) = properties.get(JAAS_FILE).filter(|entry| !entry.value.trim().is_empty()) else {
         let location = system.get(JAAS_FILE).filter(|location| !location.is_empty());
-        properties.jaas_file = location.map(|path| open(path, format!("{path} (from {KAFKA_OPTS})")));
+        properties.set_jaas_file(location.map(|path| open(path, format!("{path} (from {KAFKA_OPTS})"))));
         return Ok(());
     };
     let file = open(entry.value.trim(), entry.written().trim().to_owned());
     if let Some(cause) = file.error() {
         return Err(Problem::at(entry, cause, "name a readable JAAS file, or correct the file"));
     }
-    properties.jaas_file = Some(file);
+    properties.set_jaas_file(Some(file));
     Ok(())
 }
 

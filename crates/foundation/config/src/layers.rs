@@ -6,11 +6,10 @@
 
 use std::collections::BTreeMap;
 
+use config_types::Overrides;
+
 use crate::key::{Default, Scope, Value};
 use crate::table;
-
-/// Unparsed values by key.
-pub type Overrides = BTreeMap<String, String>;
 
 /// The source of a value, numbered as in DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

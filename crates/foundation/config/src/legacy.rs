@@ -49,7 +49,9 @@ pub(crate) fn is_timestamp_limit(name: &str) -> bool {
 mod tests {
     use std::time::Duration;
 
-    use crate::layers::{Layers, Overrides, Source};
+    use config_types::Overrides;
+
+    use crate::layers::{Layers, Source};
     use crate::topic::TopicConfig;
     use crate::{alter, describe};
 

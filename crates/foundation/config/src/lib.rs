@@ -5,6 +5,7 @@
 //! [`describe`] lists a resource's configs with their sources, and [`alter`] validates a change as Kafka does.
 //!
 //! `keys.txt` is the only list of keys. This crate reads no file, environment variable or clock itself.
+//! It re-exports [`config_types`], which has the formats and settings that do not depend on that list.
 
 pub mod alter;
 mod balancer;
@@ -16,12 +17,8 @@ mod console;
 pub mod describe;
 mod directories;
 mod dynamic;
-mod encoding;
 mod external;
 mod groups;
-mod host;
-mod jaas;
-mod java_regex;
 mod key;
 mod layers;
 pub mod legacy;
@@ -30,7 +27,6 @@ mod mistakes;
 mod monitoring;
 mod node;
 mod problem;
-mod properties;
 mod providers;
 mod quorum;
 mod quota;
@@ -53,43 +49,34 @@ mod warnings;
 pub use balancer::{BALANCER_MODE, BALANCER_RATE, BalancerConfig, BalancerMode};
 pub use cleaner::CleanerConfig;
 pub use client_metrics::{ClientAttribute, ClientMetricsConfig};
+pub use config_types::*;
 pub use connections::ConnectionLimits;
 pub use console::{ConsoleConfig, SchemaRegistryConfig};
 pub use directories::resolve_directories as settle_directories;
 pub use dynamic::DynamicConfigs;
-pub use encoding::without_byte_order_mark;
 pub use external::resolve;
 pub use groups::{
     ConsumerGroupsConfig, GroupsConfig, InternalTopicConfig, OffsetsCodec, ShareGroupsConfig,
     StreamsGroupsConfig, TransactionLogConfig, TransactionsConfig,
 };
-pub use host::{Host, SystemProperties};
-pub use jaas::{JAAS_FILE, JaasFile, LoginModule};
-pub use java_regex::{JavaRegex, JavaRegexError};
 pub use key::{Default, Importance, InvalidValue, Key, Kind, Scope, Update, Valid, Value};
-pub use layers::{Layers, Overrides, Source};
-pub use listener::{Listener, Protocol};
+pub use layers::{Layers, Source};
+pub use listener::Listener;
 pub use monitoring::HttpListener;
 pub use node::{
     LIVE_MIGRATION, LogConfig, NetworkConfig, NodeConfig, ReplicationConfig, SessionConfig, TopicDefaults,
 };
 pub use problem::{ConfigErrors, Problem};
-pub use properties::{Entry, EntryLocation, Properties, SyntaxError, escape_value};
 pub use providers::has_builtin_providers;
 pub use quorum::{QuorumConfig, QuorumVoter};
 pub use quota::QuotaConfig;
-pub use remote::{
-    AzureConfig, BucketConfig, BucketService, RemoteConfig, RemoteTopicConfig, S3Config, StoreLocation,
-    apply_environment as settle_remote,
-};
+pub use remote::{RemoteConfig, RemoteTopicConfig, apply_environment as settle_remote};
 pub use roles::Roles;
 pub use schema_registry::{
     BuiltInRegistryConfig, DELETION_PROTECTION, REGISTRY_LISTENER, has_deletion_protection, is_registry_topic,
 };
 pub use security::{
-    AuthorizerConfig, ClientAuth, ClientSecurity, KerberosConfig, KerberosKeys, KerberosLogin,
-    ListenerSecurity, SaslConfig, SaslLogin, Secret, SecurityConfig, StoreConfig, TlsConfig, TokenConfig,
-    TokenLocation, TokenSource, client_security,
+    AuthorizerConfig, ListenerSecurity, SaslConfig, SecurityConfig, TokenConfig, client_security,
 };
 pub use selector::ReplicaSelector;
 pub use share_coordinator::ShareCoordinatorConfig;

@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use config_types::Protocol;
+
 use crate::reader::Reader;
 use crate::roles::Roles;
 
@@ -15,55 +17,6 @@ const CONTROLLERS: &str = "controller.listener.names";
 const PROTOCOLS: &str = "listener.security.protocol.map";
 const INTER_BROKER: &str = "inter.broker.listener.name";
 const ROLES: &str = "process.roles";
-
-/// The security protocol of a listener.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[repr(i16)]
-pub enum Protocol {
-    /// No encryption and no authentication.
-    Plaintext = 0,
-    /// TLS.
-    Ssl = 1,
-    /// SASL over plain TCP.
-    SaslPlaintext = 2,
-    /// SASL over TLS.
-    SaslSsl = 3,
-}
-
-impl Protocol {
-    pub(crate) fn parse(text: &str) -> Option<Self> {
-        Some(match text.to_ascii_uppercase().as_str() {
-            "PLAINTEXT" => Self::Plaintext,
-            "SSL" => Self::Ssl,
-            "SASL_PLAINTEXT" => Self::SaslPlaintext,
-            "SASL_SSL" => Self::SaslSsl,
-            _ => return None,
-        })
-    }
-}
-
-impl Protocol {
-    /// Whether clients authenticate with SASL.
-    pub fn has_sasl(self) -> bool {
-        matches!(self, Self::SaslPlaintext | Self::SaslSsl)
-    }
-
-    /// Whether connections use TLS.
-    pub fn has_tls(self) -> bool {
-        matches!(self, Self::Ssl | Self::SaslSsl)
-    }
-}
-
-impl fmt::Display for Protocol {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Plaintext => "PLAINTEXT",
-            Self::Ssl => "SSL",
-            Self::SaslPlaintext => "SASL_PLAINTEXT",
-            Self::SaslSsl => "SASL_SSL",
-        })
-    }
-}
 
 /// A named address.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,7 +2,8 @@
 //!
 //! Kafka reads both as part of the value. If the value is then invalid, the message names the mistake.
 
-use crate::properties::Entry;
+use config_types::Entry;
+
 use crate::redact;
 
 /// A mistake and its fix.

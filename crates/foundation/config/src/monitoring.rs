@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use config_types::{ClientAuth, Secret, StoreConfig, TlsConfig};
+
 use crate::listener::{Listeners, split_address};
 use crate::reader::Reader;
-use crate::security::{ClientAuth, Secret, SecurityConfig, StoreConfig, TlsConfig};
+use crate::security::SecurityConfig;
 
 const KEY: &str = "http.listener";
 const USERS: &str = "http.listener.users";

@@ -7,23 +7,21 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use config_types::{ClientAuth, JaasFile, Overrides, Properties, Protocol};
 use model::NodeId;
 
 use crate::console::{self, ConsoleConfig};
 use crate::groups::{self, GroupsConfig, TransactionLogConfig, TransactionsConfig};
-use crate::jaas::JaasFile;
-use crate::layers::Overrides;
-use crate::listener::{self, Listener, Protocol};
+use crate::listener::{self, Listener};
 use crate::monitoring::{self, HttpListener};
 use crate::problem::ConfigErrors;
-use crate::properties::Properties;
 use crate::quorum::{self, QuorumConfig};
 use crate::quota::{self, QuotaConfig};
 use crate::reader::Reader;
 use crate::remote::{self, RemoteConfig};
 use crate::roles::Roles;
 use crate::schema_registry::{self, BuiltInRegistryConfig};
-use crate::security::{self, ClientAuth, SecurityConfig};
+use crate::security::{self, SecurityConfig};
 use crate::selector::{self, ReplicaSelector};
 use crate::share_coordinator::{self, ShareCoordinatorConfig};
 use crate::telemetry::{self, TelemetryConfig};

@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use crate::properties::Entry;
+use config_types::Entry;
+
 use crate::redact;
 
 /// One error in a configuration.

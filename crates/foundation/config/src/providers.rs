@@ -12,12 +12,10 @@
 
 use std::path::{Path, PathBuf};
 
+use config_types::{Host, Overrides, Properties};
 use fancy_regex::Regex;
 
-use crate::host::Host;
-use crate::layers::Overrides;
 use crate::problem::Problem;
-use crate::properties::Properties;
 use crate::{security, table};
 
 /// The key that lists the providers' names, and the prefix of their settings.

@@ -6,10 +6,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use config_types::{Entry, EntryLocation, Properties};
+
 use crate::key::{Kind, Scope, Value};
 use crate::mistakes::{self, SyntaxMistake};
 use crate::problem::Problem;
-use crate::properties::{Entry, EntryLocation, Properties};
 use crate::{redact, table};
 
 pub(crate) struct Reader<'a> {

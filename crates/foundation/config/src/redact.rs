@@ -5,9 +5,9 @@
 
 use std::collections::BTreeSet;
 
+use config_types::{Entry, Overrides, Properties};
+
 use crate::key::Scope;
-use crate::layers::Overrides;
-use crate::properties::{Entry, Properties};
 use crate::table;
 
 const HIDDEN: &str = "[hidden]";

@@ -8,9 +8,9 @@ mod bucket;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::properties::Properties;
+use config_types::{Properties, StoreLocation};
+
 use crate::reader::Reader;
-pub use crate::remote::bucket::{AzureConfig, BucketConfig, BucketService, S3Config};
 use crate::roles::Roles;
 
 const ENABLED: &str = "remote.log.storage.system.enable";
@@ -32,15 +32,6 @@ pub struct RemoteConfig {
     pub cached_chunks_max: u32,
     /// `remote.list.offsets.request.timeout.ms`.
     pub list_offsets_timeout: Duration,
-}
-
-/// The location of the remote storage.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum StoreLocation {
-    /// A directory that all brokers share.
-    Directory(PathBuf),
-    /// A bucket in an object store.
-    Bucket(Box<BucketConfig>),
 }
 
 /// The tiered storage settings of a topic.

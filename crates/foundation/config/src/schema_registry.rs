@@ -1,12 +1,11 @@
 //! Settings of the built-in schema registry (`schema.registry.*`), and the rules for its topic.
 
+use config_types::{Overrides, TlsConfig};
 use model::SCHEMAS_TOPIC;
 
-use crate::layers::Overrides;
 use crate::monitoring::{self, HttpListener};
 use crate::reader::Reader;
 use crate::roles::Roles;
-use crate::security::TlsConfig;
 
 /// The key of the registry's address.
 pub const REGISTRY_LISTENER: &str = "schema.registry.listener";

@@ -16,26 +16,24 @@ mod tls;
 mod tokens;
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use config_types::{ClientSecurity, Protocol, SaslLogin, TlsConfig};
 use model::Mechanism;
 
 use crate::key::Value;
-use crate::listener::{Listener, Listeners, Protocol};
+use crate::listener::{Listener, Listeners};
 use crate::reader::Reader;
 use crate::roles::Roles;
 use crate::table;
 pub use client::client_security;
 pub use delegation::DelegationConfig;
-pub use kerberos::{KerberosConfig, KerberosKeys, KerberosLogin};
 use modules::{find_jaas, jaas_key, read_jaas};
 pub(crate) use prefixes::{check as check_prefixes, takes_effect};
-pub use sasl::{SaslConfig, SaslLogin};
+pub use sasl::SaslConfig;
 pub(crate) use tls::for_endpoint as tls_of_endpoint;
-pub use tls::{ClientAuth, StoreConfig, TlsConfig};
-pub use tokens::{TokenConfig, TokenLocation, TokenSource};
+pub use tokens::TokenConfig;
 
 const JAAS: &str = "sasl.jaas.config";
 const ENABLED: &str = "sasl.enabled.mechanisms";
@@ -52,27 +50,6 @@ const AUTHORIZERS: [&str; 3] = [
     "kafka.security.authorizer.AclAuthorizer",
     "kafka.security.auth.SimpleAclAuthorizer",
 ];
-
-/// Text that `Debug` does not show.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Secret(String);
-
-impl Secret {
-    pub(crate) fn new(text: String) -> Self {
-        Self(text)
-    }
-
-    /// Returns the text.
-    pub fn reveal(&self) -> &str {
-        &self.0
-    }
-}
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("[hidden]")
-    }
-}
 
 /// Encryption, authentication and authorization of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -137,27 +114,6 @@ pub struct ListenerSecurity {
     pub tls: Option<TlsConfig>,
     /// SASL.
     pub sasl: Option<SaslConfig>,
-}
-
-/// TLS and SASL settings of outgoing connections.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ClientSecurity {
-    /// TLS.
-    pub tls: Option<TlsConfig>,
-    /// SASL credentials.
-    pub login: Option<SaslLogin>,
-}
-
-impl ClientSecurity {
-    /// Returns the security protocol of the connections.
-    pub fn protocol(&self) -> Protocol {
-        match (self.login.is_some(), self.tls.is_some()) {
-            (false, false) => Protocol::Plaintext,
-            (false, true) => Protocol::Ssl,
-            (true, false) => Protocol::SaslPlaintext,
-            (true, true) => Protocol::SaslSsl,
-        }
-    }
 }
 
 /// Settings of the built-in authorizer.

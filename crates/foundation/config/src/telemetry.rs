@@ -5,9 +5,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::properties::{EntryLocation, Properties};
+use config_types::{EntryLocation, Properties, Secret, TlsConfig};
+
 use crate::reader::Reader;
-use crate::security::{Secret, TlsConfig, tls_of_endpoint};
+use crate::security::tls_of_endpoint;
 
 const ENDPOINT: &str = "otlp.endpoint";
 const HEADERS: &str = "otlp.headers";
@@ -118,8 +119,9 @@ fn percent_decode(text: &str) -> Option<String> {
 mod tests {
     use std::collections::BTreeMap;
 
+    use config_types::Properties;
+
     use super::apply_environment;
-    use crate::properties::Properties;
     use crate::reader::Reader;
 
     /// Checks the result for a file and an environment, whose entries are separated by spaces: the endpoint,

@@ -5,8 +5,10 @@
 
 use std::time::Duration;
 
+use config_types::{DeletionKind, DeletionRule, Overrides};
+
 use crate::key::{Default, Key, Scope, Value};
-use crate::layers::{Layers, Overrides, Source, topic_synonyms};
+use crate::layers::{Layers, Source, topic_synonyms};
 use crate::remote::RemoteTopicConfig;
 use crate::{legacy, table};
 
@@ -143,6 +145,35 @@ impl TopicConfig {
             segment_age_max: values.millis("segment.ms"),
             unclean_leader_election: values.flag("unclean.leader.election.enable"),
         }
+    }
+
+    /// Returns the ways in which the topic deletes records. `self` is the result of `overrides` and `broker`.
+    pub fn deletion_rules(&self, overrides: &Overrides, broker: &Layers<'_>) -> Vec<DeletionRule> {
+        let is_dynamic = |prefix: &str, key: &str| {
+            let synonym = format!("{prefix}{key}");
+            overrides.contains_key(key)
+                || [broker.broker, broker.cluster].iter().any(|it| it.contains_key(&synonym))
+        };
+        let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+        let rule = |kind: DeletionKind| {
+            let limit = match kind {
+                DeletionKind::Age => millis(self.retention?),
+                DeletionKind::Size => self.retention_bytes?,
+                DeletionKind::Compaction => millis(self.compaction_lag_min),
+                DeletionKind::Tombstones => millis(self.tombstone_retention),
+            };
+            let (applies, prefix) = match kind.is_retention() {
+                true => (self.cleanup.delete, "log."),
+                false => (self.cleanup.compact, "log.cleaner."),
+            };
+            applies.then(|| DeletionRule {
+                kind,
+                limit,
+                is_limit_dynamic: is_dynamic(prefix, kind.topic_key()),
+                is_policy_dynamic: is_dynamic("log.", "cleanup.policy"),
+            })
+        };
+        DeletionKind::ALL.into_iter().filter_map(rule).collect()
     }
 }
 

@@ -1,7 +1,8 @@
 //! Warnings about a file that is valid: unknown keys, and keys that have no effect in Kastle.
 
+use config_types::{Entry, Properties};
+
 use crate::key::{Kind, Scope};
-use crate::properties::{Entry, Properties};
 use crate::reader::location_of;
 use crate::{mistakes, providers, redact, security, table};
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use auth::sasl::{AcceptorContext, SecurityContext, Ticket, TicketError};
-use config::KerberosConfig;
+use config_types::KerberosConfig;
 use model::Timestamp;
 
 use crate::KerberosError;

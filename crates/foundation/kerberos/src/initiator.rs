@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use auth::sasl::{SecurityContext, TicketError};
-use config::{KerberosKeys, KerberosLogin};
+use config_types::{KerberosKeys, KerberosLogin};
 use net::TicketProvider;
 
 use crate::gss::{Context, Credentials, Gss, Name, Usage};

@@ -11,7 +11,7 @@
 use std::error::Error;
 use std::sync::LazyLock;
 
-use config::JavaRegex;
+use config_types::JavaRegex;
 use regex::Regex;
 
 /// The rules in order.

@@ -1,6 +1,6 @@
 //! Validation of dynamic changes to a listener's key store and truststore, by Kafka's rules.
 
-use config::TlsConfig;
+use config_types::TlsConfig;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
 use crate::{TlsError, names, server, stores, suites, trust};

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use config::TlsConfig;
+use config_types::TlsConfig;
 use net::{Listener, Network, Stream};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;

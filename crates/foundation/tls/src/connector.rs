@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use config::ClientSecurity;
+use config_types::ClientSecurity;
 use kerberos::Initiator;
 use net::{ClientCredentials, Network, SaslNetwork};
 
@@ -30,15 +30,15 @@ pub fn secure_network(
     }
     let network = match &security.login {
         None => network,
-        Some(config::SaslLogin::Password { mechanism, user, password, by_token }) => {
+        Some(config_types::SaslLogin::Password { mechanism, user, password, by_token }) => {
             let (user, password) = (user.clone(), password.reveal().to_owned());
             let login = ClientCredentials { mechanism: *mechanism, user, password, by_token: *by_token };
             Arc::new(SaslNetwork::new(network, login))
         }
-        Some(config::SaslLogin::Token(source)) => {
+        Some(config_types::SaslLogin::Token(source)) => {
             Arc::new(SaslNetwork::with_tokens(network, Arc::new(OAuthTokenProvider::open(plain, source)?)))
         }
-        Some(config::SaslLogin::Ticket(login)) => {
+        Some(config_types::SaslLogin::Ticket(login)) => {
             Arc::new(SaslNetwork::with_tickets(network, Arc::new(Initiator::open(login)?)))
         }
     };

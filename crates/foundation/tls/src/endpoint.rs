@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::TlsConfig;
+use config_types::TlsConfig;
 use net::Network;
 use net::http::{self, HttpResponse, PostRequest, Url};
 

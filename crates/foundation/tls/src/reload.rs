@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-use config::TlsConfig;
+use config_types::TlsConfig;
 use locks::Mutex;
 
 use crate::{TlsError, revocation};

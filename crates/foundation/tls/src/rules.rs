@@ -5,7 +5,7 @@
 
 mod legacy;
 
-use config::{JavaRegex, JavaRegexError};
+use config_types::{JavaRegex, JavaRegexError};
 
 use crate::names;
 

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use auth::Principal;
-use config::{ClientAuth, TlsConfig};
+use config_types::{ClientAuth, TlsConfig};
 use net::Stream;
 use rustls::ServerConfig;
 use rustls::pki_types::{CertificateDer, UnixTime};

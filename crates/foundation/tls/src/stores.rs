@@ -14,7 +14,7 @@ use std::io::Read;
 use std::path::Path;
 use std::rc::Rc;
 
-use config::{Secret, StoreConfig, TlsConfig};
+use config_types::{Secret, StoreConfig, TlsConfig};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use self::pbe::DecryptError;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use config::{TokenLocation, TokenSource};
+use config_types::{TokenLocation, TokenSource};
 use locks::{Mutex, MutexGuard};
 use net::http::{HttpResponse, PostRequest};
 use net::{Clock, LogLimiter, Network, SecurityError, SystemClock};

@@ -6,7 +6,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use config::TlsConfig;
+use config_types::TlsConfig;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};

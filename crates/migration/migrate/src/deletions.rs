@@ -234,7 +234,7 @@ impl<'a> DeletionSurvey<'a> {
         let none = Overrides::new();
         let overrides = self.image.configs(&ConfigResource::topic(topic)).unwrap_or(&none);
         let config = TopicConfig::resolve(overrides, &self.layers());
-        let rules = DeletionRule::of_topic(&config, overrides, &self.layers());
+        let rules = config.deletion_rules(overrides, &self.layers());
         (config, rules)
     }
 

@@ -15,7 +15,7 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 
-use config::Properties;
+use config_types::Properties;
 use flate2::read::GzDecoder;
 
 use self::log::TxnLogReader;

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use config::{JaasFile, Properties, SystemProperties, TlsConfig};
+use config_types::{JaasFile, Properties, SystemProperties, TlsConfig};
 
 /// Settings for connecting to ZooKeeper.
 #[derive(Clone, Debug)]
@@ -108,7 +108,7 @@ fn login(properties: &Properties, path: Option<&Path>) -> Result<Option<ZkCreden
     };
     let name = path.display().to_string();
     let bytes = fs::read(path).map_err(|error| OptionsError::File {
-        key: config::JAAS_FILE,
+        key: config_types::JAAS_FILE,
         path: name.clone(),
         reason: error.to_string(),
     })?;
@@ -136,7 +136,7 @@ fn read_login(file: &JaasFile, section: &str) -> Result<Option<ZkCredentials>, O
 mod tests {
     use std::time::Duration;
 
-    use config::Properties;
+    use config_types::Properties;
 
     use super::{ClientOptions, OptionsError, ZkCredentials, read_login};
 
@@ -161,7 +161,11 @@ mod tests {
     #[test]
     fn credentials_come_from_the_client_section_of_a_jaas_file() {
         let read = |text: &str| {
-            let file = config::JaasFile::parse("f", text.as_bytes(), &config::SystemProperties::default());
+            let file = config_types::JaasFile::parse(
+                "f",
+                text.as_bytes(),
+                &config_types::SystemProperties::default(),
+            );
             read_login(&file, "Client")
         };
         let text = r#"KafkaClient { X required username="no" password="no"; };

@@ -8,7 +8,7 @@ use std::fmt::Write;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use config::Properties;
+use config_types::Properties;
 use disk::{DirLock, Disk};
 use model::{ClusterId, DirectoryId, NodeId};
 
@@ -123,7 +123,7 @@ impl MetaProperties {
     pub fn to_text(&self) -> String {
         let mut text = String::new();
         let (node, directory) = (self.node, self.directory);
-        let cluster = config::escape_value(self.cluster.as_str());
+        let cluster = config_types::escape_value(self.cluster.as_str());
         // Same key order as Kafka.
         write!(
             text,

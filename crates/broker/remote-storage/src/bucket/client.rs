@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::{AzureConfig, BucketConfig, BucketService, S3Config};
+use config_types::{AzureConfig, BucketConfig, BucketService, S3Config};
 use object_store::aws::{self, AmazonS3Builder, AmazonS3ConfigKey, AwsCredentialProvider};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::GoogleCloudStorageBuilder;

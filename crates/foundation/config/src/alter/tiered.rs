@@ -1,8 +1,10 @@
 //! Validation of a topic's tiered storage configs (KIP-405), with Kafka's error messages.
 
+use config_types::Overrides;
+
 use super::AlterError;
 use crate::key::{InvalidValue, Key, Scope, Value};
-use crate::layers::{Layers, Overrides};
+use crate::layers::Layers;
 use crate::table;
 use crate::topic::effective;
 
@@ -114,8 +116,10 @@ pub(super) fn validate(before: &Overrides, after: &Overrides, layers: &Layers<'_
 
 #[cfg(test)]
 mod tests {
+    use config_types::Overrides;
+
     use super::validate;
-    use crate::layers::{Layers, Overrides};
+    use crate::layers::Layers;
 
     fn overrides(text: &str) -> Overrides {
         let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));

@@ -3,10 +3,11 @@
 //! An open listener applies new TLS settings, SASL mechanisms, PLAIN users and session lifetimes. All other differences
 //! are rejected, so that an accepted change always takes effect.
 
+use config_types::{SaslLogin, TlsConfig};
 use model::Mechanism;
 
 use crate::node::NodeConfig;
-use crate::security::{ListenerSecurity, SaslConfig, SaslLogin, SecurityConfig, TlsConfig};
+use crate::security::{ListenerSecurity, SaslConfig, SecurityConfig};
 
 impl NodeConfig {
     /// Lists the reasons why a node that started with `self` cannot change from `before` to `after`.

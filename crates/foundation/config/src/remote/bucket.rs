@@ -4,9 +4,9 @@
 
 use std::path::PathBuf;
 
-use crate::properties::{EntryLocation, Properties};
+use config_types::{AzureConfig, BucketConfig, BucketService, EntryLocation, Properties, S3Config, Secret};
+
 use crate::reader::Reader;
-use crate::security::Secret;
 
 const CA: &str = "remote.log.storage.ssl.ca.location";
 const PROXY: &str = "remote.log.storage.proxy.url";
@@ -37,65 +37,6 @@ const VARIABLES: [(&str, &str, &str); 9] = [
     ("az://", "AZURE_STORAGE_ACCOUNT_KEY", AZURE_KEY),
     ("az://", "AZURE_STORAGE_SAS_TOKEN", AZURE_SAS),
 ];
-
-/// A bucket or an Azure container, with its connection settings.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BucketConfig {
-    /// The URL of the service, without a trailing slash.
-    pub endpoint: String,
-    /// The name of the bucket.
-    pub bucket: String,
-    /// The prefix of all object names: empty, or a folder and its slash.
-    pub prefix: String,
-    /// The protocol and its settings.
-    pub service: BucketService,
-    /// `remote.log.storage.ssl.ca.location`.
-    pub ca: Option<PathBuf>,
-    /// `remote.log.storage.proxy.url`, which may contain a password.
-    pub proxy: Option<Secret>,
-}
-
-/// The kind of object store.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum BucketService {
-    /// `s3://`
-    S3(S3Config),
-    /// `gs://`
-    Gcs {
-        /// The JSON key file of a service account.
-        credentials: Option<PathBuf>,
-    },
-    /// `az://`
-    Azure(AzureConfig),
-}
-
-/// `remote.log.storage.s3.*`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct S3Config {
-    /// The region of the bucket.
-    pub region: String,
-    /// The access key id and its secret.
-    pub key: Option<(String, Secret)>,
-    /// The session token of a temporary key.
-    pub session_token: Option<Secret>,
-    /// Whether uploads carry `x-amz-checksum-sha256`.
-    pub sends_checksum_header: bool,
-    /// The KMS key for SSE-KMS.
-    pub kms_key: Option<String>,
-    /// Whether the bucket is named in the host instead of the path.
-    pub is_virtual_hosted: bool,
-}
-
-/// `remote.log.storage.azure.*`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AzureConfig {
-    /// The storage account.
-    pub account: String,
-    /// Its shared key.
-    pub key: Option<Secret>,
-    /// A shared access signature.
-    pub sas_token: Option<Secret>,
-}
 
 /// Fills keys that the file does not set from the environment.
 pub(super) fn apply_environment(

@@ -1,10 +1,9 @@
 //! Security settings of a client's properties file, as `--command-config` names one.
 
+use config_types::{ClientSecurity, Properties, Protocol, SaslLogin};
 use model::Mechanism;
 
-use super::{ClientSecurity, JAAS, SaslLogin, kerberos, modules, plugins, read_tls, sasl, tokens};
-use crate::listener::Protocol;
-use crate::properties::Properties;
+use super::{JAAS, kerberos, modules, plugins, read_tls, sasl, tokens};
 use crate::reader::Reader;
 use crate::redact;
 
@@ -61,7 +60,7 @@ fn read_login(properties: &Properties, mechanism: Mechanism) -> Result<SaslLogin
             let login = kerberos::login(text(kerberos::SERVICE), &options.ok_or_else(missing)?)?;
             Ok(SaslLogin::Ticket(Box::new(login)))
         }
-        _ => SaslLogin::from_password_options(mechanism, &options.ok_or_else(missing)?)
+        _ => sasl::password_login(mechanism, &options.ok_or_else(missing)?)
             .ok_or_else(|| format!("{JAAS} has no username and password")),
     }
 }

@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::Secret;
+use config_types::Secret;
+
 use crate::reader::Reader;
 
 /// `delegation.token.*`.
@@ -23,7 +24,7 @@ pub struct DelegationConfig {
 pub(super) fn read(reader: &Reader<'_>) -> Option<DelegationConfig> {
     let secret = reader.text("delegation.token.secret.key")?;
     Some(DelegationConfig {
-        secret: Secret(secret),
+        secret: Secret::new(secret),
         lifetime_max: reader.millis("delegation.token.max.lifetime.ms"),
         renewal_max: reader.millis("delegation.token.expiry.time.ms"),
         check_interval: reader.millis("delegation.token.expiry.check.interval.ms"),

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use config_types::{KerberosConfig, KerberosKeys, KerberosLogin};
 use model::Mechanism;
 
 use super::{jaas_key, listener_value, read_jaas};
@@ -17,37 +18,6 @@ const RULES: &str = "sasl.kerberos.principal.to.local.rules";
 pub(super) const MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule";
 /// Typical options, for messages.
 pub(super) const EXAMPLE: &str = r#"useKeyTab=true storeKey=true keyTab="FILE" principal="kafka/HOST@REALM""#;
-
-/// GSSAPI settings of a listener.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KerberosConfig {
-    /// `keyTab`; `None` for the default keytab.
-    pub keytab: Option<String>,
-    /// `principal`: the listener's service principal.
-    pub principal: String,
-    /// `sasl.kerberos.principal.to.local.rules`.
-    pub rules: Vec<String>,
-}
-
-/// Kerberos credentials for outgoing connections.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KerberosLogin {
-    /// `sasl.kerberos.service.name`: the first component of the servers' principals.
-    pub service: String,
-    /// `principal`; `None` for the principal of the keytab or the ticket cache.
-    pub principal: Option<String>,
-    /// The source of the credentials.
-    pub keys: KerberosKeys,
-}
-
-/// A keytab or a ticket cache.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum KerberosKeys {
-    /// `useKeyTab` and `keyTab`; `None` for the default keytab.
-    Keytab(Option<String>),
-    /// `useTicketCache` and `ticketCache`, which `kinit` fills; `None` for the current user's cache.
-    Cache(Option<String>),
-}
 
 /// Reads the settings of a listener that the node serves.
 pub(super) fn read(reader: &mut Reader<'_>, listener: &str) -> Option<KerberosConfig> {

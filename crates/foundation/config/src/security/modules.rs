@@ -7,11 +7,10 @@
 
 use std::collections::BTreeMap;
 
+use config_types::{Entry, JAAS_FILE, JaasFile, LoginModule, Properties, jaas};
 use model::Mechanism;
 
 use super::{CONTROLLER_MECHANISM, ENABLED, INTER_BROKER_MECHANISM, JAAS, kerberos};
-use crate::jaas::{self, JAAS_FILE, JaasFile, LoginModule};
-use crate::properties::{Entry, Properties};
 use crate::reader::Reader;
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";

@@ -3,12 +3,12 @@
 //! Kafka ignores such keys. Here it is an error if the key would restrict access to a listener that the node uses, and
 //! otherwise a warning.
 
+use config_types::{Entry, Protocol};
 use model::Mechanism;
 
 use super::{AUTHORIZER, ENABLED, JAAS, OPEN_BY_DEFAULT, REAUTH, SUPER_USERS, SecurityConfig, kerberos};
 use crate::key::{Key, Kind};
-use crate::listener::{Listeners, Protocol};
-use crate::properties::Entry;
+use crate::listener::Listeners;
 use crate::reader::Reader;
 use crate::table;
 

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use config_types::{KerberosConfig, SaslLogin, Secret};
 use model::Mechanism;
 
-use super::kerberos::{self, KerberosConfig, KerberosLogin};
-use super::tokens::{self, TokenConfig, TokenSource};
+use super::tokens::{self, TokenConfig};
 use super::{
-    ENABLED, INTER_BROKER_MECHANISM, REAUTH, Secret, delegation, jaas_key, listener_value, modules, plugins,
-    read_jaas,
+    ENABLED, INTER_BROKER_MECHANISM, REAUTH, delegation, jaas_key, kerberos, listener_value, modules,
+    plugins, read_jaas,
 };
 use crate::key::Value;
 use crate::reader::Reader;
@@ -31,49 +31,6 @@ pub struct SaslConfig {
     pub message_bytes_max: u32,
     /// `connections.max.reauth.ms` of each mechanism that has a limit.
     pub session_lifetime_max: BTreeMap<Mechanism, Duration>,
-}
-
-/// SASL credentials for outgoing connections.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SaslLogin {
-    /// PLAIN or SCRAM.
-    Password {
-        /// The mechanism.
-        mechanism: Mechanism,
-        /// The user name.
-        user: String,
-        /// The password.
-        password: Secret,
-        /// Whether the name and the password are a delegation token's id and HMAC (`tokenauth=true`).
-        by_token: bool,
-    },
-    /// OAUTHBEARER.
-    Token(Box<TokenSource>),
-    /// GSSAPI.
-    Ticket(Box<KerberosLogin>),
-}
-
-impl SaslLogin {
-    /// Reads `username` and `password` from the options of a login module.
-    pub(super) fn from_password_options(
-        mechanism: Mechanism,
-        options: &BTreeMap<String, String>,
-    ) -> Option<Self> {
-        Some(Self::Password {
-            mechanism,
-            user: options.get("username")?.clone(),
-            password: Secret(options.get("password")?.clone()),
-            by_token: delegation::is_token_auth(options),
-        })
-    }
-
-    pub(crate) fn mechanism(&self) -> Mechanism {
-        match self {
-            Self::Password { mechanism, .. } => *mechanism,
-            Self::Token(_) => Mechanism::OAuthBearer,
-            Self::Ticket(_) => Mechanism::Gssapi,
-        }
-    }
 }
 
 /// Reads the settings of a listener that the node serves.
@@ -124,8 +81,7 @@ pub(super) fn read_login(reader: &mut Reader<'_>, listener: &str, key: &str) -> 
         }
         Mechanism::Gssapi => kerberos::read_login(reader, listener).map(|it| SaslLogin::Ticket(Box::new(it))),
         _ => {
-            let login =
-                SaslLogin::from_password_options(mechanism, &read_jaas(reader, listener, mechanism)?.options);
+            let login = password_login(mechanism, &read_jaas(reader, listener, mechanism)?.options);
             if login.is_none() {
                 let cause = format!("this node has no credentials to connect to listener {listener}");
                 let advice = r#"add username="NAME" password="PASSWORD" to the login module"#;
@@ -134,6 +90,16 @@ pub(super) fn read_login(reader: &mut Reader<'_>, listener: &str, key: &str) -> 
             login
         }
     }
+}
+
+/// Reads `username` and `password` from the options of a login module.
+pub(super) fn password_login(mechanism: Mechanism, options: &BTreeMap<String, String>) -> Option<SaslLogin> {
+    Some(SaslLogin::Password {
+        mechanism,
+        user: options.get("username")?.clone(),
+        password: Secret::new(options.get("password")?.clone()),
+        by_token: delegation::is_token_auth(options),
+    })
 }
 
 /// Checks that the inter-broker listener accepts the mechanism that brokers use.
@@ -176,7 +142,9 @@ fn read_mechanisms(reader: &mut Reader<'_>, listener: &str) -> Vec<Mechanism> {
 
 fn read_users(reader: &mut Reader<'_>, listener: &str) -> BTreeMap<String, Secret> {
     let options = read_jaas(reader, listener, Mechanism::Plain).into_iter().flat_map(|it| it.options);
-    options.filter_map(|(key, value)| Some((key.strip_prefix("user_")?.to_owned(), Secret(value)))).collect()
+    options
+        .filter_map(|(key, value)| Some((key.strip_prefix("user_")?.to_owned(), Secret::new(value))))
+        .collect()
 }
 
 /// The mechanism's own value overrides the listener's, even if it is 0.

@@ -1,11 +1,11 @@
 //! `sasl.oauthbearer.*`: the validation of clients' tokens, and the source of this process's own tokens.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::time::Duration;
 
-use super::tls::{self, TlsConfig};
-use super::{Secret, find_jaas, listener_value};
+use config_types::{Secret, TlsConfig, TokenLocation, TokenSource};
+
+use super::{find_jaas, listener_value, tls};
 use crate::key::Value;
 use crate::reader::Reader;
 
@@ -38,32 +38,6 @@ pub struct TokenConfig {
     pub clock_skew: Duration,
     /// The TLS settings for the endpoint: `ssl.truststore.*` of the JAAS entry, or else the system's CAs.
     pub tls: TlsConfig,
-}
-
-/// The source of this process's own tokens.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TokenSource {
-    /// `sasl.oauthbearer.token.endpoint.url`: a file with a token, or an endpoint that issues them.
-    pub from: TokenLocation,
-    /// `sasl.oauthbearer.client.credentials.client.id`.
-    pub client: String,
-    /// `sasl.oauthbearer.client.credentials.client.secret`.
-    pub secret: Secret,
-    /// `sasl.oauthbearer.scope`.
-    pub scope: Option<String>,
-    /// `sasl.oauthbearer.header.urlencode`: whether the client id and secret are percent-encoded.
-    pub encodes_credentials: bool,
-    /// The TLS settings for the endpoint.
-    pub tls: TlsConfig,
-}
-
-/// The location of a token or of a key set.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TokenLocation {
-    /// In a file.
-    File(PathBuf),
-    /// At an endpoint, by its URL.
-    Endpoint(String),
 }
 
 impl TokenConfig {
@@ -160,7 +134,7 @@ pub(super) fn build_source(
                     sasl.oauthbearer.client.credentials.client.secret"
             .to_owned());
     }
-    let (client, secret) = (client.unwrap_or_default(), Secret(secret.unwrap_or_default()));
+    let (client, secret) = (client.unwrap_or_default(), Secret::new(secret.unwrap_or_default()));
     let encodes_credentials = set(URL_ENCODE).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
     Ok(TokenSource { from, client, secret, scope, encodes_credentials, tls: tls::for_endpoint(options) })
 }

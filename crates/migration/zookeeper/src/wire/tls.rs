@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use config::TlsConfig;
+use config_types::TlsConfig;
 use rustls::pki_types::ServerName;
 use rustls::{CertificateError, Error};
 use tls::TlsError;

@@ -25,7 +25,7 @@ pub struct LoginModule {
 }
 
 /// Parses a value of `sasl.jaas.config`, which has exactly one module.
-pub(crate) fn read(text: &str) -> Result<LoginModule, String> {
+pub fn read(text: &str) -> Result<LoginModule, String> {
     let mut tokens = Tokenizer::for_property(text);
     let class = tokens.text().ok_or("Login module not specified in JAAS config")?;
     let module = read_module(class, &mut tokens)?;
@@ -102,7 +102,7 @@ mod tests {
                 )
             })
         };
-        for line in include_str!("../tests/kafka/jaas.tsv").lines().filter(|line| !line.starts_with('#')) {
+        for line in include_str!("jaas/kafka.tsv").lines().filter(|line| !line.starts_with('#')) {
             let columns: Vec<String> = line.split('\t').map(decode).collect();
             let module = format!("a.M required {}\n;", columns[1]);
             let found = if columns[0] == "file" {

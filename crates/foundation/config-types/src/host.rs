@@ -1,12 +1,12 @@
 //! Access to the environment variables and files that a configuration refers to.
 //!
-//! This crate does no IO, so the caller passes a [`Host`] to [`crate::resolve`].
+//! `config::resolve` does no IO, so its caller passes a [`Host`].
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// The variable in which Kafka's scripts pass options to the JVM.
-pub(crate) const KAFKA_OPTS: &str = "KAFKA_OPTS";
+pub const KAFKA_OPTS: &str = "KAFKA_OPTS";
 
 /// The environment and the file system of a process. Errors are the operating system's messages.
 pub trait Host {

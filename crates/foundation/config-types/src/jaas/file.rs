@@ -40,12 +40,12 @@ impl JaasFile {
     }
 
     /// Records a file that cannot be read.
-    pub(crate) fn unreadable(name: String, cause: String) -> Self {
+    pub fn unreadable(name: String, cause: String) -> Self {
         Self { name, sections: Err(cause) }
     }
 
     /// Returns the reason why the file cannot be used.
-    pub(crate) fn error(&self) -> Option<&str> {
+    pub fn error(&self) -> Option<&str> {
         self.sections.as_ref().err().map(String::as_str)
     }
 

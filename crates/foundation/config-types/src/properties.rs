@@ -9,14 +9,16 @@ use std::fmt;
 
 use crate::encoding;
 use crate::jaas::JaasFile;
-use crate::layers::Overrides;
+
+/// Unparsed values by key.
+pub type Overrides = BTreeMap<String, String>;
 
 /// The entries of a file, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Properties {
     source: String,
     entries: Vec<Entry>,
-    pub(crate) jaas_file: Option<JaasFile>,
+    jaas_file: Option<JaasFile>,
 }
 
 /// One entry.
@@ -116,26 +118,31 @@ impl Properties {
     }
 
     /// Returns the value of a key as it was written and as Java reads it, if those differ.
-    pub(crate) fn decodings(&self, key: &str) -> Option<(String, String)> {
+    pub fn decodings(&self, key: &str) -> Option<(String, String)> {
         let entry = self.get(key)?;
         Some((entry.value.clone(), entry.java_value.clone()?))
     }
 
     /// Replaces the effective value of a key.
-    pub(crate) fn replace(&mut self, key: &str, value: &str) {
+    pub fn replace(&mut self, key: &str, value: &str) {
         if let Some(entry) = self.entries.iter_mut().rev().find(|entry| entry.key == key) {
             value.clone_into(&mut entry.value);
         }
     }
 
     /// Replaces the value of a key with the result of its config providers.
-    pub(crate) fn set_resolved(&mut self, key: &str, value: String) {
+    pub fn set_resolved(&mut self, key: &str, value: String) {
         if let Some(entry) = self.entries.iter_mut().rev().find(|entry| entry.key == key) {
             entry.template = Some(std::mem::replace(&mut entry.value, value));
         }
     }
 
-    /// Returns the JAAS file that [`crate::resolve`] loaded.
+    /// Attaches the JAAS file of the process.
+    pub fn set_jaas_file(&mut self, file: Option<JaasFile>) {
+        self.jaas_file = file;
+    }
+
+    /// Returns the JAAS file that `config::resolve` loaded.
     pub fn jaas_file(&self) -> Option<&JaasFile> {
         self.jaas_file.as_ref()
     }
