@@ -3,11 +3,13 @@
 //! Manifests and sources are read as text. Size, naming and style are left to code review.
 
 mod cycles;
+mod targets;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 pub use cycles::cycles;
+pub use targets::unreachable_tests;
 
 /// The product crates, lowest layer first. A crate may depend only on those listed before it.
 pub const MAP: &[(&str, Kind)] = &[

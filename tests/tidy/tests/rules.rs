@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use kastle_tidy::{Crate, Kind, MAP, crates, cycles, root};
+use kastle_tidy::{Crate, Kind, MAP, crates, cycles, root, unreachable_tests};
 
 /// Names that pure crates must not use, with the reason.
 const IMPURE: &[(&str, &str)] = &[
@@ -308,6 +308,13 @@ fn every_file_has_a_header_comment() {
             member.sources.iter().filter(|(path, text)| is_handwritten(path) && !text.starts_with("//!"));
         found.extend(without_header.map(|(path, _)| format!("{}: no //! header", path.display())));
     }
+    none_found(&found);
+}
+
+#[test]
+fn every_test_is_in_a_target_that_runs_it() {
+    let members = ["benches", "crates", "deploy", "tests"].into_iter().flat_map(crates);
+    let found: Vec<_> = members.flat_map(|it| unreachable_tests(&it.manifest, &it.sources)).collect();
     none_found(&found);
 }
 

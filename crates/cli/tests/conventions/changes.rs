@@ -2,8 +2,8 @@
 
 use std::process::Command;
 
+use super::{await_output, check, kastle};
 use crate::support::{FORMAT, Node, TestSite, run};
-use crate::{await_output, check, kastle};
 
 /// Commands that ask on a terminal, in an order in which they succeed.
 const DESTRUCTIVE: [&str; 9] = [

@@ -4,8 +4,8 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::process::Command;
 
+use super::{check, kastle};
 use crate::support::{FORMAT, TestSite, run, sasl};
-use crate::{check, kastle};
 
 /// Starts a server that behaves like ZooKeeper: it responds to `srvr`, and closes all other connections.
 fn zookeeper_port() -> u16 {

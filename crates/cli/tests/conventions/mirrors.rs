@@ -4,8 +4,8 @@ use std::io::Read;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use super::{await_output, check, kastle, page};
 use crate::support::{FORMAT, Node, TestSite, run};
-use crate::{await_output, check, kastle, page};
 
 const PAGE: &str = include_str!("../../../../docs/guides/mirroring.md");
 const SETTINGS: &str = "offsets.topic.replication.factor=1\noffsets.topic.num.partitions=1\ngroup.initial.rebalance.delay.ms=0\n";

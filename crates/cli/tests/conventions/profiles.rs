@@ -4,7 +4,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::process::Command;
 
-use crate::check;
+use super::check;
 use crate::support::{FORMAT, TestSite, run};
 
 const FILE: &str = "home/.config/kastle/profiles.json";

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
+use super::{await_output, page};
 use crate::support::{FORMAT, PLAIN, TestSite, run};
-use crate::{await_output, page};
 
 const PAGE: &str = include_str!("../../../../docs/guides/schema-registry.md");
 

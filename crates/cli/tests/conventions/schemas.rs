@@ -7,8 +7,8 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
+use super::{check, kastle, page};
 use crate::support::{FORMAT, Node, TestSite, run};
-use crate::{check, kastle, page};
 
 const PAGE: &str = include_str!("../../../../docs/guides/schema-tools.md");
 const SETTINGS: &str = "offsets.topic.replication.factor=1\noffsets.topic.num.partitions=1\ngroup.initial.rebalance.delay.ms=0\n\

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
+use super::{check, kastle, page};
 use crate::support::{FORMAT, TestSite, run};
-use crate::{check, kastle, page};
 
 const PAGE: &str = include_str!("../../../../docs/operations/trash.md");
 

@@ -27,7 +27,7 @@ fn the_configuration_page_is_up_to_date() {
     assert!(
         page == current,
         "docs/reference/configuration.md does not match keys.txt; regenerate it: KASTLE_GENERATE=1 cargo test -p \
-         kastle-config --test documentation"
+         kastle-config --test config documentation"
     );
 }
 

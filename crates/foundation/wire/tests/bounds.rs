@@ -3,8 +3,6 @@
 //! For a longer run with ten million frames:
 //! `cargo run --release -p kastle-wire --example bounds_storm -- --frames 10000000`
 
-mod fuzz;
-
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
@@ -17,7 +15,7 @@ use kastle_wire::messages::{RequestKind, ResponseKind};
 use kastle_wire::{client, errors, request, response};
 use model::ErrorCode;
 
-use fuzz::Direction;
+use crate::fuzz::{self, Direction};
 
 /// Calls `each` with every message in every version.
 fn messages(mut each: impl FnMut(Direction, ApiKey, i16)) {

@@ -21,7 +21,7 @@ fn the_compatibility_page_lists_every_served_version() {
     assert!(
         page == current,
         "docs/reference/compatibility.md is out of date; regenerate it with \
-         KASTLE_GENERATE=1 cargo test -p kastle-wire --test documentation"
+         KASTLE_GENERATE=1 cargo test -p kastle-wire --test wire documentation"
     );
 }
 

@@ -2,7 +2,7 @@
 
 use kastle_config::{ClientAuth, DynamicConfigs, NodeConfig, Overrides};
 
-use crate::{PLAIN, PROVIDERS, assert_error, node, users};
+use super::{PLAIN, PROVIDERS, assert_error, node, users};
 
 const JAAS: &str = "listener.name.clients.plain.sasl.jaas.config";
 

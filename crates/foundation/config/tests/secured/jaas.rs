@@ -2,7 +2,7 @@
 
 use kastle_config::{SaslLogin, client_security};
 
-use crate::{PLAIN, SCRAM, assert_error, node, properties, users};
+use super::{PLAIN, SCRAM, assert_error, node, properties, users};
 
 const OPTS: (&str, &str) = ("KAFKA_OPTS", "-Xmx1g -Djava.security.auth.login.config=/jaas -Dx=y");
 

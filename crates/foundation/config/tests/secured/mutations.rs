@@ -3,7 +3,7 @@
 use kastle_config::{NodeConfig, Properties};
 use needs::mutation::{CountingAllocator, check};
 
-use crate::{FakeHost, NODE, PLAIN};
+use super::{FakeHost, NODE, PLAIN};
 
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;

@@ -2,7 +2,7 @@
 
 use kastle_config::{ClientAuth, Layers, describe};
 
-use crate::{PROVIDERS, assert_error, load, node, sasl};
+use super::{PROVIDERS, assert_error, load, node, sasl};
 
 const MACHINE: &[(&str, &str)] = &[
     ("A", "one"),

@@ -2,7 +2,7 @@
 
 use kastle_config::{Layers, Scope, client_security, describe};
 
-use crate::{PLAIN, PROVIDERS, node, properties};
+use super::{PLAIN, PROVIDERS, node, properties};
 
 const MARKER: &str = "Qz7Qz7";
 

@@ -3,7 +3,7 @@
 use kastle_config::{Default, Kind, Scope};
 use model::Mechanism;
 
-use crate::{assert_error, load, node, sasl};
+use super::{assert_error, load, node, sasl};
 
 #[test]
 fn a_controller_listener_is_plaintext_by_default_only_if_all_listeners_are() {
@@ -46,7 +46,7 @@ fn brokers_use_the_protocol_and_a_mechanism_that_the_file_requires() {
     let lines = format!(
         "inter.broker.listener.name=CLIENTS\nsasl.mechanism.inter.broker.protocol=PLAIN\n\
          listener.name.clients.plain.sasl.jaas.config={} required username=a password=b;",
-        crate::PLAIN
+        super::PLAIN
     );
     assert_error(node(&lines, &[]), "must be included in sasl.enabled.mechanisms");
 }

@@ -2,8 +2,8 @@
 
 use anyhow::Result;
 
-use crate::test_dir::Expected::{Accepted, Rejected};
-use crate::test_dir::{TestDir, handshake};
+use super::test_dir::Expected::{Accepted, Rejected};
+use super::test_dir::{TestDir, handshake};
 
 #[tokio::test]
 #[ignore = "needs a JDK and openssl (apt-get install default-jdk-headless openssl); run with --include-ignored"]

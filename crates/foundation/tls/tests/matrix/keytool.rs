@@ -5,8 +5,8 @@ use kastle_tls::Server;
 use net::{Network, TcpNetwork};
 use tokio::io::AsyncWriteExt;
 
-use crate::test_dir::Expected::{Accepted, Rejected};
-use crate::test_dir::{TestDir, handshake};
+use super::test_dir::Expected::{Accepted, Rejected};
+use super::test_dir::{TestDir, handshake};
 
 /// Formats a command for a store; `options` start with the name of the file, whose extension is its type.
 fn keytool(command: &str, options: &str) -> String {

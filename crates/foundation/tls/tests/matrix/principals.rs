@@ -3,7 +3,7 @@
 use anyhow::Result;
 use auth::Principal;
 
-use crate::test_dir::{TestDir, handshake};
+use super::test_dir::{TestDir, handshake};
 
 /// Issues a certificate whose subject uses the string types of `mask`, which is OpenSSL's `string_mask`.
 fn issue(dir: &TestDir, name: &str, mask: &str, subject: &str) -> Result<String> {

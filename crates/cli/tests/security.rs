@@ -3,5 +3,4 @@
 
 mod diagnosis;
 mod secrets;
-mod support;
 mod untrusted_text;

@@ -6,20 +6,17 @@ mod changes;
 mod connections;
 mod manual;
 mod mirrors;
-#[path = "../../../../tests/kafka/src/page.rs"]
+#[path = "../../../tests/kafka/src/page.rs"]
 mod page;
 mod profiles;
 mod readme;
 mod schema_registry;
 mod schemas;
-#[allow(dead_code, reason = "the security tests use the rest")]
-#[path = "../security/support.rs"]
-mod support;
 mod trash;
 
 use needs::wait::{Wait, eventually, require};
 
-use support::TestSite;
+use crate::support::{self, TestSite};
 
 /// Checks a command's exit status, and that its output contains `part`.
 #[track_caller]

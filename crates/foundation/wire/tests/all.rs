@@ -1,0 +1,6 @@
+//! All integration tests of this package in one binary, so that it is linked once.
+
+mod bounds;
+mod documentation;
+mod fuzz;
+mod golden;
