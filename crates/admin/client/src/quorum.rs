@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use diagnosis::health::{QuorumObservation, VoterState};
 use model::{LeaderEpoch, METADATA_TOPIC, NodeId, Offset, Timestamp};
-use quorum::{QuorumDescription, VoterHealth};
 use wire::messages::describe_quorum_request::{PartitionData as RequestPartition, TopicData};
 use wire::messages::describe_quorum_response::{Node, PartitionData, ReplicaState};
 use wire::messages::{DescribeQuorumRequest, from_wire_uuid, topic};
+use wire::quorum::{QuorumDescription, VoterHealth};
 
 use crate::address::Address;
 use crate::cluster_client::{ClusterClient, Destination};
@@ -92,9 +92,9 @@ impl Quorum {
     }
 }
 
-fn replica_state(state: &ReplicaState) -> quorum::ReplicaState {
+fn replica_state(state: &ReplicaState) -> wire::quorum::ReplicaState {
     let time = |millis: i64| (millis >= 0).then(|| Timestamp::new(millis));
-    quorum::ReplicaState {
+    wire::quorum::ReplicaState {
         id: NodeId::new(state.replica_id.0),
         directory: from_wire_uuid(state.replica_directory_id),
         log_end: Offset::from_wire(state.log_end_offset),

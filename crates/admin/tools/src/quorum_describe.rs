@@ -5,8 +5,9 @@ use client::quorum::Quorum;
 use client::{ClusterClient, REQUEST_TIMEOUT};
 use diagnosis::health::QuorumHealth;
 use model::{Offset, Timestamp};
-use quorum::{MAJORITY_LOST_ADVICE, QuorumDescription, ReplicaState, VoterHealth};
+use quorum::MAJORITY_LOST_ADVICE;
 use serde_json::{Value, json};
+use wire::quorum::{QuorumDescription, ReplicaState, VoterHealth};
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure, print_line, print_note};

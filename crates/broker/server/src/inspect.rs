@@ -16,7 +16,8 @@ use data_plane::{
 };
 use metrics::HistogramSnapshot;
 use model::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicPartition};
-use quorum::{QuorumDescription, QuorumInspection, QuorumStatus, Voters};
+use quorum::{QuorumInspection, QuorumStatus, Voters};
+use wire::quorum::QuorumDescription;
 
 use crate::client_metrics::{ClientMetricsStats, PushedMetrics};
 use crate::node::Node;

@@ -43,8 +43,8 @@ pub use data_plane::{
     TrafficByTopic, TrafficCounter, TrafficCounts,
 };
 pub use mirror_runtime::MirrorInspection;
-pub use quorum::{QuorumDescription, VoterHealth};
 pub use registry_runtime::{RegistryInspection, RestCall};
+pub use wire::quorum::{QuorumDescription, VoterHealth};
 
 pub use broker_client::{BrokerClient, QueryError};
 pub use client_metrics::{ClientMetricsStats, PushedMetrics};

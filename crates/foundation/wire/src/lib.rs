@@ -15,6 +15,7 @@ pub mod header;
 pub mod inventory;
 pub mod markers;
 pub mod messages;
+pub mod quorum;
 pub mod remote_sizes;
 pub mod request;
 pub mod response;

@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 
 use model::{DirectoryId, ErrorCode, LeaderEpoch, NodeId};
+use wire::quorum::STATIC_VOTERS;
 
 use crate::contact::MAJORITY_LOST_ADVICE;
 use crate::voters::{Voter, Voters};
@@ -61,10 +62,7 @@ pub enum VoterError {
     )]
     Unconfirmed,
     /// The voters are configured by `controller.quorum.voters`.
-    #[error(
-        "the voters of this cluster are static (kraft.version is 0); upgrade to a dynamic quorum first: \
-         kastle features upgrade --feature kraft.version=1"
-    )]
+    #[error("{STATIC_VOTERS}")]
     Static,
     /// A voter with this ID exists.
     #[error("node {node} is already a voter, with directory {directory}")]

@@ -11,7 +11,6 @@ mod applier;
 mod backup;
 mod change;
 mod contact;
-mod describe;
 mod eligibility;
 mod errors;
 pub mod files;
@@ -40,7 +39,6 @@ mod voters;
 
 pub use change::{VoterChange, VoterError};
 pub use contact::MAJORITY_LOST_ADVICE;
-pub use describe::{QuorumDescription, ReplicaState, VoterHealth};
 pub use errors::{APPEND_BYTES_MAX, APPEND_RECORDS_MAX, AppendError, OpenError, ReadError, Stopped};
 pub use inspect::{PersistedVote, QuorumInspection, RaftLogInspection};
 pub use machine::{CommittedBatch, LoadedSnapshot, StateMachine};

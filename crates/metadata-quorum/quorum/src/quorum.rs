@@ -30,10 +30,10 @@ use openraft::async_runtime::WatchReceiver;
 use record_schemas::metadata::MetadataRecord;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
+use wire::quorum::QuorumDescription;
 
 use crate::change::{VoterChange, VoterError};
 use crate::contact::LeaderContact;
-use crate::describe::QuorumDescription;
 use crate::eligibility::VoterEligibility;
 use crate::errors::{APPEND_BYTES_MAX, APPEND_RECORDS_MAX, AppendError, OpenError, ReadError, Stopped};
 use crate::machine::StateMachine;

@@ -6,11 +6,11 @@
 use std::time::Duration;
 
 use model::{DirectoryId, ErrorCode, NodeId};
-use quorum::{QuorumDescription, ReplicaState, VoterError, VoterHealth};
 use tokio::time::Instant;
 use wire::messages::add_raft_voter_request::Listener;
 use wire::messages::describe_quorum_response::Node;
 use wire::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest, to_wire_uuid};
+use wire::quorum::{QuorumDescription, ReplicaState, STATIC_VOTERS, VoterHealth};
 
 use crate::cluster_client::{ClusterClient, Destination};
 use crate::error::{Error, Resource, Result};
@@ -49,7 +49,7 @@ impl Voters {
     pub async fn fetch(cluster: &mut ClusterClient) -> Result<Self> {
         let Quorum { description: quorum, nodes, .. } = describe(cluster).await?;
         if quorum.voters.iter().any(|voter| voter.directory.is_zero()) {
-            return Err(Error::Rejected(format!("cannot change the voters: {}", VoterError::Static)));
+            return Err(Error::Rejected(format!("cannot change the voters: {STATIC_VOTERS}")));
         }
         Ok(Self { quorum, nodes })
     }
@@ -159,9 +159,9 @@ async fn is_voter(cluster: &mut ClusterClient, node: NodeId, directory: Director
 #[cfg(test)]
 mod tests {
     use model::{DirectoryId, LeaderEpoch, NodeId, Offset, Timestamp};
-    use quorum::{QuorumDescription, ReplicaState};
     use wire::messages::describe_quorum_response::{Listener, Node};
     use wire::messages::{BrokerId, text};
+    use wire::quorum::{QuorumDescription, ReplicaState};
 
     use super::{NotCandidate, Voters};
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 use client::features::FeatureLevels;
 use client::nodes::{ClusterNodes, address_of};
 use client::{ClusterClient, format_address};
-use quorum::VoterHealth;
 use serde_json::{Value, json};
+use wire::quorum::VoterHealth;
 
 use crate::failure::{CommandResult, print_line, print_note};
 use crate::{output, quorum_describe};

@@ -3,7 +3,7 @@
 use clap::Args;
 use client::quorum::voters::{self, Voters};
 use model::NodeId;
-use quorum::VoterHealth;
+use wire::quorum::VoterHealth;
 
 use crate::change::ChangeArguments;
 use crate::connection::{ConnectionArguments, run_with_client};

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use auth::{Operation, RequestContext, Resource};
 use metadata::Image;
 use model::{ErrorCode, METADATA_TOPIC, Timestamp};
-use quorum::{QuorumDescription, ReplicaState};
 use wire::messages::describe_quorum_response::{
     Listener, Node, PartitionData, ReplicaState as WireReplica, TopicData,
 };
@@ -14,6 +13,7 @@ use wire::messages::{
     BrokerId, DescribeQuorumRequest, DescribeQuorumResponse, ResponseKind, WireUuid, text, to_wire_uuid,
     topic,
 };
+use wire::quorum::{QuorumDescription, ReplicaState};
 
 use crate::context::NodeContext;
 use crate::handlers::forward;

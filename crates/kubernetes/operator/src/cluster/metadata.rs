@@ -15,9 +15,9 @@ use futures_util::future::join_all;
 use model::{NodeId, Offset, TopicName};
 use operator_plan::{ClusterState, Membership, PodPhase, PodState, QuorumState, VoterProgress, VoterState};
 use operator_resources::{Kastle, names};
-use quorum::{QuorumDescription, VoterHealth};
 use record_schemas::metadata::MetadataVersion;
 use tokio::time::timeout;
+use wire::quorum::{QuorumDescription, VoterHealth};
 
 use super::inventory::Inventory;
 use super::memory::Memory;

@@ -20,13 +20,13 @@ use openraft::metrics::RaftMetrics;
 use openraft::raft::ClientWriteResult;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
+use wire::quorum::QuorumDescription;
 
 use super::Shared;
 use super::change::VoterChanger;
 use super::fast_election::FastElection;
 use crate::applier::AppliedState;
 use crate::change::{VoterChange, VoterError};
-use crate::describe::QuorumDescription;
 use crate::errors::{AppendError, ReadError};
 use crate::peers::Peers;
 use crate::raft::runtime::Runtime;

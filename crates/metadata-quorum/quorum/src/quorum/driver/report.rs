@@ -7,9 +7,9 @@ use model::{DirectoryId, LeaderEpoch, NodeId, Timestamp, is_planted};
 use net::LogLimiter;
 use openraft::async_runtime::{Instant as _, WatchReceiver};
 use tokio::time::Instant;
+use wire::quorum::{QuorumDescription, ReplicaState, VoterHealth};
 
 use super::{Metrics, QuorumDriver};
-use crate::describe::{QuorumDescription, ReplicaState, VoterHealth};
 use crate::errors::ReadError;
 use crate::quorum::describe::{CatchUpTracker, ObserverProgress, since_acked};
 use crate::raft::types::{LogId, VoterId, voters_of};

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use model::{ErrorCode, NodeId};
 use tokio::time::sleep;
+use wire::quorum::VoterHealth;
 
 use crate::change::{VoterChange, VoterError};
-use crate::describe::VoterHealth;
 use crate::options::QuorumTuning;
 use crate::quorum::Quorum;
 use crate::testbed::{TestQuorum, run};

@@ -18,10 +18,11 @@ use migrate::{ClusterImport, Finding, KafkaNode, SourceMode, SourceRelease, upgr
 use model::NodeId;
 use net::TcpNetwork;
 use node_setup::config_file;
+use quorum::Voters;
 use quorum::migration::{ControllerProbe, RemoteControllers, RemoteLog, RemoteProgress, read_stopped};
-use quorum::{VoterHealth, Voters};
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
+use wire::quorum::VoterHealth;
 
 use crate::connection::{ConnectionArguments, run_with_client};
 use crate::failure::{CommandResult, Failure};

@@ -2,6 +2,10 @@
 
 use model::{DirectoryId, LeaderEpoch, NodeId, Offset, Timestamp, is_planted};
 
+/// The reason why static voters cannot change. A client sees that they are static before it sends a change.
+pub const STATIC_VOTERS: &str = "the voters of this cluster are static (kraft.version is 0); upgrade to a dynamic quorum first: \
+                                 kastle features upgrade --feature kraft.version=1";
+
 /// The leader's view of every replica of the metadata log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumDescription {
