@@ -15,7 +15,7 @@ type Acl = AccessControlEntryRecord;
 
 /// All ACLs. Cheap to clone.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct AclTable {
+pub(crate) struct AclTable {
     pub(crate) by_id: OrdMap<Uuid, Arc<Acl>>,
     by_name: OrdSet<AclIndexEntry<false>>,
     by_principal: OrdSet<AclIndexEntry<true>>,
@@ -28,7 +28,7 @@ struct AclIndexEntry<const PRINCIPAL_FIRST: bool>(Arc<Acl>);
 impl AclTable {
     /// Returns the ACLs with this resource name, principal and host, of any resource type and pattern type.
     /// `host` is applied only if `principal` is given.
-    pub fn with_name<'a>(
+    pub(crate) fn with_name<'a>(
         &'a self,
         name: &'a str,
         principal: Option<&'a str>,
@@ -44,13 +44,13 @@ impl AclTable {
     }
 
     /// Returns the ACLs of this principal.
-    pub fn with_principal<'a>(&'a self, principal: &'a str) -> impl Iterator<Item = &'a Acl> {
+    pub(crate) fn with_principal<'a>(&'a self, principal: &'a str) -> impl Iterator<Item = &'a Acl> {
         let from = self.by_principal.range(AclIndexEntry::lowest("", principal, "")..);
         from.map(|entry| entry.0.as_ref()).take_while(move |acl| acl.principal == principal)
     }
 
     /// Returns the resource names in use that are prefixes of `name`, longest first.
-    pub fn names_prefixing<'a>(&self, name: &'a str) -> Vec<&'a str> {
+    pub(crate) fn names_prefixing<'a>(&self, name: &'a str) -> Vec<&'a str> {
         let mut names = Vec::new();
         let mut rest = Some(name);
         // The greatest name up to `candidate` is either a prefix of it or bounds the length of the next prefix.

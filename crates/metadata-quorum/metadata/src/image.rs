@@ -13,7 +13,6 @@ use record_schemas::metadata::{
     PRIVATE_RECORDS_FEATURE, TrashPurge, UserScramCredentialRecord,
 };
 
-use crate::acls::AclTable;
 use crate::cluster::{BrokerRegistration, ClusterImage, ControllerRegistration};
 use crate::configs::{ConfigTable, Configs};
 use crate::delta::MetadataDelta;
@@ -330,11 +329,6 @@ impl Image {
     /// Returns all ACLs, sorted by id.
     pub fn acls(&self) -> impl Iterator<Item = &AccessControlEntryRecord> {
         self.security.acls.by_id.values().map(Arc::as_ref)
-    }
-
-    /// Returns the ACL indexes.
-    pub fn acl_table(&self) -> &AclTable {
-        &self.security.acls
     }
 
     /// Looks up an ACL by id.

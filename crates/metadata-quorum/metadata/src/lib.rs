@@ -7,6 +7,7 @@
 //! An image consists of persistent maps, so a clone is cheap and shares all unchanged data. [`MetadataDelta`] lists
 //! the resources that a batch changed, so that listeners need not scan the rest.
 
+mod acl_lookup;
 mod acls;
 mod check;
 mod cluster;
@@ -28,7 +29,6 @@ mod topics;
 mod transaction;
 mod trash;
 
-pub use acls::AclTable;
 pub use cluster::{BrokerRegistration, ControllerRegistration, Endpoint, VersionRange};
 pub use configs::Configs;
 pub use delta::MetadataDelta;

@@ -35,7 +35,7 @@ pub fn describe(
     };
     let versioned = context.published.get();
     let mut resources: BTreeMap<(i8, &str, i8), Vec<AclDescription>> = BTreeMap::new();
-    for acl in filter.select(&versioned.image) {
+    for acl in versioned.image.matching_acls(filter) {
         let resource = (acl.resource_type, acl.resource_name.as_str(), acl.pattern_type);
         let described = AclDescription::default()
             .with_principal(text(&acl.principal))

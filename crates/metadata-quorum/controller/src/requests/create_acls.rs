@@ -81,7 +81,7 @@ pub fn decide(view: &ControllerView<'_>, request: &CreateAclsRequest) -> Decisio
     }
     let mut records = Vec::new();
     for record in &added {
-        if seen.insert(key(record)) && Filter::equal_to(record).select(view.image).is_empty() {
+        if seen.insert(key(record)) && view.image.matching_acls(Filter::equal_to(record)).is_empty() {
             records.push(AccessControlEntryRecord { id: rng.next_id(), ..record.clone() }.into());
         }
     }

@@ -21,7 +21,7 @@ pub fn decide(view: &ControllerView<'_>, request: &DeleteAclsRequest) -> Decisio
     let (mut deleted, mut matches) = (BTreeSet::new(), 0);
     let mut results = Vec::with_capacity(request.filters.len());
     for requested in &request.filters {
-        let matched = filter(requested).select(view.image);
+        let matched = view.image.matching_acls(filter(requested));
         matches += matched.len();
         if matches > MATCHES_MAX {
             return Decision::without_records(too_many_response(request));
