@@ -21,5 +21,5 @@ mod server;
 pub use application::{HttpApplication, HttpBody, HttpPeer};
 pub use endpoints::Endpoints;
 pub use export::Exporter;
-pub use listener::{HttpAcceptor, ListenError, bind, listen};
+pub use listener::{HttpAcceptor, bind, listen};
 pub use server::serve;

@@ -9,8 +9,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use config::{HttpListener, Secret};
 use net::{Listener, Network, Stream};
+use node_setup::resources::ListenError;
 use subtle::{Choice, ConstantTimeEq};
-use tls::{PeerCertificates, TlsError};
+use tls::PeerCertificates;
 
 /// An ephemeral port on the loopback interface.
 const EPHEMERAL_ADDRESS: &str = "127.0.0.1:0";
@@ -32,24 +33,6 @@ pub(crate) struct HttpSecurity {
     /// Base64-encoded `name:password` pairs for basic authentication (RFC 7617). If empty, no authentication
     /// is required.
     credentials: Arc<[String]>,
-}
-
-/// Error from [`listen`].
-#[derive(Debug, thiserror::Error)]
-pub enum ListenError {
-    /// The address cannot be bound.
-    #[error("cannot listen on {address} ({key}): {cause}; choose another port, or remove the setting")]
-    Address {
-        /// The config key of the address.
-        key: &'static str,
-        /// The configured address.
-        address: String,
-        /// The error from the operating system.
-        cause: io::Error,
-    },
-    /// The certificate cannot be loaded.
-    #[error("{0}: {1}")]
-    Certificate(&'static str, #[source] TlsError),
 }
 
 /// Binds `http.listener`, and logs its address.

@@ -53,7 +53,7 @@ pub use handlers::diagnosis::set_release;
 pub use inspect::{
     CommittedOffset, GroupsInspection, InspectionChanges, NodeInspection, ReplicationInspection,
 };
-pub use node::{Node, NodeFailure, NodeOptions, StartError, bind_error, check_startup};
+pub use node::{Node, NodeFailure, NodeOptions, StartError};
 pub use server::RequestInspection;
 pub use user_access::{
     Credentials, Identity, LoginError, LoginMethods, LoginPolicy, UserAccess, UserConnectError,

@@ -9,7 +9,6 @@
 //! quorum leader, and closes its logs and marks them as clean. The node owns every task and waits for it to
 //! finish.
 
-mod check;
 mod connection_quotas;
 mod listeners;
 mod security;
@@ -33,14 +32,13 @@ use log::dirs::{DirGuard, clean_shutdown};
 use model::ClusterId;
 use net::task::Tasks;
 use net::{Blocking, Clock, Faults, Network, NetworkThreads};
+use node_setup::resources::ResourceError;
 use quorum::{Observer, OpenError, Quorum};
 use remote_storage::RemoteStorage;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-pub use self::check::check_startup;
 pub(crate) use self::security::listener_configs;
-pub use self::setup::bind_error;
 use crate::broker_client::BrokerClient;
 use crate::context::NodeContext;
 use crate::server::SocketServer;
@@ -120,49 +118,9 @@ pub enum StartError {
         .0.display()
     )]
     MetadataOutdated(PathBuf),
-    /// A listener's address cannot be bound.
-    #[error("cannot listen on {address} (listener {listener}): {source}; {advice}")]
-    Bind {
-        /// The listener.
-        listener: String,
-        /// The listener's address.
-        address: String,
-        /// The IO error.
-        source: io::Error,
-        /// Advice for the operator.
-        advice: &'static str,
-    },
-    /// A listener's TLS settings are unusable.
-    #[error("cannot configure TLS for listener {listener}: {source}")]
-    Tls {
-        /// The listener.
-        listener: String,
-        /// The cause.
-        source: tls::TlsError,
-    },
-    /// A listener's Kerberos settings are unusable.
-    #[error("cannot configure GSSAPI for listener {listener}: {source}")]
-    Kerberos {
-        /// The listener.
-        listener: String,
-        /// The cause.
-        source: kerberos::KerberosError,
-    },
-    /// The Kerberos settings for outgoing connections are unusable.
-    #[error("cannot configure GSSAPI for connections to other nodes: {0}")]
-    OutgoingKerberos(kerberos::KerberosError),
-    /// The remote storage settings are invalid.
-    #[error("cannot configure the remote storage: {source}")]
-    RemoteStorage {
-        /// The invalid setting.
-        source: remote_storage::OpenError,
-    },
-    /// The TLS settings for outgoing connections are unusable.
-    #[error("cannot configure TLS for connections to other nodes: {source}")]
-    OutgoingTls {
-        /// The cause.
-        source: tls::TlsError,
-    },
+    /// An address, a key store, a keytab or the remote storage is unusable.
+    #[error(transparent)]
+    Resource(#[from] ResourceError),
     /// The metadata log cannot be opened.
     #[error(transparent)]
     Quorum(#[from] OpenError),

@@ -11,7 +11,6 @@ mod request_metrics;
 mod sasl;
 mod sasl_settings;
 mod token_credentials;
-mod tokens;
 mod users;
 mod write_timeout;
 
@@ -29,7 +28,7 @@ use locks::Mutex;
 use net::faults::caught;
 use net::task::Tasks;
 use net::{Faults, Listener, Network, NetworkThreads, Stream, ThreadPlacement};
-use tls::AcceptedTls;
+use tls::{AcceptedTls, TokenValidator};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use wire::api::ListenerKind;
@@ -46,7 +45,6 @@ pub(crate) use authenticators::{Authenticators, SaslSession, SaslVerifier};
 pub use limits::{ConnectionQuotas, ServerLimits};
 pub use request_metrics::RequestInspection;
 pub use sasl_settings::SaslSettings;
-pub use tokens::Tokens;
 
 /// A bound listener that does not accept connections yet.
 pub struct BoundListener {
@@ -66,7 +64,7 @@ pub struct ListenerSecurity {
     /// The SASL settings, if the listener uses SASL.
     pub sasl: Option<Arc<SaslSettings>>,
     /// The token validator, if OAUTHBEARER is enabled.
-    pub tokens: Option<Tokens>,
+    pub tokens: Option<TokenValidator>,
     /// The Kerberos acceptor, if GSSAPI is enabled.
     pub kerberos: Option<Acceptor>,
 }

@@ -28,6 +28,7 @@ mod stores;
 mod stream;
 mod suites;
 mod token_provider;
+mod token_validator;
 mod trust;
 
 use kerberos::KerberosError;
@@ -40,6 +41,7 @@ pub use server::{AcceptedTls, PeerCertificates, Server, is_authentication_failur
 pub use store_error::StoreError;
 pub use stores::certificates;
 pub use suites::provider;
+pub use token_validator::TokenValidator;
 pub use trust::Trust;
 
 /// A TLS configuration that cannot be used.

@@ -17,8 +17,7 @@ use metadata::{ConfigResource, Image};
 use model::NodeId;
 use net::{Network, TcpNetwork};
 use node_setup::config_file;
-use observability::Exporter;
-use server::StartError;
+use node_setup::resources::{self, ResourceError};
 use tls::TlsError;
 
 use self::ports::PortCheck;
@@ -162,12 +161,15 @@ impl StartupCheck<'_> {
     /// dynamic configs that `config` includes.
     fn resources(&mut self, config: &NodeConfig, origin: Option<&str>) -> bool {
         let network: Arc<dyn Network> = Arc::new(TcpNetwork);
-        let errors = server::check_startup(config, &network, Arc::new(RealDisk)).into_iter();
+        let errors = resources::check(config, &network, Arc::new(RealDisk)).into_iter();
         let mut errors: Vec<(bool, String)> =
             errors.map(|error| (needs_machine(&error), error.to_string())).collect();
         let [http, registry] = [&config.http, &config.schema_registry.listener]
             .map(|listener| tls::Server::open(listener.as_ref()?.tls.as_ref()?).err());
-        let otlp = config.telemetry.as_ref().and_then(|otlp| Exporter::open(otlp, network).err());
+        let otlp = config
+            .telemetry
+            .as_ref()
+            .and_then(|otlp| resources::otlp_endpoint(otlp, "metrics", network).err());
         for (key, error) in
             [("http.listener", http), (config::REGISTRY_LISTENER, registry), ("otlp.endpoint", otlp)]
         {
@@ -282,12 +284,12 @@ fn refusal(id: NodeId, cause: impl std::fmt::Display, remedy: &str) -> Finding {
 }
 
 /// Whether an error depends on the files, libraries or variables of the machine.
-fn needs_machine(error: &StartError) -> bool {
+fn needs_machine(error: &ResourceError) -> bool {
     match error {
-        StartError::Tls { source, .. } | StartError::OutgoingTls { source } => {
+        ResourceError::Tls { source, .. } | ResourceError::OutgoingTls { source } => {
             matches!(source, TlsError::Store(_) | TlsError::Unusable(_))
         }
-        StartError::Kerberos { source, .. } | StartError::OutgoingKerberos(source) => {
+        ResourceError::Kerberos { source, .. } | ResourceError::OutgoingKerberos(source) => {
             matches!(source, KerberosError::NoLibrary(_) | KerberosError::Keytab { .. })
         }
         _ => true,

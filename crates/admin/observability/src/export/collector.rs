@@ -12,14 +12,13 @@ use std::time::Duration;
 use config::TelemetryConfig;
 use net::Network;
 use net::http::{HttpResponse, PostRequest};
+use node_setup::resources;
 use prost::Message;
 use tls::{Endpoint, TlsError};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::otlp::{ExportResponse, RpcStatus};
 
-/// Timeout of one request.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Initial retry backoff. It doubles with each attempt.
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(30);
@@ -77,8 +76,7 @@ impl Collector {
         config: &TelemetryConfig,
         network: Arc<dyn Network>,
     ) -> Result<Self, TlsError> {
-        let url = format!("{}/v1/{path}", config.endpoint);
-        let endpoint = Endpoint::open(("otlp.endpoint", &url), network, &config.tls, REQUEST_TIMEOUT)?;
+        let endpoint = resources::otlp_endpoint(config, path, network)?;
         let built_in = [("Content-Type", "application/x-protobuf"), ("User-Agent", "kastle")];
         let built_in = built_in.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
         let configured = config.headers.iter().map(|(name, value)| (name.clone(), value.reveal().to_owned()));

@@ -1,7 +1,6 @@
 //! Builds a node's listeners and component settings from its configuration.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,11 +13,12 @@ use controller::batches::BatchSize;
 use controller::{ControllerSettings, DelegationSettings};
 use model::{ClusterId, Uuid};
 use net::Network;
+use node_setup::resources::{self, ListenerResources};
 use quorum::{Endpoint, MetadataRetention, QuorumTuning, Voter, Voters};
 use wire::api::ListenerKind;
 
 use crate::node::StartError;
-use crate::server::{BoundListener, ListenerSecurity, SaslSettings, ServerLimits, Tokens};
+use crate::server::{BoundListener, ListenerSecurity, SaslSettings, ServerLimits};
 
 /// The minimum number of batches retained behind a snapshot, so that a briefly unavailable voter does not
 /// need the snapshot.
@@ -61,7 +61,10 @@ pub(super) async fn open(
     network: &Arc<dyn Network>,
     listener: &Listener,
 ) -> Result<BoundListener, StartError> {
-    let security = listener_security(config, network, listener)?;
+    let ListenerResources { tls, sasl, tokens, kerberos } =
+        resources::open_listener(config, network, listener)?;
+    let sasl = sasl.map(|sasl| Arc::new(SaslSettings::new(sasl)));
+    let security = ListenerSecurity { tls: tls.map(Arc::new), sasl, tokens, kerberos };
     if let Some(tokens) = &security.tokens {
         tokens.first_fetch().await;
     }
@@ -69,81 +72,8 @@ pub(super) async fn open(
     let spec = ListenerSpec { name: listener.name.clone(), kind, address: address.clone() };
     match BoundListener::bind(network.as_ref(), spec, security).await {
         Ok(bound) => Ok(bound),
-        Err(source) => Err(bind_error(network.as_ref(), listener, address, source).await),
+        Err(source) => Err(resources::bind_error(network.as_ref(), listener, address, source).await.into()),
     }
-}
-
-/// Builds a listener's TLS and SASL components.
-pub(super) fn listener_security(
-    config: &NodeConfig,
-    network: &Arc<dyn Network>,
-    listener: &Listener,
-) -> Result<ListenerSecurity, StartError> {
-    let config::ListenerSecurity { tls, sasl } =
-        config.security.listeners.get(&listener.name).cloned().unwrap_or_default();
-    assert_eq!(
-        sasl.is_some(),
-        listener.protocol.has_sasl(),
-        "the SASL settings must match the security protocol"
-    );
-    assert_eq!(
-        tls.is_some(),
-        listener.protocol.has_tls(),
-        "the TLS settings must match the security protocol"
-    );
-    let tls_error = |source| StartError::Tls { listener: listener.name.clone(), source };
-    let tls = tls.as_ref().map(tls::Server::open).transpose().map_err(tls_error)?;
-    let tokens = sasl.as_ref().and_then(|sasl| sasl.tokens.as_ref());
-    let tokens = tokens.map(|tokens| Tokens::open(tokens, network)).transpose().map_err(tls_error)?;
-    let kerberos = sasl.as_ref().and_then(|sasl| sasl.kerberos.as_ref());
-    let kerberos = kerberos.map(kerberos::Acceptor::open).transpose();
-    let kerberos =
-        kerberos.map_err(|source| StartError::Kerberos { listener: listener.name.clone(), source })?;
-    let sasl = sasl.map(|sasl| Arc::new(SaslSettings::new(sasl)));
-    Ok(ListenerSecurity { tls: tls.map(Arc::new), sasl, tokens, kerberos })
-}
-
-/// Builds the network for connections to other nodes.
-pub(super) fn connector(
-    network: &Arc<dyn Network>,
-    security: &config::ClientSecurity,
-) -> Result<tls::SecuredNetwork, StartError> {
-    tls::secure_network(network.clone(), security).map_err(|source| match source {
-        tls::TlsError::Kerberos(source) => StartError::OutgoingKerberos(source),
-        source => StartError::OutgoingTls { source },
-    })
-}
-
-/// Explains why a listener's address cannot be bound.
-pub async fn bind_error(
-    network: &dyn Network,
-    listener: &Listener,
-    address: String,
-    source: io::Error,
-) -> StartError {
-    let advice = match source.kind() {
-        io::ErrorKind::AddrInUse if !has_other_listener(network, listener).await => {
-            "no process listens there, but an outgoing connection uses this port or did within the last \
-             minute; retry in a minute, or choose a port outside net.ipv4.ip_local_port_range"
-        }
-        io::ErrorKind::AddrInUse => {
-            "another process listens there: stop it, or choose another port in listeners"
-        }
-        io::ErrorKind::AddrNotAvailable => {
-            "this machine has no such address: use a local address in listeners, and the external one in \
-             advertised.listeners"
-        }
-        io::ErrorKind::PermissionDenied => "ports below 1024 require privileges: choose a higher one",
-        _ => "check listeners",
-    };
-    StartError::Bind { listener: listener.name.clone(), address, source, advice }
-}
-
-/// Whether another process listens on this listener's address.
-async fn has_other_listener(network: &dyn Network, listener: &Listener) -> bool {
-    let host = if listener.host.is_empty() { "localhost" } else { &listener.host };
-    let error_kind = network.connect(host, listener.port).await.err().map(|error| error.kind());
-    error_kind != Some(io::ErrorKind::ConnectionRefused)
 }
 
 /// Returns the advertised endpoints, with port 0 replaced by the bound port.

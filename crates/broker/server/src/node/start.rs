@@ -25,6 +25,7 @@ use metrics::Counter;
 use model::Offset;
 use net::task::Tasks;
 use net::{ConnectOptions, Faults, Network};
+use node_setup::resources;
 use quorum::{Observer, QuorumStatus};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -101,7 +102,7 @@ pub(super) async fn start(options: NodeOptions, cancel: CancellationToken) -> Re
     }
     let bound = setup::bind(&config, &options.network).await?;
     let addresses = bound.iter().map(|bound| (bound.spec.name.clone(), bound.local_addr)).collect();
-    let connector = |security: &ClientSecurity| setup::connector(&options.network, security);
+    let connector = |security: &ClientSecurity| resources::connector(&options.network, security);
     let to_controllers = connector(&config.security.to_controllers)?;
     let to_brokers = match connector(&config.security.to_brokers) {
         // A dedicated controller works without connections to brokers, and may lack the files of a shared config.

@@ -9,11 +9,11 @@ use auth::token::{Token, TokenError};
 use kerberos::Acceptor;
 use model::{Mechanism, Timestamp};
 use net::Blocking;
+use tls::TokenValidator;
 
 use crate::context::NodeContext;
 use crate::server::SaslSettings;
 use crate::server::token_credentials::TokenCredentials;
-use crate::server::tokens::Tokens;
 
 /// The length of a nonce, and of the secret behind the fake credentials of unknown users.
 const RANDOM_BYTES: usize = 24;
@@ -44,7 +44,7 @@ pub(super) struct ListenerUsers {
     /// Holds the PLAIN users.
     settings: Arc<SaslSettings>,
     /// The token validator, if OAUTHBEARER is enabled.
-    pub(super) tokens: Option<Tokens>,
+    pub(super) tokens: Option<TokenValidator>,
     /// The Kerberos acceptor, if GSSAPI is enabled.
     kerberos: Option<Acceptor>,
     context: Arc<NodeContext>,
@@ -57,7 +57,7 @@ pub(super) struct ListenerUsers {
 impl ListenerUsers {
     pub(super) fn new(
         settings: Arc<SaslSettings>,
-        tokens: Option<Tokens>,
+        tokens: Option<TokenValidator>,
         kerberos: Option<Acceptor>,
         context: Arc<NodeContext>,
     ) -> Self {

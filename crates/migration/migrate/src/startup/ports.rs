@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 
 use config::NodeConfig;
 use net::{Listener, Network, TcpNetwork};
-use observability::ListenError;
+use node_setup::resources::{ListenError, bind_error};
 
 use super::{KafkaState, refusal};
 use crate::{Finding, KafkaNode};
@@ -41,7 +41,7 @@ impl PortCheck {
                     "give Kastle the privilege that Kafka has, such as CAP_NET_BIND_SERVICE",
                 )),
                 Err(error) => {
-                    let error = server::bind_error(&TcpNetwork, listener, listener.address(), error).await;
+                    let error = bind_error(&TcpNetwork, listener, listener.address(), error).await;
                     findings.push(refusal(id, error, ""));
                 }
             }

@@ -18,6 +18,7 @@ use locks::watch;
 use log::dirs::DirGuard;
 use model::recovery::is_metadata_gap;
 use model::{BrokerEpoch, DirectoryId, Offset};
+use node_setup::resources::ResourceError;
 use registry_runtime::{RegistryOptions, SchemaRegistry};
 use remote_storage::RemoteStorage;
 use tokio::task::JoinHandle;
@@ -231,7 +232,7 @@ impl NodeStartup {
             return Ok(options.store.clone());
         }
         let opened = remote_storage::open(&remote.location, options.disk.clone(), options.blocking.clone());
-        opened.map(Some).map_err(|source| StartError::RemoteStorage { source })
+        opened.map(Some).map_err(|source| ResourceError::RemoteStorage { source }.into())
     }
 
     /// Creates the transaction coordinator, with its connections to other brokers.

@@ -18,9 +18,10 @@ use config::{TokenConfig, TokenLocation};
 use locks::{Mutex, MutexGuard, watch};
 use model::Timestamp;
 use net::{LogLimiter, Network};
-use tls::{Endpoint, TlsError};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
+
+use crate::{Endpoint, TlsError};
 
 /// The timeout of one fetch. An authentication may wait for it.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -34,7 +35,7 @@ const MISSING_KEYS_MAX: usize = 256;
 const KEY_ID_BYTES_MAX: usize = 1_000;
 
 /// The token validator of one listener. Dropping it stops the background refresh.
-pub struct Tokens {
+pub struct TokenValidator {
     rules: TokenRules,
     cache: Arc<KeyCache>,
     /// Becomes true when the first fetch has succeeded or failed.
@@ -71,7 +72,7 @@ struct State {
     failures: LogLimiter,
 }
 
-impl Tokens {
+impl TokenValidator {
     /// Creates the validator, and starts to fetch keys over `network`.
     pub fn open(config: &TokenConfig, network: &Arc<dyn Network>) -> Result<Self, TlsError> {
         let (source, refresh, backoff_max) = match &config.keys {
@@ -102,7 +103,7 @@ impl Tokens {
     }
 
     /// Validates a token with the cached keys. Call [`Self::prepare`] first.
-    pub(super) fn validate(&self, token: &str, now: Timestamp) -> Result<Token, TokenError> {
+    pub fn validate(&self, token: &str, now: Timestamp) -> Result<Token, TokenError> {
         let keys = self.cache.state().keys.clone().ok_or(TokenError::NoKeys)?;
         self.rules.validate(token, &keys, now).map_err(|error| match missing_key_id(&keys, token) {
             Some(id) if !self.cache.state().is_confirmed_missing(&id) => TokenError::NoKeys,
@@ -111,7 +112,7 @@ impl Tokens {
     }
 
     /// Fetches the keys if the token needs one that is not cached, unless that would exceed the rate limit.
-    pub(super) async fn prepare(&self, token: &str) {
+    pub async fn prepare(&self, token: &str) {
         let keys = self.cache.state().keys.clone();
         if let Some(keys) = keys {
             let Some(id) = missing_key_id(&keys, token) else { return };
