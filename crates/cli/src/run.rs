@@ -157,7 +157,7 @@ impl Launcher {
         }
         let registry_url = registry.as_ref().map(HttpAcceptor::url);
         if let Some(listener) = registry {
-            let (application, broker) = (console::open_registry(&node, &listener), node.clone());
+            let (application, broker) = (registry_listener::open(&node, &listener), node.clone());
             let server = async move {
                 // Until then, the broker has outdated users and ACLs.
                 if broker.ready().await.is_ok() {

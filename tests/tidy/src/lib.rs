@@ -60,6 +60,7 @@ pub const MAP: &[(&str, Kind)] = &[
     ("mirror-runtime", Kind::Shell),
     ("server", Kind::Shell),
     ("observability", Kind::Shell),
+    ("registry-listener", Kind::Shell),
     ("console", Kind::Shell),
     ("migrate", Kind::Shell),
     ("tools", Kind::Shell),

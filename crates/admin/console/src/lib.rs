@@ -16,14 +16,11 @@ mod login;
 mod origin;
 mod paging;
 mod policy;
-mod registry_listener;
 mod schema_cache;
 mod schema_registry;
 mod service;
-mod sessions;
 mod state;
 mod statistics;
 mod sync;
 
-pub use registry_listener::open_registry;
 pub use service::open;

@@ -56,5 +56,6 @@ pub use inspect::{
 pub use node::{Node, NodeFailure, NodeOptions, StartError};
 pub use server::RequestInspection;
 pub use user_access::{
-    Credentials, Identity, LoginError, LoginMethods, LoginPolicy, UserAccess, UserConnectError,
+    Credentials, HttpAuthError, HttpAuthenticator, Identity, LoginCache, LoginError, LoginMethods,
+    LoginPolicy, SecretHash, UserAccess, UserConnectError,
 };

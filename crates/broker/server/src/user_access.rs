@@ -12,9 +12,11 @@
 //! authentication.
 
 mod connect;
+mod http;
 mod login;
 mod peers;
 mod policy;
+mod sessions;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -28,8 +30,10 @@ use crate::node::Node;
 use crate::server::{Authenticators, SaslVerifier};
 use crate::user_access::policy::RemoteListeners;
 pub use connect::UserConnectError;
+pub use http::{HttpAuthError, HttpAuthenticator, LoginCache};
 pub use login::{Credentials, Identity, LoginError};
 pub use policy::{LoginMethods, LoginPolicy};
+pub use sessions::SecretHash;
 
 /// Authenticates users with the cluster's credentials, and opens connections that act as them.
 pub struct UserAccess {

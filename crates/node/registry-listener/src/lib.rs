@@ -5,18 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::Principal;
-use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN, USER_AGENT, WWW_AUTHENTICATE};
-use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::{Body, Bytes, Incoming};
+use hyper::http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN, USER_AGENT, WWW_AUTHENTICATE};
+use hyper::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use observability::{HttpAcceptor, HttpApplication, HttpBody, HttpPeer};
 use registry::RegistryErrorCode::{BadRequest, Denied, Storage, Unauthenticated};
 use registry::{ClientFields, HttpResponse, RegistryError};
-use server::{Credentials, Node, RestCall};
+use server::{HttpAuthError, HttpAuthenticator, Node, RestCall};
 use tokio::sync::Semaphore;
-
-use crate::error::ApiError;
-use crate::login::Logins;
 
 /// A larger body, or one of unknown size, needs one of [`LARGE_BODIES_MAX`] permits. That bounds the memory.
 const SMALL_BODY_BYTES: u64 = 128 << 10;
@@ -26,12 +23,12 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 struct RegistryService {
     node: Arc<Node>,
-    logins: Logins,
+    authenticator: HttpAuthenticator,
     large_bodies: Semaphore,
 }
 
 /// Returns the application for the registry's listener of `node`.
-pub fn open_registry(node: &Arc<Node>, listener: &HttpAcceptor) -> Box<dyn HttpApplication> {
+pub fn open(node: &Arc<Node>, listener: &HttpAcceptor) -> Box<dyn HttpApplication> {
     tracing::info!("schema registry: {}", listener.url());
     if node.config().requires_authentication()
         && listener.tls().is_none()
@@ -42,9 +39,12 @@ pub fn open_registry(node: &Arc<Node>, listener: &HttpAcceptor) -> Box<dyn HttpA
             listener.address()
         );
     }
-    // The registry has no sessions.
-    let logins = Logins::new(Arc::new(node.registry_user_access()), "", Duration::ZERO);
-    Box::new(RegistryService { node: node.clone(), logins, large_bodies: Semaphore::new(LARGE_BODIES_MAX) })
+    let authenticator = HttpAuthenticator::new(Arc::new(node.registry_user_access()));
+    Box::new(RegistryService {
+        node: node.clone(),
+        authenticator,
+        large_bodies: Semaphore::new(LARGE_BODIES_MAX),
+    })
 }
 
 impl HttpApplication for RegistryService {
@@ -112,34 +112,28 @@ impl RegistryService {
 
     /// A header takes precedence over a client certificate, which may belong to a proxy.
     async fn authenticate(&self, headers: &HeaderMap, peer: HttpPeer) -> Result<Principal, RegistryError> {
-        let convert = |error: ApiError| match error.status.is_server_error() {
-            true => Storage.error(error.message),
-            false => Unauthenticated.error(error.message),
-        };
-        let Some(methods) = self.logins.required_methods().await.map_err(convert)? else {
+        let Some(methods) = self.authenticator.required_methods().await.map_err(authentication_error)? else {
             return Ok(Principal::default());
         };
-        let identity =
-            match peer.certificates.filter(|_| methods.certificate && !headers.contains_key(AUTHORIZATION)) {
-                Some(chain) => {
-                    let fingerprint = chain.leaf().to_vec();
-                    Some(
-                        self.logins
-                            .verify_cached(&fingerprint, || Ok(Credentials::Certificate(chain)), peer.address)
-                            .await,
-                    )
-                }
-                None => self
-                    .logins
-                    .authenticate(headers, peer.address)
-                    .await
-                    .transpose()
-                    .map(|it| it.map(|it| it.identity)),
-            };
-        let missing = || {
-            Unauthenticated
-                .error("the cluster requires authentication: send the credentials of one of its users")
+        let identity = match (headers.get(AUTHORIZATION), peer.certificates) {
+            (Some(header), _) => self.authenticator.verify_header(header.as_bytes(), peer.address).await,
+            (None, Some(chain)) if methods.certificate => {
+                self.authenticator.verify_certificate(chain, peer.address).await
+            }
+            (None, _) => {
+                let message = "the cluster requires authentication: send the credentials of one of its users";
+                return Err(Unauthenticated.error(message));
+            }
         };
-        Ok(identity.ok_or_else(missing)?.map_err(convert)?.principal().clone())
+        Ok(identity.map_err(authentication_error)?.principal().clone())
+    }
+}
+
+fn authentication_error(error: HttpAuthError) -> RegistryError {
+    match error {
+        HttpAuthError::Unavailable(_) | HttpAuthError::Internal(_) => Storage.error(error),
+        HttpAuthError::InvalidHeader | HttpAuthError::Rejected(_) | HttpAuthError::TooManyFailures { .. } => {
+            Unauthenticated.error(error)
+        }
     }
 }

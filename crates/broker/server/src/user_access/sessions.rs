@@ -19,10 +19,11 @@ const FAILURE_ENTRIES_MAX: usize = 4096;
 
 /// The SHA-256 hash of a secret. The time of a lookup by hash reveals nothing about the secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct SecretHash([u8; 32]);
+pub struct SecretHash([u8; 32]);
 
 impl SecretHash {
-    pub(crate) fn of(secret: &[u8]) -> Self {
+    /// Hashes a secret.
+    pub fn of(secret: &[u8]) -> Self {
         Self(Sha256::digest(secret).into())
     }
 }
