@@ -7,7 +7,9 @@ use std::time::Duration;
 use model::{ErrorCode, TopicPartition};
 use tokio::time::Instant;
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use wire::messages::{BrokerId, ListOffsetsRequest, ListOffsetsResponse, MetadataResponse, WireUuid};
+use wire::messages::{
+    BrokerId, DEBUGGING_REPLICA_ID, ListOffsetsRequest, ListOffsetsResponse, MetadataResponse, WireUuid,
+};
 
 use crate::batch::{per_broker, request_topics};
 use crate::{ClusterClient, Destination, Error, RETRY_BACKOFF, RETRY_TIMEOUT, Resource, Result};
@@ -18,9 +20,8 @@ pub const LATEST: i64 = -1;
 /// The timestamps of tiered storage: the local log start offset, and the offset of the last uploaded record.
 pub const LOCAL_START: i64 = -4;
 pub const LAST_UPLOADED: i64 = -5;
-/// Kafka's replica IDs for a client, and for one that may see the log end offset.
+/// Kafka's replica ID for a client.
 pub(crate) const CONSUMER: BrokerId = BrokerId(-1);
-const DEBUGGER: BrokerId = BrokerId(-2);
 
 /// Offsets by partition.
 pub type Offsets = BTreeMap<NamedPartition, i64>;
@@ -137,7 +138,8 @@ pub async fn list(
 
 /// Returns the leaders' log end offsets, which include the records above the high watermarks.
 pub async fn log_ends(cluster: &mut ClusterClient, partitions: BTreeSet<NamedPartition>) -> Result<Offsets> {
-    let (found, failure) = list_within(cluster, partitions, (LATEST, false, DEBUGGER), RETRY_TIMEOUT).await?;
+    let (found, failure) =
+        list_within(cluster, partitions, (LATEST, false, DEBUGGING_REPLICA_ID), RETRY_TIMEOUT).await?;
     failure.map_or(Ok(found), Err)
 }
 

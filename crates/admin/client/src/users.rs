@@ -2,7 +2,7 @@
 //!
 //! A user may appear only once in a request, so each mechanism needs its own.
 
-use auth::sasl::Scram;
+use auth::sasl::{SALT_BYTES, Scram};
 use model::ErrorCode;
 use wire::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -14,8 +14,6 @@ use crate::batch::{Outcomes, batches};
 use crate::cluster_client::{ClusterClient, Destination};
 use crate::error::{Error, Resource, Result};
 use crate::retry::PropagationWait;
-
-const SALT_BYTES: usize = 24;
 
 /// A user with the mechanism and iteration count of each credential.
 pub type User = DescribeUserScramCredentialsResult;

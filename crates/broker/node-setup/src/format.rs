@@ -12,7 +12,7 @@
 
 use std::path::{Path, PathBuf};
 
-use auth::sasl::{ITERATIONS_MIN, Scram};
+use auth::sasl::{ITERATIONS_MIN, SALT_BYTES, Scram};
 use config::NodeConfig;
 use disk::{Disk, write_atomically};
 use log::dirs::identity::{META_PROPERTIES, MetaProperties};
@@ -26,8 +26,6 @@ use crate::features::InitialFeatures;
 
 /// The directory of the metadata log.
 const METADATA_LOG: &str = "__cluster_metadata-0";
-/// The length of a generated SCRAM salt.
-pub const SALT_BYTES: usize = 24;
 
 /// The initial voters to write to the metadata directory.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,10 +12,7 @@ use record_schemas::metadata::DelegationTokenRecord;
 use subtle::ConstantTimeEq;
 
 use crate::principal::Principal;
-use crate::sasl::{Credential, ITERATIONS_MIN, Scram};
-
-/// The length of a salt.
-const SALT_BYTES: usize = 24;
+use crate::sasl::{Credential, ITERATIONS_MIN, SALT_BYTES, Scram};
 
 /// The secret that all nodes of a cluster share.
 #[derive(Clone)]

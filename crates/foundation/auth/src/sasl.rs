@@ -17,7 +17,7 @@ mod server;
 pub use bearer::extract_token;
 pub use client::Client;
 pub use context::{AcceptorContext, SecurityContext, Ticket, TicketError};
-pub use credential::{Credential, ITERATIONS_MAX, ITERATIONS_MIN, Scram};
+pub use credential::{Credential, ITERATIONS_MAX, ITERATIONS_MIN, SALT_BYTES, Scram};
 pub use exchange::{
     ClientCredentials, ClientError, CredentialStore, DelegationCredential, SaslError, SaslStep,
 };

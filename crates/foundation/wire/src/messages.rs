@@ -18,6 +18,9 @@ pub use self::types::*;
 /// The UUID type of message fields.
 pub type WireUuid = uuid::Uuid;
 
+/// Kafka's replica ID for debugging. In ListOffsets, it makes any replica report its log end offset.
+pub const DEBUGGING_REPLICA_ID: BrokerId = BrokerId(-2);
+
 /// Converts an ID to the type of message fields.
 pub const fn to_wire_uuid(id: model::Uuid) -> WireUuid {
     WireUuid::from_bytes(*id.as_bytes())

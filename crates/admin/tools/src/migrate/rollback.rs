@@ -8,7 +8,7 @@ use ::zookeeper::{
 use clap::Args;
 use disk::RealDisk;
 use migrate::ownership;
-use migrate::running::location::{ZooKeeperLocation, block_on};
+use migrate::running::location::{ZooKeeperLocation, on_ensemble};
 use migrate::{KafkaRelease, Rollback, RollbackExport, RollbackOptions, RollbackPlan};
 use model::NodeId;
 use serde_json::json;
@@ -148,7 +148,7 @@ fn return_to_zookeeper(
     let (connect, options) = (location.connect.as_str(), &location.options);
     if plan.writes.is_some() && !is_fenced(&tree) {
         // Kafka must not start on partially written metadata.
-        block_on(fence(connect, options))?;
+        on_ensemble(fence(connect, options))?;
         tree = location.read()?;
         *plan = planner.plan(&rollback, Some(&tree))?;
         if plan.blockers() > 0 {
@@ -157,27 +157,27 @@ fn return_to_zookeeper(
         }
     }
     if let Some(writes) = &plan.writes {
-        block_on(write_back(connect, options, &tree, writes))?;
+        on_ensemble(write_back(connect, options, &tree, writes))?;
         print_note(format_args!("ZooKeeper: updated {} znodes", writes.len()));
         tree = location.read()?;
     }
     // If Kastle never ran, the metadata was not written back, but the logs have topic IDs all the same.
     let id_writes = migrate::topic_id_writes(&RealDisk, &planner.files, &tree).map_err(rollback_error)?;
     if !id_writes.is_empty() {
-        block_on(write_back(connect, options, &tree, &id_writes))?;
+        on_ensemble(write_back(connect, options, &tree, &id_writes))?;
         print_note(format_args!("ZooKeeper: added the topic ID to {} znodes", id_writes.len()));
         tree = location.read()?;
     }
     let local = planner.local.nodes();
     if let Some(new) = &plan.progress {
         let has_others = new.pending.iter().any(|id| !local.contains(id));
-        block_on(update_rollback_progress(connect, options, |stored| {
+        on_ensemble(update_rollback_progress(connect, options, |stored| {
             has_others.then(|| new.clone().after(stored))
         }))?;
     }
     rollback.begin(&RealDisk).map_err(rollback_error)?;
     let is_current = plan.progress.is_some() || RollbackProgress::of_tree(&tree).is_some();
-    let progress = block_on(update_rollback_progress(connect, options, |stored| {
+    let progress = on_ensemble(update_rollback_progress(connect, options, |stored| {
         let mut progress = stored.filter(|_| is_current)?;
         progress.pending.retain(|id| !local.contains(id));
         Some(progress).filter(|progress| !progress.pending.is_empty())
@@ -185,7 +185,7 @@ fn return_to_zookeeper(
     if progress.as_ref().is_some_and(|progress| !progress.is_final()) {
         print_note("ZooKeeper: stays fenced until a majority of the controllers has been rolled back");
     } else if is_fenced(&tree) {
-        block_on(unfence(connect, options))?;
+        on_ensemble(unfence(connect, options))?;
         print_note("ZooKeeper: removed the fence, so Kafka's brokers can elect a controller again");
     }
     let topic_id = |name: &str| tree.stored_topic_id(name);

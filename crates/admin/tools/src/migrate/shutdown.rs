@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use ::zookeeper::{FenceError, check_fence};
 use disk::RealDisk;
 use log::dirs::identity::{self, IdentityError, LOCK};
-use migrate::running::location::block_on;
+use migrate::running::location::on_ensemble;
 use migrate::{KafkaNode, LiveStage};
 use rustix::process::{FlockType, Pid, fcntl_getlk};
 
@@ -117,5 +117,5 @@ fn has_local_session(cluster: &ClusterArguments) -> bool {
             checked => checked.map(|()| false),
         }
     };
-    location.files.is_none() && block_on(is_registered).unwrap_or(false)
+    location.files.is_none() && on_ensemble(is_registered).unwrap_or(false)
 }

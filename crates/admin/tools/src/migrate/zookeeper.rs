@@ -2,7 +2,7 @@
 
 use ::zookeeper::{FenceOutcome, ZnodeTree, check_fence, fence, unfence};
 use migrate::ZooKeeperSource;
-use migrate::running::location::{ZooKeeperLocation, block_on};
+use migrate::running::location::{ZooKeeperLocation, on_ensemble};
 use net::{Clock, SystemClock};
 use serde_json::json;
 
@@ -25,7 +25,7 @@ pub fn check_before_migration(location: &ZooKeeperLocation) -> CommandResult {
     if location.files.is_some() {
         return Ok(());
     }
-    block_on(check_fence(&location.connect, &location.options))
+    on_ensemble(check_fence(&location.connect, &location.options))
         .map_err(|error| Failure::from(error).with_hint("Nothing was changed."))
 }
 
@@ -38,7 +38,7 @@ pub fn fence_after_migration(location: &ZooKeeperLocation) -> CommandResult {
         );
         return Ok(());
     }
-    if block_on(fence(&location.connect, &location.options))? == FenceOutcome::Changed {
+    if on_ensemble(fence(&location.connect, &location.options))? == FenceOutcome::Changed {
         print_note(
             "ZooKeeper: fenced, so Kafka's brokers cannot elect a controller; `kastle migrate rollback` \
              removes the fence",
@@ -62,13 +62,13 @@ pub fn set_fence(arguments: &FenceArguments) -> CommandResult {
         if arguments.undo {
             location.read()?;
         } else {
-            block_on(check_fence(connect, options))?;
+            on_ensemble(check_fence(connect, options))?;
         }
         false
     } else if arguments.undo {
-        block_on(unfence(connect, options))? == FenceOutcome::Changed
+        on_ensemble(unfence(connect, options))? == FenceOutcome::Changed
     } else {
-        block_on(fence(connect, options))? == FenceOutcome::Changed
+        on_ensemble(fence(connect, options))? == FenceOutcome::Changed
     };
     if arguments.cluster.nodes.json {
         return output::json(&json!({

@@ -9,12 +9,11 @@
 
 use std::collections::BTreeMap;
 
-use auth::sasl::{ITERATIONS_MAX, ITERATIONS_MIN, Scram};
+use auth::sasl::{ITERATIONS_MAX, ITERATIONS_MIN, SALT_BYTES, Scram};
 use base64::Engine;
 use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use model::Mechanism;
-use node_setup::format::SALT_BYTES;
 use record_schemas::metadata::UserScramCredentialRecord;
 
 /// Base64 with optional padding, as Java decodes it.

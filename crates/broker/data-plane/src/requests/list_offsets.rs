@@ -11,7 +11,7 @@ use metadata::Image;
 use model::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp};
 use wire::messages::list_offsets_request::ListOffsetsPartition;
 use wire::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
-use wire::messages::{ListOffsetsRequest, ListOffsetsResponse, StrBytes};
+use wire::messages::{DEBUGGING_REPLICA_ID, ListOffsetsRequest, ListOffsetsResponse, StrBytes};
 
 use crate::partitions::partition::{Partition, PartitionError, PartitionKey, PartitionState};
 use crate::partitions::plane::PlaneState;
@@ -27,10 +27,6 @@ const FIRST_TO_BE_TIERED: i64 = -6;
 const NOT_AVAILABLE_FROM: i16 = 5;
 /// The first version with leader epochs in the response.
 const EPOCHS_FROM: i16 = 4;
-
-/// Kafka's replica ID for debugging, with which any replica reports its log end. The controller compares these in an
-/// unclean election.
-const DEBUGGING_REPLICA_ID: i32 = -2;
 
 /// The `read_committed` isolation level.
 const READ_COMMITTED: i8 = 1;
@@ -106,7 +102,7 @@ fn list(
         (None, READ_COMMITTED) => Isolation::LastStable,
         (None, _) => Isolation::HighWatermark,
     };
-    let is_debugging = request.replica_id.0 == DEBUGGING_REPLICA_ID;
+    let is_debugging = request.replica_id == DEBUGGING_REPLICA_ID;
     let is_node = is_debugging && ctx.authorize_silently(Operation::ClusterAction, Resource::CLUSTER);
     let mut occurrences: BTreeMap<(StrBytes, i32), u32> = BTreeMap::new();
     for topic in &request.topics {

@@ -20,6 +20,8 @@ pub enum Scram {
 pub const ITERATIONS_MIN: i32 = 4_096;
 /// Kafka's maximum iteration count. More iterations make authentication too slow for clients.
 pub const ITERATIONS_MAX: i32 = 16_384;
+/// The length of a generated salt.
+pub const SALT_BYTES: usize = 24;
 
 /// The credential that a server stores for a user.
 #[derive(Clone, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use model::{ErrorCode, LeaderEpoch, Offset, TopicName};
 use net::Dialer;
 use tokio::time::{Instant, sleep, timeout_at};
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use wire::messages::{BrokerId, ListOffsetsRequest, ListOffsetsResponse, ResponseKind, topic};
+use wire::messages::{DEBUGGING_REPLICA_ID, ListOffsetsRequest, ListOffsetsResponse, ResponseKind, topic};
 
 use super::Reports;
 
@@ -23,7 +23,6 @@ const BACKOFF_MIN: Duration = Duration::from_millis(10);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// The first version of ListOffsets with leader epochs.
 const VERSION: i16 = 4;
-const DEBUGGING_REPLICA_ID: i32 = -2;
 const LATEST_TIMESTAMP: i64 = -1;
 
 /// Returns a result for each of `queries`, which are sorted by topic. `dialer` is `None` if the broker has no address.
@@ -71,9 +70,8 @@ async fn send(dialer: &Dialer, queries: &[(TopicName, LogQuery)]) -> Result<List
         let partitions = queries.iter().map(partition).collect();
         ListOffsetsTopic::default().with_name(topic(queries[0].0.as_str())).with_partitions(partitions)
     });
-    let request = ListOffsetsRequest::default()
-        .with_replica_id(BrokerId(DEBUGGING_REPLICA_ID))
-        .with_topics(topics.collect());
+    let request =
+        ListOffsetsRequest::default().with_replica_id(DEBUGGING_REPLICA_ID).with_topics(topics.collect());
     let connection = dialer.connection().await.map_err(|error| error.to_string())?;
     match connection.send(VERSION, request, TIMEOUT).await.map_err(|error| error.to_string())? {
         ResponseKind::ListOffsets(response) => Ok(response),

@@ -22,7 +22,7 @@ impl ZooKeeperLocation {
     /// Reads the cluster's current znodes.
     pub fn read(&self) -> StepResult<ZnodeTree> {
         let Some(path) = &self.files else {
-            return block_on(read_ensemble(&self.connect, &self.options));
+            return on_ensemble(read_ensemble(&self.connect, &self.options));
         };
         if is_export(path).map_err(|error| migration_error(format!("{}: {error}", path.display())))? {
             let file = File::open(path).map_err(migration_error)?;
@@ -46,11 +46,10 @@ fn is_export(path: &Path) -> std::io::Result<bool> {
 }
 
 /// Runs a ZooKeeper operation to completion.
-pub fn block_on<T, E: Into<FenceError>>(operation: impl Future<Output = Result<T, E>>) -> StepResult<T> {
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(migration_error)?;
-    runtime.block_on(operation).map_err(|error| match error.into() {
+pub fn on_ensemble<T, E: Into<FenceError>>(operation: impl Future<Output = Result<T, E>>) -> StepResult<T> {
+    let describe = |error: E| match error.into() {
         FenceError::Ensemble(cause) => StepError::ZooKeeperUnreachable(cause.to_string()),
         cause => migration_error(cause),
-    })
+    };
+    super::block_on(async { operation.await.map_err(describe) })
 }

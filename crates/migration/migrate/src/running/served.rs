@@ -12,7 +12,7 @@ use node_setup::config_file;
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use wire::messages::{BrokerId, ListOffsetsRequest, topic};
 
-use super::znodes::block_on;
+use super::block_on;
 use crate::step_error::StepResult;
 use crate::{Finding, VerifyReport};
 

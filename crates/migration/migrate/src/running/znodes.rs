@@ -8,22 +8,13 @@ use zk_mode::paths::{CLUSTER_ID, KASTLE, PLAN, SWITCH};
 use zk_mode::{Plan, Switch, SwitchState};
 use zookeeper::{CreateMode, EnsembleError, MultiError, ZkClient, ZkError, ZkOp, ZnodeTree};
 
+use super::block_on;
 use super::location::ZooKeeperLocation;
 use crate::live::zookeeper::KastleZnodes;
 use crate::step_error::{StepError, StepResult, migration_error};
 
 /// The parent of one znode per joined broker. It exists exactly as long as the plan.
 const NODES: &str = "/kastle/nodes";
-
-/// Runs `work` to completion.
-pub fn block_on<T, E: From<StepError>>(work: impl Future<Output = Result<T, E>>) -> Result<T, E> {
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(migration_error)?;
-    let result = runtime.block_on(Box::pin(work));
-    // A name lookup that hangs must not delay the command.
-    runtime.shutdown_background();
-    result
-}
 
 /// Runs `work` in a new session.
 pub fn with_session<T, E: From<StepError>>(

@@ -8,7 +8,7 @@ use migrate::live::Software;
 use migrate::live::zookeeper::{ZooKeeperCluster, remove_zookeeper_keys};
 use migrate::ownership;
 use migrate::running::location::ZooKeeperLocation;
-use migrate::running::{brokers, znodes};
+use migrate::running::{block_on, brokers, znodes};
 use migrate::{Finding, KafkaRelease, MigrationStage, ReturningNode};
 use model::NodeId;
 use serde_json::json;
@@ -176,7 +176,7 @@ pub fn finalize(arguments: &FinalizeArguments) -> CommandResult {
     }
     machine.check_writable()?;
     let mut client = status::quorum_client(&machine, &arguments.connection)?;
-    let brokers = znodes::block_on(brokers::on_quorum(&mut client))?;
+    let brokers = block_on(brokers::on_quorum(&mut client))?;
     let pending: Vec<NodeId> =
         brokers.into_iter().filter(|(_, has_switched)| !has_switched).map(|(id, _)| id).collect();
     if !pending.is_empty() {

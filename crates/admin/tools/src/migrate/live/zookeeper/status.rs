@@ -3,8 +3,7 @@
 use client::{Address, ClusterClient};
 use migrate::live::ClusterStatus;
 use migrate::live::zookeeper::{ZooKeeperCluster, switched_status};
-use migrate::running::brokers;
-use migrate::running::znodes::block_on;
+use migrate::running::{block_on, brokers};
 use node_setup::config_file;
 
 use super::machine::Machine;
