@@ -16,6 +16,7 @@ mod numbers;
 mod partitioning;
 mod private_tags;
 pub mod recovery;
+mod tiered;
 mod time;
 mod trash;
 mod uuid;
@@ -34,6 +35,7 @@ pub use numbers::{
     BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionEpoch, PartitionIndex, ProducerEpoch, ProducerId,
 };
 pub use partitioning::{java_hash, partition_for};
+pub use tiered::{TIERED_KEY, enables_tiering};
 pub use time::{Millis, Timestamp};
 pub use trash::{TRASH_RETENTION_KEY, TrashCause};
 pub use uuid::{DirectoryId, IncarnationId, TopicId, Uuid, UuidError};

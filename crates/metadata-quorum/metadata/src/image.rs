@@ -7,7 +7,7 @@ mod transactions;
 
 use std::sync::Arc;
 
-use model::{NodeId, Offset, PartitionIndex, ProducerId, TopicId, Uuid};
+use model::{NodeId, Offset, PartitionIndex, ProducerId, TIERED_KEY, TopicId, Uuid, enables_tiering};
 use record_schemas::metadata::{
     AccessControlEntryRecord, DelegationTokenRecord, DeletedTopic, MetadataRecord, MetadataVersion, Mirror,
     PRIVATE_RECORDS_FEATURE, TrashPurge, UserScramCredentialRecord,
@@ -22,7 +22,7 @@ use crate::mirrors::MirrorsImage;
 use crate::partition::PartitionRegistration;
 use crate::producer_ids::ProducerIds;
 use crate::quotas::Quotas;
-use crate::resources::{ConfigResource, QuotaEntity};
+use crate::resources::{ConfigResource, QuotaEntity, ResourceKind};
 use crate::security::SecurityImage;
 use crate::topics::{Topic, TopicsImage};
 use crate::transaction::MetadataTransaction;
@@ -303,6 +303,18 @@ impl Image {
     /// Returns every resource that has dynamic configs, with its configs.
     pub fn all_configs(&self) -> impl Iterator<Item = (&ConfigResource, &Configs)> {
         self.configs.resources.iter().map(|(resource, configs)| (resource, configs.as_ref()))
+    }
+
+    /// Whether a topic uses tiered storage.
+    pub fn is_tiered(&self, topic: &str) -> bool {
+        let value = self.configs(&ConfigResource::topic(topic)).and_then(|it| it.get(TIERED_KEY));
+        value.is_some_and(|it| enables_tiering(it))
+    }
+
+    /// Returns the names of the topics that use tiered storage.
+    pub fn tiered_topics(&self) -> impl Iterator<Item = &str> {
+        let topics = self.configs.resources.keys().filter(|it| it.kind == ResourceKind::TOPIC);
+        topics.map(|it| it.name.as_str()).filter(|name| self.is_tiered(name))
     }
 
     /// Returns all client quotas.

@@ -312,4 +312,22 @@ mod tests {
             BTreeSet::new()
         );
     }
+
+    #[test]
+    fn a_tiered_topic_blocks_the_import_in_any_spelling_of_true() {
+        use record_schemas::metadata::ConfigRecord;
+
+        for (value, is_blocked) in [("true", true), ("True", true), (" TRUE ", true), ("false", false)] {
+            let mut import = import(SourceMode::Kraft, 1, &[]);
+            let record = ConfigRecord {
+                resource_type: metadata::ResourceKind::TOPIC.0,
+                resource_name: "t".to_owned(),
+                name: model::TIERED_KEY.to_owned(),
+                value: Some(value.to_owned()),
+            };
+            import.image.replay(import.end, &record.into(), &mut Default::default()).expect("a valid record");
+            let findings = crate::kraft::check_import(&import);
+            assert_eq!(findings.iter().any(|it| it.subject == "topic t"), is_blocked, "{value}");
+        }
+    }
 }

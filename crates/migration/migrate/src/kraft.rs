@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use controller::settings::supported_features;
 use disk::Disk;
-use metadata::{Image, MetadataDelta, ResourceKind};
+use metadata::{Image, MetadataDelta};
 use model::{ClusterId, NodeId};
 use quorum::migration::{QuorumMigrationError, StoppedLog, read_stopped};
 use quorum::{Voter, Voters};
@@ -133,13 +133,9 @@ pub fn check_import(import: &ClusterImport) -> Vec<Finding> {
             "finish that migration or roll it back, then try again",
         ));
     }
-    let tiered = import.image.all_configs().filter(|(resource, configs)| {
-        resource.kind == ResourceKind::TOPIC
-            && configs.iter().any(|(name, value)| name == "remote.storage.enable" && value == "true")
-    });
-    for (resource, _) in tiered {
+    for name in import.image.tiered_topics() {
         findings.push(Finding::blocker(
-            format!("topic {}", resource.name),
+            format!("topic {name}"),
             "it has records in the remote storage of a Kafka plugin, which Kastle cannot read",
             "set remote.storage.enable=false and remote.log.delete.on.disable=true on it, or delete it",
         ));

@@ -245,12 +245,9 @@ impl Syncer {
         let (context, versioned) = (self.context.clone(), self.context.node.published.get());
         partitions.retain(|(topic, _)| {
             let configs = versioned.image.configs(&ConfigResource::topic(topic));
-            let has = |key, word| {
-                configs.and_then(|it| it.get(key)).is_some_and(|it| it.to_ascii_lowercase().contains(word))
-            };
-            !context.options.has_own_retention
-                && !has("cleanup.policy", "compact")
-                && !has("remote.storage.enable", "true")
+            let policy = configs.and_then(|it| it.get("cleanup.policy"));
+            let is_compacted = policy.is_some_and(|it| it.to_ascii_lowercase().contains("compact"));
+            !context.options.has_own_retention && !is_compacted && !versioned.image.is_tiered(topic)
         });
         // In this order, a deletion between the two is no difference.
         let own = context.node.offsets(&versioned.image, &partitions, EARLIEST).await;

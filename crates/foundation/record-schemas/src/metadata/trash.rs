@@ -7,7 +7,7 @@
 //!
 //! A restored or erased topic stays in the image for a while, so that a broker that returns knows what to do with its logs.
 
-use model::Uuid;
+use model::{TIERED_KEY, Uuid, enables_tiering};
 
 use super::{DeletedTopic, MetadataRecord, NoOpRecord, TrashPurge};
 
@@ -31,9 +31,7 @@ impl DeletedTopic {
 
     /// Whether it had `remote.storage.enable=true`.
     pub fn is_tiered(&self) -> bool {
-        self.configs
-            .iter()
-            .any(|it| it.name == "remote.storage.enable" && it.value.trim().eq_ignore_ascii_case("true"))
+        self.configs.iter().any(|it| it.name == TIERED_KEY && enables_tiering(&it.value))
     }
 
     /// Whether it expired or was purged.

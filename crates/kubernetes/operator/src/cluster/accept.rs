@@ -9,7 +9,7 @@ use std::num::NonZeroUsize;
 use client::{Outcomes, configs};
 use config::alter::LOCATION_ID;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use model::{NodeId, TopicName};
+use model::{NodeId, TIERED_KEY, TopicName, enables_tiering};
 use operator_plan::{Desired, DesiredPool, MemberPhase, Membership, NodeRoles, NodeState, Replication};
 use operator_resources::render::{self, Reference, ReferenceKind};
 use operator_resources::{
@@ -111,15 +111,11 @@ async fn may_upload(metadata: Option<&ClusterMetadata>) -> bool {
         return true;
     }
     let names: Vec<String> = state.min_isr.keys().map(ToString::to_string).collect();
-    let topics = configs::describe_topics(&mut admin.fork(), &names, &[TIERED]).await;
+    let topics = configs::describe_topics(&mut admin.fork(), &names, &[TIERED_KEY]).await;
     let Ok(topics) = topics.and_then(Outcomes::existing) else { return true };
-    topics
-        .values()
-        .filter_map(|it| configs::value(it, TIERED))
-        .any(|it| it.trim().eq_ignore_ascii_case("true"))
+    topics.values().filter_map(|it| configs::value(it, TIERED_KEY)).any(enables_tiering)
 }
 
-const TIERED: &str = "remote.storage.enable";
 /// The reason of an objection that ends by itself.
 pub(super) const DEFERRED: &str = "ScalingDown";
 const INVALID: &str = "InvalidSpec";

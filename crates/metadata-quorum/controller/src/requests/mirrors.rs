@@ -10,7 +10,7 @@ mod sync;
 
 use std::collections::BTreeMap;
 
-use metadata::{ConfigResource, Image, Topic};
+use metadata::{Image, Topic};
 use mirror::{MirrorOptions, SourceSettings};
 use model::{ErrorCode, SCHEMAS_TOPIC};
 use private_rpc::diagnosis::{MirrorChange, MirrorEntry, MirrorRequest, operation};
@@ -252,10 +252,6 @@ fn check_complete(image: &Image, topic: &Topic) -> Result<(), ApiError> {
 }
 
 fn check_truncation(image: &Image, topic: &Topic, has_leader: bool) -> Result<(), ApiError> {
-    let configs = image.configs(&ConfigResource::topic(topic.name.as_str()));
-    let is_tiered = configs
-        .and_then(|it| it.get("remote.storage.enable"))
-        .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
     let is_recreated = |(index, _)| image.mirrors().partition(topic.id, index).failure == reports::RECREATED;
     if topic.partitions().any(is_recreated) && !topic.partitions().all(is_recreated) {
         return Err(ApiError::new(
@@ -267,7 +263,7 @@ fn check_truncation(image: &Image, topic: &Topic, has_leader: bool) -> Result<()
             ),
         ));
     }
-    match (is_tiered, has_leader) {
+    match (image.is_tiered(topic.name.as_str()), has_leader) {
         (true, _) => Err(ApiError::new(
             ErrorCode::PolicyViolation,
             format_args!(

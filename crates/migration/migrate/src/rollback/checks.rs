@@ -3,15 +3,13 @@
 use std::collections::BTreeMap;
 
 use metadata::{Image, ResourceKind};
-use model::NodeId;
+use model::{NodeId, TIERED_KEY};
 use record_schemas::metadata::MetadataVersion;
 use zookeeper::{Finding, KafkaRelease, UnsupportedConfig};
 
 use super::metadata_log::PeakLevels;
 use super::report::NodeFinding;
 
-/// The topic config that enables tiered storage.
-pub(super) const TIERED: &str = "remote.storage.enable";
 /// The first release with group configs, and with the ACL operation of two-phase commit.
 const KAFKA_4: KafkaRelease = KafkaRelease::new(4, 0);
 const TWO_PHASE_COMMIT: i8 = 15;
@@ -110,10 +108,6 @@ pub(super) fn first_release(name: &str, level: i16) -> Option<KafkaRelease> {
 }
 
 fn check_tiered_topics(image: &Image) -> Vec<Finding> {
-    let tiered = image.all_configs().filter(|(resource, configs)| {
-        resource.kind == ResourceKind::TOPIC
-            && configs.get(TIERED).is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
-    });
     let finding = |name: &str| {
         Finding::blocker(
             format!("topic {name}"),
@@ -122,7 +116,7 @@ fn check_tiered_topics(image: &Image) -> Vec<Finding> {
              them, and set remote.log.delete.on.disable=true and remote.storage.enable=false",
         )
     };
-    tiered.map(|(resource, _)| finding(&resource.name)).collect()
+    image.tiered_topics().map(finding).collect()
 }
 
 fn check_mirrors(image: &Image) -> impl Iterator<Item = Finding> {
@@ -142,7 +136,7 @@ fn check_configs(image: &Image, release: KafkaRelease) -> Vec<Finding> {
         let name = &resource.name;
         for (key, value) in configs {
             let (subject, checked, remedy) = match resource.kind {
-                ResourceKind::TOPIC if key != TIERED => (
+                ResourceKind::TOPIC if key != TIERED_KEY => (
                     format!("topic {name}"),
                     release.check_topic_config(key, value),
                     "remove it, or Kafka may reject other changes to the topic's configs",

@@ -7,10 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::{ConfigResource, Image, ResourceKind};
+use model::TIERED_KEY;
 use record_schemas::metadata::{ConfigRecord, MetadataRecord, PartitionRecord};
 use zookeeper::{Finding, ZnodeTree};
 
-use super::checks::TIERED;
 use super::report::NodeReport;
 
 /// The config that the migration sets as a cluster-wide default.
@@ -33,8 +33,8 @@ pub(super) fn records_for_zookeeper(
             nodes.values().any(|node| Some(&node.min_isr) == config.value.as_ref())
         }
         // A tiered topic has its own finding, and without tiering the config is the default.
-        MetadataRecord::Config(config) if config.name == TIERED => {
-            tree.config_value(&format!("/config/topics/{}", config.resource_name), TIERED) != config.value
+        MetadataRecord::Config(config) if config.name == TIERED_KEY => {
+            tree.config_value(&format!("/config/topics/{}", config.resource_name), TIERED_KEY) != config.value
         }
         _ => false,
     };

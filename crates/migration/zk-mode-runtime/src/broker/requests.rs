@@ -10,7 +10,7 @@ use auth::{Operation, RequestContext, Resource};
 use cluster_link::{NotController, QueuedControllerRequest};
 use controller::{BrokerSessions, ControllerView, Decision, ReplicaLogs, TokenHmacIndex};
 use metadata::{Image, ResourceKind};
-use model::ErrorCode;
+use model::{ErrorCode, TIERED_KEY, enables_tiering};
 use net::faults::catch;
 use wire::messages::{ControlledShutdownResponse, RequestKind, ResponseKind};
 use zk_mode::{ControlError, ControlRequest, ControllerKind, guard};
@@ -195,9 +195,7 @@ impl ZooKeeperBroker {
         let release = self.session.codec.release;
         let check = |kind: ResourceKind, key: &str, value: &str| {
             let checked = match kind {
-                ResourceKind::TOPIC
-                    if key == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true") =>
-                {
+                ResourceKind::TOPIC if key == TIERED_KEY && enables_tiering(value) => {
                     return Some(
                         "Tiered storage is not available while the cluster runs on ZooKeeper.".to_owned(),
                     );

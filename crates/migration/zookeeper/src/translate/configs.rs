@@ -1,5 +1,6 @@
 //! Translates the dynamic configs of topics and brokers.
 
+use model::{TIERED_KEY, enables_tiering};
 use record_schemas::metadata::ConfigRecord;
 
 use super::Translator;
@@ -60,8 +61,7 @@ impl Translator<'_> {
                 }
             };
             let resource_name = resource.to_owned();
-            let is_true = |value: &String| value.trim().eq_ignore_ascii_case("true");
-            if name == "remote.storage.enable" && value.as_ref().is_some_and(is_true) {
+            if name == TIERED_KEY && value.as_deref().is_some_and(enables_tiering) {
                 self.preflight_names.tiered.push(resource_name.clone());
             }
             self.records.push(ConfigRecord { resource_type, resource_name, name, value }.into());
