@@ -49,11 +49,9 @@ pub(crate) async fn run(context: Arc<MirrorContext>) {
         fetching: BTreeMap::new(),
         fetchers: BTreeMap::new(),
     };
-    let (source, metadata_source) = loop {
-        match Source::open(&context.node, &context.mirror)
-            .and_then(|it| Ok((it, Source::open(&context.node, &context.mirror)?)))
-        {
-            Ok(sources) => break sources,
+    let source = loop {
+        match Source::open(&context.node, &context.mirror) {
+            Ok(source) => break source,
             Err(error) => {
                 copier.assign();
                 copier.waiting.keys().for_each(|(key, _)| context.set_error(*key, &error));
@@ -63,7 +61,7 @@ pub(crate) async fn run(context: Arc<MirrorContext>) {
     };
     context.spawn(
         "the metadata of a mirror's source",
-        copier.routes.clone().run(context.clone(), metadata_source),
+        copier.routes.clone().run(context.clone(), source.fork()),
     );
     let (mut fetches, mut assign_at) = (FuturesUnordered::new(), Instant::now());
     loop {

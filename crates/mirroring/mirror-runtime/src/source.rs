@@ -80,6 +80,11 @@ impl Source {
         })
     }
 
+    /// Returns a client with connections of its own.
+    pub(crate) fn fork(&self) -> Self {
+        Self { brokers: FanOut::sequential(self.brokers.client.fork()), cluster_id: self.cluster_id.clone() }
+    }
+
     /// Returns a client with connections of its own, which starts at one broker.
     pub(crate) fn at(&self, address: &Address) -> Self {
         Self {

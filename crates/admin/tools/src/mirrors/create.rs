@@ -76,17 +76,17 @@ pub async fn reverse(
         ..0,
         defaults.map(|(name, value)| MirrorEntry { name: name.to_owned(), value: value.to_owned() }),
     );
-    let mut response =
-        send(&mut brokers.client, common, &MirrorRequest { is_dry_run: true, ..request.clone() }).await?;
-    if !change.dry_run {
+    if !change.dry_run && !change.yes {
+        let preview =
+            send(&mut brokers.client, common, &MirrorRequest { is_dry_run: true, ..request.clone() }).await?;
         let topics =
-            describe_names("topic", &Vec::from_iter(response.topics.iter().map(|it| it.name.clone())));
+            describe_names("topic", &Vec::from_iter(preview.topics.iter().map(|it| it.name.clone())));
         change.require_confirmation(
             &format!("make {topics} read-only"),
             &format!("Make {topics} read-only in this cluster?"),
         )?;
-        response = send(&mut brokers.client, common, &request).await?;
     }
+    let response = send(&mut brokers.client, common, &request).await?;
     common.print(&response)?;
     if change.dry_run {
         return Ok(());
