@@ -29,7 +29,7 @@ pub(crate) async fn run(context: Arc<MirrorContext>) {
         for topic in promoting(&versioned.image, &context) {
             let mut led = context.node.data.leaders(topic);
             let is_reported = |index| versioned.image.mirrors().partition(topic, index).promoted_end >= 0;
-            // A controller may have failed after it stored the last end, and before it stored the topic's state.
+            // A controller of release 0.4 can store the last end and the topic's state in two batches, and fail between them.
             let lacks_state = versioned
                 .image
                 .topic_by_id(topic)

@@ -55,8 +55,13 @@ pub fn decide(view: &ControllerView<'_>, request: &DeleteTopicsRequest) -> Decis
             .with_error_message(it.error_message())
     });
     let decision = Decision::new(records, DeleteTopicsResponse::default().with_responses(results.collect()));
-    // A new topic must be read-only from its first record on, and a truncation needs its leader epoch.
-    if change.topics.is_empty() && !change.request.truncates { decision.divisible() } else { decision }
+    // A new topic must be read-only from its first record on, a truncation needs its leader epoch, and the report of a
+    // topic's last promoted partition also changes the topic's state.
+    if change.topics.is_empty() && !change.request.truncates && change.reports.is_empty() {
+        decision.divisible()
+    } else {
+        decision
+    }
 }
 
 fn decide_change(view: &ControllerView<'_>, change: &MirrorChange, skipped: &mut Vec<ApiError>) -> Records {
