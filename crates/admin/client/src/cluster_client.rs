@@ -492,9 +492,10 @@ impl NodeConnection {
                 )),
             }
         })?;
-        let version = max.min(api.client_max());
+        let own_max = if has_topic_ids(request) { api.max } else { api.client_max() };
+        let version = max.min(own_max);
         if version < min.max(api.min) {
-            let (own_min, own_max) = (api.min, api.client_max());
+            let own_min = api.min;
             let peer = self.connection.peer();
             return Err(Kind::Unsupported.error(format!(
                 "cannot send the request: {peer} supports {} in versions {min} to {max}, this tool {own_min} to {own_max}; use \
@@ -504,4 +505,9 @@ impl NodeConnection {
         }
         Ok(version)
     }
+}
+
+/// Whether this is a commit that has topic IDs beside the names, and so is valid in every version.
+fn has_topic_ids(request: &RequestKind) -> bool {
+    matches!(request, RequestKind::OffsetCommit(commit) if commit.topics.iter().all(|it| !it.topic_id.is_nil()))
 }

@@ -332,7 +332,7 @@ impl Api {
     /// The highest version that Kastle's own clients negotiate.
     pub const fn client_max(&self) -> i16 {
         match self.key {
-            // These clients identify topics by name.
+            // These clients identify topics by name. Only a consumer's commit also has the IDs, and exceeds this limit.
             ApiKey::OffsetCommit | ApiKey::OffsetFetch => OFFSET_TOPIC_IDS_FROM - 1,
             ApiKey::TxnOffsetCommit => TXN_OFFSET_TOPIC_IDS_FROM - 1,
             // In version 5, older Kastle brokers leave out the tagged field of `crate::upload_stalls`.

@@ -165,13 +165,8 @@ impl Consumer {
         let Some(member) = self.member.as_mut().filter(|_| !self.uncommitted.is_empty()) else {
             return Ok(true);
         };
-        // A commit names topics, so a recreated topic would inherit the offsets of the deleted one.
-        let topics = self.uncommitted.keys().map(|id| id.topic.clone()).collect();
-        if let Ok(current) = offsets::partitions_of(&mut self.cluster, &topics).await {
-            self.uncommitted.retain(|id, _| self.routes.get(id).is_some_and(|it| has_same(&current, id, it)));
-        }
-        let is_committed =
-            self.uncommitted.is_empty() || member.commit(&mut self.cluster, &self.uncommitted).await?;
+        self.uncommitted.retain(|id, _| self.routes.contains_key(id));
+        let is_committed = member.commit(&mut self.cluster, &self.uncommitted, &self.routes).await?;
         self.uncommitted.clear();
         if !is_committed {
             let note = "cannot commit: the group rebalanced without this member; the last records will be delivered again";

@@ -71,6 +71,11 @@ impl GroupCoordinator {
         }
     }
 
+    /// Returns the version in which `request` would be sent, if the coordinator is known and reachable.
+    pub async fn version_for(&self, cluster: &mut ClusterClient, request: RequestKind) -> Option<i16> {
+        cluster.version_for(Destination::Node(self.node?), &request).await.ok()
+    }
+
     async fn send_once(
         &mut self,
         cluster: &mut ClusterClient,
@@ -95,11 +100,11 @@ fn error_code(response: &ResponseKind) -> ErrorCode {
         ResponseKind::LeaveGroup(response) => response.error_code,
         ResponseKind::ShareGroupHeartbeat(response) => response.error_code,
         ResponseKind::OffsetCommit(response) => {
-            let codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
+            let mut codes =
+                response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
             // A deleted topic needs no offset.
-            let mut errors =
-                codes.filter(|code| *code != 0 && *code != ErrorCode::UnknownTopicOrPartition.code());
-            errors.next().unwrap_or(0)
+            let accepted = [ErrorCode::None, ErrorCode::UnknownTopicOrPartition, ErrorCode::UnknownTopicId];
+            codes.find(|code| !accepted.contains(&ErrorCode::from_code(*code))).unwrap_or(0)
         }
         _ => 0,
     })

@@ -8,16 +8,19 @@ use std::time::Duration;
 
 use model::ErrorCode;
 use tokio::time::Instant;
+use wire::api::OFFSET_TOPIC_IDS_FROM;
 use wire::messages::join_group_request::JoinGroupRequestProtocol;
 use wire::messages::leave_group_request::MemberIdentity;
+use wire::messages::offset_commit_request::OffsetCommitRequestTopic;
 use wire::messages::sync_group_request::SyncGroupRequestAssignment;
 use wire::messages::{
     HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, StrBytes, SyncGroupRequest,
-    text,
+    WireUuid, text,
 };
 
 use super::assignor::{self, MemberSubscription};
 use super::coordinator::{GroupCoordinator, Notify};
+use super::subscription::Routes;
 use crate::error::{Error, Result};
 use crate::groups::{committed, description};
 use crate::offsets::{NamedPartition, Offsets, partitions_of};
@@ -109,11 +112,31 @@ impl GroupMember {
         }
     }
 
-    /// Commits offsets. Returns `false` if the member has lost its partitions.
-    pub async fn commit(&mut self, cluster: &mut ClusterClient, offsets: &Offsets) -> Result<bool> {
-        let request = committed::commit_request(&self.coordinator.group, offsets)
+    /// Commits offsets for the topics in `routes`, and not for recreated ones. Returns `false` if the member has lost its
+    /// partitions.
+    pub async fn commit(
+        &mut self,
+        cluster: &mut ClusterClient,
+        offsets: &Offsets,
+        routes: &Routes,
+    ) -> Result<bool> {
+        let mut request = committed::commit_request(&self.coordinator.group, offsets)
             .with_generation_id_or_member_epoch(self.generation)
             .with_member_id(self.id.clone());
+        for topic in &mut request.topics {
+            topic.topic_id = topic_id(routes, topic).unwrap_or_default();
+        }
+        let version = self.coordinator.version_for(cluster, request.clone().into()).await;
+        if version.is_none_or(|it| it < OFFSET_TOPIC_IDS_FROM) {
+            // The commit names topics, so a recreated topic would inherit the offsets of the deleted one.
+            let names = offsets.keys().map(|id| id.topic.clone()).collect();
+            if let Ok(current) = partitions_of(cluster, &names).await {
+                request.topics.retain(|it| topic_id(&current, it) == Some(it.topic_id));
+            }
+        }
+        if request.topics.is_empty() {
+            return Ok(true);
+        }
         let (code, _) = self.coordinator.send(cluster, "commit the offsets of", request).await?;
         self.check("commit the offsets of", code)
     }
@@ -214,4 +237,9 @@ async fn partition_counts(
         *counts.entry(partition_id.topic).or_default() += 1;
     }
     Ok(counts)
+}
+
+fn topic_id(routes: &Routes, topic: &OffsetCommitRequestTopic) -> Option<WireUuid> {
+    let partition = NamedPartition::new(topic.name.as_str(), topic.partitions.first()?.partition_index);
+    routes.get(&partition).map(|route| route.topic)
 }
