@@ -8,7 +8,7 @@ use std::process::Command;
 
 /// A ZooKeeper export of a Kafka 3.9.2 cluster, including credentials.
 const CLUSTER: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../migration/zookeeper/tests/fixtures/kafka-3.9.2.jsonl");
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../zookeeper-mode/zookeeper/tests/fixtures/kafka-3.9.2.jsonl");
 
 /// Runs `kastle migrate`, and returns its exit status and output.
 fn migrate(dir: &Path, arguments: &[&str]) -> (Option<i32>, String) {

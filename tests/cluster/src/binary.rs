@@ -105,12 +105,12 @@ mod tests {
 
     #[test]
     fn the_binary_is_reused_unless_a_source_is_newer() {
-        check("crates/broker/log/src/disk/real.rs", 10, true);
-        check("crates/broker/log/src/disk/real.rs", 0, true);
-        check("crates/broker/log/src/disk/real.rs", -10, false);
+        check("crates/foundation/log/src/disk/real.rs", 10, true);
+        check("crates/foundation/log/src/disk/real.rs", 0, true);
+        check("crates/foundation/log/src/disk/real.rs", -10, false);
         check("Cargo.lock", -10, false);
         // Tests are not part of the binary.
-        check("crates/broker/log/src/partition/tests/cut.rs", -10, true);
+        check("crates/foundation/log/src/partition/tests/cut.rs", -10, true);
         assert!(!is_up_to_date(Path::new("/nowhere"), Path::new("/nowhere/kastle")));
     }
 }

@@ -17,7 +17,8 @@ use zookeeper::{
 mod secure;
 mod sessions;
 
-const EXPORT: &str = include_str!("../../../crates/migration/zookeeper/tests/fixtures/kafka-3.9.2.jsonl");
+const EXPORT: &str =
+    include_str!("../../../crates/zookeeper-mode/zookeeper/tests/fixtures/kafka-3.9.2.jsonl");
 /// A Java program that prints the records of Kafka's own migration.
 const MIGRATION: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/znodes/Migration.java");
 const PRODUCER: &str = "org.apache.kafka.tools.ProducerPerformance";

@@ -13,6 +13,7 @@ pub use targets::unreachable_tests;
 
 /// The product crates, lowest layer first. A crate may depend only on those listed before it.
 pub const MAP: &[(&str, Kind)] = &[
+    // foundation
     ("model", Kind::Pure),
     ("record-schemas", Kind::Pure),
     ("private-rpc", Kind::Pure),
@@ -20,52 +21,62 @@ pub const MAP: &[(&str, Kind)] = &[
     ("wire", Kind::Pure),
     ("config-types", Kind::Pure),
     ("config", Kind::Pure),
-    ("metadata", Kind::Pure),
     ("auth", Kind::Pure),
     ("metrics", Kind::Pure),
-    ("mirror", Kind::Pure),
-    ("reassignment", Kind::Pure),
-    ("controller", Kind::Pure),
-    ("replica", Kind::Pure),
-    ("share-partition", Kind::Pure),
-    ("tiering", Kind::Pure),
-    ("client-metrics", Kind::Pure),
-    ("restore", Kind::Pure),
-    ("schemas", Kind::Pure),
-    ("registry", Kind::Pure),
-    ("record-formats", Kind::Pure),
-    ("diagnosis", Kind::Pure),
-    ("coordinator", Kind::Pure),
-    ("zk-mode", Kind::Pure),
-    ("operator-plan", Kind::Pure),
-    ("operator-resources", Kind::Pure),
     ("locks", Kind::Shell),
     ("disk", Kind::Files),
     ("log", Kind::Files),
     ("net", Kind::Shell),
     ("kerberos", Kind::Shell),
     ("tls", Kind::Shell),
-    ("remote-storage", Kind::Shell),
+    // cluster-state
+    ("metadata", Kind::Pure),
+    ("mirror", Kind::Pure),
+    ("reassignment", Kind::Pure),
+    ("diagnosis", Kind::Pure),
+    // client
+    ("client", Kind::Shell),
+    // metadata-quorum
+    ("controller", Kind::Pure),
     ("quorum", Kind::Shell),
     ("quorum-recovery", Kind::Files),
-    ("node-setup", Kind::Shell),
     ("cluster-link", Kind::Shell),
     ("controller-runtime", Kind::Shell),
+    // broker
+    ("replica", Kind::Pure),
+    ("share-partition", Kind::Pure),
+    ("tiering", Kind::Pure),
+    ("client-metrics", Kind::Pure),
+    ("restore", Kind::Pure),
+    ("coordinator", Kind::Pure),
+    ("remote-storage", Kind::Shell),
     ("data-plane", Kind::Shell),
     ("coordinator-runtime", Kind::Shell),
+    ("mirror-runtime", Kind::Shell),
+    // schema-registry
+    ("schemas", Kind::Pure),
+    ("registry", Kind::Pure),
     ("registry-runtime", Kind::Shell),
+    // zookeeper-mode
+    ("zk-mode", Kind::Pure),
     ("zookeeper", Kind::Shell),
     ("zk-mode-runtime", Kind::Shell),
-    ("client", Kind::Shell),
-    ("mirror-runtime", Kind::Shell),
+    // node
+    ("node-setup", Kind::Shell),
     ("server", Kind::Shell),
     ("observability", Kind::Shell),
     ("registry-listener", Kind::Shell),
+    // admin
+    ("record-formats", Kind::Pure),
     ("console", Kind::Shell),
     ("migrate", Kind::Shell),
     ("tools", Kind::Shell),
-    ("cli", Kind::Shell),
+    // kubernetes
+    ("operator-plan", Kind::Pure),
+    ("operator-resources", Kind::Pure),
     ("operator", Kind::Shell),
+    // cli
+    ("cli", Kind::Shell),
 ];
 
 /// The side effects that a crate may have.
@@ -112,12 +123,11 @@ pub fn crates(folder: &str) -> Vec<Crate> {
 }
 
 impl Crate {
-    /// The names of its dependencies, without dev-dependencies.
+    /// The names of its dependencies, including those of tests, build scripts and single targets.
     pub fn dependencies(&self) -> Vec<&str> {
-        let section = self.manifest.split("[dependencies]").nth(1).unwrap_or_default();
-        let section = section.split("\n[").next().unwrap_or_default();
-        section
-            .lines()
+        let sections = self.manifest.split("\n[").filter_map(|section| section.split_once("dependencies]\n"));
+        sections
+            .flat_map(|(_, entries)| entries.lines())
             .filter_map(|line| line.split(['.', ' ', '=']).next())
             .filter(|name| !name.is_empty())
             .collect()

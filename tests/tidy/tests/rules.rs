@@ -127,6 +127,40 @@ fn dependencies_point_downwards_only() {
     none_found(&found);
 }
 
+/// Together with the order of `MAP`, this rules out a dependency on a higher group.
+#[test]
+fn the_map_lists_the_groups_in_the_order_of_the_diagram() {
+    let readme = fs::read_to_string(root().join("crates/README.md")).expect("the README exists");
+    let diagram = readme.split("```").nth(1).expect("the README starts with the diagram");
+    let groups: Vec<&str> = diagram.lines().rev().filter_map(|line| line.split_whitespace().nth(1)).collect();
+    let group_of = |name: &str| {
+        let has_crate = |group: &&str| {
+            *group == name || root().join("crates").join(group).join(name).join("Cargo.toml").is_file()
+        };
+        groups
+            .iter()
+            .copied()
+            .find(has_crate)
+            .unwrap_or_else(|| panic!("{name} is in no group of the diagram"))
+    };
+    let mut listed: Vec<&str> = MAP.iter().map(|(name, _)| group_of(name)).collect();
+    listed.dedup();
+    assert_eq!(listed, groups);
+}
+
+#[test]
+fn the_commands_and_the_operator_do_not_depend_on_the_data_plane() {
+    let members = crates("crates");
+    let mut dependents = BTreeSet::from(["data-plane"]);
+    for &(name, _) in MAP {
+        let member = members.iter().find(|member| member.name == name).expect("each crate in MAP exists");
+        if let Some(through) = member.dependencies().into_iter().find(|it| dependents.contains(it)) {
+            assert!(!["tools", "operator"].contains(&name), "{name} depends on data-plane through {through}");
+            dependents.insert(name);
+        }
+    }
+}
+
 #[test]
 fn sibling_modules_have_no_import_cycle() {
     none_found(&crates("crates").iter().flat_map(cycles).collect::<Vec<_>>());

@@ -16,9 +16,8 @@ use crate::cleaner::{CleanerLimits, CompactionConfig};
 use crate::partition::{Log, RecoveryParams, RetentionLimits};
 use crate::trash::Disposal;
 
-const MIXED: &str = include_str!("../../../../../foundation/records/src/batch/golden/kafka_mixed.hex");
-const COMPACTED: &str =
-    include_str!("../../../../../foundation/records/src/batch/golden/kafka_compacted.hex");
+const MIXED: &str = include_str!("../../../../records/src/batch/golden/kafka_mixed.hex");
+const COMPACTED: &str = include_str!("../../../../records/src/batch/golden/kafka_compacted.hex");
 const LARGE: u32 = 1 << 20;
 /// The modification time of the segment.
 const WRITTEN_AT: i64 = 5_000;
