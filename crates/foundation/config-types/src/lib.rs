@@ -23,7 +23,9 @@ pub use jaas::{JAAS_FILE, JaasFile, LoginModule};
 pub use java_regex::{JavaRegex, JavaRegexError};
 pub use properties::{Entry, EntryLocation, Overrides, Properties, SyntaxError, escape_value};
 pub use remote::{AzureConfig, BucketConfig, BucketService, S3Config, StoreLocation};
-pub use sasl::{KerberosConfig, KerberosKeys, KerberosLogin, SaslLogin, TokenLocation, TokenSource};
+pub use sasl::{
+    KerberosConfig, KerberosKeys, KerberosLogin, SaslLogin, TokenConfig, TokenLocation, TokenSource,
+};
 pub use secret::Secret;
 pub use security::{ClientSecurity, Protocol};
 pub use tls::{ClientAuth, StoreConfig, TlsConfig};

@@ -1,6 +1,7 @@
 //! SASL credentials: passwords, OAuth tokens and Kerberos keys.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use model::Mechanism;
 
@@ -93,4 +94,27 @@ pub enum KerberosKeys {
     Keytab(Option<String>),
     /// `useTicketCache` and `ticketCache`, which `kinit` fills; `None` for the current user's cache.
     Cache(Option<String>),
+}
+
+/// The token validation settings of a listener.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TokenConfig {
+    /// `sasl.oauthbearer.jwks.endpoint.url`.
+    pub keys: TokenLocation,
+    /// `sasl.oauthbearer.jwks.endpoint.refresh.ms`.
+    pub refresh: Duration,
+    /// `sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms`.
+    pub retry: Duration,
+    /// `sasl.oauthbearer.expected.issuer`; `None` accepts any issuer.
+    pub issuer: Option<String>,
+    /// `sasl.oauthbearer.expected.audience`; empty accepts any audience.
+    pub audience: Vec<String>,
+    /// `sasl.oauthbearer.scope.claim.name`.
+    pub scope_claim: String,
+    /// `sasl.oauthbearer.sub.claim.name`.
+    pub sub_claim: String,
+    /// `sasl.oauthbearer.clock.skew.seconds`.
+    pub clock_skew: Duration,
+    /// The TLS settings for the endpoint: `ssl.truststore.*` of the JAAS entry, or else the system's CAs.
+    pub tls: TlsConfig,
 }

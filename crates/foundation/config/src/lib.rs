@@ -75,9 +75,7 @@ pub use roles::Roles;
 pub use schema_registry::{
     BuiltInRegistryConfig, DELETION_PROTECTION, REGISTRY_LISTENER, has_deletion_protection, is_registry_topic,
 };
-pub use security::{
-    AuthorizerConfig, ListenerSecurity, SaslConfig, SecurityConfig, TokenConfig, client_security,
-};
+pub use security::{AuthorizerConfig, ListenerSecurity, SaslConfig, SecurityConfig, client_security};
 pub use selector::ReplicaSelector;
 pub use share_coordinator::ShareCoordinatorConfig;
 pub use table::{find, is_secret, keys, nearest};

@@ -33,7 +33,6 @@ use modules::{find_jaas, jaas_key, read_jaas};
 pub(crate) use prefixes::{check as check_prefixes, takes_effect};
 pub use sasl::SaslConfig;
 pub(crate) use tls::for_endpoint as tls_of_endpoint;
-pub use tokens::TokenConfig;
 
 const JAAS: &str = "sasl.jaas.config";
 const ENABLED: &str = "sasl.enabled.mechanisms";
@@ -84,7 +83,7 @@ impl SecurityConfig {
                  remove GSSAPI from {ENABLED}"
             )
         });
-        let tokens = tokens.flat_map(|(name, tokens)| tokens.warnings(name));
+        let tokens = tokens.flat_map(|(name, config)| tokens::warnings(config, name));
         self.super_user_warning().into_iter().chain(lacking).chain(tokens)
     }
 

@@ -14,7 +14,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use auth::token::{Keys, Token, TokenError, TokenRules};
-use config::{TokenConfig, TokenLocation};
+use config_types::{TokenConfig, TokenLocation};
 use locks::{Mutex, MutexGuard, watch};
 use model::Timestamp;
 use net::{LogLimiter, Network};

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use config_types::{KerberosConfig, SaslLogin, Secret};
+use config_types::{KerberosConfig, SaslLogin, Secret, TokenConfig};
 use model::Mechanism;
 
-use super::tokens::{self, TokenConfig};
+use super::tokens;
 use super::{
     ENABLED, INTER_BROKER_MECHANISM, REAUTH, delegation, jaas_key, kerberos, listener_value, modules,
     plugins, read_jaas,

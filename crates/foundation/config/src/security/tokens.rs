@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use config_types::{Secret, TlsConfig, TokenLocation, TokenSource};
+use config_types::{Secret, TokenConfig, TokenLocation, TokenSource};
 
 use super::{find_jaas, listener_value, tls};
 use crate::key::Value;
@@ -17,44 +17,19 @@ const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
 const ANY_ISSUER: &str = "sasl.oauthbearer.allow.unverified.issuer";
 const ANY_AUDIENCE: &str = "sasl.oauthbearer.allow.unverified.audience";
 
-/// The token validation settings of a listener.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TokenConfig {
-    /// `sasl.oauthbearer.jwks.endpoint.url`.
-    pub keys: TokenLocation,
-    /// `sasl.oauthbearer.jwks.endpoint.refresh.ms`.
-    pub refresh: Duration,
-    /// `sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms`.
-    pub retry: Duration,
-    /// `sasl.oauthbearer.expected.issuer`; `None` accepts any issuer.
-    pub issuer: Option<String>,
-    /// `sasl.oauthbearer.expected.audience`; empty accepts any audience.
-    pub audience: Vec<String>,
-    /// `sasl.oauthbearer.scope.claim.name`.
-    pub scope_claim: String,
-    /// `sasl.oauthbearer.sub.claim.name`.
-    pub sub_claim: String,
-    /// `sasl.oauthbearer.clock.skew.seconds`.
-    pub clock_skew: Duration,
-    /// The TLS settings for the endpoint: `ssl.truststore.*` of the JAAS entry, or else the system's CAs.
-    pub tls: TlsConfig,
-}
-
-impl TokenConfig {
-    /// Warns if tokens that were issued for other services are accepted.
-    pub(super) fn warnings(&self, listener: &str) -> impl Iterator<Item = String> {
-        let any = [
-            (self.issuer.is_none(), ISSUER, "from any issuer"),
-            (self.audience.is_empty(), AUDIENCE, "for any audience"),
-        ];
-        let any = any.into_iter().filter(|(is_any, ..)| *is_any);
-        any.map(move |(_, key, description)| {
-            format!(
-                "listener {listener} accepts tokens {description} if their signing key is known; set {key} to \
+/// Warns if tokens that were issued for other services are accepted.
+pub(super) fn warnings(config: &TokenConfig, listener: &str) -> impl Iterator<Item = String> {
+    let any = [
+        (config.issuer.is_none(), ISSUER, "from any issuer"),
+        (config.audience.is_empty(), AUDIENCE, "for any audience"),
+    ];
+    let any = any.into_iter().filter(|(is_any, ..)| *is_any);
+    any.map(move |(_, key, description)| {
+        format!(
+            "listener {listener} accepts tokens {description} if their signing key is known; set {key} to \
                  restrict them"
-            )
-        })
-    }
+        )
+    })
 }
 
 /// Reads the validation settings of `listener`, and reports missing ones.
