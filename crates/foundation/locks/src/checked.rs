@@ -157,6 +157,17 @@ mod tests {
     }
 
     #[test]
+    #[should_panic(expected = "cycle")]
+    fn a_cycle_through_remembered_pairs_panics() {
+        let [first, second, third] = [0; 3].map(Mutex::new);
+        for _ in 0..2 {
+            drop((first.lock(), second.lock()));
+            drop((second.lock(), third.lock()));
+        }
+        drop((third.lock(), first.lock()));
+    }
+
+    #[test]
     fn try_lock_is_allowed_in_any_order() {
         let (first, second) = (Mutex::new(0), Mutex::new(0));
         drop((first.lock(), second.lock()));
