@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use config::{BALANCER_MODE, BalancerMode};
 use metadata::{Image, PartitionRegistration};
-use model::NodeId;
+use model::{NodeId, PartitionIndex};
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::{Instant, sleep};
 use wire::api::ApiKey;
@@ -120,6 +120,19 @@ impl Balancing {
             }
         }
     }
+}
+
+/// Whether a partition is healthy, except for the target of a move that started between the two images.
+pub fn lacks_only_a_new_copy(images: [&Image; 2], topic: &str, index: i32) -> bool {
+    let [before, now] =
+        images.map(|image| image.partition(image.topic(topic)?.id, PartitionIndex::new(index)));
+    let Some((now, running)) = now.and_then(|it| Some((it, it.running_move()?))) else { return false };
+    let is_new =
+        before.and_then(PartitionRegistration::running_move).is_none_or(|it| it.time != running.time);
+    let is_target = |node: &NodeId| node.get() == running.to && now.adding.contains(node);
+    is_new
+        && now.leader.is_some()
+        && now.replicas.iter().all(|node| now.isr.contains(node) || is_target(node))
 }
 
 /// Returns the mode. That of the nodes' files is automatic.

@@ -25,7 +25,7 @@ use world::network::{self, SimNetwork};
 use world::store;
 use world::trace;
 
-use crate::balancing::Balancing;
+use crate::balancing::{Balancing, lacks_only_a_new_copy};
 use crate::cluster::{Machine, MachineState, SimCluster};
 use crate::faults::{FaultKind, FaultLog, Nemesis};
 use crate::layout::DiskLayout;
@@ -456,14 +456,24 @@ impl SimRun {
     }
 
     /// Waits until every node is serving and every partition has a leader and a full ISR.
+    ///
+    /// The balancer's copies can overlap without end, because the workload keeps changing the load. So the copies that
+    /// run now must end, but later ones may still be running.
     async fn await_healthy(&self, within: Duration, subject: &str) -> bool {
+        let initial = self.cluster.newest_metadata();
         let deadline = Instant::now() + within;
         let mut restarted = BTreeSet::new();
         loop {
             self.restart_unregistered(&mut restarted);
             let mut problems = {
                 let monitor = self.monitor.borrow();
-                self.cluster.health_problems(|topic, partition| monitor.is_flipped(topic, partition))
+                let current = self.cluster.newest_metadata();
+                self.cluster.health_problems(|topic, partition| {
+                    monitor.is_flipped(topic, partition)
+                        || initial.as_ref().zip(current.as_ref()).is_some_and(|(initial, current)| {
+                            lacks_only_a_new_copy([&initial.image, &current.image], topic, partition)
+                        })
+                })
             };
             if let Some(migration) = &self.migration {
                 migration.restart_exited();
