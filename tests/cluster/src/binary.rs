@@ -1,12 +1,9 @@
 //! Finds or builds the `kastle` binary that the nodes run.
 //!
-//! Measurements use the binary that is shipped: the `dist` profile, with the package built on its own. A
-//! workspace build would enable the simulation's features in it.
+//! Measurements use the binary that is shipped: the `dist` profile, with the package built on its own.
 //!
-//! Tests measure nothing, and `cargo test --workspace` has already built the binary with the workspace's
-//! features for the CLI tests. Building it without them would compile almost everything again. A debug binary
-//! is therefore reused unless a source file is newer. For a release binary, cargo always decides whether to
-//! rebuild.
+//! Tests use the debug binary. They start Cargo only if a source file is newer, because each test process would wait
+//! for its lock. For a release binary, Cargo always decides whether to rebuild.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -2,4 +2,4 @@
 //!
 //! Cargo resolves features for the packages that a command selects, and compiles a crate again for each set. Every
 //! package has this crate as a dev-dependency, so `cargo test -p NAME` and `cargo test --workspace` share their build.
-//! `tests/tidy/tests/tidy/builds.rs` reports a feature that is missing here.
+//! `tests/tidy/tests/builds.rs` reports a feature that is missing here.

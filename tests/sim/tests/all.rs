@@ -12,5 +12,6 @@ mod regions;
 mod replay;
 mod schemas;
 mod seeds;
+mod short;
 mod unresponsive;
 mod workload;

@@ -11,6 +11,7 @@ fn campaign(count: u64) -> Campaign {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn moves_lose_no_record_and_a_lost_broker_is_replaced() {
     let report = campaign(10).run(|_| ());
     let violations: Vec<_> = report.failures.iter().map(|it| (it.seed, &it.violations)).collect();
@@ -18,7 +19,16 @@ fn moves_lose_no_record_and_a_lost_broker_is_replaced() {
     assert_eq!(report.coverage.require(&balancer_minimums(report.seeds)), Ok(()));
 }
 
+/// In this seed, some copy was running at every instant after the faults.
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
+fn a_cluster_whose_moves_overlap_is_healthy() {
+    let options = RunOptions { balance: true, ..RunOptions::default() };
+    assert_eq!(run(9_400_306, &options).violations, Vec::<String>::new());
+}
+
+#[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn the_balancer_replays_bit_for_bit() {
     let options = RunOptions { is_traced: true, length: Duration::from_secs(10), ..campaign(1).options };
     let [first, second] = [(); 2].map(|()| run(1, &options).trace);
@@ -27,6 +37,7 @@ fn the_balancer_replays_bit_for_bit() {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn bugs_of_the_balancer_are_caught() {
     for result in test_mutants(&BALANCER_MUTANTS, &campaign(30), |_| ()) {
         let violations = result.detected_by.map(|it| it.violations).unwrap_or_default();

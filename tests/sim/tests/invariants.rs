@@ -78,6 +78,7 @@ async fn run_cluster(seed: u64, checkers: Rc<RefCell<Checkers>>) {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn kills_violate_no_invariant_and_are_counted() {
     for seed in 0..2_u64 {
         let mut bytes = [0; 32];

@@ -58,6 +58,7 @@ fn effect(kind: FaultKind, outcome: &RunOutcome) -> u64 {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn every_kind_has_an_effect() {
     for kind in FaultKind::ALL {
         let options =
@@ -68,6 +69,7 @@ fn every_kind_has_an_effect() {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn without_faults_there_are_no_effects() {
     let options =
         RunOptions { length: Duration::from_secs(20), faults: Some(Vec::new()), ..RunOptions::default() };

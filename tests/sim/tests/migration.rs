@@ -1,6 +1,6 @@
 //! The short campaign of live migrations from ZooKeeper mode, and the bugs that it must catch.
 //!
-//! `cargo run --release -p kastle-sim -- --zookeeper --seeds 2000` runs the long campaign.
+//! `cargo sim --zookeeper --seeds 2000` runs the long campaign.
 
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ fn options() -> RunOptions {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn forty_migrations_pass_and_reach_the_minimum_coverage() {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let report =
@@ -27,12 +28,14 @@ fn forty_migrations_pass_and_reach_the_minimum_coverage() {
 
 /// A coordinator that restarted in its leader epoch sent the markers of a completed transaction.
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn the_regression_seed_passes() {
     assert_eq!(run(63, &RunOptions { zookeeper: true, ..RunOptions::default() }).violations, [""; 0]);
 }
 
 /// The interim controller lost power and registered again, before Kafka's controller was elected.
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn a_leader_that_lost_power_is_replaced_when_the_controller_changes_too() {
     let options = RunOptions { length: Duration::from_secs(40), ..options() };
     for seed in [283, 337] {
@@ -42,6 +45,7 @@ fn a_leader_that_lost_power_is_replaced_when_the_controller_changes_too() {
 
 /// The leader added a replica to the ISR while Kafka's controller removed it, and it was elected without its log.
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn a_removed_replica_stays_out_of_the_isr() {
     let options = RunOptions { length: Duration::from_secs(40), ..options() };
     for seed in [1879, 1990] {
@@ -50,6 +54,7 @@ fn a_removed_replica_stays_out_of_the_isr() {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn a_migration_replays_bit_for_bit() {
     let options = RunOptions { is_traced: true, ..options() };
     for seed in [0, 1] {
@@ -64,6 +69,7 @@ fn a_migration_replays_bit_for_bit() {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn injected_bugs_of_zookeeper_mode_are_caught() {
     let mutants = [
         Mutant::OlderStateWins,

@@ -11,6 +11,7 @@ fn campaign(count: u64) -> Campaign {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn each_mirror_is_a_prefix_of_its_source_or_has_failed() {
     let report = campaign(10).run(|_| ());
     let violations: Vec<_> = report.failures.iter().map(|it| (it.seed, &it.violations)).collect();
@@ -19,12 +20,14 @@ fn each_mirror_is_a_prefix_of_its_source_or_has_failed() {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn a_promotion_completes_after_a_controller_has_stored_only_its_ends() {
     let options = RunOptions { length: Duration::from_secs(30), ..campaign(1).options };
     assert_eq!(run(49, &options).violations, Vec::<String>::new());
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn a_mirror_replays_bit_for_bit() {
     let options = RunOptions { is_traced: true, ..campaign(1).options };
     let [first, second] = [(); 2].map(|()| run(1, &options).trace);
@@ -33,6 +36,7 @@ fn a_mirror_replays_bit_for_bit() {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn bugs_of_mirroring_are_caught() {
     for result in test_mutants(&MIRROR_MUTANTS, &campaign(30), |_| ()) {
         let violations = result.detected_by.map(|it| it.violations).unwrap_or_default();

@@ -1,6 +1,6 @@
 //! Mutation tests of the simulation itself: each injected bug must be caught within a few seeds.
 //!
-//! `cargo run --release -p kastle-sim -- --mutant all --seeds 500` tests all mutants.
+//! `cargo sim --mutant all --seeds 500` tests all mutants.
 
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use kastle_sim::mutant::Mutant;
 use kastle_sim::run::RunOptions;
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn injected_bugs_are_caught() {
     let mutants = [
         Mutant::VoteNotPersisted,
@@ -53,6 +54,7 @@ fn injected_bugs_are_caught() {
 
 /// Few seeds split decisions on their own, so this test selects its fault.
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn a_registration_before_its_cleanup_is_caught() {
     let options = RunOptions {
         length: Duration::from_secs(20),
@@ -65,6 +67,7 @@ fn a_registration_before_its_cleanup_is_caught() {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn bugs_of_quorum_recovery_are_caught() {
     let options = RunOptions { length: Duration::from_secs(10), ..RunOptions::default() };
     let campaign = Campaign { first: 0, count: 40, options, threads: 1, stop_at_failure: true };
@@ -75,6 +78,7 @@ fn bugs_of_quorum_recovery_are_caught() {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn bugs_of_the_trash_are_caught() {
     let options = RunOptions { length: Duration::from_secs(10), ..RunOptions::default() };
     let campaign = Campaign { first: 0, count: 60, options, threads: 1, stop_at_failure: true };
@@ -93,6 +97,7 @@ fn bugs_of_the_trash_are_caught() {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn bugs_that_need_an_operator_are_caught() {
     let options = RunOptions { length: Duration::from_secs(10), ..RunOptions::default() };
     let campaign = Campaign { first: 0, count: 30, options, threads: 1, stop_at_failure: true };

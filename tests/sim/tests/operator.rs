@@ -31,6 +31,7 @@ fn effects(action: OperatorAction) -> &'static [Event] {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn every_action_has_its_effects_and_passes() {
     for action in OperatorAction::ALL {
         let options = RunOptions {

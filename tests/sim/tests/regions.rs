@@ -81,6 +81,7 @@ async fn run_cluster(seed: u64) {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn a_cluster_across_regions_starts_keeps_its_leader_and_fails_over() {
     for seed in 0..SEEDS {
         let seeded = RngSeed::from_bytes(&seed.to_be_bytes());

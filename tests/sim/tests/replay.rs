@@ -10,6 +10,7 @@ fn traced(seed: u64) -> RunOutcome {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn a_seed_replays_bit_for_bit() {
     for seed in [0, 7, 12, 13, 14] {
         // Run another seed concurrently, to show that threads do not affect each other.

@@ -11,6 +11,7 @@ fn campaign(count: u64) -> Campaign {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn an_acknowledged_id_keeps_its_meaning_and_resolves_on_every_broker() {
     let report = campaign(12).run(|_| ());
     let violations: Vec<_> = report.failures.iter().map(|it| (it.seed, &it.violations)).collect();
@@ -19,6 +20,7 @@ fn an_acknowledged_id_keeps_its_meaning_and_resolves_on_every_broker() {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn bugs_of_the_schema_registry_are_caught() {
     for result in test_mutants(&REGISTRY_MUTANTS, &campaign(40), |_| ()) {
         let violations = result.detected_by.map(|it| it.violations).unwrap_or_default();

@@ -1,6 +1,6 @@
 //! The short campaign: a few hundred seeds, and the regression seeds.
 //!
-//! `cargo run --release -p kastle-sim -- --seeds 5000` runs the long campaign.
+//! `cargo sim --seeds 5000` runs the long campaign.
 
 use std::time::Duration;
 
@@ -77,6 +77,7 @@ const OPERATOR_REGRESSIONS: &[(u64, &str)] = &[
 ];
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn regression_seeds_pass() {
     let tiered = RunOptions { tiered: true, ..RunOptions::default() };
     let all = REGRESSIONS.iter().map(|bug| (bug, RunOptions::default()));
@@ -106,39 +107,46 @@ fn check(first: u64, count: u64, options: RunOptions) -> CampaignReport {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn forty_seeds_with_share_groups_pass() {
     check(2_000_000, 40, RunOptions { shares: true, ..RunOptions::default() });
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn twenty_seeds_with_tiered_topics_pass() {
     check(3_000_000, 20, RunOptions { tiered: true, ..RunOptions::default() });
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn twenty_seeds_with_voter_changes_in_an_idle_cluster_pass() {
     let faults = Some(vec![FaultKind::VoterChanges, FaultKind::VoterMoves, FaultKind::KillOne]);
     check(4_000_000, 20, RunOptions { faults, is_idle: true, ..RunOptions::default() });
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn twelve_seeds_with_quorum_recoveries_pass() {
     let faults = Some(vec![FaultKind::MajorityLost]);
     check(5_000_000, 12, RunOptions { faults, ..RunOptions::default() });
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn twenty_seeds_with_an_operator_pass() {
     check(6_000_000, 20, RunOptions { operator: true, ..RunOptions::default() });
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn forty_seeds_with_the_trash_pass() {
     let actions = Some(OperatorAction::TRASH.to_vec());
     check(7_000_000, 40, RunOptions { operator: true, actions, ..RunOptions::default() });
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn two_hundred_seeds_pass_and_reach_the_minimum_coverage() {
     let report = check(1_000_000, 200, RunOptions::default());
     let coverage = report.coverage.require(&minimums(report.seeds));

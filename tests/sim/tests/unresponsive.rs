@@ -80,6 +80,7 @@ fn is_fenced_everywhere(cluster: &SimCluster, victim: NodeId) -> bool {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn an_unresponsive_node_is_fenced_within_three_seconds() {
     for seed in 0..SEEDS {
         for kind in
@@ -104,6 +105,7 @@ fn an_unresponsive_node_is_fenced_within_three_seconds() {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn a_short_stall_causes_no_failover() {
     let node_faults = FaultKind::TOLERABLE.into_iter().filter(|kind| !FaultKind::STORE_FAULTS.contains(kind));
     let options = RunOptions {

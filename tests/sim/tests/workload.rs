@@ -227,6 +227,7 @@ fn quiet() -> WorkloadOptions {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn without_faults_everything_is_acknowledged_and_seen() {
     for seed in 1..=3 {
         let run_result = check(seed, quiet(), None);
@@ -242,6 +243,7 @@ fn without_faults_everything_is_acknowledged_and_seen() {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn a_share_group_processes_everything_even_if_a_node_dies() {
     for (seed, killed) in [(1, None), (2, Some(1)), (3, Some(3))] {
         let run_result = check(seed, WorkloadOptions { share_members: 3, ..quiet() }, killed);
@@ -255,6 +257,7 @@ fn a_share_group_processes_everything_even_if_a_node_dies() {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn killing_and_restarting_a_node_loses_nothing() {
     let (mut attempts, mut sent) = (0, 0);
     for seed in 1..=3 {
@@ -269,6 +272,7 @@ fn killing_and_restarting_a_node_loses_nothing() {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn concurrent_admin_operations_lose_nothing() {
     for seed in 1..=3 {
         let options = WorkloadOptions { admin_think: Some(Duration::from_millis(300)), ..quiet() };
@@ -285,6 +289,7 @@ fn concurrent_admin_operations_lose_nothing() {
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn the_same_seed_produces_the_same_history() {
     let render = |seed| format!("{:?}", check(seed, quiet(), Some(1)).histories);
     let (first, replay) = (render(7), render(7));
@@ -346,6 +351,7 @@ fn some_acked(history: &History, partition: &TopicPartition) -> (OpId, u64, Offs
 }
 
 #[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn a_corrupted_history_is_detected() {
     let histories = check(4, quiet(), None).histories;
     let rendered = |histories: &Histories| -> Vec<_> {

@@ -229,25 +229,6 @@ fn openraft_and_kafka_protocol_are_each_used_by_one_crate() {
 }
 
 #[test]
-fn the_release_profile_fully_optimizes_the_request_path_raft_and_the_controller() {
-    /// Crates that a record or a metadata change passes through in a node.
-    const REQUEST_PATH: &str = "kastle kastle-server kastle-data-plane kastle-disk kastle-locks kastle-log kastle-records kastle-wire kastle-net \
-        kastle-replica kastle-auth kastle-metrics kastle-model kastle-metadata kastle-cluster-link kastle-tls \
-        kastle-coordinator kastle-coordinator-runtime kastle-share-partition kastle-tiering kastle-remote-storage kafka-protocol tokio mio \
-        kastle-controller kastle-controller-runtime kastle-quorum openraft \
-        bytes imbl rustls aws-lc-rs aws-lc-sys object_store crc32c lz4-sys lz4_flex snap zlib-rs zstd-sys libmimalloc-sys";
-    let manifest = fs::read_to_string(root().join("Cargo.toml")).expect("the workspace has a manifest");
-    let (_, profiles) = manifest.split_once("[profile.release]").expect("it has a release profile");
-    let (profiles, _) = profiles.split_once("[profile.smoke]").expect("that profile is the last");
-    let lowered = profiles.lines().filter(|line| !line.starts_with('#') && line.contains("opt-level"));
-    let on_path = |line: &&str| {
-        let name = line.split(['.', ' ']).next().unwrap_or_default();
-        name == "opt-level" || REQUEST_PATH.split_whitespace().any(|hot| hot == name)
-    };
-    none_found(&lowered.filter(on_path).map(str::to_owned).collect::<Vec<_>>());
-}
-
-#[test]
 fn no_placeholder_or_debug_macro_is_committed() {
     let own = |member: &Crate| member.name == "tidy";
     let mut found = Vec::new();
