@@ -44,6 +44,7 @@ pub const MAP: &[(&str, Kind)] = &[
     ("controller-runtime", Kind::Shell),
     // broker
     ("replica", Kind::Pure),
+    ("apply-plan", Kind::Pure),
     ("share-partition", Kind::Pure),
     ("tiering", Kind::Pure),
     ("client-metrics", Kind::Pure),

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 /// The crates that a record or a metadata change passes through in a node.
 const REQUEST_PATH: &str = "kastle kastle-server kastle-data-plane kastle-disk kastle-locks kastle-log kastle-records kastle-wire kastle-net \
-    kastle-replica kastle-auth kastle-metrics kastle-model kastle-metadata kastle-cluster-link kastle-tls \
+    kastle-replica kastle-apply-plan kastle-auth kastle-metrics kastle-model kastle-metadata kastle-cluster-link kastle-tls \
     kastle-coordinator kastle-coordinator-runtime kastle-share-partition kastle-tiering kastle-remote-storage kafka-protocol tokio mio \
     kastle-controller kastle-controller-runtime kastle-quorum openraft \
     bytes imbl rustls aws-lc-rs aws-lc-sys object_store crc32c lz4-sys lz4_flex snap zlib-rs zstd-sys libmimalloc-sys";

@@ -6,7 +6,7 @@
 //!
 //! ```text
 //!   requests      request handlers, one file per API
-//!   apply         applies metadata steps to partitions
+//!   apply         applies metadata steps to partitions, as `apply-plan` decides
 //!   maintenance   periodic tasks: flush, retention, compaction, tiering
 //!   replication   replica fetchers, ISR changes, moves between log directories
 //!   share         share partitions and share sessions

@@ -211,11 +211,6 @@ impl SettingsResolver {
         Self { gate, ..self }
     }
 
-    /// Whether a change of `resource` affects every topic on this broker.
-    pub fn affects_all_topics(&self, resource: &ConfigResource) -> bool {
-        *resource == ConfigResource::all_brokers() || *resource == ConfigResource::broker(self.node)
-    }
-
     /// Clears the cached defaults after the broker's configs have changed.
     pub fn invalidate(&mut self) {
         self.defaults = None;

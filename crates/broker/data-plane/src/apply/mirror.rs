@@ -1,33 +1,29 @@
-//! Removes the records of a mirrored partition that an operator has given up, because its source has other ones.
-//!
-//! A replica does that before it leads in the truncation's leader epoch or a later one, so no leader's log is truncated.
-//! Followers then find the divergence as after any election. The records go to the trash.
+//! Moves the records that a mirror has given up to the trash, and corrects the checkpoints.
 
 use std::sync::Arc;
 
+use apply_plan::mirror::{MirroredReplica, Truncation};
 use log::checkpoint::{HIGH_WATERMARK, LOG_START, RECOVERY_POINT};
-use metadata::Image;
-use model::{LeaderEpoch, Offset};
+use model::Offset;
 
 use crate::partitions::checkpoint;
 use crate::partitions::partition::Partition;
 use crate::partitions::plane::PlaneState;
 
-/// Truncates those of `partitions` that this broker is about to lead, and that still have such records.
-pub(super) async fn truncate(plane: &Arc<PlaneState>, image: &Image, partitions: &[Arc<Partition>]) {
-    let truncation = |partition: &Arc<Partition>| {
-        let (topic, index) = partition.key;
-        let stored = image.mirrors().topic(topic).map(|_| image.mirrors().partition(topic, index))?;
-        let offset = Offset::new(stored.pending_truncation()?);
+/// Applies those of `truncations` that are pending.
+pub(super) async fn truncate(plane: &Arc<PlaneState>, truncations: &[Truncation]) {
+    let if_pending = |truncation: &Truncation| {
+        let partition = plane.partition(truncation.key)?;
         let state = partition.peek();
         let log = state.log.as_ref()?;
-        let is_pending = image.partition(topic, index)?.leader == Some(plane.options.node)
-            && log.end_offset() > offset
-            && log.last_fetched_epoch() < Some(LeaderEpoch::new(stored.truncation_epoch))
-            && !state.is_leader_in(image.partition(topic, index)?.leader_epoch);
-        is_pending.then(|| (partition.clone(), offset))
+        let replica = MirroredReplica {
+            end: log.end_offset(),
+            last_epoch: log.last_fetched_epoch(),
+            is_leading: state.is_leader_in(truncation.leader_epoch),
+        };
+        truncation.is_pending(&replica).then(|| (partition.clone(), truncation.offset))
     };
-    let pending: Vec<_> = partitions.iter().filter_map(truncation).collect();
+    let pending: Vec<_> = truncations.iter().filter_map(if_pending).collect();
     if pending.is_empty() {
         return;
     }

@@ -4,14 +4,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use apply_plan::placement::ReplicaPlacement;
+use apply_plan::removal::RemovalKind;
+use apply_plan::{BrokerView, restore};
 use log::ClosedLog;
 use log::trash::NewLog;
 use log::{Log, LogError};
-use metadata::Image;
 use model::{Offset, TopicId, TopicPartition};
 
-use crate::apply::removal::{RemovalKind, RemovedLog};
-use crate::apply::restore::{self, RestoreSource};
+use crate::apply::removal::RemovedLog;
+use crate::apply::restore::RestoreSource;
 use crate::partitions::partition::{Partition, PartitionKey, PartitionState};
 use crate::partitions::plane::PlaneState;
 use crate::partitions::remote::RemoteLog;
@@ -22,13 +24,9 @@ use crate::storage::open::LoadedLog;
 pub(super) struct NewReplica {
     pub(super) key: PartitionKey,
     pub(super) name: TopicPartition,
-    pub(super) dir: usize,
+    pub(super) placement: ReplicaPlacement,
     pub(super) path: PathBuf,
     pub(super) settings: Arc<TopicSettings>,
-    /// Whether its log is in an offline or missing log directory.
-    pub(super) is_dir_offline: bool,
-    /// Whether it is the only replica, and the log that it last served is missing.
-    pub(super) is_superseded: bool,
     /// The trash entry that it starts from.
     pub(super) source: Option<RestoreSource>,
 }
@@ -36,73 +34,26 @@ pub(super) struct NewReplica {
 /// Returns the partition, which is offline if its log cannot be used. Blocks on the file system.
 pub(super) fn open_partition(
     plane: &PlaneState,
-    image: &Image,
+    view: BrokerView<'_>,
     new_replica: NewReplica,
     loaded: Option<LoadedLog>,
 ) -> Arc<Partition> {
-    let NewReplica { key, name, dir, path, settings, is_dir_offline, is_superseded, source } = new_replica;
-    let topic = image.topic_by_id(key.0).expect("the topic of a new replica exists");
+    // Recovery may lack the space for a trash entry, and a restore its entry. The other logs must stay online.
+    let is_dir_intact = new_replica.source.is_some()
+        || loaded.as_ref().is_some_and(|it| it.log.as_ref().is_err_and(LogError::is_full));
+    let opened = new_replica.placement.offline.is_none().then(|| open_log(plane, view, &new_replica, loaded));
+    let NewReplica { key, name, placement, path, settings, .. } = new_replica;
+    let ReplicaPlacement { dir, is_superseded, .. } = placement;
+    let topic = view.image.topic_by_id(key.0).expect("the topic of a new replica exists");
     let (dir_and_failed, remote) = (
         (dir, plane.dirs.failed.clone()),
         RemoteLog::new(key, plane.remote_logs.clone(), topic.remote_folder()),
     );
-    if is_dir_offline {
+    let Some(opened) = opened else {
         let state =
             PartitionState::new(plane.options.node, None, Offset::ZERO, settings, remote, dir_and_failed);
         return Partition::new(key, name, state);
-    }
-    let create = || {
-        plane.dirs.check(dir)?;
-        let _names = plane.dirs.lock_names();
-        if let Some(source) = &source {
-            let new = NewLog {
-                partition: &name,
-                topic_id: key.0,
-                config: settings.log.clone(),
-                continues_topic: source.continues_topic,
-                start: source.start,
-                leader_epoch: source.leader_epoch,
-            };
-            match plane.trash.dirs[dir].restore(&source.entry, source.live.as_deref(), &new) {
-                Err(error) if source.leader_epoch.is_none() => {
-                    tracing::warn!(partition = %name, %error, "cannot restore a follower's log; copying it from the leader");
-                }
-                restored => return restored,
-            }
-        }
-        let mut log = Log::create(plane.dirs.disk.clone(), path.clone(), settings.log.clone(), Some(key.0))?;
-        log.set_trash(plane.trash.for_log(dir, &name));
-        Ok((log, Offset::ZERO))
     };
-    let replace = |stray: RemovedLog| {
-        let disposed = stray.dispose(plane, image, &name);
-        disposed.map_err(|source| LogError::Io { action: "rename", path: path.clone(), source })?;
-        create()
-    };
-    // Recovery may lack the space for a trash entry, and a restore its entry. The other logs must stay online.
-    let is_dir_intact =
-        source.is_some() || loaded.as_ref().is_some_and(|it| it.log.as_ref().is_err_and(LogError::is_full));
-    let opened = match loaded {
-        Some(loaded) if has_other_topic_id(&loaded, key.0) => replace(RemovedLog::from_loaded(
-            loaded,
-            RemovalKind::Stray("it belongs to an earlier topic with the same name"),
-        )),
-        Some(loaded) => loaded.log.map(|log| (with_topic_id(log, key.0), loaded.high_watermark)),
-        None => match create() {
-            // At startup the files may be this replica's own, on a disk that was mounted too late.
-            Err(LogError::Exists(_)) if plane.has_applied_metadata() => {
-                let kind = RemovalKind::Stray("it is in the place of a new replica");
-                replace(RemovedLog {
-                    log: ClosedLog::Dir(path.clone()),
-                    dir,
-                    kind,
-                    delete_delay: Duration::ZERO,
-                })
-            }
-            created => created,
-        },
-    };
-    let opened = opened.and_then(|it| start_after_remote(it, restore::remote_end(plane, topic, key.1)));
     let high_watermark = opened.as_ref().map_or(Offset::ZERO, |(_, it)| *it);
     let log = opened.map(|(log, _)| log);
     let unopened = match &log {
@@ -129,6 +80,65 @@ pub(super) fn open_partition(
         PartitionState::new(plane.options.node, log, high_watermark, settings, remote, dir_and_failed);
     (state.faults.is_superseded, state.faults.unopened) = (is_superseded, unopened);
     Partition::new(key, name, state)
+}
+
+/// Returns the replica's log with its high watermark. Another log at its path goes to the trash.
+fn open_log(
+    plane: &PlaneState,
+    view: BrokerView<'_>,
+    new_replica: &NewReplica,
+    loaded: Option<LoadedLog>,
+) -> Result<(Log, Offset), LogError> {
+    let NewReplica { key, name, placement, path, .. } = new_replica;
+    let replace = |stray: RemovedLog| {
+        let disposed = stray.dispose(plane, view.image, name);
+        disposed.map_err(|source| LogError::Io { action: "rename", path: path.clone(), source })?;
+        create_log(plane, new_replica)
+    };
+    let opened = match loaded {
+        Some(loaded) if has_other_topic_id(&loaded, key.0) => {
+            replace(RemovedLog::from_loaded(loaded, RemovalKind::EarlierTopic))
+        }
+        Some(loaded) => loaded.log.map(|log| (with_topic_id(log, key.0), loaded.high_watermark)),
+        None => match create_log(plane, new_replica) {
+            // At startup the files may be this replica's own, on a disk that was mounted too late.
+            Err(LogError::Exists(_)) if plane.has_applied_metadata() => replace(RemovedLog {
+                log: ClosedLog::Dir(path.clone()),
+                dir: placement.dir,
+                kind: RemovalKind::PathConflict,
+                delete_delay: Duration::ZERO,
+            }),
+            created => created,
+        },
+    };
+    start_after_remote(opened?, restore::remote_end(view, *key))
+}
+
+/// Creates a log, from the replica's trash entry if it has one. Returns it with its high watermark.
+fn create_log(plane: &PlaneState, new_replica: &NewReplica) -> Result<(Log, Offset), LogError> {
+    let NewReplica { key, name, placement, path, settings, source } = new_replica;
+    let dir = placement.dir;
+    plane.dirs.check(dir)?;
+    let _names = plane.dirs.lock_names();
+    if let Some(source) = source {
+        let new = NewLog {
+            partition: name,
+            topic_id: key.0,
+            config: settings.log.clone(),
+            continues_topic: source.continues_topic,
+            start: source.start,
+            leader_epoch: source.leader_epoch,
+        };
+        match plane.trash.dirs[dir].restore(&source.entry, source.live.as_deref(), &new) {
+            Err(error) if source.leader_epoch.is_none() => {
+                tracing::warn!(partition = %name, %error, "cannot restore a follower's log; copying it from the leader");
+            }
+            restored => return restored,
+        }
+    }
+    let mut log = Log::create(plane.dirs.disk.clone(), path.clone(), settings.log.clone(), Some(key.0))?;
+    log.set_trash(plane.trash.for_log(dir, name));
+    Ok((log, Offset::ZERO))
 }
 
 /// Makes a log that never had records start at `remote_end`. Takes and returns it with its high watermark.

@@ -1,21 +1,25 @@
 //! Applies restores from the trash: finds the entry that a new replica starts from, and extends logs in place.
 //!
 //! In place, the order is: segments, checkpoints, the log's marker, the entries. Until the marker is written, the next
-//! start repeats the restore. A replica that lacks the entry is not in the ISR. It copies the whole log again, because as
-//! a leader it would otherwise make the others delete the records.
+//! start repeats the restore.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use apply_plan::BrokerView;
+use apply_plan::removal::RemovalKind;
+use apply_plan::restore::{EntryCandidate, InPlaceRestore, NewTopicRestore, RestoreFallback};
+use cluster_link::VersionedImage;
 use log::checkpoint::{CheckpointOffsets, HIGH_WATERMARK, LOG_START, RECOVERY_POINT};
-use log::trash::{Disposal, Entry, Reason, Trash};
+use log::trash::Entry;
 use log::{Log, LogError};
-use metadata::{Image, PartitionRegistration, Topic};
+use metadata::Image;
 use model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition, TrashCause};
 
+use crate::apply::removal::disposal;
 use crate::partitions::partition::{Partition, PartitionKey, PartitionState};
 use crate::partitions::plane::PlaneState;
 
@@ -36,46 +40,21 @@ impl RestoreSource {
     /// Finds this broker's entry for a partition of a restored topic.
     pub(super) fn find(
         plane: &PlaneState,
-        image: &Image,
-        topic: &Topic,
-        index: PartitionIndex,
+        view: BrokerView<'_>,
+        key: PartitionKey,
+        name: &TopicPartition,
     ) -> Option<Self> {
-        let (origin, registration) = (topic.origin.as_ref()?, topic.partition(index)?);
-        let restore = registration
-            .restore()
-            .filter(|it| it.broker_id >= 0 && remote_end(plane, topic, index).is_none())?;
-        let is_leader = restore.broker_id == plane.options.node.get();
-        let is_source = |entry: &Entry| match origin.is_deleted_topic {
-            // A copy that starts later, as after a missed restore in place, would delete records once it leads.
-            true => {
-                let lacks_start = !is_leader && (0..entry.start.get()).contains(&restore.start_offset);
-                entry.reason.cause == TrashCause::TopicDeleted && !lacks_start
-            }
-            false => is_leader && entry.id == restore.entry_id,
+        let restore = NewTopicRestore::of(view, key)?;
+        let (origin, index) = (restore.origin, key.1);
+        let choose = |entries: &[(usize, Entry)]| {
+            restore.choose(entries.iter().map(|(_, entry)| candidate(entry))).map(|at| entries[at].clone())
         };
-        let entries_of = |name: &str, id: TopicId| {
-            let name = TopicName::new(name).map(|topic| TopicPartition { topic, partition: index });
-            let online =
-                plane.trash.dirs.iter().enumerate().filter(|(dir, _)| !plane.dirs.failed.contains(*dir));
-            let of_dir = |(dir, trash): (usize, &Arc<Trash>)| {
-                let entries =
-                    name.iter().flat_map(|name| trash.entries_of(name, Some(id).filter(|id| !id.is_zero())));
-                entries.map(|entry| (dir, entry)).collect::<Vec<_>>()
-            };
-            online.flat_map(of_dir).collect::<Vec<_>>()
-        };
-        let own = entries_of(&origin.topic, origin.topic_id);
-        let mut entries: Vec<_> = own.iter().filter(|(_, entry)| is_source(entry)).cloned().collect();
-        if entries.is_empty() && origin.is_deleted_topic {
-            // This broker may have missed an earlier restore of the topic.
-            let earlier = image.deleted_topics().filter(|it| image.last_successor(it.topic_id) == topic.id);
-            entries.extend(
-                earlier.flat_map(|it| entries_of(&it.name, it.topic_id)).filter(|it| is_source(&it.1)),
-            );
-        }
-        let Some((dir, mut entry)) = entries.into_iter().max_by_key(|(_, it)| (it.epoch, it.end)) else {
-            if is_leader && registration.isr.contains(&plane.options.node) {
-                tracing::error!(topic = %topic.name, partition = %index, "a restored partition starts empty, because its trash entry no longer exists; `kastle trash list` shows other copies");
+        let own = entries_of(plane, &[(&origin.topic, origin.topic_id)], index);
+        let chosen =
+            choose(&own).or_else(|| choose(&entries_of(plane, &restore.predecessors(view.image), index)));
+        let Some((dir, mut entry)) = chosen else {
+            if restore.needs_entry {
+                tracing::error!(topic = %name.topic, partition = %index, "a restored partition starts empty, because its trash entry no longer exists; `kastle trash list` shows other copies");
             }
             return None;
         };
@@ -93,23 +72,36 @@ impl RestoreSource {
             dir,
             live: live.or_else(trashed),
             continues_topic: origin.is_deleted_topic,
-            start: if origin.is_deleted_topic {
-                entry.start
-            } else {
-                Offset::new(restore.start_offset.max(0))
-            },
-            leader_epoch: is_leader.then_some(LeaderEpoch::new(restore.leader_epoch)),
+            start: restore.log_start(entry.start),
+            leader_epoch: restore.leader_epoch,
             entry,
         })
     }
 }
 
-/// Returns the offset at which this broker continues a restored tiered partition that has only its remote records.
-pub(super) fn remote_end(plane: &PlaneState, topic: &Topic, index: PartitionIndex) -> Option<Offset> {
-    let restore = topic.partition(index)?.restore()?;
-    let is_remote_only = restore.entry_id.is_empty() && restore.remote_start_offset >= 0;
-    Offset::from_wire(restore.start_offset)
-        .filter(|_| is_remote_only && restore.broker_id == plane.options.node.get())
+/// Returns the entries of partition `index` of these topics in the online log directories, each with its directory.
+fn entries_of(plane: &PlaneState, topics: &[(&str, TopicId)], index: PartitionIndex) -> Vec<(usize, Entry)> {
+    let mut entries = Vec::new();
+    for &(name, id) in topics {
+        let Ok(topic) = TopicName::new(name) else { continue };
+        let (name, id) = (TopicPartition { topic, partition: index }, Some(id).filter(|id| !id.is_zero()));
+        for (dir, trash) in
+            plane.trash.dirs.iter().enumerate().filter(|(dir, _)| !plane.dirs.failed.contains(*dir))
+        {
+            entries.extend(trash.entries_of(&name, id).into_iter().map(|entry| (dir, entry)));
+        }
+    }
+    entries
+}
+
+fn candidate(entry: &Entry) -> EntryCandidate<'_> {
+    EntryCandidate {
+        id: &entry.id,
+        cause: entry.reason.cause,
+        start: entry.start,
+        end: entry.end,
+        epoch: entry.epoch,
+    }
 }
 
 /// Makes the logs durable that were renamed out of the trash, and their log start offsets. Blocks on the file system.
@@ -129,26 +121,33 @@ pub(super) fn persist_restored(plane: &PlaneState, partitions: &[Arc<Partition>]
     }
 }
 
-/// Whether the partition has a restore in place that this replica may not have applied.
-pub(super) fn is_pending(image: &Image, partition: &Partition) -> bool {
-    let restore = image.partition(partition.key.0, partition.key.1).and_then(|it| it.restore());
-    restore.is_some_and(|it| {
-        it.broker_id < 0 && partition.peek().restored_epoch < Some(LeaderEpoch::new(it.leader_epoch))
-    })
+/// Applies those of `restores` that are pending. The replicas are offline afterwards, until their next assignment. Returns
+/// those that must stay offline, because they would lead or be in the ISR without the records.
+pub(super) async fn in_place(
+    plane: &Arc<PlaneState>,
+    versioned: &Arc<VersionedImage>,
+    restores: &[InPlaceRestore],
+) -> BTreeSet<PartitionKey> {
+    let hosted = restores.iter().filter_map(|it| Some((plane.partition(it.key)?, *it)));
+    let pending: Vec<_> =
+        hosted.filter(|(partition, it)| it.is_pending(partition.peek().restored_epoch)).collect();
+    if pending.is_empty() {
+        return BTreeSet::new();
+    }
+    let (shared, versioned) = (plane.clone(), versioned.clone());
+    plane.options.blocking.run(move || restore_logs(&shared, &versioned.image, &pending)).await
 }
 
-/// Applies the restores in place. The replicas are offline afterwards, until their next assignment. Returns those that
-/// must stay offline, because they would lead or be in the ISR without the records. Blocks on the file system.
-pub(super) fn restore_in_place(
+/// Returns the replicas that failed. Blocks on the file system.
+fn restore_logs(
     plane: &PlaneState,
     image: &Image,
-    partitions: &[Arc<Partition>],
-) -> Vec<PartitionKey> {
-    let (mut by_dir, mut failed) = (BTreeMap::<usize, Vec<_>>::new(), Vec::new());
-    for partition in partitions {
-        let Some(registration) = image.partition(partition.key.0, partition.key.1) else { continue };
+    pending: &[(Arc<Partition>, InPlaceRestore)],
+) -> BTreeSet<PartitionKey> {
+    let (mut by_dir, mut failed) = (BTreeMap::<usize, Vec<_>>::new(), BTreeSet::new());
+    for (partition, restore) in pending {
         let mut state = partition.write();
-        match restore_log(plane, registration, &mut state) {
+        match restore_log(image, restore, &mut state) {
             Ok(restored) => by_dir.entry(state.dir).or_default().extend(restored.map(|it| (partition, it))),
             Err(error) => {
                 tracing::error!(partition = %partition.name, %error, "cannot restore records from the trash; the replica is offline until a retry succeeds");
@@ -157,7 +156,7 @@ pub(super) fn restore_in_place(
                 }
                 state.replica.go_offline();
                 state.fail_if_poisoned();
-                failed.push(partition.key);
+                failed.insert(partition.key);
             }
         }
     }
@@ -201,35 +200,35 @@ struct AppliedRestore {
 }
 
 fn restore_log(
-    plane: &PlaneState,
-    registration: &PartitionRegistration,
+    image: &Image,
+    restore: &InPlaceRestore,
     state: &mut PartitionState,
 ) -> Result<Option<AppliedRestore>, RestoreError> {
-    let (Some(restore), Some(log)) = (registration.restore(), &mut state.log) else { return Ok(None) };
-    let (epoch, start) = (LeaderEpoch::new(restore.leader_epoch), Offset::new(restore.start_offset));
+    let Some(log) = &mut state.log else { return Ok(None) };
+    let InPlaceRestore { epoch, start, fallback, .. } = *restore;
     state.restored_epoch = log.restored_epoch()?;
-    if state.restored_epoch >= Some(epoch) {
+    if !restore.is_pending(state.restored_epoch) {
         return Ok(None);
     }
     // A fetch response of the old leader would advance the log start offset again.
     state.replica.go_offline();
     let before = log.start_offset();
     log.restore_start(start)?;
-    let (offsets, node) = (log.start_offset()..before, &plane.options.node);
-    if offsets.start <= start {
-        tracing::info!(dir = %log.dir().display(), start = %offsets.start, "restored records from the trash");
-    } else if registration.leader == Some(*node) {
-        tracing::error!(dir = %log.dir().display(), %start, actual = %offsets.start, "cannot restore all records, because their trash entry no longer exists; repeat the restore to use another replica's");
-    } else if registration.isr.contains(node) {
-        // Once it has left the ISR, it copies the log again.
-        return Err(RestoreError::NoEntry);
-    } else if registration.leader.is_none() || registration.elr.contains(node) {
-        return Ok(None);
-    } else {
-        log.observe_election(registration.unclean_epoch, false);
-        let cause = if log.may_be_overlooked() { TrashCause::Truncated } else { TrashCause::Replaced };
-        let reason = Reason::new(cause, "the replica copies the log again, with restored records");
-        log.truncate_fully(Offset::ZERO, &Disposal::Trash(reason))?;
+    let offsets = log.start_offset()..before;
+    match fallback {
+        _ if offsets.start <= start => {
+            tracing::info!(dir = %log.dir().display(), start = %offsets.start, "restored records from the trash");
+        }
+        RestoreFallback::Lead => {
+            tracing::error!(dir = %log.dir().display(), %start, actual = %offsets.start, "cannot restore all records, because their trash entry no longer exists; repeat the restore to use another replica's");
+        }
+        RestoreFallback::LeaveIsr => return Err(RestoreError::NoEntry),
+        RestoreFallback::Postpone => return Ok(None),
+        RestoreFallback::CopyAgain { unclean_epoch } => {
+            log.observe_election(unclean_epoch, false);
+            let kind = RemovalKind::CopiedAgain { may_be_overlooked: log.may_be_overlooked() };
+            log.truncate_fully(Offset::ZERO, &disposal(kind, image))?;
+        }
     }
     Ok(Some(AppliedRestore { epoch, offsets }))
 }

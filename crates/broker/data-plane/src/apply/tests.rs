@@ -5,6 +5,7 @@ mod restore;
 
 use std::time::Duration;
 
+use apply_plan::backlog::ROUND_LOGS_MAX;
 use cluster_link::ZooKeeperView;
 use model::{Timestamp, TopicId, Uuid};
 use net::{HandlerResult, Reply};
@@ -14,7 +15,6 @@ use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::{BrokerId, FetchRequest, ProduceRequest, RequestKind, topic as topic_name};
 
-use super::backlog::ROUND_LOGS_MAX;
 use crate::tests::{
     Harness, TOPIC, batch, change_leader, disk, names, partition, request_context, run, topic,
 };

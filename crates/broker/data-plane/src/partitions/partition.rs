@@ -12,13 +12,11 @@ mod tiered;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError};
 
+pub use apply_plan::PartitionKey;
 use locks::{Mutex, MutexGuard};
 use log::transactions::AbortedTxn;
 use log::{AppendError, CompletedSync, FileSlice, Log, LogError, LogPrefetcher, PendingSync};
-use model::{
-    BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, TopicId, TopicPartition,
-    is_planted,
-};
+use model::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, TopicPartition, is_planted};
 use record_schemas::metadata::MirrorState;
 use replica::{
     EpochEnd, EpochValidation, IsrProposal, Leader, LeaderEffect, LeaderInput, PartitionAssignment, Replica,
@@ -33,9 +31,6 @@ use crate::partitions::traffic::Traffic;
 use crate::partitions::waiters::Waiters;
 use crate::settings::TopicSettings;
 use crate::storage::failed_dirs::FailedDirs;
-
-/// The topic ID and partition index.
-pub type PartitionKey = (TopicId, PartitionIndex);
 
 /// A partition hosted on this broker.
 pub struct Partition {

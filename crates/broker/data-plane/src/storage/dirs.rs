@@ -10,12 +10,12 @@ use locks::{Mutex, MutexGuard, watch};
 use log::LogError;
 use log::dirs::{DirGuard, RunningMarker, log_dir};
 use log::trash::Trash;
-use model::{DirectoryId, Millis, NodeId, TopicPartition, is_planted};
+use model::{DirectoryId, Millis, NodeId};
 
 use crate::storage::checkpoints::Checkpoints;
 use crate::storage::disk_space::{DiskSpace, LowDiskSpace};
 use crate::storage::failed_dirs::FailedDirs;
-use crate::storage::missing::{MissingReplicas, Replica};
+use crate::storage::missing::MissingReplicas;
 use crate::storage::pending_deletes::PendingDeletes;
 
 /// The log directories at startup.
@@ -154,37 +154,6 @@ impl LogDirs {
     /// name free.
     pub fn lock_names(&self) -> Option<MutexGuard<'_, ()>> {
         self.ignores_case.then(|| self.names.lock().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    /// Whether `directory` is one of the usable entries of `log.dirs` at startup.
-    pub fn contains(&self, directory: DirectoryId) -> bool {
-        self.all.iter().any(|(_, id)| *id == directory)
-    }
-
-    /// Whether a replica without a log must stay offline, because the metadata assigns it to a `directory` that is
-    /// offline or missing. An empty log in another directory might become the leader.
-    pub fn keeps_offline(
-        &self,
-        directory: DirectoryId,
-        replica: Replica,
-        partition: &TopicPartition,
-    ) -> bool {
-        match self.all.iter().position(|(_, id)| *id == directory) {
-            Some(at) if !self.failed.contains(at) => return false,
-            None if directory.is_reserved() => return false,
-            None if self.absent.is_empty() && is_planted!(MissingDirServedEmpty) => return false,
-            None if self.absent.is_empty() => {
-                self.missing.insert(replica);
-                tracing::warn!(
-                    %partition, %directory,
-                    "a replica is offline until another one leads: its log directory is not in log.dirs, or was formatted \
-                     again. If it has the only copy, mount its disk or correct log.dirs, and restart the broker. If the \
-                     disk is lost, unclean.leader.election.enable=true on the topic gives up its records"
-                );
-            }
-            _ => tracing::error!(%partition, "a partition is offline: its log directory cannot be used"),
-        }
-        true
     }
 
     /// Returns the number of directories that failed or were unavailable at startup.

@@ -1,0 +1,177 @@
+//! Derives the inputs of a replica's role change from the metadata. The `replica` crate makes the transition.
+
+use metadata::PartitionRegistration;
+use model::{LeaderEpoch, NodeId};
+use record_schemas::metadata::{BalancerMove, MoveKind, PartitionRestore};
+use replica::PartitionAssignment;
+
+use crate::balancer;
+use crate::view::{BrokerView, PartitionKey};
+
+/// The values that the executor applies to a replica, all under one lock.
+pub struct RolePlan<'a> {
+    /// The replicas, the ISR and the leader.
+    pub assignment: PartitionAssignment,
+    /// The way in which the assignment applies.
+    pub mode: AssignMode,
+    /// The partition's last restore.
+    pub restore: Option<&'a PartitionRestore>,
+    /// The leader epoch of the last unclean election.
+    pub unclean_epoch: LeaderEpoch,
+    /// Whether the replica is in the ISR of a leader.
+    pub is_in_isr: bool,
+    /// Whether it is in the ISR or the ELR. It then has the leader's history, and must keep its log end offset.
+    pub is_complete: bool,
+    /// The first leader epoch of a restored partition that it leads. Producer sequences from before do not continue.
+    pub forgets_sequences_before: Option<LeaderEpoch>,
+    /// Whether the balancer is about to give the leadership to another broker.
+    pub is_handing_over: bool,
+    /// The balancer's running copy to this broker.
+    pub incoming: Option<PlannedCopy>,
+}
+
+/// The way in which an assignment applies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AssignMode {
+    /// The replica takes its role.
+    Quorum,
+    /// It takes its role, and a leader takes the replica list even if the epochs are unchanged.
+    ZooKeeper,
+    /// It goes offline, because the controller of ZooKeeper mode has not started it.
+    Paused,
+}
+
+/// A copy that the balancer makes on this broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PlannedCopy {
+    /// The time at which its move started, which identifies the move.
+    pub started_at: i64,
+    /// Whether the log that it replaces is not the one that it is copied from, and is deleted at once.
+    pub replaces_follower: bool,
+}
+
+/// Plans the role of this broker's replica, if the partition exists.
+pub fn plan(view: BrokerView<'_>, key: PartitionKey) -> Option<RolePlan<'_>> {
+    let (partition, node) = (view.partition(key)?, view.node);
+    let first_epoch = partition.restore().map_or(0, |it| it.first_leader_epoch);
+    Some(RolePlan {
+        assignment: PartitionAssignment {
+            replicas: partition.replicas.to_vec(),
+            isr: partition.isr.to_vec(),
+            leader: partition.leader,
+            leader_epoch: partition.leader_epoch,
+            partition_epoch: partition.partition_epoch,
+        },
+        mode: match view.zookeeper {
+            None => AssignMode::Quorum,
+            Some(zookeeper) if zookeeper.paused.contains(&key) => AssignMode::Paused,
+            Some(_) => AssignMode::ZooKeeper,
+        },
+        restore: partition.restore(),
+        unclean_epoch: partition.unclean_epoch,
+        is_in_isr: partition.leader.is_some() && partition.isr.contains(&node),
+        is_complete: partition.isr.contains(&node) || partition.elr.contains(&node),
+        forgets_sequences_before: (first_epoch > 0 && partition.leader == Some(node))
+            .then(|| LeaderEpoch::new(first_epoch)),
+        is_handing_over: is_handing_over(partition, node),
+        incoming: balancer::incoming(partition, node).map(|it| PlannedCopy {
+            started_at: it.time,
+            replaces_follower: partition.leader != Some(NodeId::new(it.from))
+                && it.goal != BalancerMove::REPAIR_GOAL,
+        }),
+    })
+}
+
+/// Whether the leader of `epoch` keeps its options although its topic's configs change. A leader that this step deposes must
+/// not commit under a lower min ISR meanwhile: the ELR that the controller kept would lack those records.
+pub fn keeps_leader_options(view: BrokerView<'_>, key: PartitionKey, epoch: LeaderEpoch) -> bool {
+    view.partition(key).is_none_or(|it| it.leader_epoch != epoch)
+}
+
+fn is_handing_over(partition: &PartitionRegistration, node: NodeId) -> bool {
+    partition.running_move().is_some_and(|it| match it.kind() {
+        Some(MoveKind::Leader) => it.to != node.get(),
+        Some(MoveKind::Replica) => it.from == node.get(),
+        _ => false,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use imbl::OrdSet;
+    use record_schemas::metadata::PartitionRecord;
+
+    use super::*;
+    use crate::testing::*;
+    use crate::view::ZooKeeperMode;
+
+    fn planned<T>(partition: PartitionRecord, select: impl Fn(RolePlan<'_>) -> T) -> T {
+        select(plan(view(&image_with(partition)), KEY).expect("the partition exists"))
+    }
+
+    #[test]
+    fn the_isr_needs_a_leader_and_the_elr_is_complete_too() {
+        for (leader, isr, elr, expected) in [
+            (2, vec![2, 1], vec![], (true, true)),
+            (-1, vec![1], vec![], (false, true)),
+            (2, vec![2], vec![1], (false, true)),
+            (2, vec![2], vec![], (false, false)),
+        ] {
+            let record =
+                PartitionRecord { leader, isr, eligible_leader_replicas: Some(elr), ..partition(&[2, 1]) };
+            assert_eq!(planned(record, |it| (it.is_in_isr, it.is_complete)), expected);
+        }
+    }
+
+    #[test]
+    fn only_the_leader_of_a_restored_partition_forgets_sequences() {
+        for (replicas, first_leader_epoch, expected) in
+            [([1, 2], 3, Some(3)), ([2, 1], 3, None), ([1, 2], 0, None)]
+        {
+            let restore = Some(PartitionRestore { first_leader_epoch, ..restore_on(1) });
+            let record = PartitionRecord { restore, ..partition(&replicas) };
+            assert_eq!(planned(record, |it| it.forgets_sequences_before), expected.map(LeaderEpoch::new));
+        }
+    }
+
+    #[test]
+    fn a_move_hands_over_or_copies() {
+        use MoveKind::{Directory, Leader, Replica};
+        for (running, is_handing_over, replaces_follower) in [
+            (running(Leader, 1, 2), true, None),
+            (running(Leader, 2, 1), false, None),
+            (running(Replica, 1, 3), true, None),
+            (running(Replica, 2, 1), false, Some(false)),
+            (running(Replica, 3, 1), false, Some(true)),
+            (BalancerMove { goal: BalancerMove::REPAIR_GOAL, ..running(Replica, 3, 1) }, false, Some(false)),
+            (running(Directory, 2, 2), false, None),
+        ] {
+            let incoming =
+                replaces_follower.map(|replaces_follower| PlannedCopy { started_at: 7, replaces_follower });
+            let actual = planned(moving(&[2, 1, 3], running.clone()), |it| (it.is_handing_over, it.incoming));
+            assert_eq!(actual, (is_handing_over, incoming), "{running:?}");
+        }
+    }
+
+    #[test]
+    fn zookeeper_mode_pauses_the_replicas_that_the_controller_has_not_started() {
+        let (image, vanished) = (image_with(partition(&[1])), OrdSet::new());
+        for (paused, expected) in [
+            (None, AssignMode::Quorum),
+            (Some(OrdSet::new()), AssignMode::ZooKeeper),
+            (Some(OrdSet::unit(KEY)), AssignMode::Paused),
+        ] {
+            let zookeeper = paused.as_ref().map(|paused| ZooKeeperMode { paused, vanished: &vanished });
+            assert_eq!(plan(BrokerView { zookeeper, ..view(&image) }, KEY).map(|it| it.mode), Some(expected));
+        }
+    }
+
+    #[test]
+    fn a_deposed_leader_keeps_its_options() {
+        let image = image_with(partition(&[1]));
+        assert_eq!(
+            [4, 5].map(|it| keeps_leader_options(view(&image), KEY, LeaderEpoch::new(it))),
+            [true, false]
+        );
+    }
+}

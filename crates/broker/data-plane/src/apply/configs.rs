@@ -1,0 +1,45 @@
+//! Applies changed configs to the broker and to its replicas.
+
+use apply_plan::role;
+use metadata::Image;
+use model::TopicId;
+
+use crate::apply::MetadataApplier;
+use crate::partitions::plane::PlaneState;
+use crate::settings::SettingsResolver;
+
+impl MetadataApplier {
+    pub(super) fn configure_broker(&mut self) {
+        let image = &self.versioned.image;
+        self.settings.invalidate();
+        self.fetchers.resize(&self.plane, self.settings.fetchers(image));
+        apply_limits(&self.plane, &self.settings, image);
+        self.plane.dirs.space.set_reserve(self.settings.reserve_bytes(image));
+        self.plane.dirs.cordon(&self.settings.cordoned(image));
+    }
+
+    pub(super) fn configure_topic(&mut self, id: TopicId) {
+        let image = &self.versioned.image;
+        let topic = image.topic_by_id(id).expect("the plan configures only existing topics");
+        let settings = self.settings.for_topic(image, topic.name.as_str());
+        self.plane.trash.observe(id, &settings);
+        for partition in self.plane.partitions_of(id) {
+            let mut state = partition.write();
+            let previous = state.settings.leader;
+            state.set_settings(settings.clone(), self.is_up_to_date);
+            if let Some(leader) = state.replica.leader_mut()
+                && role::keeps_leader_options(self.view(), partition.key, leader.leader_epoch())
+            {
+                leader.set_options(previous);
+            }
+        }
+    }
+}
+
+/// Applies the replication throttle rates and the tiered storage thread counts.
+pub(super) fn apply_limits(plane: &PlaneState, settings: &SettingsResolver, image: &Image) {
+    settings.set_rates(image, plane.options.clock.now(), &plane.throttles);
+    if let Some(remotes) = &plane.remote_logs {
+        remotes.set_threads(settings.remote_threads(image));
+    }
+}

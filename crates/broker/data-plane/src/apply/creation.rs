@@ -1,0 +1,163 @@
+//! Places new replicas, opens their logs on blocking threads, and adds them to the hosted partitions.
+
+use std::sync::Arc;
+
+use apply_plan::placement::{
+    self, DirLoad, DirProblem, FoldedNames, LocalDirs, LogOrigin, ReplicaPlacement, StartupLog,
+};
+use model::TopicPartition;
+
+use crate::apply::new_replica::{NewReplica, has_other_topic_id, open_partition};
+use crate::apply::restore::{self, RestoreSource};
+use crate::apply::{MetadataApplier, broker_view};
+use crate::partitions::partition::{Partition, PartitionKey};
+use crate::storage::open::LoadedLog;
+
+impl MetadataApplier {
+    pub(super) async fn open_replicas(&mut self, keys: &[PartitionKey]) {
+        let new_replicas: Vec<_> = keys.iter().map(|key| self.place(*key)).collect();
+        if self.plane.dirs.ignores_case {
+            self.free_similar_names(&new_replicas).await;
+        }
+        let created = self.create_replicas(new_replicas).await;
+        self.plane.insert(created.iter().cloned());
+        self.resume_moves(&created);
+    }
+
+    fn place(&mut self, key: PartitionKey) -> NewReplica {
+        let versioned = self.versioned.clone();
+        let view = broker_view(&self.plane, &versioned);
+        let topic = view.image.topic_by_id(key.0).expect("the topic of a new replica exists");
+        let registration = topic.partition(key.1).expect("the partition of a new replica exists");
+        let name = TopicPartition { topic: topic.name.clone(), partition: key.1 };
+        let has_log = self.loaded.get(&name).is_some_and(|loaded| !has_other_topic_id(loaded, topic.id));
+        let source = if has_log { None } else { RestoreSource::find(&self.plane, view, key, &name) };
+        let (found, trash_dir) = (self.startup_log(&name), source.as_ref().map(|it| it.dir));
+        let placement = placement::plan(registration, view.node, &self.local_dirs(), found, trash_dir);
+        self.record_placement(key, &name, placement);
+        let path = self.plane.dirs.all[placement.dir].0.join(name.to_string());
+        let settings = self.settings.for_topic(view.image, topic.name.as_str());
+        NewReplica { key, name, placement, path, settings, source }
+    }
+
+    fn startup_log(&self, name: &TopicPartition) -> StartupLog {
+        match self.loaded.get(name) {
+            Some(loaded) => StartupLog::Loaded {
+                dir: loaded.dir,
+                epoch: loaded.log.as_ref().ok().map(|log| log.latest_epoch().unwrap_or_default()),
+                is_emptied: loaded.is_emptied,
+            },
+            None if self.vanished.contains(name) => StartupLog::Vanished,
+            None => StartupLog::Absent,
+        }
+    }
+
+    fn local_dirs(&self) -> LocalDirs {
+        let dirs = &self.plane.dirs;
+        let load = |dir| {
+            (!dirs.failed.contains(dir)).then(|| DirLoad {
+                is_cordoned: dirs.space.is_cordoned(dir),
+                shortage: dirs.space.level(dir) as u8,
+                replicas: self.dir_counts[dir],
+            })
+        };
+        let all = dirs.all.iter().enumerate().map(|(dir, (_, id))| (*id, load(dir))).collect();
+        LocalDirs { all, has_absent: !dirs.absent.is_empty() }
+    }
+
+    /// Counts a replica in its log directory, and records and logs its problems.
+    fn record_placement(
+        &mut self,
+        key: PartitionKey,
+        partition: &TopicPartition,
+        placement: ReplicaPlacement,
+    ) {
+        match placement.offline {
+            Some(DirProblem::Missing(directory)) => {
+                self.plane.dirs.missing.insert(key);
+                tracing::warn!(
+                    %partition, %directory,
+                    "a replica is offline until another one leads: its log directory is not in log.dirs, or was formatted \
+                     again. If it has the only copy, mount its disk or correct log.dirs, and restart the broker. If the \
+                     disk is lost, unclean.leader.election.enable=true on the topic gives up its records"
+                );
+            }
+            Some(DirProblem::Unusable) => {
+                tracing::error!(%partition, "a partition is offline: its log directory cannot be used");
+            }
+            None => {}
+        }
+        match placement.origin {
+            LogOrigin::Created | LogOrigin::Restored => self.dir_counts[placement.dir] += 1,
+            LogOrigin::Recreated => {
+                tracing::warn!(%partition, "a log that had records is missing; other replicas are preferred as leader, and without one it starts empty");
+                self.dir_counts[placement.dir] += 1;
+            }
+            LogOrigin::Loaded => {}
+            LogOrigin::Misplaced { may_be_old_copy } => {
+                let log = self.loaded.get_mut(partition).and_then(|it| it.log.as_mut().ok());
+                let log = log.expect("a misplaced log is open");
+                log.mark_overlooked();
+                if may_be_old_copy {
+                    tracing::warn!(
+                        %partition, log = %log.dir().display(),
+                        "the log directory that last held this replica is missing, and another one has a log of it; \
+                         unless you moved that log, it is an old copy: check the mounts and log.dirs"
+                    );
+                }
+            }
+        }
+    }
+
+    /// Renames the logs of deleted topics whose names differ from those of `new_replicas` only in case.
+    async fn free_similar_names(&mut self, new_replicas: &[NewReplica]) {
+        let needed = FoldedNames::new(new_replicas.iter().map(|it| &it.name));
+        let removed = self.backlog.removed.extract_if(.., |name, _| needed.contains(name)).collect();
+        self.rename_removed(removed).await;
+        let strays =
+            self.loaded.extract_if(.., |name, _| needed.displaces(&self.versioned.image, name)).collect();
+        self.rename_as_strays(strays).await;
+    }
+
+    /// Builds the partitions of new replicas, from a log loaded at startup or from a new one.
+    async fn create_replicas(&mut self, new_replicas: Vec<NewReplica>) -> Vec<Arc<Partition>> {
+        if new_replicas.is_empty() {
+            return Vec::new();
+        }
+        let jobs: Vec<(NewReplica, Option<LoadedLog>)> = new_replicas
+            .into_iter()
+            .map(|new_replica| {
+                let loaded = self.loaded.remove(&new_replica.name);
+                (new_replica, loaded)
+            })
+            .collect();
+        let strays = jobs.iter().filter_map(|(new_replica, loaded)| {
+            let loaded = loaded.as_ref().filter(|loaded| has_other_topic_id(loaded, new_replica.key.0))?;
+            Some((loaded.dir, new_replica.name.clone()))
+        });
+        self.remove_from_checkpoints(strays.collect()).await;
+        let (plane, versioned) = (self.plane.clone(), self.versioned.clone());
+        let restores = jobs.iter().any(|(new_replica, _)| new_replica.source.is_some());
+        let open = move |(new_replica, loaded)| {
+            open_partition(&plane, broker_view(&plane, &versioned), new_replica, loaded)
+        };
+        let created = self.run_parallel(jobs, open).await;
+        if restores {
+            let (plane, created) = (self.plane.clone(), created.clone());
+            self.plane.options.blocking.run(move || restore::persist_restored(&plane, &created)).await;
+        }
+        created
+    }
+
+    /// Restarts the moves between log directories that the last shutdown interrupted.
+    fn resume_moves(&mut self, created: &[Arc<Partition>]) {
+        if self.moving.is_empty() {
+            return;
+        }
+        for partition in created {
+            if let Some(to) = self.moving.remove(&partition.name) {
+                self.plane.moves.request(partition.key, partition.name.clone(), to);
+            }
+        }
+    }
+}

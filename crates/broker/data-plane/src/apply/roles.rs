@@ -1,0 +1,81 @@
+//! Makes replicas leaders or followers. Each changes under one lock, and its waiters are woken afterwards.
+
+use std::collections::BTreeSet;
+
+use apply_plan::role::{self, AssignMode, RolePlan};
+use model::Millis;
+use replica::RoleTransition;
+
+use crate::apply::MetadataApplier;
+use crate::partitions::incoming::IncomingCopy;
+use crate::partitions::partition::{PartitionActions, PartitionKey, PartitionState};
+use crate::replication::fetchers::FetcherChanges;
+
+impl MetadataApplier {
+    /// Gives the hosted replicas among `keys` their roles. Those in `failed_restores` stay offline until a retry.
+    pub(super) fn assign_roles(
+        &mut self,
+        keys: &[PartitionKey],
+        failed_restores: &BTreeSet<PartitionKey>,
+        fetcher_changes: &mut FetcherChanges,
+    ) {
+        let now = self.plane.options.clock.now();
+        for &key in keys {
+            let Some(partition) = self.plane.partition(key) else { continue };
+            if failed_restores.contains(&key) {
+                self.unrestored.insert(key);
+                fetcher_changes.stop(key);
+                partition.waiters.wake();
+                continue;
+            }
+            self.unrestored.remove(&key);
+            let Some(plan) = role::plan(self.view(), key) else { continue };
+            let (transition, outcome) = assign(&mut partition.write(), now, &plan);
+            match transition {
+                RoleTransition::BecomeFollower { leader, epoch } => {
+                    fetcher_changes.follow(leader, epoch, partition.clone())
+                }
+                RoleTransition::BecomeLeader { .. } | RoleTransition::Stop => fetcher_changes.stop(key),
+                RoleTransition::None | RoleTransition::RemainLeader => {}
+            }
+            let wake = outcome.wake || transition != RoleTransition::None;
+            self.plane.run_actions(&partition, PartitionActions { wake, ..outcome });
+        }
+    }
+}
+
+fn assign(
+    state: &mut PartitionState,
+    now: Millis,
+    plan: &RolePlan<'_>,
+) -> (RoleTransition, PartitionActions) {
+    state.is_handing_over = plan.is_handing_over;
+    state.incoming = plan.incoming.map(|planned| {
+        let known = state.incoming.take().filter(|it| it.started_at == planned.started_at);
+        let mut copy = known.unwrap_or_else(|| Box::new(IncomingCopy::new(planned.started_at)));
+        copy.replaces_follower = planned.replaces_follower;
+        copy
+    });
+    state.remote.observe_restore(plan.restore, state.settings.topic.remote.is_enabled);
+    if let Some(log) = &mut state.log {
+        log.observe_election(plan.unclean_epoch, plan.is_in_isr);
+        if let Some(epoch) = plan.forgets_sequences_before {
+            log.forget_inherited_sequences(epoch);
+        }
+    }
+    let (transition, outcome) = match plan.mode {
+        AssignMode::Quorum | AssignMode::ZooKeeper => state.assign(now, &plan.assignment),
+        AssignMode::Paused => (state.replica.go_offline(), PartitionActions::default()),
+    };
+    if plan.mode == AssignMode::ZooKeeper
+        && let Some(leader) = state.replica.leader_mut()
+    {
+        leader.set_replicas(&plan.assignment.replicas);
+    }
+    if matches!(transition, RoleTransition::BecomeFollower { .. }) {
+        let mut log = state.log.as_mut().filter(|_| !plan.is_complete);
+        log.iter_mut().for_each(|log| log.claim_first_epoch_if_emptied());
+        state.is_unverified = log.is_some_and(|log| log.start_offset() < log.end_offset());
+    }
+    (transition, outcome)
+}
