@@ -5,6 +5,7 @@ pub mod batch_traces;
 pub mod checkpoint;
 pub mod durability;
 pub mod faults;
+pub mod gaps;
 pub mod incoming;
 pub mod isr_queue;
 pub mod leader_handle;

@@ -15,6 +15,7 @@ use records::batch::{BatchHeader, Batches};
 use replica::ReplicaRole;
 
 use crate::partitions::faults::Corruption;
+use crate::partitions::gaps;
 use crate::partitions::partition::Partition;
 use crate::partitions::plane::PlaneState;
 
@@ -128,8 +129,8 @@ fn step(partition: &Partition, from: Offset, now: Millis) -> Result<Option<(Offs
 
 /// Records the offsets that are missing in a batch, or between `expected` and that batch.
 fn record_gaps(partition: &Partition, expected: Offset, header: &BatchHeader) {
-    let is_sparse = header.count <= header.last_offset_delta;
-    if header.is_legacy() || !is_sparse && header.base_offset <= expected {
+    let is_sparse = gaps::is_sparse(header);
+    if !is_sparse && gaps::before(header, expected).is_none() {
         return;
     }
     let faults = &mut partition.peek().faults;

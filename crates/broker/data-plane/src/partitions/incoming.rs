@@ -5,6 +5,8 @@ use std::time::Duration;
 use model::{Millis, Offset};
 use records::batch::Batches;
 
+use crate::partitions::gaps;
+
 /// The age of the oldest unsynced record with which a copy may join the ISR. With none, it would never catch up under load.
 const UNSYNCED_MAX: Duration = Duration::from_secs(1);
 
@@ -29,10 +31,11 @@ impl IncomingCopy {
     /// Returns an error if the leader's `records` skip offsets after `end` that the replaced follower may have.
     pub fn check_gaps(&self, mut end: Offset, records: &[u8]) -> Result<(), String> {
         for batch in Batches::new(records).map_while(Result::ok).take_while(|_| self.replaces_follower) {
-            if batch.header.base_offset > end && !batch.header.is_legacy() {
+            if let Some(gap) = gaps::before(&batch.header, end) {
                 return Err(format!(
-                    "the leader lacks offsets {end} to {}, after a lost segment or an earlier compaction",
-                    batch.header.base_offset.plus(-1)
+                    "the leader lacks offsets {} to {}, after a lost segment or an earlier compaction",
+                    gap.start(),
+                    gap.end()
                 ));
             }
             end = batch.header.next_offset();
