@@ -164,7 +164,9 @@ impl TieringScheduler {
             let (plane, remote_logs) = (self.plane.clone(), self.remote_logs.clone());
             let is_retry = self.backoffs.contains_key(&key);
             self.running.push(Box::pin(async move {
-                plane.wait_for_configs(key.0).await;
+                if !plane.wait_for_configs(key.0).await {
+                    return (key, Ok(StepOutcome::Idle));
+                }
                 (key, step::run_step(&plane, &remote_logs, &partition, is_retry).await)
             }));
         }

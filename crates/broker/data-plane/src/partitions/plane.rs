@@ -22,7 +22,7 @@ use crate::partitions::isr_queue::IsrQueue;
 use crate::partitions::log_metrics::LogMetrics;
 use crate::partitions::moves::DirMoves;
 use crate::partitions::partition::{Partition, PartitionActions, PartitionKey, PartitionState};
-use crate::partitions::progress::ApplyProgress;
+use crate::partitions::progress::{ApplyProgress, ConfigProgress};
 use crate::partitions::remote::RemoteLogManager;
 use crate::partitions::schema_validator::SchemaValidator;
 use crate::partitions::stalls::Stalls;
@@ -196,15 +196,15 @@ impl PlaneState {
     /// must wait, because a user may have changed those configs to stop them.
     pub fn has_applied_configs(&self, topic: TopicId) -> bool {
         let published = self.options.published.get();
-        // A deleted topic has no configs, and may be restored.
-        published.image.topic_by_id(topic).is_some()
-            && self.progress.borrow().covers_configs(&published, self.options.node, [topic])
+        self.progress.borrow().of_configs(&published, self.options.node, topic) == ConfigProgress::Applied
     }
 
-    /// Waits until the partitions of `topic` have the configs that are published now.
-    pub async fn wait_for_configs(&self, topic: TopicId) {
+    /// Waits until the partitions of `topic` have the configs that are published now. Returns `false` if it is deleted.
+    pub async fn wait_for_configs(&self, topic: TopicId) -> bool {
         let (published, mut progress) = (self.options.published.get(), self.progress.subscribe());
-        drop(progress.wait_for(|it| it.covers_configs(&published, self.options.node, [topic])).await);
+        let configs = |progress: &ApplyProgress| progress.of_configs(&published, self.options.node, topic);
+        let settled = progress.wait_for(|it| configs(it) != ConfigProgress::Pending).await;
+        settled.is_ok_and(|it| configs(&it) == ConfigProgress::Applied)
     }
 
     /// Runs the actions of a replication step. Must not be called under the partition lock.

@@ -18,6 +18,17 @@ pub struct ApplyProgress {
     pub creating: BTreeSet<PartitionKey>,
 }
 
+/// The state of a topic's configs on this node. Its records may be deleted only once they are applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConfigProgress {
+    /// Its partitions have them.
+    Applied,
+    /// An unapplied step changes them.
+    Pending,
+    /// The topic is deleted. It has no configs, and may be restored.
+    TopicDeleted,
+}
+
 impl ApplyProgress {
     /// Whether the unapplied steps up to `target` change neither these partitions nor their configs.
     pub fn covers(&self, target: &VersionedImage, node: NodeId, keys: &[PartitionKey]) -> bool {
@@ -29,8 +40,17 @@ impl ApplyProgress {
             && keys.iter().all(|&(topic, index)| old.partition(topic, index) == new.partition(topic, index))
     }
 
+    /// Compares the applied configs of `topic` with those in `target`.
+    pub fn of_configs(&self, target: &VersionedImage, node: NodeId, topic: TopicId) -> ConfigProgress {
+        match target.image.topic_by_id(topic) {
+            None => ConfigProgress::TopicDeleted,
+            Some(_) if self.covers_configs(target, node, [topic]) => ConfigProgress::Applied,
+            Some(_) => ConfigProgress::Pending,
+        }
+    }
+
     /// Whether the unapplied steps up to `target` change no config of these topics.
-    pub fn covers_configs(
+    fn covers_configs(
         &self,
         target: &VersionedImage,
         node: NodeId,

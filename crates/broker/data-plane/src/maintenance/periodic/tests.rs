@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use disk::{Disk, MemDisk, write_atomically};
+use futures_util::FutureExt;
 use log::deletion_hold::{DeletionHold, FILE_NAME};
 use model::Timestamp;
 use record_schemas::metadata::{ConfigRecord, RemoveTopicRecord};
@@ -47,18 +48,23 @@ fn hold_ends_when_its_file_is_removed_but_not_when_its_disk_vanishes() {
 }
 
 #[test]
-fn retention_waits_for_a_config_that_is_not_applied() {
+fn retention_and_tiering_wait_for_a_config_that_is_not_applied() {
     run(async {
         let config = |value: &str| {
             let (resource_name, name) = ("t".to_owned(), "retention.ms".to_owned());
             vec![ConfigRecord { resource_type: 2, resource_name, name, value: Some(value.to_owned()) }.into()]
         };
         let deletion = vec![RemoveTopicRecord { topic_id: TOPIC, ..RemoveTopicRecord::default() }.into()];
-        for (unapplied, start) in [(config("-1"), 0), (deletion, 0), (vec![change_leader(TOPIC, 0, 1)], 1)] {
+        for (unapplied, start, may_tier) in [
+            (config("-1"), 0, None),
+            (deletion, 0, Some(false)),
+            (vec![change_leader(TOPIC, 0, 1)], 1, Some(true)),
+        ] {
             let mut harness = held_leader(&disk()).await;
             harness.apply_records(config("604800000")).await;
             harness.publish(unapplied);
             assert_eq!(after_retention(&harness).await.0, start);
+            assert_eq!(harness.data.plane.wait_for_configs(TOPIC).now_or_never(), may_tier);
         }
     });
 }
