@@ -3,6 +3,7 @@
 
 pub mod batch_traces;
 pub mod checkpoint;
+mod download_wait;
 pub mod durability;
 pub mod faults;
 pub mod gaps;

@@ -105,6 +105,22 @@ pub struct ReadParams {
     pub may_block: bool,
 }
 
+impl ReadParams {
+    /// Returns the parameters of a blocking read by the leader of `epoch` itself, of at least one batch.
+    pub fn for_leader(epoch: LeaderEpoch, offset: Offset, bytes_max: usize) -> Self {
+        Self {
+            offset,
+            current_epoch: Some(epoch),
+            last_epoch: None,
+            log_start: None,
+            bytes_max,
+            at_least_one: true,
+            is_read_committed: false,
+            may_block: true,
+        }
+    }
+}
+
 /// The follower that sent a fetch.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchingFollower {

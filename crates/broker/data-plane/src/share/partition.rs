@@ -291,14 +291,9 @@ impl SharePartitionRuntime {
         may_block: bool,
     ) -> ReadParams {
         ReadParams {
-            offset,
-            current_epoch: Some(self.epoch),
-            last_epoch: None,
-            log_start: None,
-            bytes_max,
-            at_least_one: true,
             is_read_committed: settings.reads_committed,
             may_block,
+            ..ReadParams::for_leader(self.epoch, offset, bytes_max)
         }
     }
 

@@ -9,16 +9,10 @@ use log::{AppendError, Log};
 use model::{LeaderEpoch, Offset, Timestamp};
 use record_schemas::metadata::MirrorState;
 
-use tokio::time::{Instant, timeout_at};
-
 use super::{LeaderHandle, LogOffsets};
 use crate::partitions::partition::{LeaderAppendError, PartitionActions, PartitionError, ReadParams};
 use crate::partitions::traffic::TrafficCounter;
-use crate::partitions::waiters::{Waiter, WakeOn};
 use crate::storage::disk_space::LowDiskSpace;
-
-/// The longest wait for a download from the remote storage.
-const REMOTE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The reason why a mirror's write had no effect.
 #[derive(Debug, thiserror::Error)]
@@ -78,31 +72,17 @@ impl LeaderHandle {
                 .map(Option::unwrap_or_default)
                 .map_err(|error| error.to_string());
         }
-        let deadline = Instant::now() + REMOTE_TIMEOUT;
-        loop {
-            let (waiter, this) = (Waiter::new(), self.clone());
-            self.partition.waiters.register(&waiter, WakeOn::Commits);
-            if let Some(batches) = self.blocking().run(move || this.read_cached(offset, bytes_max)).await? {
-                return Ok(batches);
-            }
-            timeout_at(deadline, waiter.progress())
-                .await
-                .map_err(|_| "the remote storage does not respond")?;
-        }
+        let this = self.clone();
+        let read = move || this.read_cached(offset, bytes_max).transpose();
+        self.partition
+            .read_after_download(self.blocking(), read)
+            .await
+            .ok_or("the remote storage does not respond")?
     }
 
     /// Returns `None` while a download is pending.
     fn read_cached(&self, offset: Offset, bytes_max: usize) -> Result<Option<Vec<u8>>, String> {
-        let params = ReadParams {
-            offset,
-            current_epoch: Some(self.epoch),
-            last_epoch: None,
-            log_start: None,
-            bytes_max,
-            at_least_one: true,
-            is_read_committed: false,
-            may_block: true,
-        };
+        let params = ReadParams::for_leader(self.epoch, offset, bytes_max);
         let read = self.partition.peek().read_as_consumer(self.now().0, &params, false);
         read.map_err(|error| error.to_string())?
             .records

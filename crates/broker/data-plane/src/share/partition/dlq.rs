@@ -2,19 +2,14 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use model::Offset;
 use share_partition::DlqBatch;
-use tokio::time::{Instant, timeout_at};
 
 use crate::share::dlq::{DlqProgress, PendingDlqRecords, SourceRecords};
 use crate::share::partition::{READ_BYTES_MAX, SharePartitionRuntime, SharePhase};
 use crate::share::stats::ShareCounter;
-
-/// Maximum wait for source records from the remote storage.
-const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Starts a DLQ write, unless one is in progress or there is nothing to write.
 pub fn start_if_needed(share_partition: &Arc<SharePartitionRuntime>) {
@@ -77,17 +72,11 @@ fn report(share_partition: &SharePartitionRuntime, progress: DlqProgress) {
 
 /// Reads the source records in `range`. For a tiered topic, this may wait for a download.
 async fn originals(share_partition: Arc<SharePartitionRuntime>, range: Range<Offset>) -> SourceRecords {
-    let deadline = Instant::now() + READ_TIMEOUT;
-    loop {
-        let waiter = share_partition.wait_for_replica();
-        let (owner, offsets) = (share_partition.clone(), range.clone());
-        let read = share_partition.plane.options.blocking.run(move || read(&owner, offsets)).await;
-        match read {
-            Some(originals) => return originals,
-            None if timeout_at(deadline, waiter.progress()).await.is_ok() => {}
-            None => return SourceRecords::read(range, &[], 0),
-        }
-    }
+    let (owner, offsets) = (share_partition.clone(), range.clone());
+    let blocking = &share_partition.plane.options.blocking;
+    let records =
+        share_partition.partition.read_after_download(blocking, move || read(&owner, offsets)).await;
+    records.unwrap_or_else(|| SourceRecords::read(range, &[], 0))
 }
 
 /// Returns `None` while a download is pending.
