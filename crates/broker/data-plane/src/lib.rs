@@ -73,7 +73,7 @@ pub use crate::partitions::verify::TxnParticipant;
 pub use crate::partitions::waiters::Waiter;
 use crate::replication::fetchers::ReplicaFetcherManager;
 use crate::requests::fetch::FetchSessionCache;
-pub use crate::requests::hints::remove_outdated_hints;
+pub use crate::requests::hints::add_leader_hints;
 use crate::requests::producer_ids::ProducerIdManager;
 use crate::settings::SettingsResolver;
 use crate::share::SharePartitionManager;

@@ -3,9 +3,14 @@
 use std::collections::BTreeSet;
 
 use metadata::{BrokerRegistration, Image};
-use model::{NodeId, PartitionIndex};
-use wire::messages::produce_response::LeaderIdAndEpoch;
-use wire::messages::{ProduceResponse, from_wire_uuid};
+use model::{ErrorCode, NodeId};
+use wire::messages::produce_response::{LeaderIdAndEpoch, NodeEndpoint};
+use wire::messages::{BrokerId, ProduceResponse, from_wire_uuid, text};
+
+use crate::partitions::plane::PlaneState;
+
+/// The first Produce version with leader hints.
+const PRODUCE_HINTS_FROM: i16 = 10;
 
 /// Returns the endpoints on `listener` of the brokers in `nodes`.
 pub fn endpoints<'a>(
@@ -25,18 +30,36 @@ pub fn endpoints<'a>(
     })
 }
 
-/// Removes the hints that became outdated while a response waited for earlier ones. If librdkafka gets the hints for two
-/// leader changes at once, it follows only the first, and is stuck until the next change.
-pub fn remove_outdated_hints(response: &mut ProduceResponse, image: &Image) {
+/// Adds the current leaders to the NOT_LEADER_OR_FOLLOWER errors of a Produce response, with their endpoints on `listener`.
+///
+/// Call it when the response is sent, since a hint may become outdated while the response waits for earlier ones. If librdkafka
+/// gets the hints for two leader changes at once, it follows only the first, and is stuck until the next change.
+pub fn add_leader_hints(response: &mut ProduceResponse, version: i16, image: &Image, listener: &str) {
+    if version < PRODUCE_HINTS_FROM {
+        return;
+    }
+    let mut leaders = BTreeSet::new();
     for it in &mut response.responses {
-        let topic = image.topic(it.name.as_str()).or_else(|| image.topic_by_id(from_wire_uuid(it.topic_id)));
+        let topic = image.topic(it.name.as_str()).map_or(from_wire_uuid(it.topic_id), |topic| topic.id);
         for result in &mut it.partition_responses {
-            let partition = topic.and_then(|topic| topic.partition(PartitionIndex::new(result.index)));
-            if partition.is_none_or(|it| it.leader_epoch.get() != result.current_leader.leader_epoch) {
-                result.current_leader = LeaderIdAndEpoch::default();
+            if result.error_code == ErrorCode::NotLeaderOrFollower.code()
+                && let Some(leader) = PlaneState::current_leader(image, topic, result.index)
+            {
+                leaders.insert(leader.node);
+                result.current_leader = LeaderIdAndEpoch::default()
+                    .with_leader_id(BrokerId(leader.node.get()))
+                    .with_leader_epoch(leader.epoch.get());
             }
         }
     }
+    let endpoints = endpoints(image, listener, &leaders).map(|endpoint| {
+        NodeEndpoint::default()
+            .with_node_id(BrokerId(endpoint.node.get()))
+            .with_host(text(endpoint.host))
+            .with_port(i32::from(endpoint.port))
+            .with_rack(endpoint.rack.map(text))
+    });
+    response.node_endpoints = endpoints.collect();
 }
 
 /// A broker's address.

@@ -462,10 +462,11 @@ impl ClientConnection {
                 return Err(CloseReason::Rejected(reason));
             }
             Reply::Message(mut message) => {
-                if let wire::messages::ResponseKind::Produce(response) = &mut *message
-                    && !response.node_endpoints.is_empty()
-                {
-                    data_plane::remove_outdated_hints(response, &self.shared.context.published.get().image);
+                let may_have_errors =
+                    meta.timing.as_ref().is_none_or(|it| self.shared.requests.record_errors(it, &message));
+                if may_have_errors && let wire::messages::ResponseKind::Produce(response) = &mut *message {
+                    let image = &self.shared.context.published.get().image;
+                    data_plane::add_leader_hints(response, meta.version, image, &self.peer.listener.name);
                 }
                 wire::server::write(
                     meta.correlation_id,
@@ -475,9 +476,6 @@ impl ClientConnection {
                     &mut self.outgoing,
                 )
                 .map_err(CloseReason::Encode)?;
-                if let Some(timing) = &meta.timing {
-                    self.shared.requests.record_errors(timing, &message);
-                }
                 (self.outgoing.len() - before, None)
             }
             Reply::Frame(frame) => {

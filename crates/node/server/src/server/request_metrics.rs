@@ -144,12 +144,15 @@ impl RequestMetrics {
         }
     }
 
-    /// Counts the errors in a response.
-    pub(super) fn record_errors(&self, timing: &RequestTiming, response: &ResponseKind) {
+    /// Counts the errors in a response. Returns whether it has any.
+    pub(super) fn record_errors(&self, timing: &RequestTiming, response: &ResponseKind) -> bool {
+        let mut has_errors = false;
         wire::errors::each_code(response, |code| {
             let mut errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
             *errors.entry((timing.slot, code)).or_default() += 1;
+            has_errors = true;
         });
+        has_errors
     }
 
     /// Returns the statistics of each request type, summed over all threads.

@@ -386,7 +386,7 @@ impl Appender<'_> {
     }
 
     fn set_error(&mut self, batch: &QueuedBatch<'_>, error: &ProduceError) {
-        self.replies[batch.request].set_error(batch.slot, batch.key, error);
+        self.replies[batch.request].set_error(batch.slot, error);
         let partition = self.replies[batch.request].partition_hash(batch.slot);
         rejections::record(&batch.ctx.peer, partition, &batch.records, error.code());
         if batch.acks == Acks::None {

@@ -1,11 +1,10 @@
 //! Builds the Produce response from the results of its partitions.
 
-use std::collections::BTreeSet;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use auth::{ListenerSpec, RequestContext};
+use auth::RequestContext;
 use log::AppendError;
 use model::{ErrorCode, Offset, Timestamp};
 use net::{HandlerResult, Reply};
@@ -13,22 +12,19 @@ use records::batch::BatchProducer;
 use records::batch::{RecordError, ValidationError};
 use tokio::time::Instant;
 use wire::messages::produce_response::{
-    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
+    BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
 };
-use wire::messages::{BrokerId, ProduceRequest, ProduceResponse, StrBytes, text};
+use wire::messages::{ProduceRequest, ProduceResponse, StrBytes, text};
 
-use crate::partitions::partition::{LeaderAppendError, PartitionKey};
+use crate::partitions::partition::LeaderAppendError;
 use crate::partitions::plane::PlaneState;
 use crate::partitions::schema_validator::SchemaError;
-use crate::requests::hints;
 use crate::requests::produce::pending::{PendingAppend, wait};
 use crate::requests::produce::{Acks, rejections};
 use crate::storage::disk_space::LowDiskSpace;
 
 /// The first version with error messages and record errors.
 const MESSAGES_FROM: i16 = 8;
-/// The first version with leader hints (KIP-951).
-const LEADERS_FROM: i16 = 10;
 /// The first version with the log start offset.
 const LOG_START_FROM: i16 = 5;
 
@@ -103,8 +99,6 @@ pub(super) struct ProduceReply {
     timeout: Duration,
     /// The appends that must complete before the response is sent, each with its producer's next batch.
     pending: Vec<(ResultSlot, PendingAppend, Option<BatchProducer>)>,
-    /// The partitions that this broker does not lead, which get a leader hint.
-    moved: Vec<(ResultSlot, PartitionKey)>,
 }
 
 impl ProduceReply {
@@ -122,7 +116,7 @@ impl ProduceReply {
                 .with_partition_responses(partitions.collect())
         });
         let response = ProduceResponse::default().with_responses(topics.collect());
-        Self { response, version, acks, timeout, pending: Vec::new(), moved: Vec::new() }
+        Self { response, version, acks, timeout, pending: Vec::new() }
     }
 
     /// Whether the client expects a response. If not, an error closes the connection.
@@ -164,16 +158,13 @@ impl ProduceReply {
         set_code(self.partition(slot), code);
     }
 
-    /// Records an error of the partition `key`.
-    pub(super) fn set_error(&mut self, slot: ResultSlot, key: PartitionKey, error: &ProduceError) {
+    /// Records an error with its details.
+    pub(super) fn set_error(&mut self, slot: ResultSlot, error: &ProduceError) {
         self.set_code(slot, error.code());
         if self.version >= MESSAGES_FROM && !matches!(error, ProduceError::Code(_)) {
             let (message, response) = (Some(text(&error.to_string())), self.partition(slot));
             response.record_errors = record_errors(error, message.clone());
             response.error_message = message;
-        }
-        if self.version >= LEADERS_FROM && error.code() == ErrorCode::NotLeaderOrFollower {
-            self.moved.push((slot, key));
         }
     }
 
@@ -188,49 +179,20 @@ impl ProduceReply {
             });
         }
         if self.pending.is_empty() {
-            return HandlerResult::Now(self.into_reply(plane, &ctx.peer.listener));
+            return HandlerResult::message(self.response);
         }
         let (plane, peer, deadline) = (plane.clone(), ctx.peer.clone(), Instant::now() + self.timeout);
         HandlerResult::Later(Box::pin(async move {
             for (slot, pending, next) in std::mem::take(&mut self.pending) {
                 if let Err(code) = wait(&plane, &pending, self.acks == Acks::All, deadline).await {
-                    self.set_error(slot, pending.partition.key, &code.into());
+                    self.set_error(slot, &code.into());
                     if let Some(next) = next.filter(|_| code == ErrorCode::NotLeaderOrFollower) {
                         rejections::record_deposed(&peer, self.partition_hash(slot), next);
                     }
                 }
             }
-            self.into_reply(&plane, &peer.listener)
+            Reply::message(self.response)
         }))
-    }
-
-    fn into_reply(mut self, plane: &PlaneState, listener: &ListenerSpec) -> Reply {
-        if !self.moved.is_empty() {
-            self.add_leader_hints(plane, listener);
-        }
-        Reply::message(self.response)
-    }
-
-    fn add_leader_hints(&mut self, plane: &PlaneState, listener: &ListenerSpec) {
-        let versioned = plane.options.published.get();
-        let mut leaders = BTreeSet::new();
-        for (slot, (topic, index)) in std::mem::take(&mut self.moved) {
-            let Some(leader) = PlaneState::current_leader(&versioned.image, topic, index.get()) else {
-                continue;
-            };
-            leaders.insert(leader.node);
-            self.partition(slot).current_leader = LeaderIdAndEpoch::default()
-                .with_leader_id(BrokerId(leader.node.get()))
-                .with_leader_epoch(leader.epoch.get());
-        }
-        let endpoints = hints::endpoints(&versioned.image, &listener.name, &leaders).map(|endpoint| {
-            NodeEndpoint::default()
-                .with_node_id(BrokerId(endpoint.node.get()))
-                .with_host(text(endpoint.host))
-                .with_port(i32::from(endpoint.port))
-                .with_rack(endpoint.rack.map(text))
-        });
-        self.response.node_endpoints = endpoints.collect();
     }
 
     fn partition(&mut self, slot: ResultSlot) -> &mut PartitionProduceResponse {

@@ -39,20 +39,33 @@ fn a_leader_accepts_no_records_while_it_cannot_apply_a_newer_leader_epoch() {
 }
 
 #[test]
-fn a_leader_hint_is_removed_once_the_leader_has_changed_again() {
+fn a_leader_hint_names_the_leader_at_the_time_of_sending() {
     run(async {
         let mut harness = Harness::open(&disk(), true).await;
         harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 1)]).await;
         harness.publish(vec![change_leader(TOPIC, 0, 2)]);
         let response = harness.data.handle(request_context(10), request()).await.response().await;
-        let Some(ResponseKind::Produce(mut response)) = response else { panic!("no Produce response") };
-        let mut hinted_leader = |harness: &Harness| {
-            crate::remove_outdated_hints(&mut response, &harness.data.plane.options.published.get().image);
-            response.responses[0].partition_responses[0].current_leader.leader_id.0
+        let Some(ResponseKind::Produce(response)) = response else { panic!("no Produce response") };
+        let hint = |harness: &Harness, version, code: ErrorCode| {
+            let mut response = response.clone();
+            response.responses[0].partition_responses[0].error_code = code.code();
+            crate::add_leader_hints(
+                &mut response,
+                version,
+                &harness.data.plane.options.published.get().image,
+                "PLAINTEXT",
+            );
+            let leader = &response.responses[0].partition_responses[0].current_leader;
+            (leader.leader_id.0, leader.leader_epoch)
         };
-        assert_eq!(hinted_leader(&harness), 2);
+        let rejected = ErrorCode::from_code(response.responses[0].partition_responses[0].error_code);
+        assert_eq!(hint(&harness, 10, rejected), (2, 1));
+        assert_eq!(hint(&harness, 9, rejected), (-1, -1));
+        assert_eq!(hint(&harness, 10, ErrorCode::None), (-1, -1));
         harness.publish(vec![change_leader(TOPIC, 0, 1)]);
-        assert_eq!(hinted_leader(&harness), -1);
+        assert_eq!(hint(&harness, 10, rejected), (1, 2));
+        harness.publish(vec![change_leader(TOPIC, 0, -1)]);
+        assert_eq!(hint(&harness, 10, rejected), (-1, -1));
     });
 }
 
