@@ -13,7 +13,7 @@ use wire::messages::{ProduceRequest, RequestKind};
 use wire::server::Body;
 
 use super::throttling::{QuotaUsage, timed};
-use super::{ClientConnection, CloseReason, DecodedRequest, run_first_stage};
+use super::{ClientConnection, CloseReason, DecodedRequest, run_first_stage, stall};
 use crate::quotas::ApplicableQuotas;
 
 /// The default `max.in.flight.requests.per.connection` of the Java producer.
@@ -58,8 +58,11 @@ impl ClientConnection {
             let Some(frame) = self.frames.next_buffered_if(|frame| is_produce(frame) && fits(frame)) else {
                 break;
             };
-            let decoded =
-                self.decode(frame.clone(), now).ok().filter(|it| it.1.client_id == contexts[0].client_id);
+            // The first request passed the check for a stall, but that depends on `acks`.
+            let decoded = self.decode(frame.clone(), now).ok().filter(|(_, ctx, body)| {
+                ctx.client_id == contexts[0].client_id
+                    && (stall::acks(body) == Some(requests[0].acks) || !self.must_wait_for_stall(body))
+            });
             next = decoded.and_then(|(meta, ctx, body)| Some((meta, ctx, into_produce(body)?)));
             match next {
                 Some(_) => bytes += frame.len(),

@@ -26,9 +26,7 @@ const UNREPLICATED_STALL_MAX: Duration = Duration::from_millis(100);
 impl ClientConnection {
     pub(super) fn must_wait_for_stall(&self, body: &Body) -> bool {
         let (context, stall) = (&self.shared.context, self.place.stall());
-        let is_unreplicated = || matches!(body, Body::Message(it) if matches!(&**it, RequestKind::Produce(it) if it.acks != -1));
-        (stall > context.config.session.heartbeat_timeout / 2
-            || (stall > UNREPLICATED_STALL_MAX && is_unreplicated()))
+        is_too_long(stall, context.config.session.heartbeat_timeout, body)
             && self.shared.listener.kind == ListenerKind::Broker
             && context.published.get().image.brokers().nth(1).is_some()
     }
@@ -39,5 +37,39 @@ impl ClientConnection {
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
         Ok(())
+    }
+}
+
+/// Whether a stall has lasted too long to handle this request.
+fn is_too_long(stall: Duration, session_timeout: Duration, body: &Body) -> bool {
+    stall > session_timeout / 2 || stall > UNREPLICATED_STALL_MAX && acks(body).is_some_and(|it| it != -1)
+}
+
+/// Returns the `acks` of a Produce request.
+pub(super) fn acks(body: &Body) -> Option<i16> {
+    let Body::Message(message) = body else { return None };
+    let RequestKind::Produce(request) = &**message else { return None };
+    Some(request.acks)
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::messages::{MetadataRequest, ProduceRequest};
+
+    use super::*;
+
+    #[test]
+    fn unreplicated_writes_wait_sooner_than_other_requests() {
+        let produce = |acks| RequestKind::from(ProduceRequest::default().with_acks(acks));
+        for (request, limit_ms) in [
+            (produce(0), 100),
+            (produce(1), 100),
+            (produce(-1), 3_000),
+            (MetadataRequest::default().into(), 3_000),
+        ] {
+            let body = Body::Message(Box::new(request));
+            let waits = |ms| is_too_long(Duration::from_millis(ms), Duration::from_secs(6), &body);
+            assert_eq!([limit_ms, limit_ms + 1].map(waits), [false, true]);
+        }
     }
 }
