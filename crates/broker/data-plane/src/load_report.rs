@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use config::{Overrides, TopicConfig};
+use config::uniform;
 use private_rpc::diagnosis::{BrokerSetting, DirectoryLoad, LoadReport, ReplicaLoad};
 
 use crate::DataPlane;
@@ -51,9 +51,6 @@ impl DataPlane {
 fn settings(plane: &PlaneState) -> Vec<BrokerSetting> {
     let metadata = plane.options.published.get();
     let layers = layers(&metadata.image, plane.options.node, &plane.options.config.file);
-    let topic = TopicConfig::resolve(&Overrides::new(), &layers);
-    let policies = [(topic.cleanup.compact, "compact"), (topic.cleanup.delete, "delete")];
-    let policy = Vec::from_iter(policies.iter().filter(|it| it.0).map(|it| it.1)).join(",");
     let has_remote_storage = plane.remote_logs.is_some() && plane.stalls.location_error().is_none();
     let endpoints = metadata.image.broker(plane.options.node).into_iter().flat_map(|it| &it.listeners);
     let listeners = BTreeSet::from_iter(endpoints.map(|it| it.name.as_str()));
@@ -62,27 +59,14 @@ fn settings(plane: &PlaneState) -> Vec<BrokerSetting> {
         Some(_) => "enabled",
         None => "disabled",
     };
-    let numbers = [
-        ("log.retention.ms", topic.retention.map(|it| it.as_millis() as u64)),
-        ("log.retention.bytes", topic.retention_bytes),
-        ("log.cleaner.delete.retention.ms", Some(topic.tombstone_retention.as_millis() as u64)),
-        ("log.cleaner.min.compaction.lag.ms", Some(topic.compaction_lag_min.as_millis() as u64)),
-        ("log.flush.interval.messages", Some(topic.flush_records)),
-        ("message.max.bytes", Some(topic.batch_bytes_max.into())),
-        ("min.insync.replicas", Some(topic.min_insync_replicas.into())),
-        ("offsets.retention.minutes", layers.number("offsets.retention.minutes").map(i64::unsigned_abs)),
-    ];
-    let texts = [
-        ("log.cleanup.policy", policy),
-        ("log.message.timestamp.type", format!("{:?}", topic.timestamp_type)),
+    let capabilities = [
         ("the authorizer", authorizer.to_owned()),
         ("the set of listeners", Vec::from_iter(listeners).join(",")),
         ("the remote storage", if has_remote_storage { "usable" } else { "disabled or failing" }.to_owned()),
     ];
-    let numbers = numbers.map(|(name, value)| (name, value.map_or(-1, signed).to_string()));
-    numbers
+    uniform::effective_values(&layers)
         .into_iter()
-        .chain(texts)
+        .chain(capabilities)
         .map(|(name, value)| BrokerSetting { name: name.to_owned(), value })
         .collect()
 }
@@ -110,4 +94,37 @@ fn directory(plane: &PlaneState, dir: usize) -> std::io::Result<DirectoryLoad> {
 
 fn signed(bytes: u64) -> i64 {
     i64::try_from(bytes).unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::tests::{Harness, disk, run};
+
+    /// Another text for the same value would pause the balancer during a rolling upgrade.
+    #[test]
+    fn settings_have_the_names_and_texts_of_release_0_4() {
+        run(async {
+            let harness = Harness::open(&disk(), true).await;
+            let settings = super::settings(&harness.data.plane);
+            let expected = [
+                "log.retention.ms=604800000",
+                "log.retention.bytes=-1",
+                "log.cleaner.delete.retention.ms=86400000",
+                "log.cleaner.min.compaction.lag.ms=0",
+                "log.flush.interval.messages=9223372036854775807",
+                "message.max.bytes=1048588",
+                "min.insync.replicas=1",
+                "offsets.retention.minutes=10080",
+                "log.cleanup.policy=delete",
+                "log.message.timestamp.type=CreateTime",
+                "the authorizer=disabled",
+                "the set of listeners=",
+                "the remote storage=disabled or failing",
+            ];
+            assert_eq!(
+                Vec::from_iter(settings.iter().map(|it| format!("{}={}", it.name, it.value))),
+                expected
+            );
+        });
+    }
 }

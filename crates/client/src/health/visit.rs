@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use diagnosis::health::{
-    AddressOutcome, BROKER_KEYS, ClockOffset, LogDirObservation, NodeObservation, Observed,
+    AddressOutcome, ClockOffset, LogDirObservation, NodeObservation, Observed, broker_keys,
 };
 use model::{ErrorCode, NodeId};
 use net::{Clock, SystemClock};
@@ -79,7 +79,7 @@ pub(super) async fn broker(
     let mut has_other_id = false;
     if let Some(id) = id {
         let (name, options) =
-            (id.to_string(), DescribeOptions { keys: &BROKER_KEYS, ..DescribeOptions::default() });
+            (id.to_string(), DescribeOptions { keys: &broker_keys(), ..DescribeOptions::default() });
         let described =
             configs::describe(&mut client, Destination::Any, (EntityType::Broker, &name), options);
         let described = within(timeout, described).await;

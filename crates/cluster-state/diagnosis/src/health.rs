@@ -32,7 +32,7 @@ pub use partitions::{PartitionProblem, partition_problems};
 pub use report::{Check, HealthReport, Problem, Severity, SkippedCheck};
 pub use resources::{FreeSpace, Thresholds};
 pub use restart::{HostedPartition, Outage, PartitionRisk, majority};
-pub use settings::{BROKER_KEYS, open_console};
+pub use settings::{broker_keys, open_console};
 
 /// Runs all checks.
 pub fn diagnose(cluster: &ClusterObservation, thresholds: &Thresholds) -> HealthReport {

@@ -42,6 +42,7 @@ mod share_coordinator;
 mod table;
 mod telemetry;
 mod topic;
+pub mod uniform;
 pub mod units;
 mod unsupported;
 mod warnings;

@@ -65,7 +65,7 @@ pub struct NodeObservation {
     pub log_dirs: Observed<Vec<LogDirObservation>>,
     /// A broker's uploads to remote storage that make no progress, each with its cause and fix.
     pub stalled_uploads: Vec<String>,
-    /// A broker's values of [`super::BROKER_KEYS`].
+    /// A broker's values of [`super::broker_keys`].
     pub configs: Observed<BTreeMap<String, String>>,
 }
 

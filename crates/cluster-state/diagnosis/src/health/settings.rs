@@ -5,31 +5,15 @@
 
 use std::collections::BTreeMap;
 
+use config::uniform;
+
 use crate::health::observation::{ClusterObservation, PartitionObservation, TopicObservation, TopicSettings};
 use crate::health::report::{Check, HealthReport, Problem};
 use crate::text;
 
-/// The broker configs that the checks read. The first [`SHARED_KEYS`] must be equal on all brokers.
-pub const BROKER_KEYS: [&str; 17] = [
-    "authorizer.class.name",
-    "auto.create.topics.enable",
-    "default.replication.factor",
-    "log.cleanup.policy",
-    "log.retention.bytes",
-    "log.retention.hours",
-    "log.retention.minutes",
-    "log.retention.ms",
-    "message.max.bytes",
-    "min.insync.replicas",
-    "offsets.topic.replication.factor",
-    "transaction.state.log.replication.factor",
-    "unclean.leader.election.enable",
-    "controlled.shutdown.enable",
-    "log.cleaner.enable",
-    "log.dir",
-    "log.dirs",
-];
-const SHARED_KEYS: usize = 13;
+/// The broker configs that the checks read, and that may differ between brokers.
+const PER_BROKER_KEYS: [&str; 4] =
+    ["controlled.shutdown.enable", "log.cleaner.enable", "log.dir", "log.dirs"];
 
 /// The number of brokers from which every partition should be replicated.
 pub(super) const REPLICATED_FROM: usize = 3;
@@ -43,6 +27,11 @@ const POSTPONED_FIX: &str = "change no min.insync.replicas while partitions are 
 /// A risky setting: its code, its description and its fix.
 type Risk = (&'static str, String, String);
 type Configs = BTreeMap<String, String>;
+
+/// Returns the broker configs that the checks read.
+pub fn broker_keys() -> Vec<&'static str> {
+    uniform::described_keys().into_iter().chain(PER_BROKER_KEYS).collect()
+}
 
 pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
     let brokers = cluster.brokers().count();
@@ -219,10 +208,10 @@ pub(super) fn replication_factor(topic: &TopicObservation) -> Option<usize> {
 }
 
 fn check_differences(brokers: &[(i32, &Configs)], report: &mut HealthReport) {
-    for key in &BROKER_KEYS[..SHARED_KEYS] {
+    for key in uniform::described_keys() {
         let mut values: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
         for (id, configs) in brokers {
-            let value = configs.get(*key).map(String::as_str).filter(|value| !value.is_empty());
+            let value = configs.get(key).map(String::as_str).filter(|value| !value.is_empty());
             values.entry(value.unwrap_or("unset")).or_default().push(*id);
         }
         if values.len() > 1 {
