@@ -89,6 +89,11 @@ fn load_block(file: &File, position: u64) -> io::Result<()> {
 
 /// Whether the page at `position` is known to be cached or being read. It is not known before Linux 6.5, or on OverlayFS.
 fn is_allocated(file: &File, position: u64) -> bool {
+    allocated_pages(file, position).is_ok_and(|pages| pages > 0)
+}
+
+/// Returns `cachestat`'s count of cached pages for the byte at `position`.
+fn allocated_pages(file: &File, position: u64) -> io::Result<u64> {
     let range = cachestat_range { off: position, len: 1 };
     let mut pages =
         cachestat { nr_cache: 0, nr_dirty: 0, nr_writeback: 0, nr_evicted: 0, nr_recently_evicted: 0 };
@@ -97,7 +102,7 @@ fn is_allocated(file: &File, position: u64) -> bool {
     let status = unsafe {
         libc::syscall(__NR_cachestat as libc::c_long, file.as_raw_fd(), &raw const range, &raw mut pages, 0)
     };
-    status == 0 && pages.nr_cache > 0
+    if status == 0 { Ok(pages.nr_cache) } else { Err(io::Error::last_os_error()) }
 }
 
 /// Whether the page at `position` is in the page cache. It works on any file system, but is slow: the mapping waits for
@@ -125,12 +130,15 @@ fn samples(position: u64, len: usize) -> impl Iterator<Item = u64> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs::File;
     use std::io::Write;
     use std::os::unix::fs::FileExt;
 
-    use rustix::fs::{Advice, fadvise};
+    use rustix::fs::{Advice, MemfdFlags, fadvise, memfd_create};
 
-    use super::{BLOCK_BYTES, contains, is_allocated, is_resident, load, load_block, samples};
+    use super::{
+        BLOCK_BYTES, allocated_pages, contains, is_allocated, is_resident, load, load_block, samples,
+    };
 
     #[test]
     fn samples_cover_the_whole_range() {
@@ -169,6 +177,17 @@ mod tests {
         assert!(!is_allocated(&file, 7 << 20));
         file.write_all_at(b"a", 7 << 20).expect("enough disk space");
         assert_eq!(resident(), [true, true]);
+    }
+
+    #[test]
+    fn a_written_page_is_allocated_if_the_kernel_has_cachestat() {
+        // The temporary directory may be on OverlayFS.
+        let file = File::from(memfd_create("pages", MemfdFlags::CLOEXEC).expect("a file in memory"));
+        file.write_all_at(b"a", 7 << 20).expect("enough memory");
+        // A container's seccomp filter may deny the call.
+        let is_missing = allocated_pages(&file, 0)
+            .is_err_and(|it| matches!(it.raw_os_error(), Some(libc::ENOSYS | libc::EPERM)));
+        assert_eq!([0, 7 << 20].map(|position| is_allocated(&file, position)), [false, !is_missing]);
     }
 
     #[test]
