@@ -176,7 +176,7 @@ fn any_at(
 }
 
 /// Returns the length of the string at the start of `text`, with both quotes. One that does not end has all of `text`.
-pub(crate) fn string_length(text: &[u8]) -> usize {
+fn string_length(text: &[u8]) -> usize {
     let mut at = 1;
     while let Some(found) = text.get(at..).and_then(|rest| memchr::memchr2(text[0], b'\\', rest)) {
         if text[at + found] != b'\\' {

@@ -100,6 +100,12 @@ pub struct Reference {
     pub source: String,
 }
 
+impl Reference {
+    fn borrowed(&self) -> schemas::Reference<'_> {
+        schemas::Reference { name: &self.name, text: &self.source }
+    }
+}
+
 /// The JSON of a key or value, on one line.
 pub struct JsonData {
     pub text: String,

@@ -3,12 +3,12 @@
 //! A schema file can have several messages, so the payload starts with the path of one: a count and as many
 //! indexes, as zigzag varints. A count of zero stands for the first message.
 
+mod descriptor;
 mod encode;
 mod file;
 mod limit;
 mod lossless;
 mod mapping;
-mod parser;
 mod standard;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -143,7 +143,10 @@ impl ProtobufSchema {
 }
 
 fn read_file(source: &str) -> FormatResult<SchemaFile> {
-    SchemaFile::from_descriptor(source).map_or_else(|| parser::parse(source), Ok)
+    match SchemaFile::from_descriptor(source) {
+        Some(file) => Ok(file),
+        None => descriptor::convert(&schemas::protobuf::parse_lenient(source).map_err(FormatError::new)?),
+    }
 }
 
 /// Returns the files by name, and the imports that were not found. Registries accept those, and they matter only if a

@@ -127,8 +127,7 @@ impl SchemaResolver {
 
     /// Returns `text` as the registry would store it with this schema's type and references, if it can be parsed.
     pub fn canonical_text(&self, text: &str) -> Option<String> {
-        let references =
-            self.references.iter().map(|it| schemas::Reference { name: &it.name, text: &it.source });
+        let references = self.references.iter().map(Reference::borrowed);
         let kind = SchemaType::from_name(self.source().ok()?.0)?;
         Some(
             schemas::Schema::parse(kind, text, &Vec::from_iter(references)).ok()?.canonical_text().to_owned(),

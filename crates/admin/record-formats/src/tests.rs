@@ -2,6 +2,7 @@
 
 mod encoder;
 mod json_text;
+mod lenient;
 mod protobuf;
 
 use serde_json::Value;
@@ -278,14 +279,25 @@ fn check_limits() {
 #[test]
 fn invalid_schemas_are_rejected() {
     for (kind, source, reason) in [
-        ("PROTOBUF", "message A { /* } */ ".repeat(50_000), "nested"),
-        ("PROTOBUF", "message A { >".repeat(50_000), "expected a field"),
-        ("PROTOBUF", format!("message A {{ {}", "optional group G = 1 {".repeat(50_000)), "nested"),
+        ("PROTOBUF", "message A { /* } */ ".repeat(50_000), "100 levels of nesting"),
+        ("PROTOBUF", "message A { >".repeat(50_000), "expected a name, found '>'"),
+        (
+            "PROTOBUF",
+            format!("message A {{ {}", "optional group G = 1 {".repeat(50_000)),
+            "100 levels of nesting",
+        ),
         ("PROTOBUF", format!("option a = {}", "{".repeat(50_000)), "found the end"),
-        ("PROTOBUF", format!("package {};", "a".repeat(50_000)), "longer"),
+        ("PROTOBUF", format!("package {};", "a".repeat(50_000)), "bytes in a name"),
+        ("PROTOBUF", format!("package {};", "a".repeat(1_025)), "longer"),
         ("PROTOBUF", "import 'Cargo.toml'; message A { B b = 1; }".to_owned(), "Cargo.toml was not found"),
-        ("AVRO", r#"[["null"]]"#.to_owned(), "contains a union"),
-        ("AVRO", "[".repeat(100_000), "recursion"),
+        ("AVRO", r#"[["null"]]"#.to_owned(), "cannot contain another union"),
+        ("AVRO", r#"[{"type":["null"]}]"#.to_owned(), "cannot contain another union"),
+        ("AVRO", "[".repeat(100_000), "levels of nesting"),
+        (
+            "AVRO",
+            format!(r#"{}"int"{}"#, r#"{"type":"#.repeat(129), "}".repeat(129)),
+            "128 levels of nesting",
+        ),
         ("AVRO", r#""Unknown""#.to_owned(), "Unknown"),
         ("XML", String::new(), "not supported"),
     ] {

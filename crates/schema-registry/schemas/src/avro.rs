@@ -6,8 +6,9 @@ mod parse;
 mod print;
 mod validate;
 
-pub use compare::compare;
-pub use model::AvroSchema;
-pub use parse::parse;
-pub use print::{Form, print};
-pub use validate::validate;
+pub(crate) use compare::compare;
+pub use model::{AvroSchema, Body, Definition, Field, Repeated, Type};
+pub(crate) use parse::parse;
+pub use parse::parse_lenient;
+pub(crate) use print::{Form, print};
+pub(crate) use validate::validate;

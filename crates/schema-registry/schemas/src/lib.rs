@@ -6,9 +6,12 @@
 //! of all properties, which are part of a schema's identity. `protox` rejects what other registries have stored:
 //! editions, packages with a hyphen, and options that nothing defines.
 //!
+//! [`avro::parse_lenient`] and [`protobuf::parse_lenient`] serve the decoding and encoding of records. Their schemas can come
+//! from a registry that validates nothing, so the parsers then enforce only the rules that affect the encoding.
+//!
 //! Invariants: a schema never causes IO, and no input overflows the stack or takes unbounded time; see [`limits`].
 
-mod avro;
+pub mod avro;
 mod comparison;
 mod compatibility;
 mod error;
@@ -16,12 +19,13 @@ mod json;
 mod json_schema;
 pub mod limits;
 mod names;
-mod protobuf;
+pub mod protobuf;
 mod reference;
 mod schema;
 mod text;
 
 pub use compatibility::{Budget, CheckTooComplex, Incompatibility, Policy};
 pub use error::InvalidSchema;
+pub use json::{Json, Object};
 pub use reference::Reference;
 pub use schema::{Schema, SchemaType};

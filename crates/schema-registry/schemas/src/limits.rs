@@ -12,6 +12,10 @@ pub const TOTAL_BYTES_MAX: usize = 8 << 20;
 pub const JSON_DEPTH_MAX: usize = 400;
 /// The deepest nesting of Protobuf messages, and of option values. `protoc` accepts 31 nested messages.
 pub const PROTOBUF_DEPTH_MAX: usize = 64;
+/// The deepest nesting of JSON in an Avro schema that is parsed leniently, for records.
+pub const LENIENT_JSON_DEPTH_MAX: usize = 128;
+/// The deepest nesting of Protobuf messages that are parsed leniently. A value cannot have more levels either.
+pub const LENIENT_PROTOBUF_DEPTH_MAX: usize = 100;
 /// The longest name with its namespace or package, and the longest URL in a `$ref` or `$id`.
 pub const NAME_BYTES_MAX: usize = 2048;
 /// The total length of the names that parsing qualifies. Each repeats its namespace, so the text does not bound it.

@@ -3,8 +3,8 @@
 //! A descriptor is printed and parsed as text, so both forms of a file take the same path from there: `link` resolves
 //! the type names, and `canonical` removes differences in spelling.
 
-mod ast;
-mod built_in;
+pub mod ast;
+pub mod built_in;
 mod canonical;
 mod codec;
 mod compare;
@@ -23,6 +23,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use self::ast::File;
+pub use self::parse::parse_lenient;
 use self::symbols::Symbols;
 use crate::comparison::Checked;
 use crate::error::{Result, check_limit, malformed};
@@ -34,7 +35,7 @@ use crate::{Budget, Incompatibility, Reference};
 const ROOT_PATH: &str = "";
 
 #[derive(Debug)]
-pub struct ProtobufSchema {
+pub(crate) struct ProtobufSchema {
     /// In canonical form.
     file: File,
     symbols: Symbols,

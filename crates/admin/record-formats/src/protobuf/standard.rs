@@ -1,89 +1,22 @@
 //! The files that registries provide themselves, so that schemas import them without a reference.
 //!
-//! `google/protobuf` comes with `prost-reflect`. Files that define only options, such as `confluent/meta.proto`, are
-//! not needed.
+//! `google/protobuf` comes with `prost-reflect`, and the others with `schemas`.
 
 use std::sync::LazyLock;
 
 use prost_reflect::{DescriptorPool, MessageDescriptor};
+use schemas::protobuf::built_in;
 
+use super::descriptor;
 use super::file::{self, SchemaFile};
-use super::parser;
 
-/// Each file's path without `.proto`, and its definitions. Its directory is its package.
-const FILES: &[(&str, &str)] = &[
-    ("confluent/type/decimal", "message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }"),
-    ("confluent/type/variant", "message Variant { bytes metadata = 1; bytes value = 2; }"),
-    // The path that the Python client used at first.
-    ("confluent/types/decimal", "import public 'confluent/type/decimal.proto';"),
-    (
-        "google/type/calendar_period",
-        "enum CalendarPeriod { CALENDAR_PERIOD_UNSPECIFIED = 0; DAY = 1; WEEK = 2; FORTNIGHT = 3; MONTH = 4;
-           QUARTER = 5; HALF = 6; YEAR = 7; }",
-    ),
-    (
-        "google/type/color",
-        "import 'google/protobuf/wrappers.proto';
-         message Color { float red = 1; float green = 2; float blue = 3; google.protobuf.FloatValue alpha = 4; }",
-    ),
-    ("google/type/date", "message Date { int32 year = 1; int32 month = 2; int32 day = 3; }"),
-    (
-        "google/type/datetime",
-        "import 'google/protobuf/duration.proto';
-         message DateTime { int32 year = 1; int32 month = 2; int32 day = 3; int32 hours = 4; int32 minutes = 5;
-           int32 seconds = 6; int32 nanos = 7;
-           oneof time_offset { google.protobuf.Duration utc_offset = 8; TimeZone time_zone = 9; } }
-         message TimeZone { string id = 1; string version = 2; }",
-    ),
-    (
-        "google/type/dayofweek",
-        "enum DayOfWeek { DAY_OF_WEEK_UNSPECIFIED = 0; MONDAY = 1; TUESDAY = 2; WEDNESDAY = 3; THURSDAY = 4;
-           FRIDAY = 5; SATURDAY = 6; SUNDAY = 7; }",
-    ),
-    ("google/type/decimal", "message Decimal { string value = 1; }"),
-    (
-        "google/type/expr",
-        "message Expr { string expression = 1; string title = 2; string description = 3; string location = 4; }",
-    ),
-    ("google/type/fraction", "message Fraction { int64 numerator = 1; int64 denominator = 2; }"),
-    (
-        "google/type/interval",
-        "import 'google/protobuf/timestamp.proto';
-         message Interval { google.protobuf.Timestamp start_time = 1; google.protobuf.Timestamp end_time = 2; }",
-    ),
-    ("google/type/latlng", "message LatLng { double latitude = 1; double longitude = 2; }"),
-    ("google/type/localized_text", "message LocalizedText { string text = 1; string language_code = 2; }"),
-    ("google/type/money", "message Money { string currency_code = 1; int64 units = 2; int32 nanos = 3; }"),
-    (
-        "google/type/month",
-        "enum Month { MONTH_UNSPECIFIED = 0; JANUARY = 1; FEBRUARY = 2; MARCH = 3; APRIL = 4; MAY = 5; JUNE = 6;
-           JULY = 7; AUGUST = 8; SEPTEMBER = 9; OCTOBER = 10; NOVEMBER = 11; DECEMBER = 12; }",
-    ),
-    (
-        "google/type/phone_number",
-        "message PhoneNumber { message ShortCode { string region_code = 1; string number = 2; }
-           oneof kind { string e164_number = 1; ShortCode short_code = 2; } string extension = 3; }",
-    ),
-    (
-        "google/type/postal_address",
-        "message PostalAddress { int32 revision = 1; string region_code = 2; string language_code = 3;
-           string postal_code = 4; string sorting_code = 5; string administrative_area = 6; string locality = 7;
-           string sublocality = 8; repeated string address_lines = 9; repeated string recipients = 10;
-           string organization = 11; }",
-    ),
-    ("google/type/quaternion", "message Quaternion { double x = 1; double y = 2; double z = 3; double w = 4; }"),
-    (
-        "google/type/timeofday",
-        "message TimeOfDay { int32 hours = 1; int32 minutes = 2; int32 seconds = 3; int32 nanos = 4; }",
-    ),
-];
+/// A file that defines only options, which records do not need.
+const OPTIONS_FILE: &str = "confluent/meta.proto";
 
 /// Returns the file with this import path, unless it is one of `google/protobuf`.
 pub fn file(name: &str) -> Option<SchemaFile> {
-    let (path, definitions) = FILES.iter().find(|(path, _)| name.strip_suffix(".proto") == Some(path))?;
-    let package = path.rsplit_once('/')?.0.replace('/', ".");
-    let source = format!("syntax = 'proto3'; package {package}; {definitions}");
-    Some(parser::parse(&source).expect("the standard files are valid"))
+    let (_, parsed) = built_in::files().iter().find(|(path, _)| path == name && path != OPTIONS_FILE)?;
+    Some(descriptor::convert(parsed).expect("the standard files are valid"))
 }
 
 /// Returns a message of any standard file. An `Any` can hold one that its schema does not import.
@@ -92,8 +25,7 @@ pub fn message(full_name: &str) -> Option<MessageDescriptor> {
         let well_known = DescriptorPool::global();
         let well_known =
             well_known.file_descriptor_protos().map(|it| (it.name().to_owned(), SchemaFile::new(it.clone())));
-        let others = FILES.iter().map(|(path, _)| format!("{path}.proto"));
-        let others = others.filter_map(|name| file(&name).map(|file| (name, file)));
+        let others = built_in::files().iter().filter_map(|(path, _)| Some((path.clone(), file(path)?)));
         file::link(well_known.chain(others).collect()).expect("the standard files are valid")
     });
     POOL.get_message_by_name(full_name)

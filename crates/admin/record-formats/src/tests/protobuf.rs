@@ -60,6 +60,12 @@ fn indexes_find_the_nested_message_whether_or_not_they_count_map_entries() {
 }
 
 #[test]
+fn fields_are_shown_by_number_whether_or_not_they_are_in_a_oneof() {
+    let source = "syntax = 'proto3'; message M { int32 c = 3; oneof o { int32 a = 1; } int32 b = 2; }";
+    assert_eq!(decode_with("PROTOBUF", source, &[0, 8, 1]).text, r#"{"a":1,"b":0,"c":0}"#);
+}
+
+#[test]
 fn schemas_that_protoc_rejects_and_registries_accept_work() {
     let source = r#"syntax = "proto3"; package shop-db.public.orders;
         import "buf/validate/validate.proto"; import "confluent/types/decimal.proto";

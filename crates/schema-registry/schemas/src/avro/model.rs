@@ -12,9 +12,9 @@ pub const PRIMITIVES: [&str; 8] = ["null", "boolean", "int", "long", "float", "d
 
 #[derive(Debug)]
 pub struct AvroSchema {
-    pub(super) root: Type,
+    pub root: Type,
     /// The named types of the schema and its references, by full name.
-    pub(super) definitions: BTreeMap<String, Definition>,
+    pub definitions: BTreeMap<String, Definition>,
 }
 
 /// A use of a type. An `Object` holds its custom properties, including those of a logical type.
@@ -35,6 +35,15 @@ pub struct Definition {
     pub aliases: IndexSet<String>,
     pub properties: Object,
     pub is_from_reference: bool,
+    pub repeated: Repeated,
+}
+
+/// The members that a [`Body`] lacks because an earlier one has their name, each with its position among all members. Only
+/// lenient parsing accepts them.
+#[derive(Debug, Default)]
+pub struct Repeated {
+    pub fields: BTreeMap<usize, (String, Field)>,
+    pub symbols: BTreeMap<usize, String>,
 }
 
 #[derive(Debug, PartialEq)]

@@ -81,6 +81,8 @@ pub struct Field {
     pub number: i32,
     /// Includes `default` and `json_name`.
     pub options: Members,
+    /// The number of nested messages that precede it in the parsed text. `protoc` puts the entry of a map after those.
+    pub messages_before: usize,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -254,6 +256,14 @@ impl Value {
 
 pub fn member<'a>(members: &'a [(String, Value)], name: &str) -> Option<&'a Value> {
     members.iter().find(|(key, _)| key == name).map(|(_, value)| value)
+}
+
+/// Returns the value of a feature of editions, which can be written in two ways.
+pub fn feature<'a>(options: &'a [(String, Value)], name: &str) -> Option<&'a str> {
+    options.iter().find_map(|(key, value)| match value {
+        Value::Message(features) if key == "features" => member(features, name)?.as_word(),
+        _ => value.as_word().filter(|_| key.strip_prefix("features.") == Some(name)),
+    })
 }
 
 fn camel_case(name: &str) -> String {

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use prost_reflect::{DescriptorPool, FieldDescriptor, Kind};
 
-use super::ast::{Label, SCALARS, Target};
+use super::ast::{File, Label, SCALARS, Target};
 use super::symbols::{Definition, EnumType, LinkedField, MessageType, Symbol, Symbols};
 use super::{link, parse};
 use crate::names::{Qualifier, split};
@@ -92,15 +92,24 @@ const FILES: &[(&str, &str)] = &[
     ),
 ];
 
-pub fn symbols() -> &'static Symbols {
-    static SYMBOLS: LazyLock<Symbols> = LazyLock::new(|| {
-        let mut symbols = well_known_types();
-        for (path, definitions) in FILES {
-            let path = format!("{path}.proto");
+/// Returns the files that are not in `google/protobuf`, each with its import path, and after the files that it imports.
+pub fn files() -> &'static [(String, File)] {
+    static PARSED: LazyLock<Vec<(String, File)>> = LazyLock::new(|| {
+        let files = FILES.iter().map(|(path, definitions)| {
             let package = path.rsplit_once('/').map_or("", |(directory, _)| directory).replace('/', ".");
             let text = format!("syntax = 'proto3'; package {package}; {definitions}");
-            let linked = parse::parse(&text)
-                .and_then(|mut file| link::link(&path, &mut file, &mut symbols, &mut Qualifier::default()));
+            (format!("{path}.proto"), parse::parse(&text).expect("the built-in files are valid"))
+        });
+        files.collect()
+    });
+    &PARSED
+}
+
+pub(super) fn symbols() -> &'static Symbols {
+    static SYMBOLS: LazyLock<Symbols> = LazyLock::new(|| {
+        let mut symbols = well_known_types();
+        for (path, file) in files() {
+            let linked = link::link(path, &mut file.clone(), &mut symbols, &mut Qualifier::default());
             linked.expect("the built-in files are valid");
         }
         symbols

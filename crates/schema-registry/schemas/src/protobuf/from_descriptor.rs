@@ -109,6 +109,7 @@ fn field(descriptor: Descriptor, syntax: &Syntax) -> Field {
         name: descriptor.text("name"),
         number: descriptor.number("number"),
         options,
+        messages_before: 0,
     }
 }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::ast::{Field, File, Label, Message, SCALARS, Syntax, Target, TypeName, Value, member};
+use super::ast::{Field, File, Label, Message, SCALARS, Syntax, Target, TypeName, Value, feature};
 use super::symbols::{Definition, EnumType, FileSymbols, LinkedField, MessageType, Symbol, Symbols};
 use crate::error::Result;
 use crate::names::{Qualifier, split};
@@ -170,12 +170,4 @@ impl Linker<'_> {
 
 fn is_delimited(options: &[(String, Value)]) -> Option<bool> {
     feature(options, "message_encoding").map(|encoding| encoding == "DELIMITED")
-}
-
-/// Returns the value of a feature of editions, which can be written in two ways.
-fn feature<'a>(options: &'a [(String, Value)], name: &str) -> Option<&'a str> {
-    options.iter().find_map(|(key, value)| match value {
-        Value::Message(features) if key == "features" => member(features, name)?.as_word(),
-        _ => value.as_word().filter(|_| key.strip_prefix("features.") == Some(name)),
-    })
 }

@@ -13,23 +13,29 @@ use crate::text::{position, skip_space_and_comments};
 pub struct Tokens<'a> {
     text: &'a str,
     rest: &'a str,
+    /// See [`super::parse_lenient`].
+    pub is_lenient: bool,
 }
 
 impl<'a> Tokens<'a> {
-    pub fn new(text: &'a str) -> Self {
-        Self { text, rest: skip_space_and_comments(text.trim_start_matches('\u{feff}')) }
+    pub fn new(text: &'a str, is_lenient: bool) -> Self {
+        let mut tokens = Self { text, rest: text.trim_start_matches('\u{feff}'), is_lenient };
+        tokens.skip(0);
+        tokens
     }
 
     /// Returns the next word or other character, or nothing at the end.
     pub fn peek(&self) -> &'a str {
-        let word = self.rest.find(|it| !is_in_word(it)).unwrap_or(self.rest.len());
+        let word = self.rest.find(|it| !self.is_in_word(it)).unwrap_or(self.rest.len());
         &self.rest[..if word == 0 { self.rest.ceil_char_boundary(1) } else { word }]
     }
 
-    /// Returns the token after the next one.
-    pub fn peek_second(&self) -> &'a str {
+    /// Returns the token that follows the next `count` ones.
+    pub fn peek_after(&self, count: usize) -> &'a str {
         let mut ahead = *self;
-        ahead.skip(self.peek().len());
+        for _ in 0..count {
+            ahead.skip(ahead.peek().len());
+        }
         ahead.peek()
     }
 
@@ -57,9 +63,30 @@ impl<'a> Tokens<'a> {
         ))
     }
 
+    /// Skips to the next of `ends` that is outside of brackets and strings.
+    pub fn skip_to(&mut self, ends: &[&str]) -> Result {
+        let mut depth = 0_usize;
+        loop {
+            let token = self.peek();
+            match token {
+                _ if depth == 0 && ends.contains(&token) => return Ok(()),
+                "{" | "[" => depth += 1,
+                "}" | "]" if depth > 0 => depth -= 1,
+                "}" | "]" | "" => return self.expected(&format!("'{}'", ends.join("' or '"))),
+                _ => {}
+            }
+            if self.is_at_string() {
+                let Some(length) = self.string_length() else { return self.expected("a valid string") };
+                self.skip(length + 2);
+            } else {
+                self.skip(token.len());
+            }
+        }
+    }
+
     /// Reads a name without dots.
     pub fn name(&mut self) -> Result<String> {
-        if self.peek().contains('.') {
+        if self.peek().contains('.') && !self.is_lenient {
             self.expected("a name without dots")
         } else {
             self.word("a name").map(str::to_owned)
@@ -93,8 +120,17 @@ impl<'a> Tokens<'a> {
         String::from_utf8(self.bytes()?).or_else(|_| start.expected("a string in UTF-8"))
     }
 
+    /// Reads an option, which one of `ends` follows. Lenient parsing skips those that do not affect the encoding.
+    pub fn option(&mut self, depth: usize, ends: &[&str]) -> Result<Option<(String, Value)>> {
+        match self.peek().split('.').next() {
+            _ if !self.is_lenient => self.assignment(depth).map(Some),
+            Some("features" | "map_entry") => self.assignment(0).map(Some),
+            _ => self.skip_to(ends).map(|()| None),
+        }
+    }
+
     /// Reads `name = value`. `depth` is the number of messages around the option.
-    pub fn option(&mut self, depth: usize) -> Result<(String, Value)> {
+    fn assignment(&mut self, depth: usize) -> Result<(String, Value)> {
         let (mut name, mut parts) = (String::new(), 0);
         while name.is_empty() || name.ends_with('.') || self.rest.starts_with('.') {
             if self.accept("(") {
@@ -112,7 +148,11 @@ impl<'a> Tokens<'a> {
 
     /// Reads the options in brackets after a field, if there are any.
     pub fn bracketed_options(&mut self, depth: usize) -> Result<Members> {
-        if self.accept("[") { self.list("]", |tokens| tokens.option(depth)) } else { Ok(Vec::new()) }
+        if !self.accept("[") {
+            return Ok(Members::new());
+        }
+        let options = self.list("]", |tokens| tokens.option(depth, &[",", "]"]))?;
+        Ok(options.into_iter().flatten().collect())
     }
 
     /// Reads items with commas between them, and `end`.
@@ -168,13 +208,7 @@ impl<'a> Tokens<'a> {
     fn bytes(&mut self) -> Result<Vec<u8>> {
         let mut bytes = Vec::new();
         loop {
-            let quote = self.rest.bytes().next().filter(|_| self.is_at_string());
-            let mut is_escaped = false;
-            let length = self.rest.bytes().skip(1).position(|byte| {
-                let is_end = !is_escaped && Some(byte) == quote;
-                is_escaped = !is_escaped && byte == b'\\';
-                is_end
-            });
+            let length = self.string_length();
             let Some((length, part)) = length.and_then(|it| Some((it, unescape(&self.rest[1..=it])?))) else {
                 return self.expected("a valid string");
             };
@@ -186,6 +220,17 @@ impl<'a> Tokens<'a> {
         }
     }
 
+    /// Returns the number of bytes between the quotes, if a complete string is next.
+    fn string_length(&self) -> Option<usize> {
+        let quote = self.rest.bytes().next().filter(|_| self.is_at_string())?;
+        let mut is_escaped = false;
+        self.rest.bytes().skip(1).position(|byte| {
+            let is_end = !is_escaped && byte == quote;
+            is_escaped = !is_escaped && byte == b'\\';
+            is_end
+        })
+    }
+
     fn signed_word(&mut self) -> Result<String> {
         let sign = if self.accept("-") { "-" } else { "" };
         Ok(format!("{sign}{}", self.word("a value")?))
@@ -193,7 +238,7 @@ impl<'a> Tokens<'a> {
 
     fn word(&mut self, expected: &str) -> Result<&'a str> {
         let word = self.peek();
-        if !word.starts_with(is_in_word) {
+        if !word.starts_with(|it| self.is_in_word(it)) {
             return self.expected(expected);
         }
         check_limit(word.len(), NAME_BYTES_MAX, "bytes in a name")?;
@@ -203,9 +248,19 @@ impl<'a> Tokens<'a> {
 
     fn skip(&mut self, bytes: usize) {
         self.rest = skip_space_and_comments(&self.rest[bytes..]);
+        if self.is_lenient {
+            // White space outside ASCII and an unterminated comment are left.
+            while self.rest.starts_with(char::is_whitespace) {
+                self.rest = skip_space_and_comments(self.rest.trim_start());
+            }
+            if self.rest.starts_with("/*") {
+                self.rest = "";
+            }
+        }
     }
-}
 
-fn is_in_word(character: char) -> bool {
-    character.is_ascii_alphanumeric() || matches!(character, '_' | '.' | '-' | '+')
+    fn is_in_word(&self, character: char) -> bool {
+        (character.is_alphanumeric() && (character.is_ascii() || self.is_lenient))
+            || matches!(character, '_' | '.' | '-' | '+')
+    }
 }
