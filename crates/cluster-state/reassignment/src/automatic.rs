@@ -10,17 +10,21 @@
 //! A move replaces one replica or one leader. It improves one goal without worsening a higher one, so repeated planning
 //! ends. No plan is stored: the controller starts some of the moves, and plans again as if those had completed.
 //!
+//! `kastle brokers balance` runs the same steps without a tolerance for counts ([`exact`]).
+//!
 //! Invariant: in whatever order the moves run, no disk exceeds its limit, because a plan never counts on the space that
 //! another move frees.
 
 mod bands;
 mod disks;
 mod evenness;
+pub(crate) mod exact;
 mod input;
 mod output;
 mod planner;
 mod relief;
 mod repair;
+mod swaps;
 #[cfg(test)]
 mod tests;
 mod topics;

@@ -9,12 +9,12 @@
 //! sync. A plan therefore cannot lose records. After an interruption, a new plan is computed from the
 //! cluster's current state.
 //!
-//! [`plan()`] serves an operator's command, and [`automatic`] the controller, which also knows traffic and disks.
+//! [`automatic`] balances, both for the controller and for [`plan()`], which serves an operator's command.
 
 mod assignment;
 pub mod automatic;
-mod balancer;
 mod layout;
+mod leaders;
 mod plan;
 mod schedule;
 #[cfg(test)]

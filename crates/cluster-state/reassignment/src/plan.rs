@@ -8,8 +8,9 @@ use std::num::NonZeroUsize;
 use model::{NodeId, TopicName, TopicPartition};
 
 use crate::assignment::{BrokerIdx, CountScope, PartitionIdx, ReplicaRole, WorkingAssignment};
-use crate::balancer::{self, leaders};
+use crate::automatic;
 use crate::layout::{BrokerAvailability, ClusterLayout, PartitionMove};
+use crate::leaders::{self, LeaderScope};
 
 /// The goal of a plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,15 +73,11 @@ impl ReassignmentGoal {
 
 /// Returns the moves that take `layout` to `goal`, sorted by partition. The result is deterministic.
 pub fn plan(layout: &ClusterLayout, goal: &ReassignmentGoal) -> Result<Vec<PartitionMove>, PlanError> {
-    let (mut assignment, leader_scope) = match goal {
-        ReassignmentGoal::Balance => (balance(layout)?, leaders::LeaderScope::All),
-        ReassignmentGoal::Drain(nodes) => (drain(layout, nodes)?, leaders::LeaderScope::Changed),
-        ReassignmentGoal::SetReplicationFactor(topics, factor) => {
-            (replicate(layout, topics, factor.get())?, leaders::LeaderScope::Changed)
-        }
+    let moves = match goal {
+        ReassignmentGoal::Balance => balance(layout)?,
+        ReassignmentGoal::Drain(nodes) => drain(layout, nodes)?,
+        ReassignmentGoal::SetReplicationFactor(topics, factor) => replicate(layout, topics, factor.get())?,
     };
-    leaders::balance(&mut assignment, leader_scope);
-    let moves = assignment.moves();
     let after = layout.after(&moves);
     let is_stuck = |name: &&TopicPartition| layout.partitions[*name].leader.is_none();
     assert!(goal.unmet(&after).iter().all(is_stuck), "the plan does not meet its goal");
@@ -88,17 +85,15 @@ pub fn plan(layout: &ClusterLayout, goal: &ReassignmentGoal) -> Result<Vec<Parti
     Ok(moves)
 }
 
-fn balance(layout: &ClusterLayout) -> Result<WorkingAssignment<'_>, PlanError> {
+fn balance(layout: &ClusterLayout) -> Result<Vec<PartitionMove>, PlanError> {
     let mut holders = layout.partitions.values().flat_map(|partition| &partition.replicas);
     if let Some(&node) = holders.find(|node| layout.brokers[node].state == BrokerAvailability::Down) {
         return Err(PlanError::Down(node));
     }
-    let mut assignment = WorkingAssignment::new(layout, &[]);
-    balancer::balance_replicas(&mut assignment);
-    Ok(assignment)
+    Ok(automatic::exact::plan(layout))
 }
 
-fn drain<'a>(layout: &'a ClusterLayout, nodes: &[NodeId]) -> Result<WorkingAssignment<'a>, PlanError> {
+fn drain(layout: &ClusterLayout, nodes: &[NodeId]) -> Result<Vec<PartitionMove>, PlanError> {
     if let Some(&node) = nodes.iter().find(|node| !layout.brokers.contains_key(node)) {
         return Err(PlanError::UnknownBroker(node));
     }
@@ -115,14 +110,15 @@ fn drain<'a>(layout: &'a ClusterLayout, nodes: &[NodeId]) -> Result<WorkingAssig
         assignment.replace_replica(index, (last, to));
         add_replicas(&mut assignment, index, original.len())?;
     }
-    Ok(assignment)
+    leaders::balance(&mut assignment, LeaderScope::Changed);
+    Ok(assignment.moves())
 }
 
-fn replicate<'a>(
-    layout: &'a ClusterLayout,
+fn replicate(
+    layout: &ClusterLayout,
     topics: &[TopicName],
     factor: usize,
-) -> Result<WorkingAssignment<'a>, PlanError> {
+) -> Result<Vec<PartitionMove>, PlanError> {
     let is_known = |topic: &TopicName| layout.partitions.keys().any(|name| name.topic == *topic);
     if let Some(topic) = topics.iter().find(|topic| !is_known(topic)) {
         return Err(PlanError::UnknownTopic(topic.clone()));
@@ -134,7 +130,8 @@ fn replicate<'a>(
             remove_replicas(&mut assignment, index, factor);
         }
     }
-    Ok(assignment)
+    leaders::balance(&mut assignment, LeaderScope::Changed);
+    Ok(assignment.moves())
 }
 
 /// Returns the movable partitions, largest first, so that small ones fill the gaps.

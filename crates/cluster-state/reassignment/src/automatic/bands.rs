@@ -30,6 +30,8 @@ impl Bands {
             let average = total / planner.pool.len().max(1) as f64;
             let least = match goal {
                 Goal::Bytes => policy.bytes_tolerated,
+                // An exact plan chooses the leaders last, so they must not hold back a replica.
+                Goal::Leaders if planner.is_exact => u64::MAX,
                 Goal::Replicas | Goal::Leaders => 0,
                 _ => policy.rate_tolerated,
             };

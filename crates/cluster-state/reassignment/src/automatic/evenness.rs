@@ -162,8 +162,8 @@ impl<'p, 'a> Search<'p, 'a> {
         }
         let key = (from, if self.role == ReplicaRole::Leader { to } else { from });
         let mut queue = std::mem::take(self.candidates.get_mut(&key)?);
-        let mut unscanned =
-            queue.len().min(SCANNED_MIN + queue.len() * TARGETS_PER_SCAN / self.planner.pool.len());
+        let share = SCANNED_MIN + queue.len() * TARGETS_PER_SCAN / self.planner.pool.len();
+        let mut unscanned = if self.planner.is_exact { queue.len() } else { queue.len().min(share) };
         let mut chosen = None;
         while chosen.is_none() && unscanned > 0 {
             let count = unscanned.min(CANDIDATES_MAX);

@@ -1,7 +1,7 @@
 //! The state of a plan while it is computed: the assignment, the loads and the disks after the moves so far.
 //!
 //! Every move goes through [`Planner::copy`] or [`Planner::hand_over`]. Within a plan, a replica moves at most once, and
-//! so does a leadership.
+//! so does a leadership. An exact plan has no such limit, because only its net moves run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +20,8 @@ pub type BrokerPair = (BrokerIdx, BrokerIdx);
 pub struct Planner<'a> {
     pub cluster: &'a LoadedCluster,
     pub policy: &'a Policy,
+    /// Whether this is the [exact plan](super::exact) of a command.
+    pub is_exact: bool,
     pub assignment: WorkingAssignment<'a>,
     /// The brokers that accept replicas, whose loads are evened out.
     pub pool: Vec<BrokerIdx>,
@@ -47,6 +49,7 @@ impl<'a> Planner<'a> {
         let mut planner = Self {
             cluster,
             policy,
+            is_exact: false,
             pool: assignment.available_brokers().collect(),
             assignment,
             loads: vec![BrokerLoads::default(); cluster.layout.brokers.len()],
@@ -77,6 +80,10 @@ impl<'a> Planner<'a> {
                 && !self.cluster.gone.contains(node)
                 && loads.get(Goal::Replicas) > 0.0
         })
+    }
+
+    pub fn move_count(&self) -> usize {
+        self.moves.len()
     }
 
     pub fn mobility(&self, index: PartitionIdx) -> Mobility {
@@ -112,6 +119,9 @@ impl<'a> Planner<'a> {
 
     /// Whether the replica may go to another broker for a goal that is less important than the racks.
     pub fn may_copy(&self, index: PartitionIdx, pair @ (from, to): BrokerPair) -> bool {
+        if self.is_exact {
+            return self.assignment.can_move(index, pair);
+        }
         let (planned, target) = (self.assignment.partition(index), self.assignment.node(to));
         (self.assignment.can_move(index, pair)
             || is_planted!(MoveIgnoresRacks) && !planned.replicas.contains(&to))

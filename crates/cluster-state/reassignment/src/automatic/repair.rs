@@ -49,7 +49,9 @@ pub fn spread_over_racks(planner: &mut Planner<'_>) {
     }
     // While racks are being introduced, the first broker with one would get a replica of every partition.
     let mut nodes = planner.pool.iter().map(|&broker| planner.assignment.node(broker));
-    if let Some(node) = nodes.find(|node| planner.cluster.layout.brokers[node].rack.is_none()) {
+    if !planner.is_exact
+        && let Some(node) = nodes.find(|node| planner.cluster.layout.brokers[node].rack.is_none())
+    {
         planner.unmet.push(UnmetGoal::MissingRack(node));
         return;
     }
@@ -80,9 +82,21 @@ pub fn spread_over_racks(planner: &mut Planner<'_>) {
 /// Returns the most loaded replica in the partition's fullest rack, and the number of others there, if there are any.
 fn crowded_replica(planner: &Planner<'_>, index: PartitionIdx) -> Option<(BrokerIdx, usize)> {
     let assignment = &planner.assignment;
-    let replicas = assignment.partition(index).replicas.iter().filter(|&&it| planner.is_original(index, it));
-    let crowded = replicas.map(|&it| (it, assignment.replicas_in_rack(index, it, Some(it))));
-    crowded.filter(|(_, others)| *others > 0).max_by_key(|&(it, others)| (others, assignment.bytes(it)))
+    let planned = assignment.partition(index);
+    let replicas = planned.replicas.iter().copied();
+    let crowded = replicas
+        .map(|it| (it, assignment.replicas_in_rack(index, it, Some(it))))
+        .filter(|(_, others)| *others > 0);
+    if planner.is_exact {
+        // A command leaves cordoned brokers as they are.
+        let movable = crowded.filter(|&(it, _)| assignment.accepts_replicas(it));
+        let scope = CountScope::Topic(planned.topic);
+        return movable
+            .max_by_key(|&(it, others)| (others, assignment.load_key(it, ReplicaRole::Replica, scope)));
+    }
+    crowded
+        .filter(|&(it, _)| planner.is_original(index, it))
+        .max_by_key(|&(it, others)| (others, assignment.bytes(it)))
 }
 
 fn report(planner: &mut Planner<'_>, goal: Goal, blocked: Blocked) {

@@ -69,6 +69,18 @@ fn leadership_moves_along_a_chain_of_brokers() {
 fn cordoned_broker_neither_gains_nor_loses_replicas() {
     check("1; 2 state=cordoned; t-0 1; t-1 1", &ReassignmentGoal::Balance, "");
     check("1; 2 state=cordoned; t-0 2; t-1 2", &ReassignmentGoal::Balance, "");
+    check("1 rack=a; 2 rack=a state=cordoned; 3 rack=b; t-0 1,2", &ReassignmentGoal::Balance, "t-0 3,2");
+}
+
+#[test]
+fn brokers_without_a_rack_count_as_one_rack() {
+    check("1,2; 3 rack=b; t-0 1,2", &ReassignmentGoal::Balance, "t-0 1,3");
+}
+
+#[test]
+fn balancing_leaves_partitions_without_a_leader() {
+    check("1,2; t-0 1 isr=; t-1 1", &ReassignmentGoal::Balance, "t-1 2");
+    check("1,2 rack=a; 3 rack=b; t-0 1,2 isr=", &ReassignmentGoal::Balance, "");
 }
 
 #[test]

@@ -1,8 +1,9 @@
-//! Balances disk usage by swapping a large replica with a small one, which preserves the balance of the
-//! replica counts.
+//! Evens out the stored bytes in an exact plan. Swapping a large replica with a small one keeps the counts equal.
 
 use std::collections::BTreeMap;
 
+use super::output::{Goal, Reason};
+use super::planner::Planner;
 use crate::assignment::{BrokerIdx, CountScope, PartitionIdx, ReplicaRole, WorkingAssignment};
 
 /// Brokers count as balanced if they differ by less than a fifth of the fuller one's bytes. Log sizes
@@ -20,15 +21,14 @@ struct Swap {
     small: PartitionIdx,
 }
 
-/// Swaps replicas between brokers with very different disk usage. Returns the number of swaps.
-pub fn balance(assignment: &mut WorkingAssignment<'_>) -> usize {
-    let mut steps = 0;
-    while let Some(Swap { transfer: (full, empty), large, small }) = next_swap(assignment) {
-        assignment.replace_replica(large, (full, empty));
-        assignment.replace_replica(small, (empty, full));
-        steps += 1;
+/// Swaps replicas between brokers with very different disk usage.
+pub fn even_out_bytes(planner: &mut Planner<'_>) {
+    while let Some(Swap { transfer: (full, empty), large, small }) = next_swap(&planner.assignment) {
+        for (index, pair @ (_, to)) in [(large, (full, empty)), (small, (empty, full))] {
+            let disk = planner.disk_for(index, to, planner.policy.disk_threshold);
+            planner.copy(index, pair, disk.expect("the disks are unlimited"), Reason::of(Goal::Bytes));
+        }
     }
-    steps
 }
 
 fn next_swap(assignment: &WorkingAssignment<'_>) -> Option<Swap> {

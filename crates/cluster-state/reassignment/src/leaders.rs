@@ -1,4 +1,4 @@
-//! Balances preferred leaders by count, first per topic and then overall.
+//! The last step of a command's plan: equalizes the counts of preferred leaders, first per topic and then overall.
 //!
 //! A broker can lead only partitions that it replicates. If an overloaded broker shares no partition with an
 //! underloaded one, leadership is passed along a chain of brokers, which leaves the counts of those in
