@@ -87,9 +87,7 @@ pub fn assess(snapshot: &Snapshot, loads: &LoadReports, traffic: &mut TrafficWin
         (_, Some((node, _))) => {
             Some(format!("broker {node} has not finalized its migration, or confirmed its deletions"))
         }
-        _ if let Some([_, (_, setting)]) = survey.differing_setting() => {
-            Some(format!("the brokers differ in {}", setting.name))
-        }
+        _ if let Some(setting) = survey.differing_setting => Some(setting.reason()),
         _ => survey.obstacle.take(),
     };
     let is_known = |node: &NodeId| loads.reports.contains_key(node) || survey.cluster.gone.contains(node);

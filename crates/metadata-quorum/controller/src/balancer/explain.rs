@@ -15,7 +15,7 @@ use reassignment::automatic::{
 use record_schemas::metadata::{BalancerMove, MoveKind};
 
 use super::moves::LEFT_WINDOWS;
-use super::survey::Survey;
+use super::survey::{DifferingSetting, Survey};
 
 /// The time that a copy takes apart from its bytes: its start, its entry into the ISR, and the next tick.
 const COPY_OVERHEAD_MS: u64 = 1_000;
@@ -175,7 +175,7 @@ fn usage(loads: &BrokerLoads, disk_share: Option<f64>) -> BrokerUsage {
 fn problems(survey: &Survey<'_>, plan: &BalancePlan) -> Vec<BalancerProblem> {
     let (snapshot, config) = (survey.snapshot, &survey.snapshot.config);
     let mut problems = Vec::from_iter(plan.unmet.iter().map(|unmet| unmet_goal(survey, unmet)));
-    problems.extend(survey.differing_setting().map(|[(one, ours), (other, theirs)]| BalancerProblem {
+    problems.extend(survey.differing_setting.map(|DifferingSetting([(one, ours), (other, theirs)])| BalancerProblem {
         is_urgent: true,
         message: format!("{} is {} on broker {one} and {} on broker {other}, so nothing moves", ours.name, ours.value, theirs.value),
         fix: "correct the broker that differs; it could delete, expose or fail to serve the records that it gets".to_owned(),

@@ -46,8 +46,13 @@ pub struct Survey<'a> {
     pub failed: Vec<(TopicPartition, &'a str)>,
     /// The first reason to pause.
     pub obstacle: Option<String>,
+    pub differing_setting: Option<DifferingSetting<'a>>,
     reports: BTreeMap<NodeId, &'a LoadReport>,
 }
+
+/// A setting in which two brokers differ, so that a partition would not be the same on both.
+#[derive(Clone, Copy)]
+pub struct DifferingSetting<'a>(pub [(NodeId, &'a BrokerSetting); 2]);
 
 /// A running move.
 pub struct Progress<'a> {
@@ -72,6 +77,23 @@ struct Reported<'a> {
     bytes: u64,
 }
 
+impl<'a> DifferingSetting<'a> {
+    /// Returns the reason for pausing and for canceling moves.
+    pub fn reason(self) -> String {
+        let [(_, setting), _] = self.0;
+        format!("the brokers differ in {}", setting.name)
+    }
+
+    fn find(reports: &BTreeMap<NodeId, &'a LoadReport>) -> Option<Self> {
+        let (&first, reference) = reports.first_key_value()?;
+        let mut all = reports.iter().flat_map(|(&node, it)| it.settings.iter().map(move |it| (node, it)));
+        all.find_map(|(node, own)| {
+            let other = reference.settings.iter().find(|it| it.name == own.name && it.value != own.value)?;
+            Some(Self([(first, other), (node, own)]))
+        })
+    }
+}
+
 impl<'a> Survey<'a> {
     pub fn new(
         snapshot: &'a Snapshot,
@@ -82,8 +104,19 @@ impl<'a> Survey<'a> {
         let reports =
             BTreeMap::from_iter(reports.iter().map(|(node, it)| (*node, it)).filter(|it| is_up(it.0)));
         let (cluster, directories, running, holders, started, failed, obstacle) = Default::default();
-        let mut survey =
-            Self { snapshot, cluster, directories, running, holders, started, failed, obstacle, reports };
+        let differing_setting = DifferingSetting::find(&reports);
+        let mut survey = Self {
+            snapshot,
+            cluster,
+            directories,
+            running,
+            holders,
+            started,
+            failed,
+            obstacle,
+            differing_setting,
+            reports,
+        };
         for (&node, report) in &survey.reports {
             survey.directories.add(node, report, &mut survey.cluster.disks);
         }
@@ -109,16 +142,13 @@ impl<'a> Survey<'a> {
 
     /// Returns the running moves that must not or cannot complete, with their start times and the reasons.
     pub fn failed_moves(&self, policy: &Policy) -> BTreeMap<TopicIdPartition, (i64, Cancellation)> {
-        let differing = self.differing_setting();
         let failure = |it: &Progress<'_>| {
             let (to, kind) = (NodeId::new(it.stored.to), it.stored.kind());
             let is_old = !is_recent(it.stored.time, self.snapshot.wall_clock, &self.snapshot.config, 1);
             let reason = match self.directories.find(to, it.stored.directory) {
                 _ if kind == Some(MoveKind::Leader) || !self.reports.contains_key(&to) => return None,
                 _ if let Some(error) = it.copy_error => format!("broker {to} cannot copy it: {error}"),
-                _ if let Some([(_, setting), _]) = differing => {
-                    format!("the brokers differ in {}", setting.name)
-                }
+                _ if let Some(setting) = self.differing_setting => setting.reason(),
                 _ if it.is_source_damaged => "a log of the partition is damaged".to_owned(),
                 None => format!("the log directory on broker {to} is offline"),
                 Some((dir, _)) if dir.is_cordoned => format!("{} on broker {to} is cordoned", dir.path),
@@ -169,17 +199,6 @@ impl<'a> Survey<'a> {
         };
         self.failed.push((partition.name.clone(), &last.reason));
         if has_failed(last, 1) { Mobility::NoSource } else { Mobility::Repair }
-    }
-
-    /// Returns the first setting in which two brokers differ, so that a partition would not be the same on both.
-    pub fn differing_setting(&self) -> Option<[(NodeId, &'a BrokerSetting); 2]> {
-        let (&first, reference) = self.reports.first_key_value()?;
-        let mut all =
-            self.reports.iter().flat_map(|(&node, it)| it.settings.iter().map(move |it| (node, it)));
-        all.find_map(|(node, own)| {
-            let other = reference.settings.iter().find(|it| it.name == own.name && it.value != own.value)?;
-            Some([(first, other), (node, own)])
-        })
     }
 
     /// Adds a partition as it will be once its move has completed. Returns its entry in the layout.
