@@ -139,7 +139,7 @@ fn an_import_can_be_repeated_and_replaces_nothing() {
         rest(site, &format!("PUT /mode{scope}?force=true"), json!({"mode": mode}))
     };
     // The text is not canonical, and the referrer sorts before its reference.
-    let (part, whole) = (
+    let (mut part, whole) = (
         json!({"id": 70, "version": 3, "schema": r#"{ "type": "fixed", "size": 1, "name": "Z" }"#}),
         r#"["null", "Z"]"#,
     );
@@ -160,7 +160,8 @@ fn an_import_can_be_repeated_and_replaces_nothing() {
     rest(&source, "PUT /config/nickname", json!({"alias": ":.team:b"}));
     mode(&source, "/:.team:b", "READONLY");
 
-    // This is the state after an interruption between a version and its soft delete.
+    // This is the state after an interruption that follows the first version.
+    part["deleted"] = json!(true);
     mode(&target, "", "IMPORT");
     rest(&target, "POST /subjects/z%2Fz/versions", part);
     check(import(source.ports[2]), 0, "imported 2 of 3 versions, 2 configs");

@@ -10,6 +10,7 @@ mod snapshot;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::Arc;
 
 use clap::Args;
 use model::escape_controls;
@@ -53,6 +54,8 @@ struct Import<'a> {
     arguments: &'a Arguments,
     source: RegistryClient,
     target: RegistryClient,
+    /// The last snapshot of the source, without the changes of `--renumber`.
+    original: Arc<Snapshot>,
     /// The scopes that this command has put into IMPORT mode.
     importing: BTreeSet<Subject>,
     /// Whether new schemas could take IDs that records have, even rejected ones. Those of a recovery are reserved.
@@ -71,13 +74,14 @@ pub async fn run(target: RegistryClient, arguments: &Arguments) -> CommandResult
         arguments,
         source,
         target,
+        original: Arc::default(),
         importing: BTreeSet::new(),
         needs_protection: false,
         copied_versions: 0,
         copied_configs: 0,
     };
-    let mut source = import.read_source().await?;
-    let target = import.read_target(&mut source).await?;
+    import.read_source().await?;
+    let (mut source, target) = import.read_target().await?;
     let baseline = Baseline::new(&source, &target);
     let mut plan =
         checked_plan(&source, &target, &baseline).map_err(|it| it.with_hint("nothing was changed"))?;
@@ -134,25 +138,34 @@ fn checked_plan(source: &Snapshot, target: &Snapshot, baseline: &Baseline) -> Co
 }
 
 impl Import<'_> {
-    async fn read_source(&self) -> CommandResult<Snapshot> {
+    async fn read_source(&mut self) -> CommandResult {
         let scopes = self.arguments.settings_of.iter().map(|name| Subject::parse(name)).collect();
-        Box::pin(Snapshot::read(&self.source, "the source", scopes)).await
+        self.original = Arc::new(Box::pin(Snapshot::read(&self.source, "the source", scopes)).await?);
+        Ok(())
     }
 
-    /// Also replaces `source`, with what the import makes of it.
-    async fn read_target(&self, source: &mut Snapshot) -> CommandResult<Snapshot> {
+    /// Returns the source as it is to be copied, which can depend on the target, and the target.
+    async fn read_target(&self) -> CommandResult<(Arc<Snapshot>, Snapshot)> {
+        let mut source = self.original.clone();
         let target =
             Box::pin(Snapshot::read(&self.target, "this cluster's registry", source.scopes.clone())).await?;
         if self.arguments.renumber {
-            recovery::adapt(source, &target);
+            recovery::adapt(Arc::make_mut(&mut source), &target);
         }
-        Ok(target)
+        Ok((source, target))
+    }
+
+    /// Reads the target again. Returns the source as it is to be copied, and the plan for that.
+    async fn replan(&self, baseline: &Baseline) -> CommandResult<(Arc<Snapshot>, Plan)> {
+        let (source, target) = self.read_target().await?;
+        let plan = checked_plan(&source, &target, baseline)?;
+        Ok((source, plan))
     }
 
     /// Writes until the target has all of the source. Leaves the last snapshot and plan in the arguments.
     async fn copy_all(
         &mut self,
-        source: &mut Snapshot,
+        source: &mut Arc<Snapshot>,
         plan: &mut Plan,
         baseline: &Baseline,
     ) -> CommandResult {
@@ -162,16 +175,11 @@ impl Import<'_> {
             }
             if self.enter_import_mode(plan, baseline).await? {
                 // A producer may have registered a schema since the target was read.
-                if self.arguments.renumber {
-                    *source = self.read_source().await?;
-                }
-                let target = self.read_target(source).await?;
-                *plan = checked_plan(source, &target, baseline)?;
+                (*source, *plan) = self.replan(baseline).await?;
             }
             self.write(source, plan).await?;
-            *source = self.read_source().await?;
-            let target = self.read_target(source).await?;
-            *plan = checked_plan(source, &target, baseline)?;
+            self.read_source().await?;
+            (*source, *plan) = self.replan(baseline).await?;
         }
         plan.is_complete().then_some(()).ok_or_else(|| {
             Failure::rejected("cannot complete the import: the source keeps changing; stop its clients' registrations, and run the command again")

@@ -25,7 +25,7 @@ pub struct Baseline {
 pub struct Plan {
     /// The versions to copy, each after its references.
     pub copies: Vec<SubjectVersion>,
-    /// The earlier copies that still need their soft delete, each before its references.
+    /// The copies of an earlier pass that the source has soft-deleted since, each before its references.
     pub deletes: Vec<SubjectVersion>,
     pub configs: Vec<(Subject, Config)>,
     /// The final modes that differ from those of the baseline. `None` removes one.
@@ -39,10 +39,6 @@ pub struct Plan {
 impl Baseline {
     pub fn new(source: &Snapshot, target: &Snapshot) -> Self {
         let is_importing = |scope: &Subject| target.effective_mode(scope) == RegistryMode::Import;
-        // An interrupted import may have stopped between its last version and that version's soft delete.
-        let newest = target.versions.values().map(|it| it.timestamp).max().flatten();
-        let versions =
-            target.versions.iter().filter(|(key, it)| it.timestamp != newest || !is_importing(&key.subject));
         let is_new =
             target.versions.keys().all(|key| source.versions.contains_key(key) && is_importing(&key.subject));
         let is_default = |scope| {
@@ -50,7 +46,7 @@ impl Baseline {
         };
         Self {
             modes: target.modes.clone(),
-            versions: versions.map(|(key, _)| key.clone()).collect(),
+            versions: target.versions.keys().cloned().collect(),
             adopts_top_level_config: is_new && top_level().iter().all(is_default),
             adopts_top_level_mode: is_new,
         }

@@ -25,7 +25,7 @@ const CONCURRENT_REQUESTS: usize = 4;
 /// The fields of a config that are set.
 pub type Config = Map<String, Value>;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Snapshot {
     pub versions: BTreeMap<SubjectVersion, Entry>,
     /// The subjects and contexts whose settings were read.
@@ -43,7 +43,6 @@ pub struct Entry {
     pub guid: Option<Guid>,
     pub definition: SchemaDefinition,
     pub is_deleted: bool,
-    pub timestamp: Option<i64>,
 }
 
 /// An item of `/schemas`.
@@ -202,10 +201,10 @@ impl Reader<'_> {
         else {
             return Err(self.failure("it returns a schema without a subject, a version or an ID"));
         };
-        let (key, guid, is_deleted, timestamp) =
-            (Subject::parse(subject).version(version), body.guid, body.deleted == Some(true), body.ts);
+        let (key, guid, is_deleted) =
+            (Subject::parse(subject).version(version), body.guid, body.deleted == Some(true));
         let definition = body.into_definition().map_err(|error| self.failure(&format!("{key}: {error}")))?;
-        Ok((key, Entry { id, guid, definition, is_deleted, timestamp }))
+        Ok((key, Entry { id, guid, definition, is_deleted }))
     }
 
     async fn settings(
