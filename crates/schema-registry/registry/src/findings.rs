@@ -47,14 +47,7 @@ pub fn findings(image: &Image) -> Vec<Finding> {
             loser: it.key.clone(),
         }));
     }
-    for version in image.all_versions().filter(|it| !it.context().is_default()) {
-        let (id, subject) = (version.id, &version.key.subject);
-        let mut earlier = image.used_contexts().take_while(|it| *it < version.context());
-        let first = earlier.find(|it| image.has_or_had(&subject.within(it), id));
-        if let Some(context) = first.filter(|it| image.schema(&it.id(id)) != Some(&version.schema)) {
-            found.push(Finding::HiddenId { id, hidden: version.key.clone(), context: context.clone() });
-        }
-    }
+    found.extend(hidden_ids(image));
     let mut seen = BTreeSet::new();
     for version in image.all_versions().filter(|it| seen.insert((it.context_id(), it.schema.guid))) {
         let definition = &version.schema.definition;
@@ -72,5 +65,26 @@ pub fn findings(image: &Image) -> Vec<Finding> {
     found.extend((!associations.is_empty()).then_some(Finding::Associations { count: associations.len() }));
     skipped.sort_by_key(|(offset, _)| *offset);
     found.extend(skipped.into_iter().map(|(offset, reason)| Finding::SkippedRecord { offset, reason }));
+    found
+}
+
+/// Finds the versions whose ID leads to another schema in an earlier context, by the name of their subject or of its alias.
+fn hidden_ids(image: &Image) -> Vec<Finding> {
+    let by_subject = image.all_versions().map(|version| (&version.key.subject, version));
+    let by_alias = image.configs.keys().flat_map(|alias| {
+        let versions = image.versions_of(&image.resolve_alias(alias));
+        versions.filter(|it| *it.context() == alias.context).map(move |version| (alias, version))
+    });
+    let (mut found, mut reported) = (Vec::new(), BTreeSet::new());
+    for (subject, version) in by_subject.chain(by_alias).filter(|(_, it)| !it.context().is_default()) {
+        let id = version.id;
+        let mut earlier = image.used_contexts().take_while(|it| *it < version.context());
+        if let Some(context) = earlier.find(|it| image.leads_to(&subject.within(it), id))
+            && image.schema(&context.id(id)) != Some(&version.schema)
+            && reported.insert(&version.key)
+        {
+            found.push(Finding::HiddenId { id, hidden: version.key.clone(), context: context.clone() });
+        }
+    }
     found
 }

@@ -3,7 +3,8 @@
 use kastle_registry::RecordField::Value;
 use kastle_registry::SubjectNameStrategy::TopicName;
 use kastle_registry::{
-    Context, ReadRequest, RecordValidator, Request, SchemaId, Subject, Version, may_belong_to_new_context,
+    Context, Finding, ReadRequest, RecordValidator, Request, SchemaId, Subject, Version, findings,
+    may_belong_to_new_context,
 };
 
 use crate::support::{Registry, check};
@@ -132,4 +133,21 @@ fn a_new_subject_does_not_hide_the_id_behind_an_alias() {
         POST /subjects/t-value/versions @INT => {"id":2}
         "#,
     );
+}
+
+#[test]
+fn an_id_that_is_hidden_by_or_behind_an_alias_is_reported() {
+    for (alias, target, hint) in [(":.a:second", "first", "second"), (":.b:first", "second", "first")] {
+        let registry = check(&format!(
+            r#"
+            POST /subjects/:.a:first/versions @A => {{"id":1}}
+            POST /subjects/:.b:second/versions @INT => {{"id":1}}
+            PUT /config/{alias} {{"alias":"{target}"}} => {{"alias":"{target}"}}
+            GET /schemas/ids/1?subject={hint} => {{"schema":$A}}
+            "#
+        ));
+        let hidden = Subject::parse(":.b:second").version(Version(1));
+        let expected = Finding::HiddenId { id: SchemaId(1), hidden, context: Context::parse(".a") };
+        assert_eq!(findings(&registry.image), [expected], "{alias}");
+    }
 }
