@@ -13,6 +13,7 @@ use model::ErrorCode;
 
 use crate::key::{InvalidValue, Key, Scope, Update, Value};
 use crate::layers::Layers;
+use crate::schema_registry::{has_schema_validation, is_on};
 use crate::topic::effective;
 use crate::{balancer, bounds, client_metrics, security, table};
 
@@ -157,9 +158,7 @@ fn unless_existing(
 }
 
 fn dead_letter_queue(overrides: &Overrides) -> Result<(), AlterError> {
-    let is_on = |key| overrides.get(key).is_some_and(|it: &String| it.trim().eq_ignore_ascii_case("true"));
-    let is_validated = is_on("confluent.key.schema.validation") || is_on("confluent.value.schema.validation");
-    if is_validated && is_on("errors.deadletterqueue.group.enable") {
+    if has_schema_validation(overrides) && is_on(overrides, "errors.deadletterqueue.group.enable") {
         Err(AlterError::ValidatedDeadLetterQueue)
     } else {
         Ok(())

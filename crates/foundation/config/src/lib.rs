@@ -74,7 +74,8 @@ pub use quota::QuotaConfig;
 pub use remote::{RemoteConfig, RemoteTopicConfig, apply_environment as settle_remote};
 pub use roles::Roles;
 pub use schema_registry::{
-    BuiltInRegistryConfig, DELETION_PROTECTION, REGISTRY_LISTENER, has_deletion_protection, is_registry_topic,
+    BuiltInRegistryConfig, DELETION_PROTECTION, REGISTRY_LISTENER, has_deletion_protection,
+    has_schema_validation, is_registry_topic,
 };
 pub use security::{AuthorizerConfig, ListenerSecurity, SaslConfig, SecurityConfig, client_security};
 pub use selector::ReplicaSelector;

@@ -37,7 +37,13 @@ pub(crate) fn read(reader: &mut Reader<'_>, roles: Roles, mtls: Option<&TlsConfi
 
 /// Whether a topic with these configs cannot be deleted.
 pub fn has_deletion_protection(overrides: &Overrides) -> bool {
-    overrides.get(DELETION_PROTECTION).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    is_on(overrides, DELETION_PROTECTION)
+}
+
+/// Whether a topic with these configs has the schemas of its keys or values validated.
+pub fn has_schema_validation(overrides: &Overrides) -> bool {
+    is_on(overrides, "confluent.key.schema.validation")
+        || is_on(overrides, "confluent.value.schema.validation")
 }
 
 /// Whether a topic is the one of the built-in registry, which must keep one partition and `cleanup.policy=compact`.
@@ -46,4 +52,9 @@ pub fn has_deletion_protection(overrides: &Overrides) -> bool {
 /// [`DELETION_PROTECTION`], which can be turned off but not removed.
 pub fn is_registry_topic<'a>(name: &str, mut keys: impl Iterator<Item = &'a String>) -> bool {
     name == SCHEMAS_TOPIC && keys.any(|key| key == DELETION_PROTECTION)
+}
+
+/// Whether a topic's own configs set a flag.
+pub(crate) fn is_on(overrides: &Overrides, key: &str) -> bool {
+    overrides.get(key).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }

@@ -20,6 +20,9 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 impl SchemaRegistry {
     /// Returns an image in which a reserved ID is not assigned again, and does not resolve in another context.
+    ///
+    /// The follower calls this for lookups. A write calls it again, because an earlier leader may have reserved an ID since
+    /// the last replayed record, and the log may have lost the record with that ID.
     pub(crate) fn with_reserved_ids(&self, image: &Image) -> Image {
         let (mut image, versioned) = (image.clone(), self.options.published.get());
         for (context, id) in versioned.image.reserved_schema_ids().filter(|_| !is_disabled()) {

@@ -41,10 +41,8 @@ impl SchemaRegistry {
     pub async fn facts(&self, is_visible: impl Fn(&str) -> bool) -> RegistryFacts {
         let (versioned, config) = (self.options.published.get(), &self.options.config.schema_registry);
         let is_validated = |(resource, configs): &(&ConfigResource, &config::Overrides)| {
-            let is_set =
-                |key| configs.get(key).is_some_and(|it: &String| it.trim().eq_ignore_ascii_case("true"));
             resource.kind == ResourceKind::TOPIC
-                && (is_set("confluent.key.schema.validation") || is_set("confluent.value.schema.validation"))
+                && config::has_schema_validation(configs)
                 && is_visible(&resource.name)
         };
         let mut facts = RegistryFacts {

@@ -44,7 +44,7 @@ pub(crate) fn leadership(image: &Image) -> Result<Leadership> {
     if count > 1 {
         return Err(Storage.error(format_args!(
             "the topic _schemas has {count} partitions, but a schema registry needs exactly one; if a client created it \
-             by mistake and it has no records, replace it"
+             by mistake and `kastle topics delete _schemas --dry-run` finds no records, replace it"
         )));
     }
     let partition = topic.partition(PartitionIndex::new(0));
@@ -62,7 +62,9 @@ pub(crate) fn check_trash(image: &Image) -> Result {
         return Ok(());
     }
     let first = match image.topic(SCHEMAS_TOPIC) {
-        Some(_) => "if the new topic of that name is empty, delete it, and ",
+        Some(_) => {
+            "if `kastle topics delete _schemas --dry-run` finds no records in the new topic, delete it, and "
+        }
         None => "",
     };
     Err(Storage.error(format_args!(
