@@ -425,7 +425,9 @@ impl TransactionHarness {
                 (id, Some(next)) => {
                     let before = replayed.get(&id);
                     assert!(
-                        before.is_none_or(|before| before.state.can_transition_to(next.state)),
+                        before.is_none_or(
+                            |before| *before == next || before.state.can_transition_to(next.state)
+                        ),
                         "{before:?} {next:?}"
                     );
                     replayed.insert(id, next)

@@ -2,7 +2,7 @@
 //! that can still be lost.
 
 use crate::transactions::TransactionSettings;
-use crate::transactions::testing::{TransactionHarness, check};
+use crate::transactions::testing::{TransactionHarness, check, check_harness};
 
 #[test]
 fn failed_append_changes_nothing() {
@@ -166,6 +166,74 @@ fn new_coordinator_verifies_nothing_against_an_outdated_state() {
         > x end NOT_COORDINATOR
         verify x t-0
         > x add t-0=CONCURRENT_TRANSACTIONS
+        ",
+    );
+}
+
+#[test]
+fn new_coordinator_rejects_no_end_txn_because_of_an_outdated_state() {
+    // A restarted leader starts at its checkpoint, here before the producer got its ID or its epoch.
+    for high_watermark in [0, 1] {
+        let mut harness = TransactionHarness::new(TransactionSettings::default());
+        for line in ["init x", "init x", "add x t-0", "hold"] {
+            harness.run(line);
+        }
+        harness.log.high_watermark = high_watermark;
+        harness.transcript.clear();
+        check_harness(
+            harness,
+            "
+            reload
+            end x commit
+            > x end CONCURRENT_TRANSACTIONS
+            release
+            end x commit
+            > x end NONE
+            > marker x 100/1 commit t-0
+            ",
+        );
+    }
+}
+
+/// Each request belongs to a transaction that began at the next coordinator. The outdated state would make them
+/// invalid, fenced, and the retry of a completed commit.
+#[test]
+fn deposed_coordinator_sends_end_txn_to_its_successor() {
+    for request in ["end x commit v5", "end x commit v5 as=100/1", "end x commit"] {
+        check(&format!(
+            "
+            init x
+            > x init 100/0
+            add x t-0
+            > x add t-0=NONE
+            end x commit
+            > x end NONE
+            > marker x 100/0 commit t-0
+            done x
+            hold
+            {request}
+            {request}
+            > x end CONCURRENT_TRANSACTIONS
+            depose
+            > x end NOT_COORDINATOR
+            "
+        ));
+    }
+}
+
+#[test]
+fn end_txn_of_a_fenced_producer_is_rejected_without_a_write() {
+    check(
+        "
+        init x
+        > x init 100/0
+        init x
+        > x init 100/1
+        hold
+        end x commit as=100/0
+        > x end PRODUCER_FENCED
+        end x commit v5 as=100/0
+        > x end PRODUCER_FENCED
         ",
     );
 }
