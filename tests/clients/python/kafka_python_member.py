@@ -22,6 +22,9 @@ def member(bootstrap, group, topic, style, instance=None):
         topic, bootstrap_servers=bootstrap.split(","), group_id=group, group_instance_id=instance,
         partition_assignment_strategy=[STYLES[style]], auto_offset_reset="earliest", enable_auto_commit=False,
         session_timeout_ms=6000, heartbeat_interval_ms=500)
+    # Without the topic's metadata, the first member assigns no partitions and rejoins once it has them. kafka-python 3.0
+    # never completes that second join if a poll times out during its SyncGroup.
+    consumer.partitions_for_topic(topic)
 
     def poll():
         batches = consumer.poll(timeout_ms=200, max_records=500)

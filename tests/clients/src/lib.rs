@@ -16,3 +16,4 @@ pub use find::{
     Client, confluent_go, confluent_javascript, confluent_kafka, confluent_python, franz_go, java,
     kafka_python, kafkajs, kcat, kcat_in_groups, python, rdkafka,
 };
+pub use member::first_records;

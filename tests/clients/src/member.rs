@@ -4,18 +4,51 @@ use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
-use std::sync::mpsc::Sender;
+use std::sync::mpsc::{Sender, channel};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use needs::wait::{Wait, eventually, unmet};
 
 use crate::checker::MemberId;
+use crate::find::Client;
 use crate::output::{Kcat, OutputFormat};
 
 /// The time that a process gets to exit.
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// The time that a member gets to start, join its group and consume, even on a busy machine.
+const CONSUME_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Runs a group member until it has consumed `count` records, and returns their `seen` lines.
+pub fn first_records(
+    client: &Client,
+    bootstrap: &str,
+    group: &str,
+    topic: &str,
+    count: usize,
+) -> Result<Vec<String>> {
+    let (dir, (sender, lines)) = (tempfile::tempdir()?, channel());
+    let command = client.member(bootstrap, group, topic, "eager", None);
+    let member = MemberProcess::start(command, client.output_format(), 0, None, dir.path(), sender)?;
+    let deadline = Instant::now() + CONSUME_TIMEOUT;
+    let (mut records, mut events) = (Vec::new(), Vec::new());
+    while records.len() < count {
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let (_, line) = lines.recv_timeout(remaining).with_context(|| {
+            let stderr = member.stderr_text();
+            format!(
+                "{client:?} consumed {records:?} instead of {count} records; it reported {events:?}\n{stderr}"
+            )
+        })?;
+        if line.starts_with("seen") {
+            records.push(line);
+        } else {
+            events.push(line);
+        }
+    }
+    Ok(records)
+}
 
 /// A client process. It is killed on drop.
 pub struct MemberProcess {

@@ -1,13 +1,12 @@
 //! Real clients that move to a promoted mirror, and mirrors that authenticate with each mechanism.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::TcpListener;
-use std::process::Stdio;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use cluster::{Cluster, ClusterSpec, SecureCluster, run};
-use kastle_clients::{Client, confluent_kafka, franz_go, java, kafka_python, kafkajs};
+use kastle_clients::{Client, confluent_kafka, first_records, franz_go, java, kafka_python, kafkajs};
 use needs::wait::{Wait, eventually, require};
 
 fn kastle(cluster: &Cluster, line: &str, input: &str) -> Result<String> {
@@ -33,18 +32,15 @@ fn every_client_continues_at_its_offset_and_skips_the_promotions_control_record(
     source.node(1).start()?;
     kastle(&source, "produce t", "1\n2\n")?;
     for group in 0..clients.len() {
-        kastle(&source, &format!("consume t --group g{group} --from-beginning --max 2"), "")?;
+        let consume = format!("consume t --group g{group} --from-beginning --max 2 --timeout 60s");
+        let consumed = kastle(&source, &consume, "")?;
+        ensure!(consumed == "0\n1\n", "group g{group} consumed {consumed:?} at the source");
     }
     kastle(&local, &format!("mirrors create m --source {}", source.bootstrap()), "")?;
     kastle(&local, "mirrors promote m --yes", "")?;
     kastle(&local, "produce t", "4\n")?;
     for (group, client) in clients.iter().enumerate() {
-        let mut command = client.command(&["member", &local.bootstrap(), &format!("g{group}"), "t", "eager"]);
-        let mut member = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let lines = BufReader::new(member.stdout.take().context("stdout is not piped")?).lines();
-        let seen = Vec::from_iter(lines.map_while(Result::ok).filter(|it| it.starts_with("seen")).take(2));
-        member.kill()?;
-        member.wait()?;
+        let seen = first_records(client, &local.bootstrap(), &format!("g{group}"), "t", 2)?;
         ensure!(seen == ["seen 0 2 2", "seen 0 4 4"], "{client:?}: {seen:?}");
     }
     Ok(())
