@@ -100,19 +100,23 @@ func member(bootstrap, group, topic, style string, instance []string) {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		cancel()
 	}()
-	for running.Err() == nil {
-		step(running, client)
+	for mustCommit := false; running.Err() == nil; {
+		mustCommit = step(running, client, mustCommit)
 		client.AllowRebalance()
 	}
 	client.CloseAllowingRebalance()
 }
 
-func step(running context.Context, client *kgo.Client) {
-	fetches := client.PollRecords(running, 500)
+// Polls once and commits. Returns whether a rebalance rejected the commit.
+func step(running context.Context, client *kgo.Client, mustCommit bool) bool {
+	polling, cancel := context.WithTimeout(running, 200*time.Millisecond)
+	defer cancel()
+	fetches := client.PollRecords(polling, 500)
 	for _, failed := range fetches.Errors() {
 		// The client itself retries group errors, such as a moving coordinator.
 		var joining *kgo.ErrGroupSession
-		if !errors.Is(failed.Err, context.Canceled) && !errors.As(failed.Err, &joining) {
+		hasEnded := errors.Is(failed.Err, context.Canceled) || errors.Is(failed.Err, context.DeadlineExceeded)
+		if !hasEnded && !errors.As(failed.Err, &joining) {
 			log.Fatalf("partition %d: %v", failed.Partition, failed.Err)
 		}
 	}
@@ -123,13 +127,14 @@ func step(running context.Context, client *kgo.Client) {
 	}
 	// Reported before the commit, so that a kill between the two does not look like a lost record.
 	fmt.Print(lines.String())
-	if len(records) == 0 {
-		return
+	// A cooperative member keeps its partitions after a failed commit, and may get no further record.
+	if len(records) == 0 && !mustCommit {
+		return false
 	}
-	err := client.CommitRecords(context.Background(), records...)
+	err := client.CommitUncommittedOffsets(context.Background())
 	if slices.ContainsFunc(rebalanceErrors, func(one error) bool { return errors.Is(err, one) }) {
 		fmt.Println("late", err)
-		return
+		return true
 	}
 	check(err)
 	ends := map[int32]int64{}
@@ -139,6 +144,7 @@ func step(running context.Context, client *kgo.Client) {
 	for partition, end := range ends {
 		fmt.Println("committed", partition, end)
 	}
+	return false
 }
 
 func produce(bootstrap, topic string, partitions int) {

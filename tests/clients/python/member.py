@@ -31,7 +31,7 @@ def input_ended():
 
 def run_member(poll, owned, commit, is_rebalance_error):
     """Consumes and commits until stdin is closed. `poll` returns records as (partition, offset, value)."""
-    ended, reported = input_ended(), None
+    ended, reported, must_commit = input_ended(), None, False
     while not ended.is_set():
         records = poll()
         if owned() != reported:
@@ -41,10 +41,13 @@ def run_member(poll, owned, commit, is_rebalance_error):
             report("seen", partition, offset, value.decode())
         # Reported before the commit, so that a kill between the two does not look like a lost record.
         sys.stdout.flush()
-        if not records:
+        # A cooperative member keeps its partitions after a failed commit, and may get no further record.
+        must_commit = must_commit or bool(records)
+        if not must_commit:
             continue
         try:
             commit()
+            must_commit = False
             for partition, offset in {partition: offset for partition, offset, _ in records}.items():
                 report("committed", partition, offset + 1)
         except Exception as error:

@@ -72,6 +72,7 @@ fn consume(consumer: &BaseConsumer) -> Result<()> {
     let ended = input_ended();
     let mut reported = None;
     let mut uncommitted: BTreeMap<i32, i64> = BTreeMap::new();
+    let mut must_commit = false;
     while !ended.load(Ordering::Relaxed) {
         let mut read = 0;
         while read < BATCH
@@ -89,22 +90,27 @@ fn consume(consumer: &BaseConsumer) -> Result<()> {
             println!("{}", owned.iter().fold("owns".to_owned(), |line, it| format!("{line} {it}")));
             reported = Some(owned);
         }
-        if !uncommitted.is_empty() {
-            commit(consumer, std::mem::take(&mut uncommitted))?;
+        // A cooperative member keeps its partitions after a failed commit, and may get no further record.
+        if must_commit || !uncommitted.is_empty() {
+            must_commit = !commit(consumer, std::mem::take(&mut uncommitted))?;
         }
     }
     Ok(())
 }
 
-fn commit(consumer: &BaseConsumer, ends: BTreeMap<i32, i64>) -> Result<()> {
+/// Returns `false` if a rebalance rejected the commit.
+fn commit(consumer: &BaseConsumer, ends: BTreeMap<i32, i64>) -> Result<bool> {
     match consumer.commit_consumer_state(CommitMode::Sync) {
-        Ok(()) => ends.iter().for_each(|(partition, end)| println!("committed {partition} {end}")),
+        Ok(()) => {
+            ends.iter().for_each(|(partition, end)| println!("committed {partition} {end}"));
+            Ok(true)
+        }
         Err(error) if error.rdkafka_error_code().is_some_and(|code| REBALANCE_ERRORS.contains(&code)) => {
             println!("late {error}");
+            Ok(false)
         }
-        Err(error) => return Err(error.into()),
+        Err(error) => Err(error.into()),
     }
-    Ok(())
 }
 
 fn input_ended() -> Arc<AtomicBool> {
