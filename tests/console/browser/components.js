@@ -90,3 +90,32 @@ test(
   },
   { mode: "open" },
 );
+
+/** Runs in the browser. Renders a scrollable element that is replaced all the time. */
+async function renderRefreshing() {
+  const modules = ["./ui.js", "./vendor/preact.js"];
+  /** @type {[Ui, typeof import("preact")]} */
+  const [{ html, Json, useEffect, useState }, { render }] = [await import(modules[0]), await import(modules[1])];
+  const text = JSON.stringify(Array(60).fill(0));
+  function Refreshing() {
+    const [count, setCount] = useState(0);
+    useEffect(() => void setInterval(() => setCount((old) => old + 1), 1), []);
+    return html`<p id="refreshes">${count}</p><${Json} key=${count} text=${text} />`;
+  }
+  const host = document.createElement("div");
+  document.querySelector("main")?.append(host);
+  render(html`<${Refreshing} />`, host);
+}
+
+test(
+  "the accessibility check passes on a page that refreshes, and the page then continues",
+  async (t) => {
+    await t.open("/nowhere");
+    await t.page.evaluate(renderRefreshing);
+    await t.check("refreshing");
+    const count = () => t.page.locator("#refreshes").textContent();
+    const before = await count();
+    await eventually(async () => (await count()) !== before);
+  },
+  { mode: "open" },
+);

@@ -88,7 +88,7 @@ export function kastle(args, input = "") {
 
 /** Creates a topic, and waits until every broker knows it. @param {string} name @param {string[]} flags */
 export async function createTopic(name, ...flags) {
-  await eventually(() => kastle(["topics", "create", name, "--if-not-exists", ...flags]));
+  await kastle(["topics", "create", name, "--if-not-exists", ...flags]);
   for (const server of cluster.bootstrap.split(",")) await eventually(() => kastle(["topics", "describe", name, "--bootstrap-server", server]));
 }
 
@@ -277,15 +277,15 @@ export class Tester {
     if (!(await this.page.evaluate(() => "axe" in window))) await this.page.evaluate(axe.source);
     /** @type {import("axe-core").RunOptions} */
     const all = { ...options, preload: false, resultTypes: ["violations"] };
-    // A refresh can replace elements during a pass. A real finding is there every time.
-    for (let attempt = 1; ; attempt += 1) {
-      await this.#settle();
-      /** @type {import("axe-core").Result[]} */
-      const violations = await this.page.evaluate(async (given) => (await /** @type {any} */ (window).axe.run(document, given)).violations, all);
-      if (violations.length === 0) return;
-      const findings = violations.map(({ id, nodes }) => `${id} (${nodes.length}): ${nodes[0].html.slice(0, 200)}\n${nodes[0].failureSummary}`);
-      if (attempt === 3) return this.#report(`accessibility of ${name}:\n${findings.join("\n")}`);
-    }
+    await this.#settle();
+    // A scrollable element becomes a tab stop in the frame after its render, so no refresh may come just before the pass.
+    const resume = await this.page.evaluateHandle(pauseRendering);
+    await this.#settle();
+    /** @type {import("axe-core").Result[]} */
+    const violations = await this.page.evaluate(async (given) => (await /** @type {any} */ (window).axe.run(document, given)).violations, all);
+    await resume.evaluate((call) => call());
+    const findings = violations.map(({ id, nodes }) => `${id} (${nodes.length}): ${nodes[0].html.slice(0, 200)}\n${nodes[0].failureSummary}`);
+    if (findings.length > 0) this.#report(`accessibility of ${name}:\n${findings.join("\n")}`);
   }
 
   /** @param {string} problem */
@@ -301,4 +301,16 @@ export class Tester {
       return existsSync(path) ? route.fulfill({ path, headers }) : route.continue();
     });
   }
+}
+
+/** Runs in the browser. Defers Preact's renders, which it schedules with `queueMicrotask`, until the result is called. */
+function pauseRendering() {
+  const schedule = window.queueMicrotask;
+  /** @type {VoidFunction[]} */
+  const deferred = [];
+  window.queueMicrotask = (task) => void deferred.push(task);
+  return () => {
+    window.queueMicrotask = schedule;
+    for (const task of deferred) schedule(task);
+  };
 }
