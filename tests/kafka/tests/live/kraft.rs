@@ -120,7 +120,19 @@ impl Migration {
         let status = self.cluster.machines[at].migrate("status --wait")?;
         ensure!(status.contains(&format!("Phase: {phase} ")), "expected the phase {phase}:\n{status}");
         self.create_topic()?;
-        self.workload.await_progress()
+        self.await_progress()
+            .with_context(|| format!("in the phase {phase}, after a change of node {}", node_id(at)))
+    }
+
+    /// Keeps the logs if a client fails, because the cause can be in either program. For example, Kafka's deposed
+    /// transaction coordinator can reject a commit with a fatal error.
+    fn await_progress(&mut self) -> Result<()> {
+        self.workload.await_progress().with_context(|| {
+            self.cluster.keep_files();
+            let joined = self.cluster.machines.iter().filter(|it| it.kastle.is_some()).map(|it| it.id);
+            let (joined, dir) = (Vec::from_iter(joined), self.cluster.dir.display());
+            format!("the brokers {joined:?} run Kastle, and the logs are in {dir}")
+        })
     }
 
     fn create_topic(&mut self) -> Result<()> {
@@ -229,7 +241,7 @@ impl Migration {
             .iter()
             .filter(|at| **at != first)
             .try_for_each(|at| self.cluster.machines[*at].stop_kafka())?;
-        self.workload.await_progress().context("without a controller")?;
+        self.await_progress().context("without a controller")?;
         let [_, file] = self.controller_files();
         for at in controllers {
             let machine = &mut self.cluster.machines[at];
