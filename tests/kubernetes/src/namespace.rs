@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
-use needs::wait::{Wait, eventually, require, unmet};
+use needs::wait::{Wait, eventually, require};
 use serde_json::{Value, json};
 
 use crate::cluster::Kubernetes;
@@ -97,18 +97,11 @@ impl Namespace {
         command
     }
 
-    /// Runs an admin command in a broker's pod. Retries while the cluster is unreachable, because a busy machine can
-    /// stall a TLS handshake until it times out.
+    /// Runs an admin command in a broker's pod.
     pub fn kastle(&self, pod: &str, arguments: &[&str]) -> Result<String> {
         let connection =
             ["--bootstrap-server", "localhost:9091", "--command-config", "/etc/kastle/admin.properties"];
-        let command = [&["exec", pod, "--", "kastle"], arguments, &connection].concat();
-        eventually(WAIT.fail_fast(), || match self.kubectl(&command) {
-            Err(error) if error.to_string().contains("exit code 3") => {
-                Err(unmet(format!("a connection: {error:#}")))
-            }
-            result => result,
-        })
+        self.kubectl(&[&["exec", pod, "--", "kastle"], arguments, &connection].concat())
     }
 
     /// Applies objects in YAML or JSON.
