@@ -4,7 +4,8 @@
 //! that decide which records a broker keeps and accepts. Brokers of different releases report those to one controller, so the
 //! text of a released value never changes.
 
-use crate::layers::{Layers, Overrides};
+use crate::Overrides;
+use crate::layers::Layers;
 use crate::topic::TopicConfig;
 
 /// Formats an effective value, given the broker's defaults for topics and its configs.
