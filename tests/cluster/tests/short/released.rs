@@ -11,6 +11,8 @@
 //! `released-3.tar.gz` is format 3, from 0.3: a recovered quorum; recorded causes; a CLI profile; and `clicks` as
 //! above, in a location with a marker, with half of its remote records from before the recovery.
 
+mod format_4;
+
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -53,7 +55,8 @@ impl RestoredNode {
                 settings(dir.path(), controllers)
             ),
         )?;
-        let node = Node::from_config(1, config, clients);
+        let mut node = Node::from_config(1, config, clients);
+        node.controller_port = controllers;
         Ok(Self { node, server: format!("localhost:{clients}"), dir })
     }
 
