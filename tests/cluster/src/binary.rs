@@ -28,9 +28,19 @@ pub fn binary() -> Result<&'static Path> {
     Ok(BINARY.get_or_init(|| path))
 }
 
+/// Returns `name` if it is the path of a binary, or else a debug build of that commit.
+pub fn released_binary(name: &str) -> Result<PathBuf> {
+    let target = || Ok(profile_dir(&std::env::current_exe()?)?.with_file_name(""));
+    needs::binary::baseline(name, target, |checkout, target| needs::binary::build(checkout, "dev", target))
+}
+
+fn profile_dir(current_exe: &Path) -> Result<&Path> {
+    let dir = current_exe.ancestors().find(|path| path.ends_with("debug") || path.ends_with("release"));
+    dir.context("tests and tools must run from cargo's target directory")
+}
+
 fn find_or_build(current_exe: &Path) -> Result<PathBuf> {
-    let target = current_exe.ancestors().find(|path| path.ends_with("debug") || path.ends_with("release"));
-    let target = target.context("tests and tools must run from cargo's target directory")?;
+    let target = profile_dir(current_exe)?;
     let is_release = target.ends_with("release");
     let targets = target.parent().context("the profile directory has no parent")?;
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");

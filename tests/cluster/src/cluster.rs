@@ -118,7 +118,13 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
 impl Cluster {
     /// Formats and starts a cluster, and waits until every node is ready.
     pub fn start(spec: ClusterSpec) -> Result<Self> {
+        Self::start_release(spec, None)
+    }
+
+    /// Like [`Self::start`], with the binary `release` instead of this build's.
+    pub fn start_release(spec: ClusterSpec, release: Option<&Path>) -> Result<Self> {
         let mut cluster = Self::prepare(spec)?;
+        cluster.nodes.iter_mut().for_each(|node| node.release = release.map(Path::to_owned));
         cluster.format()?;
         cluster.spawn_all()?;
         Ok(cluster)
@@ -156,7 +162,7 @@ impl Cluster {
         let mut arguments =
             vec!["storage", "format", "--ignore-formatted", "--cluster-id", &self.id, "--config", config];
         arguments.extend(self.spec.format_options.iter().map(String::as_str));
-        run(&arguments).map(drop)
+        run_binary(node.binary()?, &arguments).map(drop)
     }
 
     /// Replaces the disk of a stopped node with an empty one. `index` is its position in `nodes`.
@@ -315,7 +321,12 @@ pub async fn metadata(client: &mut ClusterClient) -> Result<MetadataResponse> {
 
 /// Runs the binary with `arguments` and returns its standard output.
 pub fn run(arguments: &[&str]) -> Result<String> {
-    let output = Command::new(binary()?).args(arguments).output()?;
+    run_binary(binary()?, arguments)
+}
+
+/// Like [`run`], with another binary.
+pub(crate) fn run_binary(binary: &Path, arguments: &[&str]) -> Result<String> {
+    let output = Command::new(binary).args(arguments).output()?;
     if !output.status.success() {
         bail!("kastle {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr));
     }

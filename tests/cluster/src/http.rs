@@ -21,9 +21,14 @@ pub fn http_address(node: &Node) -> Result<String> {
 
 /// Sends a GET request and returns the status and the body.
 pub fn get(address: &str, path: &str) -> Result<(u16, String)> {
+    get_with_headers(address, path, "")
+}
+
+/// Like [`get`], with further header lines, each of which ends in CRLF.
+pub(crate) fn get_with_headers(address: &str, path: &str, headers: &str) -> Result<(u16, String)> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n")?;
+    write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\n{headers}Connection: close\r\n\r\n")?;
     let mut response = String::new();
     stream.read_to_string(&mut response)?;
     let (head, body) = response.split_once("\r\n\r\n").context("the response has no end of headers")?;

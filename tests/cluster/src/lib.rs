@@ -18,7 +18,7 @@ pub mod scenarios;
 mod secure;
 
 pub use admin::{commit_offsets, start_reassignment};
-pub use binary::binary;
+pub use binary::{binary, released_binary};
 pub use cluster::{Cluster, ClusterSpec, run};
 pub use collector::Collector;
 pub use disk::{Disk, DiskFailure};

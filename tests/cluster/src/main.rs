@@ -3,15 +3,15 @@
 //! Run it in release mode: `cargo run --release -p kastle-cluster -- chaos`.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::{Parser, Subcommand};
 use kastle_cluster::scenarios::faults::Fault;
 use kastle_cluster::scenarios::{
-    chaos, copier, exactly_once, failover, metadata_disk, quorum_lost, scale, startup, unresponsive,
+    chaos, copier, exactly_once, failover, metadata_disk, quorum_lost, scale, startup, unresponsive, upgrade,
 };
-use kastle_cluster::{Cluster, ClusterSpec, DiskFailure};
+use kastle_cluster::{Cluster, ClusterSpec, DiskFailure, released_binary};
 
 /// Run fault and performance scenarios on clusters of real processes on this machine.
 #[derive(Parser)]
@@ -41,6 +41,19 @@ enum Scenario {
         /// Start the cluster with this older binary, and upgrade each node when it restarts.
         #[arg(long, value_name = "BINARY")]
         upgrade_from: Option<PathBuf>,
+    },
+    /// Upgrade three nodes one at a time under acks=all load, and compare the commands of both releases at each
+    /// stage. Exits with 1 on a difference or a lost record.
+    Upgrade {
+        /// Earlier release: a binary, or a commit, which is built first. KASTLE_BINARY selects the new one.
+        #[arg(long, value_name = "BINARY_OR_COMMIT")]
+        from: String,
+        /// Compare the commands of this file instead of tests/cluster/src/scenarios/upgrade/script.txt.
+        #[arg(long, value_name = "FILE")]
+        script: Option<PathBuf>,
+        /// Print the result as JSON.
+        #[arg(long)]
+        json: bool,
     },
     /// Kill a node that leads a third of the partitions, and measure the time until all of them have a new
     /// leader. With --unresponsive, pause or isolate a node in each role instead, and measure the time until the
@@ -129,6 +142,7 @@ fn main() -> Result<()> {
                 upgrade_from.as_deref(),
             )
         }
+        Scenario::Upgrade { from, script, json } => run_upgrade(&from, script.as_deref(), json),
         Scenario::ExactlyOnce { records, rounds, interval } => {
             let interval = Duration::from_secs(interval);
             run_exactly_once(&exactly_once::ExactlyOnceParams { records, rounds, interval })
@@ -159,10 +173,27 @@ fn main() -> Result<()> {
 fn run_chaos(chaos: &chaos::ChaosParams, release: Option<&Path>) -> Result<()> {
     let outcome = chaos::run_from(chaos, release)?;
     println!("{outcome:#?}");
-    ensure!(
-        outcome.lost == 0 && outcome.duplicates == 0 && outcome.conflicts == 0 && outcome.failed == 0,
-        "records were lost, duplicated, overwritten or not delivered"
-    );
+    ensure!(outcome.is_intact(), "records were lost, duplicated, overwritten or not delivered");
+    Ok(())
+}
+
+fn run_upgrade(from: &str, script: Option<&Path>, json: bool) -> Result<()> {
+    let script = match script {
+        Some(path) => {
+            std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?
+        }
+        None => upgrade::SCRIPT.to_owned(),
+    };
+    let script = upgrade::Script::parse(&script)?;
+    let start = Instant::now();
+    let progress = |message: &str| eprintln!("{:>4} s  {message}", start.elapsed().as_secs());
+    let report = upgrade::run(&released_binary(from)?, &script, &progress)?;
+    if json {
+        println!("{:#}", report.to_json());
+    } else {
+        print!("{report}");
+    }
+    ensure!(report.has_passed(), "the releases differ, or records were lost, duplicated or not delivered");
     Ok(())
 }
 

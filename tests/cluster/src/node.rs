@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use needs::ports::free_port;
 use needs::wait::{Wait, eventually, unmet};
 use rustix::process::{Pid, Signal, kill_process};
@@ -72,6 +72,11 @@ impl Node {
         &self.config
     }
 
+    /// Returns the binary that formats and starts the node.
+    pub(crate) fn binary(&self) -> Result<&Path> {
+        self.release.as_deref().map_or_else(|| binary(), Ok)
+    }
+
     /// Returns everything that the node has written to standard error so far.
     pub fn log(&self) -> String {
         fs::read_to_string(&self.log).unwrap_or_default()
@@ -99,7 +104,7 @@ impl Node {
     /// Starts the node without waiting.
     pub fn spawn(&mut self) -> Result<()> {
         let log = fs::File::options().create(true).append(true).open(&self.log)?;
-        let child = Command::new(self.release.as_deref().unwrap_or(binary()?))
+        let child = Command::new(self.binary()?)
             .arg("start")
             .arg(&self.config)
             .envs(self.environment.iter().cloned())
@@ -165,6 +170,19 @@ impl Node {
             process.wait()?;
         }
         status.with_context(|| format!("node {} did not stop:\n{}", self.id, self.log()))
+    }
+
+    /// Restarts the node with a controlled shutdown.
+    pub(crate) fn restart(&mut self) -> Result<()> {
+        self.stop_cleanly()?;
+        self.start().map(drop)
+    }
+
+    /// Like [`Self::stop`], and fails unless the exit code is 0.
+    pub(crate) fn stop_cleanly(&mut self) -> Result<()> {
+        let status = self.stop()?;
+        ensure!(status.success(), "the controlled shutdown of node {} exited with {status}", self.id);
+        Ok(())
     }
 
     /// Returns the resident memory in bytes.

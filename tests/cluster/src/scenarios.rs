@@ -14,3 +14,4 @@ pub mod scale;
 pub mod startup;
 pub mod unauthenticated;
 pub mod unresponsive;
+pub mod upgrade;

@@ -1,6 +1,7 @@
 //! The cluster scenarios in short form, with real processes, real kills and librdkafka.
 
 mod released;
+mod upgrade;
 
 use std::path::Path;
 use std::thread;

@@ -17,7 +17,7 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::Message;
 use rdkafka::producer::{BaseRecord, DeliveryResult, Producer, ProducerContext, ThreadedProducer};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, ClusterSpec};
 use crate::scenarios::faults::Fault;
 use crate::scenarios::reader::reader;
 
@@ -59,6 +59,21 @@ pub struct ChaosOutcome {
     pub duplicates: u64,
     /// Offsets acknowledged for one value and read with another.
     pub conflicts: u64,
+}
+
+impl ChaosOutcome {
+    /// Whether every record was delivered, and was read back once and unchanged.
+    pub fn is_intact(&self) -> bool {
+        self.lost == 0 && self.duplicates == 0 && self.conflicts == 0 && self.failed == 0
+    }
+}
+
+/// The minimum number of records to produce, and the time over which they are spread.
+#[derive(Clone, Copy)]
+pub(super) struct Load {
+    pub records: u64,
+    pub duration: Duration,
+    pub idempotent: bool,
 }
 
 #[derive(Clone, Default)]
@@ -112,44 +127,57 @@ pub fn run(chaos: &ChaosParams) -> Result<ChaosOutcome> {
 /// Like [`run`], on a cluster that first runs the binary `release`. Each node is upgraded to this build when
 /// it next starts.
 pub fn run_from(chaos: &ChaosParams, release: Option<&Path>) -> Result<ChaosOutcome> {
-    let mut cluster =
-        Cluster::prepare(chaos.fault.cluster_spec().with(&format!("num.partitions={PARTITIONS}")))?;
-    cluster.nodes.iter_mut().for_each(|node| node.release = release.map(Path::to_owned));
-    cluster.format()?;
-    cluster.spawn_all()?;
+    let mut cluster = start(chaos.fault.cluster_spec(), release)?;
     cluster.nodes.iter_mut().for_each(|node| node.release = None);
+    let load = Load {
+        records: chaos.records,
+        duration: chaos.interval * chaos.rounds,
+        idempotent: chaos.idempotent,
+    };
+    under_load(&mut cluster, load, |cluster| inject(cluster, chaos))
+}
+
+/// Starts a cluster for [`under_load`], whose first record creates the topic.
+pub(super) fn start(spec: ClusterSpec, release: Option<&Path>) -> Result<Cluster> {
+    Cluster::start_release(spec.with(&format!("num.partitions={PARTITIONS}")), release)
+}
+
+/// Produces while `work` runs, and then reads the records back.
+pub(super) fn under_load(
+    cluster: &mut Cluster,
+    load: Load,
+    work: impl FnOnce(&mut Cluster) -> Result<()>,
+) -> Result<ChaosOutcome> {
     let deliveries = Deliveries::default();
     let producer: ThreadedProducer<Deliveries> = ClientConfig::new()
         .set("bootstrap.servers", cluster.bootstrap())
         .set("acks", "all")
-        .set("enable.idempotence", chaos.idempotent.to_string())
+        .set("enable.idempotence", load.idempotent.to_string())
         .set("linger.ms", "5")
         .set("message.timeout.ms", "300000")
         .set("queue.buffering.max.messages", "50000")
         .create_with_context(deliveries.clone())?;
     let is_over = AtomicBool::new(false);
     let sent = std::thread::scope(|scope| {
-        let sending = scope.spawn(|| send(&producer, chaos, &is_over));
-        let injected = inject(&mut cluster, chaos);
+        let sending = scope.spawn(|| send(&producer, load, &is_over));
+        let worked = work(cluster);
         is_over.store(true, Ordering::Relaxed);
         let sent = sending.join().map_err(|_| anyhow::anyhow!("the sender panicked"))?;
-        injected.and(sent)
+        worked.and(sent)
     })?;
     producer.flush(FLUSH_TIMEOUT).context("not all records were delivered after the last fault")?;
     drop(producer);
     let delivered = std::mem::take(&mut *deliveries.inner.lock().expect("the lock is not poisoned"));
-    let read = read_back(&cluster, &delivered)?;
+    let read = read_back(cluster, &delivered)?;
     Ok(compare(sent, &delivered, &read))
 }
 
-/// Produces at a rate that spreads the records over the faults, and continues until those are over. Returns
-/// the number of records.
-fn send(producer: &ThreadedProducer<Deliveries>, chaos: &ChaosParams, is_over: &AtomicBool) -> Result<u64> {
-    let duration = chaos.interval * chaos.rounds;
+/// Produces the load, and continues at its rate until `is_over` is set. Returns the number of records.
+fn send(producer: &ThreadedProducer<Deliveries>, load: Load, is_over: &AtomicBool) -> Result<u64> {
     let start = Instant::now();
     let mut number = 0;
-    while number < chaos.records || !is_over.load(Ordering::Relaxed) {
-        let due = duration.mul_f64(number as f64 / chaos.records as f64);
+    while number < load.records || !is_over.load(Ordering::Relaxed) {
+        let due = load.duration.mul_f64(number as f64 / load.records as f64);
         if let Some(early) = due.checked_sub(start.elapsed()).filter(|early| early.as_millis() > 5) {
             std::thread::sleep(early);
         }

@@ -80,11 +80,7 @@ impl Fault {
             }
             Self::Pause => pause(cluster, index, interval / 2)?,
             Self::Partition => partition::inject(cluster, round, interval / 2)?,
-            Self::Restart => {
-                let status = cluster.nodes[index].stop()?;
-                ensure!(status.success(), "a controlled shutdown exited with {status}");
-                cluster.nodes[index].start()?;
-            }
+            Self::Restart => cluster.nodes[index].restart()?,
             Self::LowDiskSpace => exhaust_disk_space(cluster, index, interval / 2)?,
             Self::BadDisk => bad_disk::inject(cluster, round, interval / 2)?,
             Self::Drain => drain::inject(cluster, index, interval / 4)?,
