@@ -1,6 +1,8 @@
 #!/bin/bash
 # Writes released-4.tar.gz, whose contents released/format_4.rs describes.
-# Usage: released-4.sh BINARY, on Linux, with the binary of release 0.4.
+# Run it on Linux with the binary of release 0.4. Backdate it, so that no test machine's clock is behind the data:
+#
+#     faketime -m --exclude-monotonic -f -6y released-4.sh BINARY
 set -euo pipefail
 
 binary=$(realpath "${1:?usage: released-4.sh BINARY}")
