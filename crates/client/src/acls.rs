@@ -5,7 +5,7 @@
 use auth::acl::{Acl, AclDecision, Acls, Filter};
 use auth::{Operation, Principal};
 use model::Uuid;
-use private_rpc::diagnosis::{DiagnosisRequest, operation};
+use private_rpc::operations::DescribeAuthorizer;
 use record_schemas::metadata::AccessControlEntryRecord;
 use wire::messages::create_acls_request::AclCreation;
 use wire::messages::delete_acls_request::DeleteAclsFilter;
@@ -148,8 +148,7 @@ pub struct AuthorizerSettings {
 impl AuthorizerSettings {
     /// Returns `None` if the caller may not read the settings, or if the node does not report them.
     pub async fn read(cluster: &mut ClusterClient) -> Result<Option<Self>> {
-        let reply = cluster.diagnose(&DiagnosisRequest::new(operation::AUTHORIZER)).await?;
-        let Some(facts) = reply.response.and_then(|it| it.authorizer) else { return Ok(None) };
+        let Ok(facts) = cluster.invoke(DescribeAuthorizer {}).await?.result else { return Ok(None) };
         let super_users = facts.super_users.iter().filter_map(|user| user.parse().ok()).collect();
         Ok(Some(Self { super_users, is_open_by_default: facts.is_open_by_default }))
     }

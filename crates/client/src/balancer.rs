@@ -2,8 +2,7 @@
 
 use config::{BALANCER_MODE, BalancerMode};
 use private_rpc::diagnosis::BalancerStatus;
-use private_rpc::private_tags;
-use wire::messages::ListPartitionReassignmentsRequest;
+use private_rpc::operations::DescribeBalancer;
 
 use crate::cluster_client::{ClusterClient, Destination};
 use crate::configs::{self, EntityType};
@@ -12,19 +11,12 @@ use crate::error::{Error, Resource, Result};
 /// Returns the current plan. Needs Describe on the cluster.
 pub async fn status(cluster: &mut ClusterClient) -> Result<BalancerStatus> {
     const ACTION: &str = "read the balancer's plan";
-    let request = ListPartitionReassignmentsRequest::default()
-        .with_topics(Some(Vec::new()))
-        .with_timeout_ms(cluster.operation_timeout_ms())
-        .with_unknown_tagged_field(private_tags::BALANCER_STATUS, Vec::new().into());
-    let to = cluster.controller().await?;
-    let response = cluster.call(to, request).await?;
-    Resource::Cluster.check(ACTION, response.error_code, response.error_message.as_deref())?;
-    let field = response.unknown_tagged_fields.get(&private_tags::BALANCER_STATUS).ok_or_else(|| {
+    let result = cluster.invoke(DescribeBalancer {}).await?.result;
+    Resource::Cluster.if_supported(ACTION, result)?.ok_or_else(|| {
         Error::Rejected(format!(
             "cannot {ACTION}: the active controller has no balancer; it is Kafka's, an earlier release, or uses ZooKeeper"
         ))
-    })?;
-    BalancerStatus::from_bytes(field).map_err(|_| Error::unexpected_response())
+    })
 }
 
 /// Sets the cluster-wide `balancer.mode`. Needs AlterConfigs on the cluster.

@@ -3,7 +3,7 @@
 //! Each request uses the highest version that both sides support.
 
 mod concurrent;
-mod diagnosis;
+mod operations;
 mod pipelined;
 mod pool;
 mod probe;
@@ -29,7 +29,7 @@ use wire::messages::{
     ResponseKind, WireUuid, text, topic,
 };
 
-pub use self::diagnosis::{DiagnosisReply, within};
+pub use self::operations::within;
 pub use self::pipelined::{PipelinedConnection, PipelinedConnections};
 pub use self::pool::{ConnectFailure, ConnectionPool, Connector};
 use self::pool::{Lease, PooledTransport};

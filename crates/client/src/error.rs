@@ -5,6 +5,8 @@
 use std::fmt;
 
 use model::ErrorCode;
+use private_rpc::deletion_policy::DeletionPolicy;
+use private_rpc::operations::OperationResult;
 
 use crate::connection_error::{ConnectionError, ConnectionErrorKind};
 
@@ -45,6 +47,8 @@ pub struct ResponseError {
     pub code: ErrorCode,
     /// The node's explanation, without a final period.
     pub message: Option<String>,
+    /// The cause of a POLICY_VIOLATION in the deletion of a topic.
+    pub deletion_policy: Option<DeletionPolicy>,
 }
 
 /// The subject of an operation.
@@ -191,10 +195,25 @@ impl Resource {
         if code.is_error() { Err(self.error(action, code, message)) } else { Ok(()) }
     }
 
+    /// Returns the response of an operation, or `None` if the node does not support it.
+    pub(crate) fn if_supported<T>(self, action: &str, result: OperationResult<T>) -> Result<Option<T>> {
+        match result {
+            Ok(response) => Ok(Some(response)),
+            Err(error) if error.is_unsupported() => Ok(None),
+            Err(error) => Err(self.error(action, error.code(), Some(&error.to_string()))),
+        }
+    }
+
     /// Returns the error for a code that applies to this resource.
     pub fn error(self, action: &str, code: ErrorCode, message: Option<&str>) -> Error {
         let message = message.filter(|it| !it.is_empty()).map(|it| it.trim_end_matches('.').to_owned());
-        Error::Response(Box::new(ResponseError { action: action.to_owned(), resource: self, code, message }))
+        Error::Response(Box::new(ResponseError {
+            action: action.to_owned(),
+            resource: self,
+            code,
+            message,
+            deletion_policy: None,
+        }))
     }
 }
 

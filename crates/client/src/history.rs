@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use diagnosis::history::ReadPlan;
 use futures_util::future::join_all;
-use private_rpc::diagnosis::{
-    AuditPage, AuditQuery, DiagnosisRequest, DiagnosisResponse, MetadataFile, MetadataListing, MetadataPage,
-    operation,
+use private_rpc::diagnosis::{AuditPage, AuditQuery, MetadataFile, MetadataListing, MetadataPage};
+use private_rpc::operations::{
+    ListMetadataLog, OperationError, PrivateOperation, ReadMetadataLog, SearchAuditLog,
 };
 
 use crate::cluster_client::{ClusterClient, within};
@@ -59,22 +59,16 @@ impl NodeLog {
     /// and Describe on it is enough. Returns `None` if the node runs Kafka or an earlier release.
     pub async fn open(mut client: ClusterClient, topic: Option<&str>) -> Result<Option<Self>> {
         let topic = topic.unwrap_or_default().to_owned();
-        let request = DiagnosisRequest { topic: topic.clone(), ..DiagnosisRequest::new(operation::LIST_LOG) };
-        let DiagnosisResponse { node_id, listing, .. } = send(&mut client, &request).await?;
-        Ok(listing.map(|listing| Self { client, topic, node_id, listing }))
+        let listed = send(&mut client, ListMetadataLog { topic: topic.clone() }).await?;
+        Ok(listed.map(|(node_id, listing)| Self { client, topic, node_id, listing }))
     }
 
     /// Reads one page. Returns `None` if another node responded, as after a reconnect through a load balancer:
     /// positions differ between nodes.
     pub async fn read(&mut self, file: &MetadataFile, position: i64) -> Result<Option<MetadataPage>> {
-        let request = DiagnosisRequest {
-            topic: self.topic.clone(),
-            file: file.clone(),
-            position,
-            ..DiagnosisRequest::new(operation::READ_LOG)
-        };
-        let DiagnosisResponse { node_id, page, .. } = send(&mut self.client, &request).await?;
-        Ok(page.filter(|page| node_id == self.node_id && (page.is_last || page.next_position > position)))
+        let request = ReadMetadataLog { topic: self.topic.clone(), file: file.clone(), position };
+        let Some((node_id, page)) = send(&mut self.client, request).await? else { return Ok(None) };
+        Ok((node_id == self.node_id && (page.is_last || page.next_position > position)).then_some(page))
     }
 
     fn start_offset(&self) -> i64 {
@@ -84,13 +78,21 @@ impl NodeLog {
 
 /// Searches the audit log of the broker that `client` reaches. Returns `None` if it runs Kafka or an earlier release.
 pub async fn search_audit_log(client: &mut ClusterClient, query: &AuditQuery) -> Result<Option<AuditPage>> {
-    let request =
-        DiagnosisRequest { audit: Some(query.clone()), ..DiagnosisRequest::new(operation::READ_AUDIT) };
-    Ok(client.diagnose(&request).await?.supported(Resource::Cluster, "read the audit log")?.audit)
+    let result = client.invoke(SearchAuditLog { query: query.clone() }).await?.result;
+    Resource::Cluster.if_supported("read the audit log", result)
 }
 
-async fn send(client: &mut ClusterClient, request: &DiagnosisRequest) -> Result<DiagnosisResponse> {
-    let response = client.diagnose(request).await?.response.unwrap_or_default();
-    Resource::Cluster.check("read the metadata log", response.error_code, Some(&response.error_message))?;
-    Ok(response)
+/// Returns the node's ID with its response. A node that gives a reason for having no log returns an error.
+async fn send<O: PrivateOperation>(
+    client: &mut ClusterClient,
+    request: O,
+) -> Result<Option<(i32, O::Response)>> {
+    let reply = client.invoke(request).await?;
+    match reply.result {
+        Ok(response) => Ok(reply.responder.map(|it| (it.node_id, response))),
+        Err(OperationError::Unsupported) => Ok(None),
+        Err(error) => {
+            Err(Resource::Cluster.error("read the metadata log", error.code(), Some(&error.to_string())))
+        }
+    }
 }

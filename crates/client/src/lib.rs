@@ -56,8 +56,8 @@ pub mod statistics;
 pub use address::{Address, format_address, parse_addresses};
 pub use batch::Outcomes;
 pub use cluster_client::{
-    ClusterClient, ConnectFailure, ConnectionPool, Connector, Destination, DiagnosisReply, REQUEST_TIMEOUT,
-    TopicLeaders, UnreachableAddresses, within,
+    ClusterClient, ConnectFailure, ConnectionPool, Connector, Destination, REQUEST_TIMEOUT, TopicLeaders,
+    UnreachableAddresses, within,
 };
 pub(crate) use cluster_client::{PipelinedConnection, PipelinedConnections};
 pub use connection_error::{ConnectionError, ConnectionErrorKind, Sources};

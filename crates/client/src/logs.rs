@@ -1,6 +1,7 @@
 //! Reads the log lines that a running node has in memory.
 
-use private_rpc::diagnosis::{DiagnosisRequest, LOG_LEVELS, LogLine, LogPage, LogQuery, operation};
+use private_rpc::diagnosis::{LOG_LEVELS, LogLine, LogPage, LogQuery};
+use private_rpc::operations::ReadRecentLog;
 
 use crate::cluster_client::ClusterClient;
 use crate::error::{Error, Resource, Result};
@@ -26,8 +27,7 @@ pub fn query(level: Option<&str>, search: Option<&str>, limit: Option<u32>) -> R
 
 /// Returns the ID and the matching lines of `node`, or else of the first node that responds.
 pub async fn read(cluster: &mut ClusterClient, node: Option<i32>, query: LogQuery) -> Result<(i32, LogPage)> {
-    let mut request =
-        DiagnosisRequest { node_id: -1, log: Some(query), ..DiagnosisRequest::new(operation::RECENT_LOG) };
+    let request = ReadRecentLog { node_id: node.unwrap_or(-1), query };
     let mut direct = None;
     if let Some(id) = node {
         let nodes = ClusterNodes::fetch(cluster).await?;
@@ -37,21 +37,20 @@ pub async fn read(cluster: &mut ClusterClient, node: Option<i32>, query: LogQuer
             None if nodes.are_controllers => return Err(nodes.unknown(id)),
             None => {}
         }
-        request.node_id = id;
     }
     let (resource, action) = match node {
         Some(id) => (Resource::Node(id), "read the log of node"),
         None => (Resource::Cluster, "read the log"),
     };
-    let response =
-        direct.as_mut().unwrap_or(cluster).diagnose(&request).await?.supported(resource, action)?;
-    let page = response.log.ok_or_else(|| {
+    let reply = direct.as_mut().unwrap_or(cluster).invoke(request).await?;
+    let page = resource.if_supported(action, reply.result)?.ok_or_else(|| {
         let id = node.map(|id| format!(" {id}")).unwrap_or_default();
         Error::Rejected(format!(
             "cannot {action}{id}: Kafka and earlier releases do not serve it; read it on the node's machine"
         ))
     })?;
-    Ok((node.unwrap_or(response.node_id), page))
+    let id = node.or(reply.responder.map(|it| it.node_id)).ok_or_else(Error::unexpected_response)?;
+    Ok((id, page))
 }
 
 /// Returns the name of a line's level.

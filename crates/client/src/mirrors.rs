@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use private_rpc::diagnosis::{DiagnosisRequest, MirrorRequest, MirrorResponse, MirrorStatus, operation};
-use record_schemas::metadata::MirrorState;
+use private_rpc::diagnosis::{
+    MirrorPartitionStatus, MirrorRequest, MirrorResponse, MirrorStatus, MirrorVerification,
+};
+use private_rpc::operations::{ChangeMirror, DescribeMirrors, MirrorAction, PrivateOperation, VerifyMirror};
 
 use crate::cluster_client::{ClusterClient, within};
 use crate::error::{Error, Resource, Result};
@@ -18,62 +20,69 @@ const LOCAL_TIMEOUT: Duration = Duration::from_secs(20);
 /// The time after which a broker's partitions are shown without their progress.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Sends a request to broker `node`, or to any.
-pub async fn call(
+/// Sends a change to any broker. `action` completes "cannot ..." in an error. For a promotion, prefer [`promote`].
+pub async fn change(
     cluster: &mut ClusterClient,
-    node: Option<i32>,
-    (operation, request): (i8, &MirrorRequest),
+    kind: MirrorAction,
+    request: &MirrorRequest,
     action: &str,
 ) -> Result<MirrorResponse> {
-    match node {
-        Some(id) => {
-            send(&mut ClusterNodes::fetch(cluster).await?.client(cluster, id)?, (operation, request), action)
-                .await
-        }
-        None => send(cluster, (operation, request), action).await,
-    }
+    let needs_source = !request.source.is_empty() || kind == MirrorAction::Promote;
+    let timeout = if needs_source { SOURCE_TIMEOUT } else { LOCAL_TIMEOUT };
+    send(cluster, ChangeMirror { action: kind, request: request.clone() }, timeout, action).await
 }
 
-/// Requests a promotion from the broker that syncs the offsets. It is only checked, unless each leader has recently found its
-/// log at the source: equal end offsets do not prove equal records.
+/// Has `leader` compare a part of its partition with the source.
+pub async fn verify(
+    cluster: &mut ClusterClient,
+    leader: i32,
+    request: &MirrorRequest,
+    action: &str,
+) -> Result<MirrorVerification> {
+    let mut leader = ClusterNodes::fetch(cluster).await?.client(cluster, leader)?;
+    send(&mut leader, VerifyMirror { request: request.clone() }, SOURCE_TIMEOUT, action).await
+}
+
+/// Requests a promotion from the broker that syncs the offsets.
+///
+/// That broker checks each leader's contact with the source, unless either of them runs version 0.4. For that case, the
+/// promotion becomes a dry run here if a contact is missing.
 pub async fn promote(cluster: &mut ClusterClient, request: &MirrorRequest) -> Result<MirrorResponse> {
     let status = describe(cluster, &request.name).await?.pop().unwrap_or_default();
-    let unconfirmed = status.partitions.iter().find(|it| {
-        MirrorState::from_code(it.state) < MirrorState::Promoting
-            && !it.is_current
-            && (request.topics.is_empty() || request.topics.contains(&it.topic))
-    });
+    let mut selected =
+        status.partitions.iter().filter(|it| request.topics.is_empty() || request.topics.contains(&it.topic));
+    let unconfirmed = selected.find_map(MirrorPartitionStatus::contact_blocker);
     let request =
         MirrorRequest { is_dry_run: request.is_dry_run || unconfirmed.is_some(), ..request.clone() };
-    let (owner, action) = (
-        Some(status.owner).filter(|it| *it >= 0 && !status.name.is_empty()),
-        format!("promote mirror {}", request.name),
-    );
-    let mut response = call(cluster, owner, (operation::PROMOTE_MIRROR, &request), &action).await?;
-    if let Some(it) = unconfirmed.filter(|_| response.blockers.is_empty()) {
-        response.blockers.push(format!(
-            "the leader of {}-{} has no recent contact with the source",
-            it.topic, it.partition
-        ));
+    let mut owner = match status.owner >= 0 && !status.name.is_empty() {
+        true => Some(ClusterNodes::fetch(cluster).await?.client(cluster, status.owner)?),
+        false => None,
+    };
+    let action = format!("promote mirror {}", request.name);
+    let mut response =
+        change(owner.as_mut().unwrap_or(cluster), MirrorAction::Promote, &request, &action).await?;
+    if response.blockers.is_empty() {
+        response.blockers.extend(unconfirmed);
     }
     Ok(response)
 }
 
 /// Returns the mirror `name`, or all for an empty name, with the progress that each leader reports.
 pub async fn describe(cluster: &mut ClusterClient, name: &str) -> Result<Vec<MirrorStatus>> {
-    let request = MirrorRequest { name: name.to_owned(), ..MirrorRequest::default() };
-    let (request, action) = ((operation::DESCRIBE_MIRRORS, &request), "describe the mirrors");
-    let mut mirrors = send(cluster, request, action).await?.mirrors;
+    let (request, action) = (&DescribeMirrors { name: name.to_owned() }, "describe the mirrors");
+    let mut mirrors = send(cluster, request.clone(), LOCAL_TIMEOUT, action).await?;
     if mirrors.is_empty() {
         return Ok(mirrors);
     }
     let nodes = ClusterNodes::fetch(cluster).await?;
     let views = nodes.nodes.iter().filter(|it| !it.is_fenced).map(|node| {
         let (id, mut broker) = (node.broker_id.0, cluster.for_node(address_of(node)));
-        async move { (id, within(STATUS_TIMEOUT, send(&mut broker, request, action)).await) }
+        async move {
+            (id, within(STATUS_TIMEOUT, send(&mut broker, request.clone(), LOCAL_TIMEOUT, action)).await)
+        }
     });
     for (node, response) in join_all(views).await {
-        for view in response.into_iter().flat_map(|it| it.mirrors) {
+        for view in response.into_iter().flatten() {
             if let Some(mirror) = mirrors.iter_mut().find(|it| it.name == view.name) {
                 merge(mirror, node, view);
             }
@@ -85,6 +94,7 @@ pub async fn describe(cluster: &mut ClusterClient, name: &str) -> Result<Vec<Mir
 fn merge(mirror: &mut MirrorStatus, node: i32, view: MirrorStatus) {
     let MirrorStatus { error, notes, groups, offsets_synced_at, partitions, .. } = view;
     if mirror.owner == node {
+        mirror.has_hidden_topics |= view.has_hidden_topics;
         (mirror.error, mirror.notes, mirror.groups, mirror.offsets_synced_at) =
             (error, notes, groups, offsets_synced_at);
     }
@@ -97,17 +107,14 @@ fn merge(mirror: &mut MirrorStatus, node: i32, view: MirrorStatus) {
     }
 }
 
-async fn send(
+async fn send<O: PrivateOperation>(
     broker: &mut ClusterClient,
-    (operation, request): (i8, &MirrorRequest),
+    request: O,
+    timeout: Duration,
     action: &str,
-) -> Result<MirrorResponse> {
-    let needs_source = !request.source.is_empty()
-        || matches!(operation, operation::PROMOTE_MIRROR | operation::VERIFY_MIRROR);
-    let timeout = if needs_source { SOURCE_TIMEOUT } else { LOCAL_TIMEOUT };
-    let request = DiagnosisRequest { mirror: Some(request.clone()), ..DiagnosisRequest::new(operation) };
-    let response = broker.diagnose_once(&request, timeout).await?.supported(Resource::Cluster, action)?;
+) -> Result<O::Response> {
+    let result = broker.invoke_once(request, timeout).await?.result;
     let unsupported =
         || Error::Rejected(format!("cannot {action}: the node is not a Kastle broker with mirroring"));
-    response.mirror.ok_or_else(unsupported)
+    Resource::Cluster.if_supported(action, result)?.ok_or_else(unsupported)
 }

@@ -1,7 +1,7 @@
 //! Calls the REST API of the built-in schema registry over the Kafka protocol, with the connection's credentials.
 
-use model::ErrorCode;
-use private_rpc::diagnosis::{DiagnosisRequest, RegistryRequest, operation};
+use private_rpc::diagnosis::RegistryRequest;
+use private_rpc::operations::CallRegistry;
 
 use crate::cluster_client::{ClusterClient, REQUEST_TIMEOUT};
 use crate::error::{Error, Resource, Result};
@@ -30,8 +30,7 @@ pub async fn call(
         body: body.to_vec(),
         ..RegistryRequest::default()
     };
-    let request =
-        DiagnosisRequest { registry: Some(registry), ..DiagnosisRequest::new(operation::CALL_REGISTRY) };
+    let request = CallRegistry { request: registry };
     if let Some(reply) = send(cluster, &request).await? {
         return Ok(Some(reply));
     }
@@ -48,10 +47,8 @@ pub async fn call(
     Ok(None)
 }
 
-async fn send(broker: &mut ClusterClient, request: &DiagnosisRequest) -> Result<Option<RegistryReply>> {
-    let mut reply = broker.diagnose_once(request, REQUEST_TIMEOUT).await?;
-    // An earlier release denies an operation that it does not know, and the registry's own denials are in its body.
-    reply.response.take_if(|it| it.error_code == ErrorCode::ClusterAuthorizationFailed.code());
-    let response = reply.supported(Resource::Cluster, "call the schema registry")?.registry;
+async fn send(broker: &mut ClusterClient, request: &CallRegistry) -> Result<Option<RegistryReply>> {
+    let result = broker.invoke_once(request.clone(), REQUEST_TIMEOUT).await?.result;
+    let response = Resource::Cluster.if_supported("call the schema registry", result)?;
     Ok(response.map(|it| RegistryReply { status: it.status.unsigned_abs(), body: it.body }))
 }

@@ -6,7 +6,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use model::ErrorCode;
 use net::{Clock, SystemClock};
-use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, Statistics, StatisticsQuery, operation};
+use private_rpc::diagnosis::Statistics;
+use private_rpc::operations::{OperationKind, OperationReply, PrivateOperation};
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
 
 use crate::cluster_client::{ClusterClient, within};
@@ -37,22 +38,21 @@ pub struct BrokerSamples {
     pub statistics: Statistics,
 }
 
-/// Sends the statistics operation `requested` to all of `brokers` concurrently.
-pub async fn collect(
+/// Sends an operation on statistics to all of `brokers` concurrently.
+pub async fn collect<O: PrivateOperation<Response = Statistics>>(
     client: &ClusterClient,
     brokers: &[DescribeClusterBroker],
-    requested: i8,
-    query: StatisticsQuery,
+    request: O,
 ) -> Samples {
-    let request = &DiagnosisRequest { statistics: Some(query), ..DiagnosisRequest::new(requested) };
     let mut queries = Vec::new();
     for broker in brokers {
         let (id, mut client) = (broker.broker_id.0, client.for_node(address_of(broker)));
-        queries.push(async move { (id, within(BROKER_TIMEOUT, client.diagnose(request)).await) });
+        let request = request.clone();
+        queries.push(async move { (id, within(BROKER_TIMEOUT, client.invoke(request)).await) });
     }
     let mut samples = Samples::default();
     for (id, reply) in join_all(queries).await {
-        match reply.map_err(|it| failure_reason(&it)).and_then(|it| extract(id, requested, it.response)) {
+        match reply.map_err(|it| failure_reason(&it)).and_then(|it| extract(id, O::KIND, it)) {
             Ok(broker) => samples.brokers.push(broker),
             Err(reason) => samples.missing.entry(reason).or_default().push(id),
         }
@@ -72,27 +72,26 @@ fn failure_reason(error: &Error) -> &'static str {
 /// Returns the samples in a response, or the reason why it has none.
 fn extract(
     id: i32,
-    requested: i8,
-    response: Option<DiagnosisResponse>,
+    requested: OperationKind,
+    reply: OperationReply<Statistics>,
 ) -> Result<BrokerSamples, &'static str> {
-    let response = response.ok_or(UNSUPPORTED)?;
-    let statistics: Statistics = match ErrorCode::from_code(response.error_code) {
-        _ if response.node_id != id => return Err("the advertised address leads to another node"),
-        ErrorCode::None => response.statistics.ok_or(UNSUPPORTED)?,
-        ErrorCode::UnsupportedVersion => return Err(UNSUPPORTED),
-        ErrorCode::InvalidConfig => {
-            return Err("a broker takes samples only with http.listener and console.enable");
-        }
-        ErrorCode::UnknownTopicOrPartition => return Err("the topic is unknown there"),
-        code if code.name().ends_with("_AUTHORIZATION_FAILED") => return Err("this user lacks Describe"),
-        code => return Err(code.name()),
-    };
+    let responder = reply.responder.ok_or(UNSUPPORTED)?;
+    if responder.node_id != id {
+        return Err("the advertised address leads to another node");
+    }
+    let statistics = reply.result.map_err(|error| match error.code() {
+        ErrorCode::UnsupportedVersion => UNSUPPORTED,
+        ErrorCode::InvalidConfig => "a broker takes samples only with http.listener and console.enable",
+        ErrorCode::UnknownTopicOrPartition => "the topic is unknown there",
+        code if code.name().ends_with("_AUTHORIZATION_FAILED") => "this user lacks Describe",
+        code => code.name(),
+    })?;
     let is_sampled = match requested {
-        operation::NODE_HISTORY | operation::TOPIC_HISTORY => !statistics.samples.is_empty(),
-        operation::TOPIC_RATES => statistics.duration_ms > 0,
+        OperationKind::ReadNodeHistory | OperationKind::ReadTopicHistory => !statistics.samples.is_empty(),
+        OperationKind::ReadTopicRates => statistics.duration_ms > 0,
         _ => statistics.lag_time > 0,
     };
-    let skew = SystemClock::new().wall().get() - response.time;
+    let skew = SystemClock::new().wall().get() - responder.time;
     let clock_shift_ms = if skew.abs() >= CLOCK_SKEW_MIN_MS { skew } else { 0 };
     is_sampled.then_some(BrokerSamples { id, clock_shift_ms, statistics }).ok_or("just started")
 }

@@ -194,9 +194,22 @@ const NEWTYPES: [(&str, &str, &str); 5] = [
 
 /// Parses a file of records and structs.
 pub fn parse(text: &str) -> Result<Schema, SchemaError> {
-    let items = parse_items(text, |words| item(words).map(Some))?;
-    check(&items).map_err(|message| SchemaError { line: text.lines().count(), message })?;
-    Ok(Schema { items })
+    let mut known = Vec::new();
+    let items = parse_items(text, |words| match words {
+        ["extern", names @ ..] => {
+            known.extend(names.iter().map(|name| Item {
+                name: (*name).to_owned(),
+                kind: Kind::Struct,
+                fields: Vec::new(),
+            }));
+            Ok(None)
+        }
+        _ => item(words).map(Some),
+    })?;
+    let externs = known.len();
+    known.extend(items);
+    check(&known).map_err(|message| SchemaError { line: text.lines().count(), message })?;
+    Ok(Schema { items: known.split_off(externs) })
 }
 
 /// Parses the indented lines as fields, and passes the others to `header`, which may start an item.

@@ -52,7 +52,7 @@ fn record_codecs_match_their_schemas() {
 
 #[test]
 fn private_rpc_codecs_match_their_schemas() {
-    for name in ["diagnosis", "rebalances"] {
+    for name in ["diagnosis", "rebalances", "released"] {
         check("private-rpc", &format!("{name}.rs"), &records::emit(&load(name), None, false));
     }
 }

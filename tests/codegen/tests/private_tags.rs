@@ -100,7 +100,7 @@ fn problems(sources: &Sources, structs: &Structs, listed: &str) -> Vec<String> {
 
 /// The declarations of `model::private_tags!`, whose syntax is not valid Rust anywhere else.
 fn tags_in_code(sources: &Sources) -> Vec<PrivateTag> {
-    let declaration = regex(r"(\w+)\s*:\s*\w+\s*=\s*(\S+)\s+in\s*\[([^\]]*)\]");
+    let declaration = regex(r"(\w+)\s*:\s*\w+\s*=\s*([^\s$]+)\s+in\s*\[([^\]]*)\]");
     let declaring = sources.values().filter(|code| code.contains("private_tags"));
     let mut tags = Vec::new();
     for found in declaring.flat_map(|code| declaration.captures_iter(code)) {

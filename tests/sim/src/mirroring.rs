@@ -20,7 +20,8 @@ use client::ClusterClient;
 use config::ClientSecurity;
 use model::{Millis, TopicPartition};
 use net::Network;
-use private_rpc::diagnosis::{MirrorEntry, MirrorRequest, operation};
+use private_rpc::diagnosis::{MirrorEntry, MirrorRequest};
+use private_rpc::operations::MirrorAction;
 use tokio::time::{Instant, sleep};
 use world::trace;
 
@@ -159,7 +160,7 @@ impl Standby {
         let (settings, options) =
             (vec![entry("bootstrap.servers", &servers)], vec![entry("replication.factor", "3")]);
         self.sites
-            .execute(operation::CREATE_MIRROR, MirrorRequest { source: settings, options, ..named(&[]) })
+            .execute(MirrorAction::Create, MirrorRequest { source: settings, options, ..named(&[]) })
             .await?;
         let end = Instant::now() + length;
         while Instant::now() < end {
@@ -174,7 +175,7 @@ impl Standby {
             return Ok(());
         }
         // The source's clients go on, and its faults too.
-        self.sites.execute(operation::RESUME_MIRROR, named(&[])).await?;
+        self.sites.execute(MirrorAction::Resume, named(&[])).await?;
         let until = Instant::now() + Duration::from_secs(20);
         tokio::join!(biased; source.run(until), Box::pin(self.fail_over())).1
     }
@@ -198,12 +199,12 @@ impl Sites {
             match rng.u8(..8) {
                 0 => self.separate(),
                 1 => self.source.network.heal_links(),
-                2 => drop(self.call(operation::PAUSE_MIRROR, &named(&[])).await),
-                3 => drop(
-                    self.call(operation::ALTER_MIRROR, &MirrorRequest { options: rate, ..named(&[]) }).await,
-                ),
+                2 => drop(self.call(MirrorAction::Pause, &named(&[])).await),
+                3 => {
+                    drop(self.call(MirrorAction::Alter, &MirrorRequest { options: rate, ..named(&[]) }).await)
+                }
                 4 => self.truncate_failed().await?,
-                _ => drop(self.call(operation::RESUME_MIRROR, &named(&[])).await),
+                _ => drop(self.call(MirrorAction::Resume, &named(&[])).await),
             }
             sleep(
                 Duration::from_millis(rng.u64(..4_000)).min(until.saturating_duration_since(Instant::now())),
@@ -235,9 +236,8 @@ impl Sites {
             // The topic's other partitions may fail before the request arrives.
             let all = copies.iter().map(|it| &it.name).filter(|it| it.topic.as_str() == topic);
             all.cloned().for_each(|it: TopicPartition| self.monitor.borrow_mut().permit_loss(it));
-            let result = self
-                .call(operation::RESUME_MIRROR, &MirrorRequest { truncates: true, ..named(&[topic]) })
-                .await;
+            let result =
+                self.call(MirrorAction::Resume, &MirrorRequest { truncates: true, ..named(&[topic]) }).await;
             self.coverage.borrow_mut().count_many(Event::MirrorTruncated, result.is_ok().into());
         }
         Ok(())
@@ -250,24 +250,24 @@ impl Sites {
     }
 
     /// Sends a request once. The blockers of a response count as an error.
-    async fn call(&self, operation: i8, request: &MirrorRequest) -> Step {
+    async fn call(&self, operation: MirrorAction, request: &MirrorRequest) -> Step {
         let mut client = self.client(&self.local);
         let response = Box::pin(client::within(
             REQUEST_TIMEOUT,
-            client::mirrors::call(&mut client, None, (operation, request), "change the mirror"),
+            client::mirrors::change(&mut client, operation, request, "change the mirror"),
         ))
         .await;
         let blockers = response.map_err(|error| error.to_string()).map(|it| it.blockers.join("; "));
         let result = blockers.and_then(|it| if it.is_empty() { Ok(()) } else { Err(it) });
         let MirrorRequest { topics, options, truncates, .. } = request;
         self.note(format!(
-            "mirror operation {operation} {topics:?} {options:?} truncates={truncates}: {result:?}"
+            "mirror operation {operation:?} {topics:?} {options:?} truncates={truncates}: {result:?}"
         ));
         result
     }
 
     /// Repeats a request until it succeeds.
-    async fn execute(&self, operation: i8, request: MirrorRequest) -> Step {
+    async fn execute(&self, operation: MirrorAction, request: MirrorRequest) -> Step {
         eventually(async || self.call(operation, &request).await).await
     }
 

@@ -16,12 +16,12 @@ pub const MAP: &[(&str, Kind)] = &[
     // foundation
     ("model", Kind::Pure),
     ("record-schemas", Kind::Pure),
-    ("private-rpc", Kind::Pure),
     ("records", Kind::Pure),
     ("wire", Kind::Pure),
     ("config-types", Kind::Pure),
     ("config", Kind::Pure),
     ("auth", Kind::Pure),
+    ("private-rpc", Kind::Pure),
     ("metrics", Kind::Pure),
     ("locks", Kind::Shell),
     ("disk", Kind::Files),

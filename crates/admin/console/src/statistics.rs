@@ -10,7 +10,11 @@ use std::collections::BTreeMap;
 use client::ClusterClient;
 use client::nodes::Registered;
 use client::statistics::{self, BrokerSamples, Samples};
-use private_rpc::diagnosis::{CommitPosition, LagEntry, StatisticsQuery, operation};
+use private_rpc::diagnosis::{CommitPosition, LagEntry, Statistics};
+use private_rpc::operations::{
+    OperationKind, PrivateOperation, ReadCommitPositions, ReadGroupLags, ReadLagHistory, ReadNodeHistory,
+    ReadTopicGroups, ReadTopicHistory, ReadTopicLags, ReadTopicRates,
+};
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
 
 use crate::caller::Caller;
@@ -25,18 +29,18 @@ pub(crate) struct Sampled<T> {
 
 /// Returns the current rates of those of `topics` that have traffic. An empty list selects all topics.
 pub(crate) async fn topic_rates(caller: &Caller, topics: &[String]) -> Sampled<BTreeMap<String, Rates>> {
-    query(caller, operation::TOPIC_RATES, topics).await.map(|brokers| merge::rates(&brokers))
+    query(caller, ReadTopicRates { topics: topics.to_vec() }).await.map(|brokers| merge::rates(&brokers))
 }
 
 /// Returns the last hour of a topic's traffic.
 pub(crate) async fn topic_history(caller: &Caller, topic: &str) -> Sampled<TrafficHistory> {
-    let sampled = query(caller, operation::TOPIC_HISTORY, &[topic.to_owned()]).await.with_late_starts();
+    let sampled = query(caller, ReadTopicHistory { topic: topic.to_owned() }).await.with_late_starts();
     sampled.map(|brokers| NodeHistory::merge(&brokers, diagnosis::statistics::TOPIC_STEP_MS).traffic)
 }
 
 /// Returns the largest lag of any group in each topic.
 pub(crate) async fn topic_lags(caller: &Caller) -> Sampled<BTreeMap<String, Lag>> {
-    query(caller, operation::TOPIC_LAGS, &[]).await.map(merge::topic_maxima)
+    query(caller, ReadTopicLags {}).await.map(merge::topic_maxima)
 }
 
 /// Returns the groups of each of `topics`, with the largest lag first.
@@ -44,7 +48,7 @@ pub(crate) async fn topic_groups(
     caller: &Caller,
     topics: &[String],
 ) -> Sampled<BTreeMap<String, Vec<(String, Lag)>>> {
-    query(caller, operation::TOPIC_GROUPS, topics).await.map(|brokers| {
+    query(caller, ReadTopicGroups { topics: topics.to_vec() }).await.map(|brokers| {
         let mut groups: BTreeMap<String, Vec<(String, Lag)>> = BTreeMap::new();
         for ((topic, group), entry) in merge::latest(brokers) {
             groups.entry(topic).or_default().push((group, Lag::of(&entry)));
@@ -59,14 +63,12 @@ pub(crate) async fn group_lags(caller: &Caller) -> Sampled<BTreeMap<String, Grou
     let total = |((_, group), entry): ((String, String), LagEntry)| {
         (group, GroupLag { lag: Lag::of(&entry), topics: usize::try_from(entry.topics).unwrap_or(0) })
     };
-    query(caller, operation::GROUP_LAGS, &[])
-        .await
-        .map(|it| merge::latest(it).into_iter().map(total).collect())
+    query(caller, ReadGroupLags {}).await.map(|it| merge::latest(it).into_iter().map(total).collect())
 }
 
 /// Returns the last hour of a group's lag, also from its earlier coordinators.
 pub(crate) async fn lag_history(caller: &Caller, group: &str) -> Sampled<LagHistory> {
-    query(caller, operation::LAG_HISTORY, &[group.to_owned()]).await.map(|it| LagHistory::merge(&it))
+    query(caller, ReadLagHistory { group: group.to_owned() }).await.map(|it| LagHistory::merge(&it))
 }
 
 /// Returns a group's committed offsets by topic and partition, each with the time since which it is unchanged.
@@ -74,7 +76,7 @@ pub(crate) async fn commit_positions(
     caller: &Caller,
     group: &str,
 ) -> Sampled<BTreeMap<(String, i32), CommitPosition>> {
-    query(caller, operation::COMMIT_POSITIONS, &[group.to_owned()]).await.map(|mut brokers| {
+    query(caller, ReadCommitPositions { group: group.to_owned() }).await.map(|mut brokers| {
         brokers.sort_by_key(|it| it.statistics.lag_time + it.clock_shift_ms);
         let positions = brokers.into_iter().flat_map(|broker| {
             let shift =
@@ -92,11 +94,13 @@ pub(crate) async fn node_samples(
     window_ms: i32,
     step_ms: i32,
 ) -> Sampled<Vec<BrokerSamples>> {
-    let query = StatisticsQuery { names: Vec::new(), window_ms, step_ms };
-    query_brokers(client, brokers, operation::NODE_HISTORY, query).await.with_late_starts()
+    query_brokers(client, brokers, ReadNodeHistory { window_ms, step_ms }).await.with_late_starts()
 }
 
-async fn query(caller: &Caller, requested: i8, names: &[String]) -> Sampled<Vec<BrokerSamples>> {
+async fn query<O: PrivateOperation<Response = Statistics>>(
+    caller: &Caller,
+    request: O,
+) -> Sampled<Vec<BrokerSamples>> {
     let mut client = caller.client();
     let Ok(Registered { brokers, .. }) = Registered::fetch(&mut client).await else {
         return Sampled {
@@ -106,23 +110,22 @@ async fn query(caller: &Caller, requested: i8, names: &[String]) -> Sampled<Vec<
     };
     // A fenced broker leads and coordinates nothing, so only a history lacks its share.
     let (fenced, serving): (Vec<_>, Vec<_>) = brokers.into_iter().partition(|broker| broker.is_fenced);
-    let query = StatisticsQuery { names: names.to_vec(), ..StatisticsQuery::default() };
-    let mut sampled = query_brokers(&client, &serving, requested, query).await;
-    if matches!(requested, operation::TOPIC_HISTORY | operation::LAG_HISTORY) && !fenced.is_empty() {
+    let mut sampled = query_brokers(&client, &serving, request).await;
+    if matches!(O::KIND, OperationKind::ReadTopicHistory | OperationKind::ReadLagHistory)
+        && !fenced.is_empty()
+    {
         let ids: Vec<i32> = fenced.iter().map(|broker| broker.broker_id.0).collect();
         sampled.notices.push(missing(&ids, "down or fenced"));
     }
     sampled
 }
 
-async fn query_brokers(
+async fn query_brokers<O: PrivateOperation<Response = Statistics>>(
     client: &ClusterClient,
     brokers: &[DescribeClusterBroker],
-    requested: i8,
-    query: StatisticsQuery,
+    request: O,
 ) -> Sampled<Vec<BrokerSamples>> {
-    let Samples { brokers: value, missing: failed } =
-        statistics::collect(client, brokers, requested, query).await;
+    let Samples { brokers: value, missing: failed } = statistics::collect(client, brokers, request).await;
     Sampled { value, notices: failed.iter().map(|(reason, ids)| missing(ids, reason)).collect() }
 }
 

@@ -9,25 +9,20 @@ use data_plane::DataPlane;
 use futures_util::future::BoxFuture;
 use locks::{Mutex, MutexGuard};
 use mirror::MirrorOptions;
-use model::{ClusterId, ErrorCode, NodeId, TopicId};
+use model::{ClusterId, NodeId, TopicId};
 use net::task::Tasks;
 use net::{Clock, Network};
-use private_rpc::diagnosis::{MirrorChange, MirrorReport, MirrorRequest, operation};
-use private_rpc::private_tags;
+use private_rpc::diagnosis::MirrorReport;
+use private_rpc::operations::{OperationError, PrivateOperation, Rejection, ReportMirror};
 use record_schemas::metadata::Mirror;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use wire::messages::{DeleteTopicsRequest, RequestKind, ResponseKind};
+use wire::messages::{RequestKind, ResponseKind};
 
-/// The first version with a message in each result.
-const DELETE_TOPICS_VERSION: i16 = 6;
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(15);
-const CONTROLLER_BACKOFF: Duration = Duration::from_millis(100);
 /// The reports in one request to the controller.
 const REPORTS_MAX: usize = 2_000;
 
-/// An error code with its message.
-pub type Rejection = (ErrorCode, String);
 /// A local topic's ID and a partition.
 pub(crate) type PartitionKey = (TopicId, i32);
 
@@ -97,34 +92,9 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl MirrorDependencies {
-    /// Has the controller decide a change, which must be repeatable. Returns the reasons for the topics that it skipped.
-    pub(crate) async fn change(&self, change: &MirrorChange) -> Result<Vec<String>, Rejection> {
-        let request = DeleteTopicsRequest::default()
-            .with_unknown_tagged_field(private_tags::MIRROR_CHANGE, change.to_bytes().into());
-        let deadline = Instant::now() + CONTROLLER_TIMEOUT;
-        loop {
-            let response = self.controllers.request(DELETE_TOPICS_VERSION, request.clone(), deadline).await;
-            let response =
-                response.map_err(|error| (error.code(), format!("The outcome is unknown: {error}.")))?;
-            let ResponseKind::DeleteTopics(response) = response else {
-                unreachable!("a response has the API of its request")
-            };
-            let mut results = response.responses.into_iter().map(|it| {
-                (ErrorCode::from_code(it.error_code), it.error_message.unwrap_or_default().to_string())
-            });
-            match results.next() {
-                Some((ErrorCode::None, _)) => return Ok(results.map(|(_, message)| message).collect()),
-                Some(rejection) => return Err(rejection),
-                // A request without topics has no result that could carry NOT_CONTROLLER during a failover.
-                None if Instant::now() + CONTROLLER_TIMEOUT / 2 < deadline => {
-                    tokio::time::sleep(CONTROLLER_BACKOFF).await
-                }
-                None => {
-                    let message = "The controller rejected the request. It is not active, it lacks mirroring, or the change is too large.";
-                    return Err((ErrorCode::UnsupportedVersion, message.to_owned()));
-                }
-            }
-        }
+    /// Has the controller decide a change, which must be repeatable.
+    pub(crate) async fn change<O: PrivateOperation>(&self, change: O) -> Result<O::Response, Rejection> {
+        self.controllers.call(change, CONTROLLER_TIMEOUT).await.map_err(OperationError::for_client)
     }
 }
 
@@ -134,17 +104,11 @@ impl MirrorContext {
         self.tasks.spawn(name, self.stop.clone().run_until_cancelled_owned(Box::pin(task)));
     }
 
-    /// Returns a change of this mirror without any content.
-    pub(crate) fn change(&self, operation: i8) -> MirrorChange {
-        let request = MirrorRequest { name: self.mirror.name.clone(), ..MirrorRequest::default() };
-        MirrorChange { operation, request, ..MirrorChange::default() }
-    }
-
     /// Has the controller store the reports of leaders.
     pub(crate) async fn report(&self, reports: &[MirrorReport]) -> Result<(), String> {
         for reports in reports.chunks(REPORTS_MAX) {
-            let change = MirrorChange { reports: reports.to_vec(), ..self.change(operation::REPORT_MIRROR) };
-            self.node.change(&change).await.map_err(|(_, message)| message)?;
+            let change = ReportMirror { name: self.mirror.name.clone(), reports: reports.to_vec() };
+            self.node.change(change).await.map_err(|(_, message)| message)?;
         }
         Ok(())
     }

@@ -4,12 +4,11 @@ use client::offsets::{EARLIEST, LATEST};
 use mirror::MirrorOptions;
 use mirror::topics::{TopicRelation, relation};
 use model::ErrorCode;
-use private_rpc::diagnosis::{
-    MirrorChange, MirrorEntry, MirrorRequest, MirrorResponse, MirrorTopicSummary, SourceTopic, operation,
-};
+use private_rpc::diagnosis::{MirrorEntry, MirrorRequest, MirrorResponse, MirrorTopicSummary, SourceTopic};
+use private_rpc::operations::{CommitMirrorChange, MirrorAction, Rejection};
 use record_schemas::metadata::{Mirror, MirrorSetting};
 
-use crate::context::{MirrorDependencies, Rejection};
+use crate::context::MirrorDependencies;
 use crate::promote::QUIET;
 use crate::source::{Source, SourceMetadata, text};
 use crate::syncer::send_topics;
@@ -65,17 +64,9 @@ pub(crate) async fn create(
     }
     let (is_dry_run, takes_over, name) = (request.is_dry_run, request.takes_over, request.name.clone());
     let source_cluster_id = metadata.cluster_id.clone();
-    node.change(&MirrorChange {
-        operation: operation::CREATE_MIRROR,
-        request,
-        source_cluster_id,
-        ..MirrorChange::default()
-    })
-    .await?;
+    node.change(CommitMirrorChange { action: MirrorAction::Create, request, source_cluster_id }).await?;
     if !is_dry_run {
-        let request = MirrorRequest { name, takes_over, ..MirrorRequest::default() };
-        let change = MirrorChange { operation: operation::SYNC_MIRROR, request, ..MirrorChange::default() };
-        response.blockers = send_topics(node, change, topics).await.map_err(|error| {
+        response.blockers = send_topics(node, &name, takes_over, topics).await.map_err(|error| {
             (
                 ErrorCode::RequestTimedOut,
                 format!("The mirror exists, but may lack topics: {error} Repeat the command."),

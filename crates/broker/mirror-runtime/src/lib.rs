@@ -23,7 +23,7 @@ mod status;
 mod syncer;
 mod verify;
 
-pub use context::{LocalBrokers, MirrorDependencies, Rejection};
+pub use context::{LocalBrokers, MirrorDependencies};
 pub use mirror::problems::problems;
 pub use mirror::status::HIDDEN_TOPICS;
 pub use mirrors::Mirrors;

@@ -1,12 +1,16 @@
 //! Reads the offsets of local partitions, and commits synced offsets at the local group coordinators.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use client::offsets::LATEST;
 use coordinator::groups::cluster::MIRROR_MEMBER_ID;
 use metadata::Image;
 use mirror::offsets::{GroupOffsets, Offsets, Partition};
 use model::{ErrorCode, NodeId, PartitionIndex};
+use private_rpc::call::{Outgoing, decode_reply};
+use private_rpc::diagnosis::MirrorPartitionStatus;
+use private_rpc::operations::{OperationError, OperationResult, ReadMirrorProgress};
 use wire::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
@@ -42,6 +46,41 @@ impl MirrorDependencies {
     /// Like [`Self::offsets`], for the high watermarks.
     pub(crate) async fn high_watermarks(&self, image: &Image, partitions: &[Partition]) -> Offsets {
         self.list_offsets(image, partitions, LATEST, READ_UNCOMMITTED).await
+    }
+
+    /// Fails unless the leader of each partition has recently found its log at the source. A leader of version 0.4
+    /// reports that only to clients, so they check it too.
+    pub(crate) async fn confirm_contact(&self, mirror: &str, partitions: &[Partition]) -> Result<(), String> {
+        let (versioned, mut reports) = (self.published.get(), BTreeMap::new());
+        for partition @ (name, index) in partitions {
+            let unresponsive = || format!("{name}-{index} has no responsive local leader");
+            let leader =
+                versioned.image.topic(name).and_then(|it| it.partition(PartitionIndex::new(*index))?.leader);
+            let leader = leader.ok_or_else(unresponsive)?;
+            if let Entry::Vacant(entry) = reports.entry(leader) {
+                entry.insert(self.progress(leader, mirror).await);
+            }
+            match &reports[&leader] {
+                Ok(led) => {
+                    led.get(partition).ok_or_else(unresponsive)?.contact_blocker().map_or(Ok(()), Err)?
+                }
+                Err(OperationError::Unsupported) => {}
+                Err(error) => return Err(format!("{}: {error}", unresponsive())),
+            }
+        }
+        Ok(())
+    }
+
+    async fn progress(
+        &self,
+        leader: NodeId,
+        mirror: &str,
+    ) -> OperationResult<BTreeMap<Partition, MirrorPartitionStatus>> {
+        let Outgoing { version, message } = Outgoing::new(ReadMirrorProgress { name: mirror.to_owned() });
+        let response = self.brokers.send(leader, version, message).await;
+        let response = response.map_err(|cause| (ErrorCode::NetworkException, cause))?;
+        let led = decode_reply::<ReadMirrorProgress>(&response).result?;
+        Ok(led.into_iter().map(|it| ((it.topic.clone(), it.partition), it)).collect())
     }
 
     async fn list_offsets(

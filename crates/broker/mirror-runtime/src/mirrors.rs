@@ -9,12 +9,13 @@ use locks::Mutex;
 use mirror::MirrorOptions;
 use model::ErrorCode;
 use net::task::Tasks;
-use private_rpc::diagnosis::{MirrorChange, MirrorRequest, MirrorResponse, MirrorStatus, operation};
+use private_rpc::diagnosis::{MirrorRequest, MirrorResponse, MirrorStatus, MirrorVerification};
+use private_rpc::operations::{ChangeMirror, CommitMirrorChange, MirrorAction, Rejection};
 use record_schemas::metadata::Mirror;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::context::{MirrorContext, MirrorDependencies, Rejection, lock};
+use crate::context::{MirrorContext, MirrorDependencies, lock};
 use crate::status::MirrorInspection;
 use crate::syncer::Syncer;
 use crate::{copier, create, promote, promoter, status, syncer, verify};
@@ -77,64 +78,68 @@ impl Mirrors {
         self.statuses().into_iter().map(|it| MirrorInspection::of(it, self.node.node)).collect()
     }
 
-    /// Serves a request that the caller has authorized.
-    pub fn handle(
-        &self,
-        operation: i8,
-        request: MirrorRequest,
-    ) -> BoxFuture<'_, Result<MirrorResponse, Rejection>> {
-        Box::pin(async move {
-            let handled = self.stop.run_until_cancelled(self.perform(operation, request)).await;
-            handled.unwrap_or_else(|| {
-                Err((
-                    ErrorCode::BrokerNotAvailable,
-                    "The broker is stopping, and the outcome is unknown.".to_owned(),
-                ))
-            })
-        })
+    /// Returns this broker's view of the mirror `name`, or of all if it is empty.
+    pub fn describe(&self, name: &str) -> Result<Vec<MirrorStatus>, Rejection> {
+        self.require_quorum()?;
+        Ok(self.statuses().into_iter().filter(|it| name.is_empty() || it.name == name).collect())
     }
 
-    async fn perform(&self, operation: i8, request: MirrorRequest) -> Result<MirrorResponse, Rejection> {
+    /// Compares a part of a partition with its source.
+    pub fn verify(&self, request: MirrorRequest) -> BoxFuture<'_, Result<MirrorVerification, Rejection>> {
+        Box::pin(self.serve(Box::pin(async move {
+            let verified = verify::verify(&self.running(&request.name)?.context, &request).await;
+            verified.map_err(|error| (ErrorCode::InvalidRequest, error))
+        })))
+    }
+
+    /// Makes a change that the caller has authorized.
+    pub fn change(&self, change: ChangeMirror) -> BoxFuture<'_, Result<MirrorResponse, Rejection>> {
+        Box::pin(self.serve(Box::pin(self.perform(change))))
+    }
+
+    async fn serve<T>(&self, request: BoxFuture<'_, Result<T, Rejection>>) -> Result<T, Rejection> {
+        self.require_quorum()?;
+        let stopping = "The broker is stopping, and the outcome is unknown.";
+        let served = self.stop.run_until_cancelled(request).await;
+        served.unwrap_or_else(|| Err((ErrorCode::BrokerNotAvailable, stopping.to_owned())))
+    }
+
+    fn require_quorum(&self) -> Result<(), Rejection> {
+        let message = "Mirroring needs a cluster that has completed its migration from ZooKeeper.";
+        let is_ready = self.node.published.get().zookeeper.is_none();
+        if is_ready { Ok(()) } else { Err((ErrorCode::UnsupportedVersion, message.to_owned())) }
+    }
+
+    async fn perform(
+        &self,
+        ChangeMirror { action, request }: ChangeMirror,
+    ) -> Result<MirrorResponse, Rejection> {
         let (before, mut response, is_dry_run) =
             (self.node.published.get(), MirrorResponse::default(), request.is_dry_run);
-        if before.zookeeper.is_some() {
-            return Err((
-                ErrorCode::UnsupportedVersion,
-                "Mirroring needs a cluster that has completed its migration from ZooKeeper.".to_owned(),
-            ));
-        }
-        let change = |request| MirrorChange { operation, request, ..MirrorChange::default() };
-        match operation {
-            operation::DESCRIBE_MIRRORS => {
-                response.mirrors = self.statuses();
-                response.mirrors.retain(|it| request.name.is_empty() || it.name == request.name);
-                return Ok(response);
-            }
-            operation::VERIFY_MIRROR => {
-                let verified = verify::verify(&self.running(&request.name)?.context, &request).await;
-                response.verification = verified.map_err(|error| (ErrorCode::InvalidRequest, error))?;
-                return Ok(response);
-            }
-            operation::CREATE_MIRROR => response = create::create(&self.node, request).await?,
-            operation::ALTER_MIRROR if !request.source.is_empty() => {
+        let change = |request| CommitMirrorChange { action, request, source_cluster_id: String::new() };
+        match action {
+            MirrorAction::Create => response = create::create(&self.node, request).await?,
+            MirrorAction::Alter if !request.source.is_empty() => {
                 create::check_settings(
                     &self.node,
                     &self.running(&request.name)?.context.mirror,
                     &request.source,
                 )
                 .await?;
-                self.node.change(&change(request)).await?;
+                self.node.change(change(request)).await?;
             }
-            operation::PROMOTE_MIRROR => {
+            MirrorAction::Promote => {
                 let running = self.running(&request.name)?;
                 let mut syncer = running.syncer.lock().await;
                 response = promote::prepare(&mut syncer, &request).await;
                 if !response.blockers.is_empty() {
                     return Ok(response);
                 }
-                self.node.change(&change(request)).await?;
+                self.node.change(change(request)).await?;
             }
-            _ => drop(self.node.change(&change(request)).await?),
+            _ => {
+                self.node.change(change(request)).await?;
+            }
         }
         let mut published = self.node.published.clone();
         drop(

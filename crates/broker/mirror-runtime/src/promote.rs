@@ -71,7 +71,12 @@ async fn check(
     {
         response.blockers.push("the mirror has changed during the check".to_owned());
     }
-    response.blockers.extend(syncer.restored_partitions(partitions).await?);
+    response.blockers.extend(syncer.restored_partitions(partitions.clone()).await?);
+    if response.blockers.is_empty() {
+        response
+            .blockers
+            .extend(Box::pin(context.node.confirm_contact(&context.mirror.name, &partitions)).await.err());
+    }
     let shared = groups
         .iter()
         .filter(|(_, it)| it.is_share && it.offsets.keys().any(|(topic, _)| topics.contains(topic)));

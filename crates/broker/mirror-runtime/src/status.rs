@@ -108,6 +108,7 @@ pub(crate) fn status(
         groups: i32::try_from(sync.groups).unwrap_or(i32::MAX),
         offsets_synced_at: sync.offsets_time.unwrap_or(-1),
         partitions,
+        has_hidden_topics: false,
     }
 }
 

@@ -9,7 +9,8 @@ use metadata::{ConfigResource, Image};
 use mirror::offsets::{GroupOffsets, OffsetSnapshot, Partition};
 use mirror::topics::{TopicRelation, changed_configs, copied_partitions, of_mirror, relation};
 use model::PartitionIndex;
-use private_rpc::diagnosis::{MirrorChange, SourceTopic, operation};
+use private_rpc::diagnosis::SourceTopic;
+use private_rpc::operations::SyncMirror;
 use record_schemas::metadata::MirrorState;
 use tokio::time::{Instant, sleep};
 
@@ -68,20 +69,22 @@ pub(crate) async fn run(context: Arc<MirrorContext>, syncer: Arc<tokio::sync::Mu
 /// Sends topics to the controller, in requests that fit into a batch. Returns the reasons for those that it skipped.
 pub(crate) async fn send_topics(
     node: &MirrorDependencies,
-    mut change: MirrorChange,
+    mirror: &str,
+    takes_over: bool,
     topics: Vec<SourceTopic>,
 ) -> Result<Vec<String>, String> {
     let (mut topics, mut notes) = (topics.into_iter().peekable(), Vec::new());
     while topics.peek().is_some() {
         let mut records = 0;
-        change.topics = Vec::from_iter(std::iter::from_fn(|| {
+        let batch = Vec::from_iter(std::iter::from_fn(|| {
             topics.next_if(|it| {
                 let is_first = records == 0;
                 records += 2 + it.partitions.unsigned_abs() as usize + it.configs.len();
                 is_first || records <= RECORDS_MAX
             })
         }));
-        notes.extend(node.change(&change).await.map_err(|(_, message)| message)?);
+        let change = SyncMirror { name: mirror.to_owned(), takes_over, topics: batch, acls: None };
+        notes.extend(node.change(change).await.map_err(|(_, message)| message)?);
     }
     Ok(notes)
 }
@@ -183,7 +186,7 @@ impl Syncer {
             // A denial may be older than its topic.
             notes.extend(self.sync_acls().await.err());
         }
-        notes.extend(send_topics(&context.node, context.change(operation::SYNC_MIRROR), topics).await?);
+        notes.extend(send_topics(&context.node, &context.mirror.name, false, topics).await?);
         // A topic that cannot be added must not stop the offsets for good.
         let mut published = context.node.published.clone();
         let added = published.wait_for(|it| it.image.partition_count() != versioned.image.partition_count());
@@ -202,8 +205,13 @@ impl Syncer {
         if !mirror::acls::changes(&context.node.published.get().image, &context.mirror.name, wanted)
             .is_empty()
         {
-            let change = MirrorChange { has_acls: true, acls, ..context.change(operation::SYNC_MIRROR) };
-            context.node.change(&change).await.map_err(|(_, message)| failed(message))?;
+            let change = SyncMirror {
+                name: context.mirror.name.clone(),
+                takes_over: false,
+                topics: Vec::new(),
+                acls: Some(acls),
+            };
+            context.node.change(change).await.map_err(|(_, message)| failed(message))?;
         }
         Ok(())
     }

@@ -159,7 +159,7 @@ impl Observations {
     /// Adds the visits to the bootstrap address, which may differ from any advertised one, and to each broker.
     fn add_visits(&mut self, first: Option<(Address, Visit)>, visits: Vec<(i32, Address, Result<Visit>)>) {
         if let Some((address, Visit { reply, node, .. })) = first
-            && let Some(response) = reply.response
+            && let Some(response) = reply.responder
         {
             self.listener = response.listener;
             self.add_broker(address, node);
@@ -248,12 +248,12 @@ impl Observations {
             if node.configs.as_ref().is_err_and(|reason| reason == NO_RESPONSE) {
                 (node.configs, node.log_dirs) = (Err(NOT_DIRECTLY.to_owned()), Err(NOT_DIRECTLY.to_owned()));
             }
-            node.lacks_diagnostics |= reply.response.is_none();
+            node.lacks_diagnostics |= reply.responder.is_none();
             if node.lacks_diagnostics {
                 (node.facts, node.clock) =
                     (Err(visit::NO_DIAGNOSTICS.to_owned()), Err(visit::NO_DIAGNOSTICS.to_owned()));
             } else if node.facts.is_err()
-                && let Ok(facts) = visit::facts(reply.response)
+                && let Ok(facts) = visit::facts(reply.result)
             {
                 node.facts = Ok(facts);
             }

@@ -12,7 +12,8 @@ use diagnosis::health::{
 };
 use futures_util::future::join_all;
 use net::{Clock, SystemClock};
-use private_rpc::diagnosis::{ClusterSummary, DegradedTopic, DiagnosisRequest, operation};
+use private_rpc::diagnosis::{ClusterSummary, DegradedTopic};
+use private_rpc::operations::{Identify, SummarizeCluster};
 use tokio::time::{Instant, timeout};
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
 
@@ -131,23 +132,22 @@ impl Survey {
         mut client: ClusterClient,
         broker: &DescribeClusterBroker,
     ) -> Observed<Probe> {
-        let identify = DiagnosisRequest::new(operation::IDENTIFY);
         let unobserved = |lacks_diagnostics: bool, reason: &str| {
             let mut node = NodeObservation::unobserved(broker.broker_id.0, OMITTED);
             (node.is_running, node.lacks_diagnostics) = (true, lacks_diagnostics);
             (node.facts, node.log_dirs) = (Err(reason.to_owned()), Err(reason.to_owned()));
             Probe { node, sizes: BTreeMap::new() }
         };
-        let reply = match within(BROKER_TIMEOUT, client.diagnose(&identify)).await {
+        let reply = match within(BROKER_TIMEOUT, client.invoke(Identify {})).await {
             Ok(reply) => reply,
             Err(error) if error.is_unreachable() => return Err(error.to_string()),
             // The broker is running, and serves other clients.
             Err(error) => return Ok(unobserved(error.is_other_software(), &error.to_string())),
         };
-        if let Some(other) = reply.response.as_ref().filter(|it| it.node_id != broker.broker_id.0) {
+        if let Some(other) = reply.responder.as_ref().filter(|it| it.node_id != broker.broker_id.0) {
             return Err(format!("its address leads to node {}", other.node_id));
         }
-        let mut probe = unobserved(reply.response.is_none(), LACKS_DESCRIBE);
+        let mut probe = unobserved(reply.responder.is_none(), LACKS_DESCRIBE);
         if !self.registered.allows(Operation::Describe) {
             return Ok(probe);
         }
@@ -189,7 +189,7 @@ impl Survey {
 }
 
 async fn summarize(client: &mut ClusterClient) -> Option<ClusterSummary> {
-    client.diagnose(&DiagnosisRequest::new(operation::SUMMARY)).await.ok()?.response?.summary
+    client.invoke(SummarizeCluster {}).await.ok()?.result.ok()
 }
 
 fn degraded_topic(topic: &DegradedTopic) -> TopicObservation {

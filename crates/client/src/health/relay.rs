@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use config::ClientSecurity;
 use diagnosis::health::{AddressObservation, AddressOutcome, ClockOffset};
-use model::ErrorCode;
 use net::{Network, TcpNetwork};
-use private_rpc::diagnosis::{AdvertisedEndpoint, DiagnosisRequest, DiagnosisResponse, operation};
+use private_rpc::diagnosis::{AdvertisedEndpoint, NodeFacts};
+use private_rpc::operations::{Identify, OperationReply, ProbeAddress};
 
 use super::visit::{self, CLOCK_SAMPLES_MAX, CLOCK_WIDTH_GOAL_MS, ClockTimer, within};
 use crate::address::format_address;
-use crate::cluster_client::{ClusterClient, DiagnosisReply};
+use crate::cluster_client::ClusterClient;
 
 /// The longest time for which a broker tries an address.
 const PROBE_TIMEOUT_MAX: Duration = Duration::from_secs(25);
@@ -31,7 +31,7 @@ pub(super) struct Probe {
 pub(super) struct Probed {
     pub(super) address: AddressObservation,
     /// The reply of the advertising node, if it sent one.
-    pub(super) reply: Option<DiagnosisReply>,
+    pub(super) reply: Option<OperationReply<NodeFacts>>,
     pub(super) clock: Option<ClockOffset>,
 }
 
@@ -72,7 +72,7 @@ impl Probe {
         &mut self,
         cluster_id: &str,
         timeout: Duration,
-    ) -> (AddressOutcome, Option<DiagnosisReply>, Option<ClockOffset>) {
+    ) -> (AddressOutcome, Option<OperationReply<NodeFacts>>, Option<ClockOffset>) {
         let (relay, client) = &mut self.relay;
         let untested = |cause: String| {
             (
@@ -85,30 +85,24 @@ impl Probe {
         if let Err(error) = within(timeout, client.api_versions()).await {
             return untested(error.to_string());
         }
-        let request = DiagnosisRequest {
+        let request = ProbeAddress {
             node_id: self.endpoint.node_id,
             listener: self.endpoint.listener.clone(),
             timeout_ms: timeout.min(PROBE_TIMEOUT_MAX).as_millis() as i32,
-            ..DiagnosisRequest::new(operation::PROBE)
         };
         let timer = ClockTimer::start();
-        let response = match within(timeout.saturating_mul(2), client.diagnose(&request)).await {
-            Ok(reply) => reply.response.unwrap_or_default(),
+        let result = match within(timeout.saturating_mul(2), client.invoke(request)).await {
+            Ok(OperationReply { result: Ok(result), .. }) => result,
+            Ok(OperationReply { result: Err(error), .. }) => return untested(error.code().name().to_owned()),
             Err(error) => return untested(error.to_string()),
-        };
-        let Some(result) = response.probe else {
-            return untested(ErrorCode::from_code(response.error_code).name().to_owned());
         };
         if !result.error.is_empty() {
             return (AddressOutcome::Failed(result.error), None, None);
         }
-        let reply = DiagnosisReply {
-            cluster_id: result.cluster_id,
-            response: DiagnosisResponse::from_bytes(&result.response).ok(),
-        };
+        let reply = result.into_reply();
         match visit::identify(&reply, cluster_id, self.endpoint.node_id, &self.endpoint.listener) {
             AddressOutcome::Reached => {
-                let clock = reply.response.as_ref().map(|response| timer.stop(response));
+                let clock = reply.responder.as_ref().map(|it| timer.stop(it));
                 (AddressOutcome::Reached, Some(reply).filter(|it| !it.cluster_id.is_empty()), clock)
             }
             other => (other, None, None),
@@ -125,7 +119,7 @@ impl Probe {
         }
         let address = format_address(&(host.clone(), *port));
         let Ok(mut client) = ClusterClient::new(&address, &ClientSecurity::default()) else { return failed };
-        let reply = within(timeout, client.diagnose(&DiagnosisRequest::new(operation::IDENTIFY))).await;
+        let reply = within(timeout, client.invoke(Identify {})).await;
         reply.map_or(failed, |reply| visit::identify(&reply, cluster_id, *node_id, listener))
     }
 }

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use diagnosis::health::{NodeObservation, Observed};
-use private_rpc::diagnosis::{DiagnosisRequest, NodeFacts, OpenTransaction, operation};
+use private_rpc::diagnosis::{NodeFacts, OpenTransaction};
+use private_rpc::operations::DescribeNode;
 
 use super::visit::{self, within};
 use crate::address::Address;
@@ -47,8 +48,8 @@ async fn confirm(
     for (address, transaction) in open {
         if !later.contains_key(&address) {
             let mut leader = brokers.client.for_node(address.clone());
-            let reply = leader.diagnose(&DiagnosisRequest::new(operation::FACTS)).await?;
-            later.insert(address.clone(), visit::facts(reply.response).map_err(Error::Rejected)?);
+            let reply = leader.invoke(DescribeNode {}).await?;
+            later.insert(address.clone(), visit::facts(reply.result).map_err(Error::Rejected)?);
         }
         let is_still_open = open_in(&later[&address]).any(|it| *it == transaction);
         match view.verdict(&id(&transaction), transaction.producer_id, is_still_open) {

@@ -8,7 +8,11 @@ use diagnosis::health::{
 };
 use model::{ErrorCode, NodeId};
 use net::{Clock, SystemClock};
-use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, NodeFacts, RestartCheck, operation};
+use private_rpc::diagnosis::{NodeFacts, RestartCheck};
+use private_rpc::operations::{
+    CheckRestart, DescribeNode, Done, Identify, OperationError, OperationReply, OperationResult, Responder,
+    ValidateRecords,
+};
 use record_schemas::metadata::MetadataVersion;
 use tokio::time::Instant;
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
@@ -16,7 +20,7 @@ use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use wire::messages::{ApiKey, ApiVersionsResponse, MetadataResponse};
 use wire::upload_stalls;
 
-use crate::cluster_client::{ClusterClient, Destination, DiagnosisReply};
+use crate::cluster_client::{ClusterClient, Destination};
 use crate::configs::{self, Configs, DescribeOptions, EntityType};
 use crate::error::{Error, Resource, Result};
 use crate::log_dirs;
@@ -43,7 +47,7 @@ pub enum Software {
 /// The responses from one address.
 pub(super) struct Visit {
     /// The first diagnostic reply, which identifies the node.
-    pub(super) reply: DiagnosisReply,
+    pub(super) reply: OperationReply<Done>,
     /// Whether a node without diagnostics rejected the expected broker id as not its own.
     pub(super) has_other_id: bool,
     /// The observations. The id is -1 if it is unknown.
@@ -57,23 +61,22 @@ pub(super) async fn broker(
     timeout: Duration,
 ) -> Result<Visit> {
     let versions = within(timeout, client.api_versions()).await?;
-    let identify = DiagnosisRequest::new(operation::IDENTIFY);
     let (mut reply, mut clock) =
-        (DiagnosisReply { cluster_id: String::new(), response: None }, None::<ClockOffset>);
+        (OperationReply::from(Err(OperationError::Unsupported)), None::<ClockOffset>);
     for _ in 0..if supports(&versions, ApiKey::DescribeCluster) { CLOCK_SAMPLES_MAX } else { 0 } {
         let timer = ClockTimer::start();
-        reply = within(timeout, client.diagnose(&identify)).await?;
+        reply = within(timeout, client.invoke(Identify {})).await?;
         clock = clock
             .into_iter()
-            .chain(reply.response.as_ref().map(|it| timer.stop(it)))
+            .chain(reply.responder.as_ref().map(|it| timer.stop(it)))
             .min_by_key(|it| it.width());
         if clock.is_none_or(|clock| clock.width() <= CLOCK_WIDTH_GOAL_MS) {
             break;
         }
     }
-    let id = reply.response.as_ref().map(|it| it.node_id).or(expected);
+    let id = reply.responder.as_ref().map(|it| it.node_id).or(expected);
     let mut node = NodeObservation::unobserved(id.unwrap_or(-1), NO_DIAGNOSTICS);
-    (node.is_running, node.lacks_diagnostics) = (true, reply.response.is_none());
+    (node.is_running, node.lacks_diagnostics) = (true, reply.responder.is_none());
     let feature = versions.supported_features.iter().find(|it| it.name.as_str() == MetadataVersion::FEATURE);
     node.metadata_version_max = feature.map(|it| it.max_version);
     let mut has_other_id = false;
@@ -89,9 +92,9 @@ pub(super) async fn broker(
     // The facts have the result. An earlier release rejects the request, and its facts have none.
     if clock.is_some() && expected.is_some() {
         let timeout_ms = i32::try_from((timeout / 4).as_millis()).unwrap_or(i32::MAX);
-        let request = DiagnosisRequest { timeout_ms, ..DiagnosisRequest::new(operation::VALIDATE_RECORDS) };
+        let request = ValidateRecords { timeout_ms };
         // On its own connection, so that a hung disk does not hold up the other responses.
-        let _ = within(timeout / 2, client.fork().diagnose(&request)).await;
+        let _ = within(timeout / 2, client.fork().invoke(request)).await;
     }
     // A hung disk blocks both requests, so they come last and share a deadline.
     let deadline = Instant::now() + timeout;
@@ -117,15 +120,15 @@ impl ClockTimer {
         Self { sent: SystemClock::new().wall().get(), started }
     }
 
-    pub(super) fn stop(&self, response: &DiagnosisResponse) -> ClockOffset {
+    pub(super) fn stop(&self, responder: &Responder) -> ClockOffset {
         let elapsed = i64::try_from(self.started.elapsed().as_millis()).unwrap_or(i64::MAX);
-        ClockOffset::measure(self.sent, response.time, self.sent.saturating_add(elapsed).saturating_add(1))
+        ClockOffset::measure(self.sent, responder.time, self.sent.saturating_add(elapsed).saturating_add(1))
     }
 }
 
 /// Compares the node that responded with the one that should have. An empty `listener` matches any.
-pub(super) fn identify(
-    reply: &DiagnosisReply,
+pub(super) fn identify<T>(
+    reply: &OperationReply<T>,
     cluster_id: &str,
     node: i32,
     listener: &str,
@@ -133,7 +136,7 @@ pub(super) fn identify(
     if !reply.cluster_id.is_empty() && !cluster_id.is_empty() && reply.cluster_id != cluster_id {
         return AddressOutcome::Other(format!("a node of the cluster {}", reply.cluster_id));
     }
-    match &reply.response {
+    match &reply.responder {
         Some(other) if other.node_id != node => AddressOutcome::Other(format!("node {}", other.node_id)),
         Some(other) if !listener.is_empty() && other.listener != listener => {
             AddressOutcome::Other(format!("its listener {}", other.listener))
@@ -143,27 +146,28 @@ pub(super) fn identify(
 }
 
 /// Extracts the facts from a response, or the reason why it has none.
-pub(super) fn facts(response: Option<DiagnosisResponse>) -> Observed<NodeFacts> {
-    let response = response.ok_or(NO_DIAGNOSTICS)?;
-    check(response.error_code, "Describe and DescribeConfigs on the cluster")?;
-    response.facts.ok_or_else(|| NO_DIAGNOSTICS.to_owned())
+pub(super) fn facts(result: OperationResult<NodeFacts>) -> Observed<NodeFacts> {
+    result.map_err(|error| match error {
+        OperationError::Unsupported => NO_DIAGNOSTICS.to_owned(),
+        error => reason(error.code(), "Describe and DescribeConfigs on the cluster"),
+    })
 }
 
 pub(super) async fn observe_facts(client: &mut ClusterClient, timeout: Duration) -> Observed<NodeFacts> {
-    let reply = within(timeout, client.diagnose(&DiagnosisRequest::new(operation::FACTS))).await;
-    facts(reply.map_err(|error| error.to_string())?.response)
+    let reply = within(timeout, client.invoke(DescribeNode {})).await;
+    facts(reply.map_err(|error| error.to_string())?.result)
 }
 
 /// Returns the facts of the node that `client` reaches, if it reports them to this principal.
 pub async fn node_facts(client: &mut ClusterClient) -> Result<Option<NodeFacts>> {
-    Ok(facts(client.diagnose(&DiagnosisRequest::new(operation::FACTS)).await?.response).ok())
+    Ok(facts(client.invoke(DescribeNode {}).await?.result).ok())
 }
 
 /// Requests the risk of stopping the broker `id`, which `client` must reach. Returns `None` if it runs Kafka or an
 /// earlier release.
 pub async fn check_restart(client: &mut ClusterClient, id: i32) -> Result<Option<RestartCheck>> {
-    let reply = client.diagnose(&DiagnosisRequest::new(operation::CHECK_RESTART)).await?;
-    Ok(reply.supported(Resource::Node(id), "check a restart of broker")?.restart)
+    let reply = client.invoke(CheckRestart {}).await?;
+    Resource::Node(id).if_supported("check a restart of broker", reply.result)
 }
 
 /// Identifies the program of the controller that `client` reaches. Returns `None` if it does not respond.

@@ -1,6 +1,7 @@
 //! Deletes topics by name or by ID, and predicts the result of a deletion.
 
 use model::{ErrorCode, TopicId};
+use private_rpc::deletion_policy::DeletionPolicy;
 use wire::messages::delete_topics_request::DeleteTopicState;
 use wire::messages::delete_topics_response::DeletableTopicResult;
 use wire::messages::{DeleteTopicsRequest, from_wire_uuid, to_wire_uuid, topic};
@@ -70,20 +71,22 @@ pub async fn predict_deletion(
     let protections = configs::topic_values(cluster, names, PROTECTION_KEY).await.unwrap_or_default();
     let outcomes = topics.into_iter().map(|it| {
         let name = it.name.map(|name| name.to_string()).unwrap_or_default();
-        let code = match protections.get(&name) {
-            Some(Ok(value)) if value.eq_ignore_ascii_case("true") => ErrorCode::PolicyViolation.code(),
-            _ if it.error_code == ErrorCode::LeaderNotAvailable.code() => 0,
-            _ => it.error_code,
-        };
-        let checked = Resource::topic(&name).check(ACTION, code, None);
+        let result = DeletableTopicResult::default().with_name(Some(topic(&name))).with_error_message(None);
+        let checked = check(&match protections.get(&name) {
+            Some(Ok(value)) if value.eq_ignore_ascii_case("true") => {
+                DeletionPolicy::Protected.add_to(result.with_error_code(ErrorCode::PolicyViolation.code()))
+            }
+            _ if it.error_code == ErrorCode::LeaderNotAvailable.code() => result,
+            _ => result.with_error_code(it.error_code),
+        });
         (name, checked.map(|()| from_wire_uuid(it.topic_id)))
     });
     Ok(Outcomes(outcomes.collect()))
 }
 
-/// Whether a deletion failed because of [`PROTECTION_KEY`]. The only other policy for deletions is that of mirrors.
+/// Whether a deletion failed because of [`PROTECTION_KEY`].
 pub fn is_protected(error: &Error) -> bool {
-    error.code() == Some(ErrorCode::PolicyViolation) && !error.to_string().contains("Mirror '")
+    error.response().is_some_and(|it| it.deletion_policy == Some(DeletionPolicy::Protected))
 }
 
 fn check(result: &DeletableTopicResult) -> Result {
@@ -91,5 +94,9 @@ fn check(result: &DeletableTopicResult) -> Result {
         .name
         .as_ref()
         .map_or_else(|| from_wire_uuid(result.topic_id).to_string(), |name| name.to_string());
-    Resource::Topic(name).check(ACTION, result.error_code, result.error_message.as_deref())
+    let mut checked = Resource::Topic(name).check(ACTION, result.error_code, result.error_message.as_deref());
+    if let Err(Error::Response(error)) = &mut checked {
+        error.deletion_policy = DeletionPolicy::of(result);
+    }
+    checked
 }

@@ -5,8 +5,9 @@
 use std::time::Duration;
 
 use model::ErrorCode;
-use private_rpc::diagnosis::{
-    DiagnosisRequest, DiagnosisResponse, RestorePlan, TrashListing, TrashQuery, operation,
+use private_rpc::diagnosis::{RestorePlan, TrashListing, TrashQuery};
+use private_rpc::operations::{
+    ListTrash, OperationError, PrivateOperation, PurgeTrash, RestoreRecords, RestoreTopic,
 };
 
 use crate::cluster_client::ClusterClient;
@@ -20,35 +21,33 @@ const NO_TRASH: &str = "Kafka and earlier releases of Kastle have no trash.";
 
 /// Lists the selected entries of all brokers, and the deleted topics that can be restored.
 pub async fn list(cluster: &mut ClusterClient, query: TrashQuery) -> Result<TrashListing> {
-    send(cluster, operation::LIST_TRASH, query, (Resource::Cluster, "list the trash"), |it| it.trash).await
+    send(cluster, |query| ListTrash { query }, query, (Resource::Cluster, "list the trash")).await
 }
 
 /// Restores a deleted topic, or only plans that in a dry run.
 pub async fn restore_topic(cluster: &mut ClusterClient, query: TrashQuery) -> Result<RestorePlan> {
     let topic = Resource::topic(&query.topic);
-    send(cluster, operation::RESTORE_TOPIC, query, (topic, "restore"), |it| it.restore).await
+    send(cluster, |query| RestoreTopic { query }, query, (topic, "restore")).await
 }
 
 /// Restores the records of the selected entries, or only plans that in a dry run.
 pub async fn restore_records(cluster: &mut ClusterClient, query: TrashQuery) -> Result<RestorePlan> {
     let topic = Resource::topic(&query.topic);
-    send(cluster, operation::RESTORE_RECORDS, query, (topic, "restore records of"), |it| it.restore).await
+    send(cluster, |query| RestoreRecords { query }, query, (topic, "restore records of")).await
 }
 
 /// Erases the selected entries unless it is a dry run, and returns them. An empty query selects the whole trash.
 pub async fn purge(cluster: &mut ClusterClient, query: TrashQuery) -> Result<TrashListing> {
-    send(cluster, operation::PURGE_TRASH, query, (Resource::Cluster, "purge the trash"), |it| it.trash).await
+    send(cluster, |query| PurgeTrash { query }, query, (Resource::Cluster, "purge the trash")).await
 }
 
-async fn send<T>(
+async fn send<O: PrivateOperation>(
     cluster: &mut ClusterClient,
-    operation: i8,
+    request: fn(TrashQuery) -> O,
     query: TrashQuery,
     (resource, action): (Resource, &str),
-    result: fn(DiagnosisResponse) -> Option<T>,
-) -> Result<T> {
+) -> Result<O::Response> {
     let error = |code, message: &str| resource.clone().error(action, code, Some(message));
-    let no_trash = || error(ErrorCode::UnsupportedVersion, NO_TRASH);
     if [&query.topic, &query.target, &query.entry_id, &query.cause].iter().any(|it| it.len() > TEXT_BYTES_MAX)
     {
         return Err(error(
@@ -56,14 +55,12 @@ async fn send<T>(
             &format!("A name or ID is longer than {TEXT_BYTES_MAX} bytes."),
         ));
     }
-    let request = DiagnosisRequest { node_id: -1, trash: Some(query), ..DiagnosisRequest::new(operation) };
-    let response = cluster.diagnose_once(&request, TIMEOUT).await?.response.ok_or_else(no_trash)?;
-    match ErrorCode::from_code(response.error_code) {
-        ErrorCode::None => result(response).ok_or_else(no_trash),
+    cluster.invoke_once(request(query), TIMEOUT).await?.result.map_err(|failure| match failure {
+        OperationError::Unsupported => error(ErrorCode::UnsupportedVersion, NO_TRASH),
         // Only its text distinguishes a released node's unknown operation from the other causes, so all get the note.
-        code @ ErrorCode::UnsupportedVersion => {
-            Err(error(code, &format!("{}. {NO_TRASH}", response.error_message.trim_end_matches('.'))))
+        OperationError::Failed(code @ ErrorCode::UnsupportedVersion, message) => {
+            error(code, &format!("{}. {NO_TRASH}", message.trim_end_matches('.')))
         }
-        code => Err(error(code, &response.error_message)),
-    }
+        failure => error(failure.code(), &failure.to_string()),
+    })
 }

@@ -345,6 +345,7 @@ fn is_not_controller(response: &ResponseKind) -> bool {
         ResponseKind::AllocateProducerIds(response) => response.error_code,
         ResponseKind::ControllerRegistration(response) => response.error_code,
         ResponseKind::AssignReplicasToDirs(response) => response.error_code,
+        ResponseKind::ListPartitionReassignments(response) => response.error_code,
         _ => return false,
     };
     code == ErrorCode::NotController.code()

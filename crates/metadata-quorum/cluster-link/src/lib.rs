@@ -9,6 +9,7 @@ mod controller_link;
 mod controller_locator;
 pub mod controller_registration;
 mod lifecycle;
+mod operations;
 mod peers;
 mod published;
 mod versions;
@@ -22,6 +23,7 @@ pub use lifecycle::{
     AdvertisedListener, BrokerDescription, BrokerLifecycle, BrokerState, LifecycleError, LifecycleTimeouts,
     RegistrationReporter, RegistrationState,
 };
+pub use operations::call_node;
 pub use peers::{BrokerConnections, PeerError};
 pub use published::{
     MetadataLoader, MetadataReaders, MetadataSubscription, MetadataUpdate, PublishedMetadata, VersionedImage,

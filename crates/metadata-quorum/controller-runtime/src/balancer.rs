@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use auth::{Operation, Resource};
 use cluster_link::QueuedControllerRequest;
 use config::BalancerMode;
 use controller::ControllerView;
@@ -24,11 +23,11 @@ use model::NodeId;
 use net::faults::catch;
 use net::task::Tasks;
 use net::{Blocking, Network};
+use private_rpc::call::Incoming;
 use private_rpc::diagnosis::BalancerStatus;
-use private_rpc::private_tags;
+use private_rpc::operations::{AnyRequest, DescribeBalancer};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
-use wire::messages::RequestKind;
 
 use crate::ControllerOptions;
 use crate::liveness::ProbeTarget;
@@ -62,6 +61,8 @@ enum RoundEvent {
 pub(super) struct BalancerRounds {
     node: NodeId,
     network: Arc<dyn Network>,
+    /// The name of the inter-broker listener.
+    listener: String,
     blocking: Blocking,
     tasks: Tasks,
     /// Empty while a plan is computed.
@@ -80,17 +81,12 @@ pub(super) struct BalancerRounds {
     deferred: Vec<(Instant, QueuedControllerRequest)>,
 }
 
-/// Whether `request` is for the balancer's status, by a principal who may list reassignments.
-pub(super) fn is_status_request(ctx: &auth::RequestContext, request: &RequestKind) -> bool {
-    matches!(request, RequestKind::ListPartitionReassignments(it) if it.unknown_tagged_fields.contains_key(&private_tags::BALANCER_STATUS))
-        && ctx.authorize_silently(Operation::Describe, Resource::CLUSTER)
-}
-
 impl BalancerRounds {
     pub(super) fn new(options: &ControllerOptions, tasks: Tasks, balancer: &Balancer) -> Self {
         Self {
             node: options.node,
             network: options.network.clone(),
+            listener: options.tuning.inter_broker_listener.clone(),
             blocking: options.blocking.clone(),
             tasks,
             traffic: TrafficWindow::default(),
@@ -111,7 +107,7 @@ impl BalancerRounds {
         balancer: &Balancer,
     ) -> Option<QueuedControllerRequest> {
         let is_off = balancer.config().mode == BalancerMode::Off;
-        if is_off || self.deferred.len() >= DEFERRED_MAX || !is_status_request(&queued.ctx, &queued.request) {
+        if is_off || self.deferred.len() >= DEFERRED_MAX || !self.is_status_request(&queued) {
             return Some(queued);
         }
         self.deferred.push((Instant::now(), queued));
@@ -183,6 +179,12 @@ impl BalancerRounds {
         }
         let is_served = |since: Instant| Some(since) <= served_until || since + STATUS_WAIT_MAX <= now;
         self.deferred.extract_if(.., |(since, _)| is_served(*since)).map(|(_, queued)| queued).collect()
+    }
+
+    /// Whether a request is for the balancer's status, and will not be denied.
+    fn is_status_request(&self, queued: &QueuedControllerRequest) -> bool {
+        Incoming::of(&queued.request).is_some_and(|it| it.is_for_balancer())
+            && AnyRequest::from(DescribeBalancer {}).permission().is_granted(&queued.ctx, &self.listener)
     }
 
     /// Returns the start of the next round, or `None` during one and while the balancer is off.

@@ -13,6 +13,7 @@ use auth::RequestContext;
 use cluster_link::{QueuedControllerRequest, VersionedImage};
 use controller::balancer::{Balancer, BrokerPresence};
 use controller::batches::{BatchQueue, BatchSize};
+use controller::operations::ControllerState;
 use controller::requests::{delegation_tokens, elect_leaders, trash};
 use controller::{
     BrokerSessions, ControllerSettings, ControllerView, Decision, MutationQuotas, TokenHmacIndex,
@@ -24,11 +25,12 @@ use model::{ErrorCode, Millis, NodeId, Offset};
 use net::Clock;
 use net::faults::catch;
 use net::task::Tasks;
-use private_rpc::private_tags;
+use private_rpc::call::Incoming;
+use private_rpc::operations::{AnyResponse, OperationError, OperationResult};
 use record_schemas::metadata::{ChangeCause, MetadataRecord};
-use wire::messages::{ListPartitionReassignmentsResponse, RequestKind, ResponseKind};
+use wire::messages::{RequestKind, ResponseKind};
 
-use crate::balancer::{BalancerInspection, BalancerRounds, is_status_request};
+use crate::balancer::{BalancerInspection, BalancerRounds};
 use crate::decisions::{RegistrationRejections, decide};
 use crate::limits::{Rejection, measure};
 use crate::liveness::{BrokerFailureKind, FailedBroker, ProbeTarget};
@@ -194,10 +196,8 @@ impl WorkingImage {
 
     /// Decides one request. Later decisions see its records.
     pub(super) fn decide(&mut self, ctx: &RequestContext, request: &RequestKind) -> ResponseKind {
-        if is_status_request(ctx, request) {
-            let status = self.balancer.status(&self.view(), &self.presence, true).to_bytes();
-            let response = ListPartitionReassignmentsResponse::default().with_error_message(None);
-            return response.with_unknown_tagged_field(private_tags::BALANCER_STATUS, status.into()).into();
+        if let Some(incoming) = Incoming::of(request) {
+            return incoming.encoding.respond(self.decide_operation(ctx, &incoming).into());
         }
         let (mut rejections, mut mutations) =
             (std::mem::take(&mut self.rejections), std::mem::take(&mut self.mutations));
@@ -210,14 +210,7 @@ impl WorkingImage {
         let reject = |code, message: Option<&str>| wire::errors::reject(request, ctx.version, code, message);
         match result {
             Ok(Some(decision)) => self.apply(decision).unwrap_or_else(|rejection| {
-                match rejection {
-                    Rejection::Replay(_) => {
-                        tracing::error!(%rejection, api = ctx.api_key, "controller: a request failed")
-                    }
-                    _ => {
-                        tracing::warn!(%rejection, api = ctx.api_key, "controller: a request was rejected")
-                    }
-                }
+                log_rejection(&rejection, ctx.api_key);
                 reject(rejection.code(), Some(&rejection.to_string()))
             }),
             Ok(None) => reject(ErrorCode::InvalidRequest, None),
@@ -226,6 +219,32 @@ impl WorkingImage {
                 reject(ErrorCode::UnknownServerError, None)
             }
         }
+    }
+
+    fn decide_operation(
+        &mut self,
+        ctx: &RequestContext,
+        incoming: &Incoming<'_>,
+    ) -> OperationResult<AnyResponse> {
+        let request = incoming.decode()?;
+        let operation = request.kind();
+        let request = request.authorize(ctx, &self.listener)?;
+        let decided = catch(|| {
+            let state =
+                ControllerState { view: &self.view(), balancer: &self.balancer, presence: &self.presence };
+            controller::operations::decide(&state, request)
+        });
+        let decision = decided.unwrap_or_else(|panic| {
+            tracing::error!(%panic, ?operation, "controller: panicked while handling a request");
+            Err(OperationError::Failed(
+                ErrorCode::UnknownServerError,
+                "The controller failed. See its log.".to_owned(),
+            ))
+        })?;
+        self.apply(decision).map_err(|rejection| {
+            log_rejection(&rejection, operation);
+            OperationError::Failed(rejection.code(), rejection.to_string())
+        })
     }
 
     /// Advances the unclean elections. Returns the deferred requests that can be decided now.
@@ -403,10 +422,17 @@ impl WorkingImage {
     }
 }
 
+fn log_rejection(rejection: &Rejection, api: impl std::fmt::Debug) {
+    match rejection {
+        Rejection::Replay(_) => tracing::error!(%rejection, ?api, "controller: a request failed"),
+        _ => tracing::warn!(%rejection, ?api, "controller: a request was rejected"),
+    }
+}
+
 /// Whether a record elects an unclean leader, which starts in the recovering state unless it is in it already.
 fn is_unclean_election(record: &MetadataRecord) -> bool {
     const RECOVERING: i8 = LeaderRecoveryState::Recovering as i8;
-    matches!(record, MetadataRecord::PartitionChange(change) 
+    matches!(record, MetadataRecord::PartitionChange(change)
         if change.leader >= 0 && (change.leader_recovery_state == RECOVERING || !change.compared_logs.is_empty()))
 }
 

@@ -17,8 +17,6 @@ use wire::messages::{
     incremental_alter_configs_request,
 };
 
-use crate::requests::{mirrors, schema_ids, trash};
-
 /// The authorized part of a request, and the responses for the denied parts.
 pub(crate) type AuthorizedRequest<'a> = (Cow<'a, RequestKind>, Vec<ResponseKind>);
 
@@ -76,13 +74,6 @@ fn cluster_operation(request: &RequestKind) -> Option<Operation> {
         | K::UnregisterController(_) => Some(Operation::Alter),
         K::AlterClientQuotas(_) => Some(Operation::AlterConfigs),
         K::ListPartitionReassignments(_) => Some(Operation::Describe),
-        K::DeleteTopics(request)
-            if [trash::is_requested, mirrors::is_requested, schema_ids::is_requested]
-                .iter()
-                .any(|it| it(request)) =>
-        {
-            Some(Operation::ClusterAction)
-        }
         K::AlterPartition(_)
         | K::AllocateProducerIds(_)
         | K::AssignReplicasToDirs(_)

@@ -1,6 +1,7 @@
 //! The result of a controller operation, and the error type used in responses.
 
 use model::{ErrorCode, NodeId};
+use private_rpc::operations::OperationError;
 use record_schemas::metadata::{ChangeCause, MetadataRecord};
 use wire::messages::StrBytes;
 
@@ -81,5 +82,11 @@ impl ApiError {
     /// Returns the message as a response field.
     pub fn error_message(&self) -> Option<StrBytes> {
         Some(StrBytes::from_string(self.message.clone()))
+    }
+}
+
+impl From<ApiError> for OperationError {
+    fn from(ApiError { code, message }: ApiError) -> Self {
+        Self::Failed(code, message)
     }
 }

@@ -8,8 +8,8 @@ use crate::decision::Decision;
 use crate::requests::{
     allocate_producer_ids, alter_client_quotas, alter_configs, alter_partition, alter_scram_credentials,
     assign_replicas_to_dirs, create_acls, create_partitions, create_topics, delegation_tokens, delete_acls,
-    delete_topics, elect_leaders, heartbeat, mirrors, reassign, register_broker, register_controller,
-    schema_ids, trash, unregister_broker, unregister_controller, update_features,
+    delete_topics, elect_leaders, heartbeat, reassign, register_broker, register_controller,
+    unregister_broker, unregister_controller, update_features,
 };
 use crate::view::ControllerView;
 
@@ -38,15 +38,6 @@ fn decide_authorized(
     let version = ctx.version;
     Some(match request {
         K::CreateTopics(request) => create_topics::decide(view, request).map(Into::into),
-        K::DeleteTopics(request) if trash::is_requested(request) => {
-            trash::decide(view, request).map(Into::into)
-        }
-        K::DeleteTopics(request) if mirrors::is_requested(request) => {
-            mirrors::decide(view, request).map(Into::into)
-        }
-        K::DeleteTopics(request) if schema_ids::is_requested(request) => {
-            schema_ids::decide(view, request).map(Into::into)
-        }
         K::DeleteTopics(request) => {
             delete_topics::decide(view, (version, &ctx.peer.principal.to_string()), request).map(Into::into)
         }

@@ -18,6 +18,7 @@ mod dispatch;
 pub mod elect;
 pub mod fence;
 mod mutation_quota;
+pub mod operations;
 pub mod partition_change;
 pub mod placement;
 #[cfg(test)]

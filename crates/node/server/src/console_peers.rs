@@ -1,23 +1,23 @@
-//! Sends the requests of `console_protocol` to other nodes, and verifies that a received one comes from a node.
+//! Sends the operations of the web console to other nodes, and verifies that a received one comes from a node.
 //!
 //! The node presents its credentials only at registered addresses of the listeners for which they are configured.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
-use auth::{Operation, Principal, RequestContext, Resource};
-use bytes::Bytes;
+use auth::Principal;
+use cluster_link::call_node;
 use config::Protocol;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use metadata::{BrokerRegistration, Endpoint};
-use model::NodeId;
+use model::{ErrorCode, NodeId};
 use net::{ConnectOptions, Connection};
-use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, SenderCheck, operation};
-use private_rpc::private_tags;
+use private_rpc::operations::{
+    CheckSender, OperationError, OperationReply, PrivateOperation, Rejection, SecretText, Sender,
+};
 use wire::api::ListenerKind;
-use wire::messages::{DescribeClusterRequest, ResponseKind};
 
-use crate::console_protocol::{ConsoleRequest, ConsoleResponse, Sender, encode};
 use crate::context::NodeContext;
 
 /// The timeout of connecting, and of a request that a node handles from memory.
@@ -25,8 +25,6 @@ pub const TIMEOUT: Duration = Duration::from_secs(3);
 /// The reason why a broker has no [`endpoint`].
 pub const MISSING_SETTINGS: &str = "this node has no settings for the inter-broker listener; set \
     inter.broker.listener.name, listener.security.protocol.map and that listener's TLS and SASL keys as on the brokers";
-/// The endpoint type of controllers in DescribeCluster (KIP-919).
-const CONTROLLERS: i8 = 2;
 const NOT_A_NODE: &str = "the request does not come from a node of this cluster";
 
 /// An address at which nodes reach a node.
@@ -47,21 +45,11 @@ enum Confirmation {
     NamesNoSender,
 }
 
-/// Requests between nodes need ClusterAction and a listener for nodes. Without an authorizer an anonymous client may do
-/// anything, so a dedicated controller that does not know the inter-broker listener may use another one.
-pub fn check_connection(context: &NodeContext, ctx: &RequestContext) -> Result<(), String> {
-    let (peer, inter_broker) = (&ctx.peer, &context.config.inter_broker_listener);
-    if peer.connection.impersonator().is_some() {
-        return Err("the connection already acts as a user".to_owned());
-    }
-    if !ctx.authorize(Operation::ClusterAction, Resource::CLUSTER) {
-        return Err(format!("{} lacks ClusterAction on the cluster", peer.principal));
-    }
-    let is_internal = peer.listener.kind == ListenerKind::Controller || peer.listener.name == *inter_broker;
-    match is_internal || (!ctx.is_restricted() && peer.principal.is_anonymous()) {
-        true => Ok(()),
-        false => Err(format!("{} is not the inter-broker listener {inter_broker}", peer.listener.name)),
-    }
+/// Parses the IP address of the user for whom another node sends a request.
+pub fn parse_address(address: &str) -> Result<IpAddr, Rejection> {
+    address
+        .parse()
+        .map_err(|_| (ErrorCode::InvalidRequest, "the request is invalid: it has no IP address".to_owned()))
 }
 
 /// Fails unless this node's console is on, and a request comes from a node of this cluster. `principal` is that of its
@@ -93,7 +81,7 @@ pub async fn verify_node(context: &NodeContext, sender: Sender) -> Result<(), St
     if secrets.is_confirmed(&sender) {
         return Ok(());
     }
-    match confirm(context, &address, &sender.secret).await {
+    match confirm(context, &address, sender.secret.clone()).await {
         Ok(Confirmation::Confirmed) => {
             secrets.set_confirmed(sender);
             Ok(())
@@ -113,7 +101,7 @@ async fn verify_unnamed_sender(context: &NodeContext, principal: &Principal) -> 
     }
     let (addresses, mut responses) = (addresses(context), FuturesUnordered::new());
     for address in &addresses {
-        responses.push(confirm(context, address, ""));
+        responses.push(confirm(context, address, SecretText::default()));
     }
     while let Some(response) = responses.next().await {
         if response == Ok(Confirmation::NamesNoSender) {
@@ -129,24 +117,23 @@ fn is_unrestricted(context: &NodeContext, principal: &Principal) -> bool {
         || super_users.filter_map(|it| it.parse().ok()).any(|it| principal.is_named(&it))
 }
 
-async fn confirm(context: &NodeContext, address: &NodeAddress, secret: &str) -> Result<Confirmation, String> {
+async fn confirm(
+    context: &NodeContext,
+    address: &NodeAddress,
+    secret: SecretText,
+) -> Result<Confirmation, String> {
     let connection = open(context, address.kind, &address.host, address.port).await?;
-    // Version 0.3 serves this operation to every principal, and ignores the secret.
-    let request = DiagnosisRequest {
-        sender_secret: Some(secret.to_owned()),
-        ..DiagnosisRequest::new(operation::IDENTIFY)
-    };
-    confirmation(diagnose(context, (&connection, address.kind), &request).await?)
+    confirmation(call(context, (&connection, address.kind), CheckSender { secret }, TIMEOUT).await?)
 }
 
-fn confirmation(response: Option<DiagnosisResponse>) -> Result<Confirmation, String> {
-    match response {
-        Some(response) if response.error_code != 0 => Err(response.error_message),
-        Some(DiagnosisResponse { sender: None, .. }) => Ok(Confirmation::NamesNoSender),
-        Some(DiagnosisResponse { sender: Some(SenderCheck { is_own: true }), .. }) => {
-            Ok(Confirmation::Confirmed)
+fn confirmation(reply: OperationReply<bool>) -> Result<Confirmation, String> {
+    match reply.result {
+        Ok(true) => Ok(Confirmation::Confirmed),
+        Err(OperationError::Unsupported) if reply.responder.is_some() => Ok(Confirmation::NamesNoSender),
+        Ok(false) | Err(OperationError::Unsupported | OperationError::Malformed(_)) => {
+            Ok(Confirmation::NotConfirmed)
         }
-        _ => Ok(Confirmation::NotConfirmed),
+        Err(error) => Err(error.to_string()),
     }
 }
 
@@ -204,67 +191,40 @@ pub async fn open(
     Connection::connect(network.as_ref(), host, port, &options).await.map_err(|error| error.to_string())
 }
 
-/// Sends a request. Returns `None` if the node is Kafka or an earlier release.
-pub async fn send(
+/// Sends an operation. Fails unless a node of this cluster responds.
+pub async fn call<O: PrivateOperation>(
     context: &NodeContext,
     (connection, kind): (&Connection, ListenerKind),
-    request: &ConsoleRequest,
+    request: O,
     timeout: Duration,
-) -> Result<Option<ConsoleResponse>, String> {
-    let field =
-        exchange(context, (connection, kind), (private_tags::CONSOLE, encode(request)), timeout).await?;
-    let response = field.map(|field| serde_json::from_slice(&field)).transpose();
-    response.map_err(|error| format!("the response of {} cannot be decoded: {error}", connection.peer()))
-}
-
-/// Sends a diagnostic request. Returns `None` if the node is Kafka or an earlier release, or its response is invalid.
-pub async fn diagnose(
-    context: &NodeContext,
-    to: (&Connection, ListenerKind),
-    request: &DiagnosisRequest,
-) -> Result<Option<DiagnosisResponse>, String> {
-    let field = exchange(context, to, (private_tags::DIAGNOSIS, request.to_bytes().into()), TIMEOUT).await?;
-    Ok(field.and_then(|field| DiagnosisResponse::from_bytes(&field).ok()))
-}
-
-/// Sends a tagged field of DescribeCluster, and returns the response's field with the same tag.
-async fn exchange(
-    context: &NodeContext,
-    (connection, kind): (&Connection, ListenerKind),
-    (tag, field): (i32, Bytes),
-    timeout: Duration,
-) -> Result<Option<Bytes>, String> {
-    let request = DescribeClusterRequest::default().with_unknown_tagged_field(tag, field);
-    let response = match kind {
-        ListenerKind::Broker => connection.send(0, request, timeout).await,
-        ListenerKind::Controller => {
-            connection.send(1, request.with_endpoint_type(CONTROLLERS), timeout).await
-        }
-    };
-    let peer = connection.peer();
-    let ResponseKind::DescribeCluster(mut response) = response.map_err(|error| error.to_string())? else {
-        return Err(format!("{peer} does not use the Kafka protocol"));
-    };
-    if response.error_code == 0 && response.cluster_id.as_str() != context.cluster.as_str() {
-        return Err(format!("{peer} belongs to another cluster"));
+) -> Result<OperationReply<O::Response>, String> {
+    let reply = call_node(connection, kind, request, timeout).await.map_err(|error| error.to_string())?;
+    // Kafka's error responses name no cluster.
+    let is_unnamed = reply.cluster_id.is_empty() && reply.responder.is_none() && reply.result.is_err();
+    if !is_unnamed && reply.cluster_id != context.cluster.as_str() {
+        return Err(format!("{} belongs to another cluster", connection.peer()));
     }
-    Ok(response.unknown_tagged_fields.remove(&tag))
+    Ok(reply)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Confirmation, DiagnosisResponse, SenderCheck, confirmation};
+    use private_rpc::operations::OperationError::{Failed, Unsupported};
+
+    use super::{Confirmation, ErrorCode, OperationReply, confirmation};
 
     #[test]
     fn only_a_successful_response_without_a_check_comes_from_version_0_3() {
-        let response = |error_code, is_own: Option<bool>| {
-            let sender = is_own.map(|is_own| SenderCheck { is_own });
-            Some(DiagnosisResponse { error_code, sender, ..DiagnosisResponse::default() })
-        };
-        assert_eq!(confirmation(response(0, None)), Ok(Confirmation::NamesNoSender));
-        assert_eq!(confirmation(response(0, Some(true))), Ok(Confirmation::Confirmed));
-        assert_eq!(confirmation(response(0, Some(false))), Ok(Confirmation::NotConfirmed));
-        assert_eq!(confirmation(None), Ok(Confirmation::NotConfirmed));
-        assert!(confirmation(response(31, None)).is_err());
+        let responder =
+            Some(private_rpc::operations::Responder { node_id: 1, listener: String::new(), time: 0 });
+        let reply =
+            |result| OperationReply { cluster_id: String::new(), responder: responder.clone(), result };
+        assert_eq!(confirmation(reply(Err(Unsupported))), Ok(Confirmation::NamesNoSender));
+        assert_eq!(confirmation(reply(Ok(true))), Ok(Confirmation::Confirmed));
+        assert_eq!(confirmation(reply(Ok(false))), Ok(Confirmation::NotConfirmed));
+        assert_eq!(confirmation(Err(Unsupported).into()), Ok(Confirmation::NotConfirmed));
+        assert!(
+            confirmation(reply(Err(Failed(ErrorCode::ClusterAuthorizationFailed, String::new())))).is_err()
+        );
     }
 }

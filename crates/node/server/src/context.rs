@@ -30,8 +30,8 @@ use registry_runtime::SchemaRegistry;
 use crate::audit::AuditLog;
 use crate::bootstrap_credentials::BootstrapCredentials;
 use crate::client_metrics::ClientMetricsManager;
-use crate::console_protocol::SenderSecrets;
 use crate::quotas::ClientQuotas;
+use crate::sender_secrets::SenderSecrets;
 
 /// The shared state of a running node.
 pub struct NodeContext {

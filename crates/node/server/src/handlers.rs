@@ -14,7 +14,6 @@ pub mod describe_delegation_tokens;
 pub mod describe_quorum;
 pub mod describe_scram_credentials;
 pub mod describe_topic_partitions;
-pub mod diagnosis;
 pub mod envelope;
 pub mod fetch_snapshot;
 pub mod find_coordinator;
@@ -22,6 +21,7 @@ pub mod forward;
 pub mod list_config_resources;
 pub mod metadata;
 pub mod metadata_fetch;
+pub mod operations;
 pub mod push_telemetry;
 pub mod view;
 pub mod voters;
@@ -32,6 +32,7 @@ use std::sync::Arc;
 use auth::RequestContext;
 use model::ErrorCode;
 use net::{HandlerResult, Reply};
+use private_rpc::call::Incoming;
 use wire::messages::{RequestKind, ResponseKind};
 
 use crate::context::NodeContext;
@@ -48,8 +49,8 @@ pub fn handle_on_broker(
         K::ApiVersions(request) => HandlerResult::message(api_versions::handle(context, &ctx, &request)),
         K::Metadata(request) => later(metadata::handle(shared, ctx, request)),
         K::FindCoordinator(request) => later(find_coordinator::handle(shared, ctx, request)),
-        K::DescribeCluster(request) if diagnosis::is_requested(&request) => {
-            later(diagnosis::handle(shared, ctx, request))
+        K::DescribeCluster(_) if let Some(incoming) = Incoming::of(&request) => {
+            operations::handle(shared, ctx, &incoming)
         }
         K::DescribeCluster(request) => {
             HandlerResult::message(describe_cluster::handle(context, &ctx, request))
@@ -124,8 +125,8 @@ pub fn handle_on_controller(
     let shared = context.clone();
     match request {
         K::ApiVersions(request) => HandlerResult::message(api_versions::handle(context, &ctx, &request)),
-        K::DescribeCluster(request) if diagnosis::is_requested(&request) => {
-            later(diagnosis::handle(shared, ctx, request))
+        K::DescribeCluster(_) if let Some(incoming) = Incoming::of(&request) => {
+            operations::handle(shared, ctx, &incoming)
         }
         K::DescribeCluster(request) => {
             HandlerResult::message(describe_cluster::handle(context, &ctx, request))

@@ -16,14 +16,12 @@ mod bootstrap_credentials;
 mod broker_client;
 mod client_metrics;
 mod console_peers;
-mod console_protocol;
 mod consumer_lag;
 mod context;
 mod dispatch;
 mod handlers;
 mod inspect;
 pub mod loggers;
-mod mirrors;
 mod node;
 mod provision;
 mod quotas;
@@ -31,6 +29,7 @@ pub mod recent_log;
 mod restart_risk;
 mod sampler;
 mod schema_registry;
+mod sender_secrets;
 mod server;
 mod user_access;
 
@@ -49,7 +48,7 @@ pub use wire::quorum::{QuorumDescription, VoterHealth};
 pub use broker_client::{BrokerClient, QueryError};
 pub use client_metrics::{ClientMetricsStats, PushedMetrics};
 pub use consumer_lag::{ConsumerLag, LagMonitor};
-pub use handlers::diagnosis::set_release;
+pub use handlers::operations::set_release;
 pub use inspect::{
     CommittedOffset, GroupsInspection, InspectionChanges, NodeInspection, ReplicationInspection,
 };

@@ -5,7 +5,7 @@
 //! ```
 //!
 //! The console connects to the inter-broker listener as the node, because the addresses that are advertised to clients
-//! are often unreachable from a node. It then impersonates the user (`console_protocol`), so that the other node
+//! are often unreachable from a node. It then impersonates the user (`Impersonate`), so that the other node
 //! authorizes, throttles and audits every request for the user's principal and address.
 //!
 //! Invariant: a user's request runs as the node only on a broker that has no authorizer, in a cluster without

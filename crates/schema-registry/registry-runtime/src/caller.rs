@@ -1,6 +1,7 @@
 //! A request of the REST API, and its client.
 
-use private_rpc::diagnosis::{DiagnosisRequest, RegistryRequest};
+use private_rpc::diagnosis::RegistryRequest;
+use private_rpc::operations::ForwardRegistryWrite;
 use registry::{Access, ClientFields, RegistryError, RegistryErrorCode, Request, Response, WriteRequest};
 
 /// A request of the REST API, as it arrived.
@@ -22,7 +23,7 @@ pub trait Caller: Send + Sync {
     fn audit(&self, action: AuditedAction, outcome: AuditOutcome);
 
     /// Returns the request with which the leader acts for this client.
-    fn forwarded(&self, request: RegistryRequest) -> DiagnosisRequest;
+    fn forwarded(&self, request: RegistryRequest) -> ForwardRegistryWrite;
 }
 
 /// A change or a denied request.

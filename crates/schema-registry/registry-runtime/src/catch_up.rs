@@ -5,12 +5,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use model::is_planted;
-use private_rpc::diagnosis::{RegistryRequest, operation};
+use private_rpc::operations::ConfirmRegistryEnd;
 use registry::RegistryErrorCode::{Forwarding, NoLeader, Timeout};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::state::{Position, Replayed, Result, SchemaRegistry};
-use crate::{peers, topic};
+use crate::topic;
 
 /// The delay before a request is repeated during a leader change.
 pub(crate) const RETRY_BACKOFF: Duration = Duration::from_millis(20);
@@ -74,9 +74,9 @@ impl SchemaRegistry {
         if leader.node == self.options.config.node_id {
             return Box::pin(self.confirm_end()).await;
         }
-        let request = peers::request(operation::CONFIRM_REGISTRY_END, RegistryRequest::default());
-        let response =
-            self.while_leading(leader, self.send((&self.connections.ends, leader.node), &request)).await?;
+        let response = self
+            .while_leading(leader, self.send((&self.connections.ends, leader.node), ConfirmRegistryEnd {}))
+            .await?;
         Ok(Position::of(&response))
     }
 }

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use model::Offset;
 use net::faults::caught;
-use private_rpc::diagnosis::{RegistryRequest, RegistryResponse, operation};
+use private_rpc::diagnosis::RegistryResponse;
+use private_rpc::operations::ReadRegistryLog;
 use records::batch::{Batches, DECOMPRESSED_BYTES_MAX};
 use registry::Image;
 use registry::RegistryErrorCode::Storage;
@@ -16,7 +17,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::leader::AT_END;
 use crate::state::{Position, Replayed, Result, SchemaRegistry};
-use crate::{peers, topic};
+use crate::topic;
 
 /// The first and the longest backoff after a failed read. A metadata change ends it.
 const BACKOFFS: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(500)];
@@ -109,12 +110,8 @@ impl Follower {
             return registry.read_log(from).await;
         }
         let Position { topic: topic_id, offset, last_epoch } = from;
-        let request =
-            RegistryRequest { topic_id, offset: offset.get(), last_epoch, ..RegistryRequest::default() };
-        let request = peers::request(operation::READ_REGISTRY_LOG, request);
-        registry
-            .while_leading(leader, registry.send((&registry.connections.log, leader.node), &request))
-            .await
+        let request = ReadRegistryLog { topic_id, offset: offset.get(), last_epoch };
+        registry.while_leading(leader, registry.send((&registry.connections.log, leader.node), request)).await
     }
 }
 

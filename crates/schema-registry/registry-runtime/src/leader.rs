@@ -5,13 +5,14 @@ use std::time::Duration;
 use data_plane::{LeaderHandle, LogOffsets};
 use futures_util::future::try_join_all;
 use model::{LeaderEpoch, NodeId, Offset, PartitionIndex, SCHEMAS_TOPIC, TopicId, is_planted};
-use private_rpc::diagnosis::{RegistryRequest, RegistryResponse, operation};
+use private_rpc::diagnosis::RegistryResponse;
+use private_rpc::operations::{ReadRegistryEpoch, RegistryEpoch};
 use records::batch::Batches;
 use registry::RegistryErrorCode::{NoLeader, Storage};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::state::{Position, Result, SchemaRegistry};
-use crate::{peers, topic};
+use crate::topic;
 
 /// The status of a read that ends at the high watermark.
 pub(crate) const AT_END: i16 = 200;
@@ -122,8 +123,8 @@ impl SchemaRegistry {
     }
 
     async fn confirm_with(&self, leader: &LocalLeader, node: NodeId, deadline: Instant) -> Result {
-        let request = peers::request(operation::REGISTRY_EPOCH, RegistryRequest::default());
-        let known = timeout_at(deadline, self.send((&self.connections.queries, node), &request)).await;
+        let known =
+            timeout_at(deadline, self.send((&self.connections.queries, node), ReadRegistryEpoch {})).await;
         let known = known.map_err(|_| NoLeader.error(format_args!("broker {node} is unresponsive")))??;
         match known.topic_id == leader.topic && known.leader_epoch <= leader.handle.epoch().get() {
             true => Ok(()),
@@ -134,12 +135,12 @@ impl SchemaRegistry {
     }
 
     /// Returns the ID and the leader epoch of the topic in this broker's metadata.
-    pub(crate) fn known_epoch(&self) -> RegistryResponse {
+    pub fn known_epoch(&self) -> RegistryEpoch {
         let versioned = self.options.published.get();
         let topic = versioned.image.topic(SCHEMAS_TOPIC);
         let known =
             topic.and_then(|it| Some((it.id, it.partition(PartitionIndex::new(0))?.leader_epoch.get())));
         let (topic_id, leader_epoch) = known.unwrap_or_default();
-        RegistryResponse { topic_id, leader_epoch, ..RegistryResponse::default() }
+        RegistryEpoch { topic_id, leader_epoch }
     }
 }

@@ -28,6 +28,6 @@ mod validation;
 mod writer;
 
 pub use caller::{AuditOutcome, AuditedAction, Caller, RestCall};
-pub use registry::{Access, ClientFields, HttpResponse, Permission, Resource, subject_topic};
+pub use registry::{Access, ClientFields, HttpResponse, Permission, RegistryError, Resource, subject_topic};
 pub use state::{RegistryOptions, SchemaRegistry};
 pub use status::RegistryInspection;

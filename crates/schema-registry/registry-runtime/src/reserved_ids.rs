@@ -5,17 +5,14 @@
 
 use std::time::Duration;
 
-use model::{ErrorCode, LeaderEpoch, TopicId, is_planted};
+use model::{LeaderEpoch, TopicId, is_planted};
 use private_rpc::diagnosis::{HighestSchemaId, SchemaIdReservation};
-use private_rpc::private_tags;
+use private_rpc::operations::ReserveSchemaIds;
 use registry::RegistryErrorCode::NoLeader;
 use registry::{Context, ContextId, Image, SchemaId};
-use tokio::time::Instant;
-use wire::messages::{DeleteTopicsRequest, ResponseKind};
 
 use crate::state::{Result, SchemaRegistry};
 
-const DELETE_TOPICS_VERSION: i16 = 6;
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 impl SchemaRegistry {
@@ -52,24 +49,11 @@ impl SchemaRegistry {
             return Ok(());
         }
         let reservation = SchemaIdReservation { topic_id, leader_epoch: epoch.get(), ids };
-        let request = DeleteTopicsRequest::default()
-            .with_unknown_tagged_field(private_tags::SCHEMA_ID_RESERVATION, reservation.to_bytes().into());
-        let failed = |cause: &dyn std::fmt::Display| {
-            NoLeader.error(format_args!("cannot reserve an ID at the controller: {cause}"))
-        };
-        let code = match self
-            .options
-            .controllers
-            .request(DELETE_TOPICS_VERSION, request, Instant::now() + TIMEOUT)
-            .await
-        {
-            Ok(ResponseKind::DeleteTopics(response)) if !response.responses.is_empty() => {
-                ErrorCode::from_code(response.responses[0].error_code)
-            }
-            Ok(_) => ErrorCode::NotController,
-            Err(error) => return Err(failed(&error)),
-        };
-        if code.is_error() { Err(failed(&code.name())) } else { Ok(()) }
+        let reserved = self.options.controllers.call(ReserveSchemaIds { reservation }, TIMEOUT).await;
+        reserved.map(drop).map_err(|error| {
+            let code = error.code().name();
+            NoLeader.error(format_args!("cannot reserve an ID at the controller ({code}): {error}"))
+        })
     }
 }
 

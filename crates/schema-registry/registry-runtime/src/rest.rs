@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use model::Offset;
-use private_rpc::diagnosis::{RegistryRequest, RegistryResponse, operation};
+use private_rpc::diagnosis::RegistryResponse;
+use private_rpc::operations::ReadRegistryLog;
 use registry::RegistryErrorCode::{BadRequest, Forwarding, NoLeader, Timeout};
 use registry::{
     Access, ClientFields, HttpResponse, Permission, ReadOutcome, ReadRequest, RegistryError, Request,
@@ -53,37 +54,30 @@ impl SchemaRegistry {
         self.responses[usize::from(status >= 400) + usize::from(status >= 500)].add(1);
     }
 
-    /// Serves another broker. `caller` is the client of a forwarded write. An error means that nothing has changed.
-    pub async fn handle_peer(
+    /// Decides the write that another broker forwards for `caller`. An error means that nothing has changed.
+    pub async fn handle_forwarded(
         self: &Arc<Self>,
-        operation: i8,
-        request: RegistryRequest,
-        caller: Option<Arc<dyn Caller>>,
-    ) -> Result<RegistryResponse, String> {
-        let stopping = || Err(NoLeader.error("the broker is stopping"));
-        let result = match (operation, caller) {
-            (operation::FORWARD_TO_REGISTRY, Some(caller)) => {
-                let call = Arc::new(RestCall::from(request));
-                match self.parse(&call).await {
-                    Ok(Request::Write(request)) => self.write(Arc::new(request), call.fields, caller).await,
-                    _ => Err(BadRequest.error("the forwarded request is not a write")),
-                }
-            }
-            (operation::READ_REGISTRY_LOG, _) => {
-                let RegistryRequest { topic_id: topic, offset, last_epoch, .. } = request;
-                let from = Position { topic, offset: Offset::new(offset.max(0)), last_epoch };
-                self.stop.run_until_cancelled(self.read_log(from)).await.unwrap_or_else(stopping)
-            }
-            (operation::CONFIRM_REGISTRY_END, _) => {
-                Box::pin(self.confirm_end()).await.map(Position::to_response)
-            }
-            (operation::REGISTRY_EPOCH, _) => Ok(self.known_epoch()),
-            (operation::CHECK_REGISTRY_GROUP, _) => {
-                self.describe_group(&String::from_utf8_lossy(&request.target)).await
-            }
-            _ => Err(BadRequest.error("the operation is unknown")),
-        };
-        result.map_err(|error| error.message)
+        call: RestCall,
+        caller: Arc<dyn Caller>,
+    ) -> Result<RegistryResponse> {
+        let call = Arc::new(call);
+        match self.parse(&call).await {
+            Ok(Request::Write(request)) => self.write(Arc::new(request), call.fields, caller).await,
+            _ => Err(BadRequest.error("the forwarded request is not a write")),
+        }
+    }
+
+    /// Serves another broker's read of the log.
+    pub async fn handle_log_read(self: &Arc<Self>, request: ReadRegistryLog) -> Result<RegistryResponse> {
+        let ReadRegistryLog { topic_id: topic, offset, last_epoch } = request;
+        let from = Position { topic, offset: Offset::new(offset.max(0)), last_epoch };
+        let read = self.stop.run_until_cancelled(self.read_log(from)).await;
+        read.unwrap_or_else(|| Err(NoLeader.error("the broker is stopping")))
+    }
+
+    /// Confirms the end of the log to another broker.
+    pub async fn handle_end_query(&self) -> Result<RegistryResponse> {
+        Box::pin(self.confirm_end()).await.map(Position::to_response)
     }
 
     async fn serve(self: &Arc<Self>, call: &Arc<RestCall>, caller: &Arc<dyn Caller>) -> Result<HttpResponse> {
@@ -195,7 +189,7 @@ impl SchemaRegistry {
             return self.write(request.clone(), call.fields, caller.clone()).await;
         }
         let request = caller.forwarded(call.to_request());
-        self.while_leading(leader, self.send((&self.connections.writes, leader.node), &request)).await
+        self.while_leading(leader, self.send((&self.connections.writes, leader.node), request)).await
     }
 
     /// Reports the problems of the stored schemas.

@@ -6,16 +6,14 @@ use auth::{Peer, RequestContext};
 use coordinator_runtime::internal_topics::InternalTopic;
 use model::{ErrorCode, OFFSETS_TOPIC, SCHEMAS_TOPIC};
 use net::{HandlerResult, Reply};
-use private_rpc::diagnosis::{RegistryRequest, RegistryResponse, operation};
+use private_rpc::operations::CheckRegistryGroup;
 use registry::RegistryErrorCode::{NoLeader, NotPermitted};
 use wire::api::{ApiKey, ListenerKind};
 use wire::messages::{DescribeGroupsRequest, GroupId, ResponseKind, text};
 
 use crate::state::{Result, SchemaRegistry};
-use crate::{peers, topic};
+use crate::topic;
 
-/// The status for a group that has members.
-const HAS_MEMBERS: i16 = 409;
 /// The last version that describes an unknown group as empty.
 const DESCRIBE_GROUPS_VERSION: i16 = 5;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -37,22 +35,20 @@ impl SchemaRegistry {
         let query = async {
             match InternalTopic::Offsets.coordinator(&versioned.image, group) {
                 None => Err(NoLeader.error("it has no coordinator")),
-                Some(node) if node == self.options.config.node_id => self.describe_group(group).await,
+                Some(node) if node == self.options.config.node_id => self.has_members(group).await,
                 Some(node) => {
-                    let request =
-                        RegistryRequest { target: group.as_str().into(), ..RegistryRequest::default() };
-                    let request = peers::request(operation::CHECK_REGISTRY_GROUP, request);
-                    self.send((&self.connections.queries, node), &request).await
+                    let request = CheckRegistryGroup { group: group.clone() };
+                    self.send((&self.connections.queries, node), request).await
                 }
             }
         };
         let response = tokio::time::timeout(QUERY_TIMEOUT, Box::pin(query)).await;
         match response.unwrap_or_else(|_| Err(NoLeader.error("its coordinator is unresponsive"))) {
-            Ok(response) if response.status == HAS_MEMBERS => Err(NotPermitted.error(format_args!(
+            Ok(true) => Err(NotPermitted.error(format_args!(
                 "the schema registry is read-only while another registry is a member of group '{group}'; send writes to \
                  that registry, or stop it to complete the takeover"
             ))),
-            Ok(_) => Ok(()),
+            Ok(false) => Ok(()),
             Err(error) => {
                 Err(NoLeader.error(format_args!("cannot check group '{group}' for another schema registry: {error}")))
             }
@@ -60,7 +56,7 @@ impl SchemaRegistry {
     }
 
     /// Reports whether a group that this broker coordinates has members.
-    pub(crate) async fn describe_group(&self, group: &str) -> Result<RegistryResponse> {
+    pub async fn has_members(&self, group: &str) -> Result<bool> {
         let peer = Peer::internal(ListenerKind::Broker);
         let ctx = RequestContext::new(ApiKey::DescribeGroups, DESCRIBE_GROUPS_VERSION, peer);
         let request = DescribeGroupsRequest::default().with_groups(vec![GroupId(text(group))]);
@@ -75,10 +71,7 @@ impl SchemaRegistry {
             _ => None,
         };
         match described.unwrap_or((ErrorCode::UnknownServerError, 0)) {
-            (ErrorCode::None, 0) => Ok(RegistryResponse::default()),
-            (ErrorCode::None, _) => {
-                Ok(RegistryResponse { status: HAS_MEMBERS, ..RegistryResponse::default() })
-            }
+            (ErrorCode::None, members) => Ok(members > 0),
             (code, _) => Err(NoLeader.error(code.name())),
         }
     }

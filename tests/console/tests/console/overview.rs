@@ -2,13 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, Error, Result, ensure};
+use anyhow::{Error, Result, ensure};
 use client::ClusterClient;
 use cluster::start_reassignment;
 use kastle_console_tests::{ADMIN, Api, Mode, RESTRICTED, TIMEOUT, TestCluster, User, open};
 use model::ErrorCode;
 use needs::wait::{block_on, eventually};
-use private_rpc::diagnosis::{DiagnosisRequest, StatisticsQuery, operation};
+use private_rpc::diagnosis::Statistics;
+use private_rpc::operations::{
+    OperationError, PrivateOperation, ReadCommitPositions, ReadLagHistory, ReadNodeHistory, ReadTopicHistory,
+    ReadTopicRates,
+};
 use serde_json::{Value, json};
 
 /// The stages share a cluster of their own, because they count everything in it and then kill its nodes.
@@ -199,24 +203,31 @@ fn kafka_client(cluster: &TestCluster, user: User) -> Result<ClusterClient> {
 /// The brokers must deny the samples themselves, because any Kafka client can request them.
 fn check_denied_operations(cluster: &TestCluster) -> Result<()> {
     let mut client = kafka_client(cluster, RESTRICTED)?;
-    for (requested, name, expected) in [
-        (operation::NODE_HISTORY, "", ErrorCode::ClusterAuthorizationFailed),
-        (operation::TOPIC_HISTORY, "secret", ErrorCode::TopicAuthorizationFailed),
-        (operation::TOPIC_HISTORY, "public-orders", ErrorCode::None),
-        (operation::TOPIC_RATES, "secret", ErrorCode::None),
-        (operation::LAG_HISTORY, "hidden", ErrorCode::GroupAuthorizationFailed),
-        (operation::COMMIT_POSITIONS, "hidden", ErrorCode::GroupAuthorizationFailed),
-    ] {
-        let query = StatisticsQuery { names: vec![name.to_owned()], ..StatisticsQuery::default() };
-        let request = DiagnosisRequest { statistics: Some(query), ..DiagnosisRequest::new(requested) };
-        eventually(TIMEOUT, || {
-            let response = block_on(client.diagnose(&request))?.response.context("no diagnostics")?;
-            ensure!(response.error_code == expected.code(), "operation {requested}: {response:?}");
-            ensure!(!format!("{response:?}").contains("secret"), "operation {requested}: {response:?}");
-            Ok(())
-        })?;
-    }
-    Ok(())
+    let (secret, hidden) = (|| "secret".to_owned(), || "hidden".to_owned());
+    check_code(
+        &mut client,
+        ReadNodeHistory { window_ms: 0, step_ms: 0 },
+        ErrorCode::ClusterAuthorizationFailed,
+    )?;
+    check_code(&mut client, ReadTopicHistory { topic: secret() }, ErrorCode::TopicAuthorizationFailed)?;
+    check_code(&mut client, ReadTopicHistory { topic: "public-orders".to_owned() }, ErrorCode::None)?;
+    check_code(&mut client, ReadTopicRates { topics: vec![secret()] }, ErrorCode::None)?;
+    check_code(&mut client, ReadLagHistory { group: hidden() }, ErrorCode::GroupAuthorizationFailed)?;
+    check_code(&mut client, ReadCommitPositions { group: hidden() }, ErrorCode::GroupAuthorizationFailed)
+}
+
+fn check_code<O: PrivateOperation<Response = Statistics>>(
+    client: &mut ClusterClient,
+    request: O,
+    expected: ErrorCode,
+) -> Result<()> {
+    eventually(TIMEOUT, || {
+        let result = block_on(client.invoke(request.clone()))?.result;
+        let code = result.as_ref().err().map_or(ErrorCode::None, OperationError::code);
+        ensure!(code == expected, "{:?}: {result:?}", O::KIND);
+        ensure!(!format!("{result:?}").contains("secret"), "{:?}: {result:?}", O::KIND);
+        Ok(())
+    })
 }
 
 fn check_failures(cluster: &mut TestCluster) -> Result<()> {

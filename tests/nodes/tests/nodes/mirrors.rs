@@ -12,9 +12,11 @@ use std::time::Duration;
 use client::{ClusterClient, Destination};
 use config::ClientSecurity;
 use model::ErrorCode;
+use private_rpc::deletion_policy::DeletionPolicy;
 use private_rpc::diagnosis::{
-    MirrorEntry, MirrorPartitionStatus, MirrorRequest, MirrorResponse, MirrorStatus, operation,
+    MirrorEntry, MirrorPartitionStatus, MirrorRequest, MirrorResponse, MirrorStatus,
 };
+use private_rpc::operations::MirrorAction;
 use tokio::time::sleep;
 use wire::messages::create_partitions_request::CreatePartitionsTopic;
 use wire::messages::{CreatePartitionsRequest, DeleteTopicsRequest, topic};
@@ -47,7 +49,7 @@ impl Sites {
 
     /// Creates the mirror `m`.
     async fn mirror(&self, options: &[(&str, &str)]) {
-        let created = call(&self.local, operation::CREATE_MIRROR, creation(&self.source, options)).await;
+        let created = call(&self.local, MirrorAction::Create, creation(&self.source, options)).await;
         assert_eq!(created.map(|it| it.blockers), Ok(Vec::new()));
     }
 
@@ -93,8 +95,12 @@ fn admin(cluster: &Cluster) -> ClusterClient {
     admin_with(cluster, &ClientSecurity::default())
 }
 
-async fn call(cluster: &Cluster, operation: i8, request: MirrorRequest) -> Result<MirrorResponse, String> {
-    client::mirrors::call(&mut admin(cluster), None, (operation, &request), "act")
+async fn call(
+    cluster: &Cluster,
+    operation: MirrorAction,
+    request: MirrorRequest,
+) -> Result<MirrorResponse, String> {
+    client::mirrors::change(&mut admin(cluster), operation, &request, "act")
         .await
         .map_err(|error| error.to_string())
 }
@@ -103,14 +109,14 @@ async fn call(cluster: &Cluster, operation: i8, request: MirrorRequest) -> Resul
 async fn reverse(sites: &Sites) -> Result<(), String> {
     call(
         &sites.local,
-        operation::CREATE_MIRROR,
+        MirrorAction::Create,
         MirrorRequest { takes_over: true, ..creation(&sites.source, &[]) },
     )
     .await
     .map(drop)
 }
 
-async fn change(cluster: &Cluster, operation: i8) {
+async fn change(cluster: &Cluster, operation: MirrorAction) {
     assert_eq!(call(cluster, operation, named()).await.map(|it| it.blockers), Ok(Vec::new()));
 }
 
@@ -128,7 +134,7 @@ async fn await_partitions(
 }
 
 /// Promotes or fails over, and waits until the topics are writable.
-async fn make_writable(cluster: &Cluster, operation: i8) {
+async fn make_writable(cluster: &Cluster, operation: MirrorAction) {
     let blockers = async || call(cluster, operation, named()).await.map(|it| it.blockers);
     eventually(blockers, |it| it.as_ref().is_ok_and(Vec::is_empty)).await.expect("it is accepted");
     await_partitions(cluster, |it| it.state == PROMOTED).await;
@@ -164,7 +170,8 @@ async fn start(cluster: &Cluster) -> i64 {
 
 async fn verify(cluster: &Cluster) -> (i64, String) {
     let request = MirrorRequest { topics: vec!["t".to_owned()], ..named() };
-    let verified = call(cluster, operation::VERIFY_MIRROR, request).await.expect("a response").verification;
+    let verified =
+        client::mirrors::verify(&mut admin(cluster), 1, &request, "verify").await.expect("a response");
     (verified.records, verified.difference)
 }
 
@@ -202,6 +209,9 @@ fn only_the_mirror_changes_a_topic_until_it_is_promoted() {
         let deleted =
             admin.call(Destination::Any, DeleteTopicsRequest::default().with_topics(vec![state])).await;
         assert_eq!(deleted.expect("a response").responses[0].error_code, ErrorCode::PolicyViolation.code());
+        let deleted = client::topics::delete(&mut admin, &["t".to_owned()]).await.expect("a response");
+        let error = deleted.into_iter().find_map(|(_, it)| it.err()).expect("it is rejected");
+        assert_eq!(error.response().and_then(|it| it.deletion_policy), Some(DeletionPolicy::Mirrored));
         let edit = [client::configs::change("retention.ms", Some("1"))];
         let altered = client::configs::alter(
             &mut admin,
@@ -214,13 +224,13 @@ fn only_the_mirror_changes_a_topic_until_it_is_promoted() {
         .await;
         assert_eq!(altered.map_err(|error| error.code()), Err(Some(ErrorCode::PolicyViolation)));
         assert!(
-            call(&sites.local, operation::DELETE_MIRROR, named())
+            call(&sites.local, MirrorAction::Delete, named())
                 .await
                 .is_err_and(|it| it.contains("read-only topics"))
         );
-        make_writable(&sites.local, operation::PROMOTE_MIRROR).await;
+        make_writable(&sites.local, MirrorAction::Promote).await;
         assert_eq!(status(&sites.local).await.partitions[0].promoted_end, 2);
-        change(&sites.local, operation::DELETE_MIRROR).await;
+        change(&sites.local, MirrorAction::Delete).await;
         write(&sites.source, &["late"]).await;
         write(&sites.local, &["c"]).await;
         assert_eq!(values(&sites.local).await, "a b c");
@@ -266,9 +276,8 @@ fn an_existing_topic_and_the_cluster_itself_are_rejected() {
         for (source, expected) in
             [(&sites.source, "already exist here: t"), (&sites.local, "the source is this cluster")]
         {
-            let error = call(&sites.local, operation::CREATE_MIRROR, creation(source, &[]))
-                .await
-                .expect_err(expected);
+            let error =
+                call(&sites.local, MirrorAction::Create, creation(source, &[])).await.expect_err(expected);
             assert!(error.contains(expected), "{error}");
         }
         assert_eq!(client::mirrors::describe(&mut admin(&sites.local), "").await, Ok(Vec::new()));
@@ -284,7 +293,7 @@ fn a_local_producer_with_a_mirrored_id_loses_nothing_also_after_a_power_loss() {
         assert_eq!(produce_as(&sites.source.client(1).await, (0, 0), "theirs").await, Ok(0));
         sites.mirror(&[]).await;
         sites.await_copy().await;
-        make_writable(&sites.local, operation::PROMOTE_MIRROR).await;
+        make_writable(&sites.local, MirrorAction::Promote).await;
         sites.local.lose_power(1);
         sites.local.boot(1).await;
         sites.local.ready(1).await;
@@ -313,15 +322,14 @@ fn an_open_transaction_blocks_a_promotion_and_a_failover_aborts_it_without_the_s
         write(&sites.source, &["plain"]).await;
         sites.mirror(&[]).await;
         assert_eq!(await_partitions(&sites.local, |it| it.end_offset == 6).await.open_transactions, 1);
-        let blockers =
-            call(&sites.local, operation::PROMOTE_MIRROR, named()).await.expect("a response").blockers;
+        let blockers = call(&sites.local, MirrorAction::Promote, named()).await.expect("a response").blockers;
         assert_eq!(blockers, ["t-0 has 2 offsets that are not copied, or are in an open transaction"]);
         sites.source.kill(1);
         assert!(
             !await_partitions(&sites.local, |it| !it.error.is_empty()).await.is_current,
             "the lag is unknown"
         );
-        make_writable(&sites.local, operation::FAIL_OVER_MIRROR).await;
+        make_writable(&sites.local, MirrorAction::FailOver).await;
         let mut producer = TxnProducer::new("p", TxnProtocol::V2);
         producer.init(&sites.local).await;
         assert_eq!(producer.send(&sites.local, "t", 0, "new").await, ErrorCode::None);
@@ -338,7 +346,7 @@ fn records_that_reach_the_source_after_a_promotion_are_reported() {
         write(&sites.source, &["a"]).await;
         sites.mirror(&[]).await;
         sites.await_copy().await;
-        make_writable(&sites.local, operation::PROMOTE_MIRROR).await;
+        make_writable(&sites.local, MirrorAction::Promote).await;
         write(&sites.source, &["b", "c"]).await;
         let expected = ["the source of the promoted topic 't' has 2 offsets that were not copied"];
         eventually(async || status(&sites.local).await.notes, |it| *it == expected).await;
@@ -360,12 +368,12 @@ fn the_rate_limit_delays_the_copy_and_a_pause_stops_it() {
         write(&sites.source, &["x".repeat(10_000).as_str(); 20]).await;
         sites.mirror(&[("rate.bytes", "10000")]).await;
         sleep(Duration::from_secs(8)).await;
-        change(&sites.local, operation::PAUSE_MIRROR).await;
+        change(&sites.local, MirrorAction::Pause).await;
         let copied = status(&sites.local).await.partitions[0].end_offset;
         assert!((5..=10).contains(&copied), "{copied}");
         sleep(Duration::from_secs(30)).await;
         assert_eq!(status(&sites.local).await.partitions[0].end_offset, copied);
-        change(&sites.local, operation::RESUME_MIRROR).await;
+        change(&sites.local, MirrorAction::Resume).await;
         sites.await_copy().await;
         sites.stop().await;
     });
@@ -380,7 +388,7 @@ fn a_topic_that_is_created_during_a_promotion_blocks_it() {
             sleep(Duration::from_secs(1)).await;
             create(&sites.source.client(1).await, "late", 1, 1, &[]).await;
         };
-        let (response, ()) = tokio::join!(call(&sites.local, operation::PROMOTE_MIRROR, named()), creation);
+        let (response, ()) = tokio::join!(call(&sites.local, MirrorAction::Promote, named()), creation);
         assert!(response.expect("a response").blockers.concat().contains("topic 'late' has no copy"));
         sites.stop().await;
     });
@@ -399,14 +407,33 @@ fn a_promotion_waits_for_records_above_the_sources_high_watermark() {
         produce(&sites.source.client(leader).await, "t", 1, batch(&["a"], None))
             .await
             .expect("acks=1 suffices");
-        let response = call(&sites.local, operation::PROMOTE_MIRROR, named()).await.expect("a response");
+        let response = call(&sites.local, MirrorAction::Promote, named()).await.expect("a response");
         assert_eq!(
             response.blockers,
             ["t-0 has 1 offsets that the source has not replicated; check its ISR"]
         );
         sites.source.boot(follower).await;
-        make_writable(&sites.local, operation::PROMOTE_MIRROR).await;
+        make_writable(&sites.local, MirrorAction::Promote).await;
         assert_eq!(values(&sites.local).await, "a");
+        sites.stop().await;
+    });
+}
+
+#[test]
+fn the_broker_blocks_a_promotion_while_a_leader_cannot_reach_the_source() {
+    run(async {
+        let local = Cluster::start(3).await;
+        let sites = Sites { source: local.start_beside(1, SINGLE).await, local };
+        create(&sites.source.client(1).await, "t", 3, 1, &[]).await;
+        sites.mirror(&[]).await;
+        await_partitions(&sites.local, |it| it.is_current).await;
+        let (leader, source) = (sites.local.host(2), sites.source.host(1));
+        sites.local.network.partition(&leader, &source);
+        await_partitions(&sites.local, |it| it.is_current == (it.leader != 2)).await;
+        let blockers = call(&sites.local, MirrorAction::Promote, named()).await.expect("a response").blockers;
+        assert!(blockers.concat().ends_with("has no recent contact with the source"), "{blockers:?}");
+        sites.local.network.heal_partition(&leader, &source);
+        make_writable(&sites.local, MirrorAction::Promote).await;
         sites.stop().await;
     });
 }

@@ -6,6 +6,7 @@
 //! the next port, with client ids `ask000`, `ask001` and so on, and prints the error codes. That node's
 //! authorizer has to record the checks.
 
+mod operations;
 mod requests;
 mod verdicts;
 mod versions;

@@ -1,10 +1,10 @@
 //! The committed offsets and share groups of a topic that is deleted and restored.
 
 use model::ErrorCode;
-use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, TrashQuery, operation};
-use private_rpc::private_tags;
+use private_rpc::diagnosis::TrashQuery;
+use private_rpc::operations::RestoreTopic;
 use wire::messages::delete_topics_request::DeleteTopicState;
-use wire::messages::{DeleteTopicsRequest, DescribeClusterRequest, ResponseKind, topic};
+use wire::messages::{DeleteTopicsRequest, ResponseKind, topic};
 
 use crate::share_delivery::{SINGLE_NODE, share_fetch};
 use crate::share_groups::join;
@@ -23,16 +23,7 @@ pub async fn delete(client: &Client, name: &str) {
 
 pub async fn restore(client: &Client, name: &str, target: &str) {
     let query = TrashQuery { topic: name.to_owned(), target: target.to_owned(), ..TrashQuery::default() };
-    let request =
-        DiagnosisRequest { operation: operation::RESTORE_TOPIC, trash: Some(query), ..Default::default() };
-    let request = DescribeClusterRequest::default()
-        .with_unknown_tagged_field(private_tags::DIAGNOSIS, request.to_bytes().into());
-    let ResponseKind::DescribeCluster(response) = client.send(0, request).await else {
-        panic!("unexpected response type")
-    };
-    let response = DiagnosisResponse::from_bytes(&response.unknown_tagged_fields[&private_tags::DIAGNOSIS])
-        .expect("the field decodes");
-    assert_eq!(ErrorCode::from_code(response.error_code), ErrorCode::None, "{:?}", response.error_message);
+    client.invoke(RestoreTopic { query }).await.expect("the topic is restored");
 }
 
 #[test]

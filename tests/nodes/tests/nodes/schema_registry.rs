@@ -7,12 +7,11 @@ use std::time::Duration;
 
 use auth::Operation;
 use model::ErrorCode;
-use private_rpc::diagnosis::{
-    DiagnosisRequest, DiagnosisResponse, RegistryFacts, RegistryRequest, operation,
+use private_rpc::diagnosis::{RegistryFacts, RegistryRequest};
+use private_rpc::operations::{
+    CallRegistry, DescribeNode, ForwardRegistryWrite, OperationError, ReadRegistryLog, SecretText, Sender,
 };
-use private_rpc::private_tags;
 use serde_json::{Value, json};
-use wire::messages::{DescribeClusterRequest, ResponseKind};
 
 use crate::security::{SECURED, allow, client};
 use crate::support::records::{create_on, leader};
@@ -20,28 +19,16 @@ use crate::support::{Client, Cluster, run};
 
 const ENABLED: &str = "schema.registry.listener=:8081\n";
 
-async fn diagnose(client: &Client, request: DiagnosisRequest) -> DiagnosisResponse {
-    let field = request.to_bytes().into();
-    let request = DescribeClusterRequest::default().with_unknown_tagged_field(private_tags::DIAGNOSIS, field);
-    let ResponseKind::DescribeCluster(response) = client.send(0, request).await else {
-        panic!("unexpected response type")
-    };
-    DiagnosisResponse::from_bytes(&response.unknown_tagged_fields[&private_tags::DIAGNOSIS])
-        .expect("the field decodes")
-}
-
-fn rest(operation: i8, line: &str, body: &Value) -> DiagnosisRequest {
+fn rest(line: &str, body: &Value) -> RegistryRequest {
     let (method, target) = line.split_once(' ').expect("a method and a target");
     let (method, body) = (method.to_owned(), body.to_string().into());
-    let registry =
-        Some(RegistryRequest { method, target: target.into(), body, ..RegistryRequest::default() });
-    DiagnosisRequest { registry, ..DiagnosisRequest::new(operation) }
+    RegistryRequest { method, target: target.into(), body, ..RegistryRequest::default() }
 }
 
 /// Returns the body of the response to a request such as `GET /subjects`.
 async fn call(client: &Client, line: &str, body: Value) -> Value {
-    let response = diagnose(client, rest(operation::CALL_REGISTRY, line, &body)).await;
-    serde_json::from_slice(&response.registry.expect("the broker serves the registry").body).expect("JSON")
+    let response = client.invoke(CallRegistry { request: rest(line, &body) }).await;
+    serde_json::from_slice(&response.expect("the broker serves the registry").body).expect("JSON")
 }
 
 async fn get(client: &Client, target: &str) -> Value {
@@ -58,7 +45,7 @@ async fn register(client: &Client, subject: &str, field: &str) -> Value {
 }
 
 async fn facts(client: &Client) -> RegistryFacts {
-    let facts = diagnose(client, DiagnosisRequest::new(operation::FACTS)).await.facts;
+    let facts = client.invoke(DescribeNode {}).await.ok();
     facts.and_then(|it| it.registry).expect("a broker has the facts")
 }
 
@@ -84,9 +71,8 @@ fn a_leader_without_the_listener_decides_writes_but_serves_no_client() {
         let (enabled, disabled) = (cluster.client(1).await, cluster.client(2).await);
         assert_eq!(register(&enabled, "s", "a").await["id"], 1);
         assert_eq!(get(&enabled, "/subjects").await, json!(["s"]));
-        let response =
-            diagnose(&disabled, rest(operation::CALL_REGISTRY, "GET /subjects", &Value::Null)).await;
-        assert_eq!((response.error_code, response.registry), (0, None));
+        let response = disabled.invoke(CallRegistry { request: rest("GET /subjects", &Value::Null) }).await;
+        assert_eq!(response, Err(OperationError::Unsupported));
         cluster.stop_all().await;
     });
 }
@@ -128,11 +114,17 @@ fn the_leader_authorizes_and_audits_a_forwarded_write_for_its_client() {
         assert_eq!(get(&alice, "/subjects").await, json!(["t-value"]));
         assert_eq!(get(&alice, "/schemas/ids/1").await["error_code"], 40301);
         // Only nodes may read the log, and not even a super user may write as another principal.
-        let read = diagnose(&alice, rest(operation::READ_REGISTRY_LOG, "GET /", &Value::Null)).await;
-        let forged =
-            diagnose(&admin, rest(operation::FORWARD_TO_REGISTRY, "DELETE /subjects/t-value", &Value::Null))
-                .await;
-        assert_eq!([read.error_code, forged.error_code], [ErrorCode::ClusterAuthorizationFailed.code(); 2]);
+        let read = alice
+            .invoke(ReadRegistryLog { topic_id: model::Uuid::default(), offset: 0, last_epoch: 0 })
+            .await;
+        let forged = ForwardRegistryWrite {
+            sender: Sender { node_id: 2, secret: SecretText::default() },
+            user: (&auth::Principal::user("alice")).into(),
+            address: "10.0.0.1".to_owned(),
+            request: rest("DELETE /subjects/t-value", &Value::Null),
+        };
+        let codes = [read, admin.invoke(forged).await].map(|it| it.expect_err("it is denied").code());
+        assert_eq!(codes, [ErrorCode::ClusterAuthorizationFailed; 2]);
         cluster.stop_all().await;
     });
     let entries = |node: &str| {

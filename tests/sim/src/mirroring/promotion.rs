@@ -4,7 +4,8 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use model::TopicId;
-use private_rpc::diagnosis::{MirrorRequest, operation};
+use private_rpc::diagnosis::MirrorRequest;
+use private_rpc::operations::MirrorAction;
 use record_schemas::metadata::MirrorState;
 use tokio::time::{Instant, sleep};
 
@@ -46,13 +47,13 @@ impl Standby {
     /// Fails over, in some runs while the copy lags or the source is unreachable.
     pub(super) async fn fail_over(&mut self) -> Step {
         let options = vec![entry("rate.bytes", ["0", "300"][self.rng.usize(..2)])];
-        self.sites.execute(operation::ALTER_MIRROR, MirrorRequest { options, ..named(&[]) }).await?;
+        self.sites.execute(MirrorAction::Alter, MirrorRequest { options, ..named(&[]) }).await?;
         sleep(Duration::from_millis(self.rng.u64(1_000..15_000))).await;
         self.sites.check_offsets().await?;
         if self.rng.bool() {
             self.sites.separate();
         }
-        self.make_writable(operation::FAIL_OVER_MIRROR).await
+        self.make_writable(MirrorAction::FailOver).await
     }
 
     /// Follows the manual until each copy equals its source, and promotes them.
@@ -61,11 +62,11 @@ impl Standby {
         sites.await_healthy().await?;
         sites
             .execute(
-                operation::ALTER_MIRROR,
+                MirrorAction::Alter,
                 MirrorRequest { options: vec![entry("rate.bytes", "0")], ..named(&[]) },
             )
             .await?;
-        sites.execute(operation::RESUME_MIRROR, named(&[])).await?;
+        sites.execute(MirrorAction::Resume, named(&[])).await?;
         let converge = async || {
             sites.truncate_failed().await?;
             let mut copies = sites.copies();
@@ -76,18 +77,18 @@ impl Standby {
             });
             let left = Vec::from_iter(left.map(|it| it.name.topic.to_string()));
             if !left.is_empty() {
-                sites.call(operation::FAIL_OVER_MIRROR, &named(&left)).await?;
+                sites.call(MirrorAction::FailOver, &named(&left)).await?;
             }
             copies.iter().try_for_each(|it| sites.check_complete(it))
         };
         eventually(converge).await?;
         let mut planned = sites.copies();
         planned.retain(MirroredLog::is_copying);
-        self.make_writable(operation::PROMOTE_MIRROR).await?;
+        self.make_writable(MirrorAction::Promote).await?;
         self.sites.check_nothing_lost(&planned).await
     }
 
-    async fn make_writable(&mut self, operation: i8) -> Step {
+    async fn make_writable(&mut self, operation: MirrorAction) -> Step {
         let Self { sites, nemesis, rng, interrupted, .. } = self;
         let mut application = sites.workload.restored_application(transaction::TOPIC, &TopicPlan::standard());
         let is_done = Cell::new(false);

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use checker::coverage::Event;
 use model::{ErrorCode, NodeId, TopicId, TopicPartition};
-use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, TrashQuery};
-use private_rpc::private_tags;
+use private_rpc::call::{Outgoing, decode_any_reply, typed_response};
+use private_rpc::operations::{AnyResponse, OperationError, OperationResult, PrivateOperation};
 use tokio::time::Instant;
 use wire::api::ApiKey;
 use wire::messages::create_topics_request::{
@@ -15,8 +15,8 @@ use wire::messages::delete_topics_request::DeleteTopicState;
 use wire::messages::elect_leaders_request::TopicPartitions;
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use wire::messages::{
-    BrokerId, CreateTopicsRequest, DeleteTopicsRequest, DescribeClusterRequest, ElectLeadersRequest,
-    IncrementalAlterConfigsRequest, RequestKind, ResponseKind, text, to_wire_uuid, topic,
+    BrokerId, CreateTopicsRequest, DeleteTopicsRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest,
+    RequestKind, text, to_wire_uuid, topic,
 };
 
 use super::{Operator, Step, WAIT_TIMEOUT};
@@ -98,28 +98,22 @@ impl Operator<'_> {
     }
 
     /// Sends one request for the trash to a random node.
-    pub(super) async fn request_trash(
+    pub(super) async fn request_trash<O: PrivateOperation>(
         &mut self,
-        operation: i8,
-        query: TrashQuery,
-    ) -> Option<DiagnosisResponse> {
+        request: O,
+    ) -> Option<OperationResult<O::Response>> {
         let address = self.client.any_address();
         let link = self.client.link(&address).await.ok()?;
-        let request = DiagnosisRequest { operation, trash: Some(query), ..DiagnosisRequest::default() };
-        let request = DescribeClusterRequest::default()
-            .with_unknown_tagged_field(private_tags::DIAGNOSIS, request.to_bytes().into());
-        let version = link.any_version(ApiKey::DescribeCluster)?;
-        let response = match await_response(start_request(&link, version, request, TRASH_TIMEOUT)).await {
-            Ok(ResponseKind::DescribeCluster(response)) => {
-                response.unknown_tagged_fields.get(&private_tags::DIAGNOSIS).cloned()
-            }
-            _ => None,
+        let (version, request) = (link.any_version(ApiKey::DescribeCluster)?, Outgoing::new(request).message);
+        let response = await_response(start_request(&link, version, request, TRASH_TIMEOUT)).await;
+        let result = response.ok().map(|it| decode_any_reply(O::KIND, &it).result);
+        let outcome = match &result {
+            Some(Err(OperationError::Malformed(cause))) => panic!("a node's response is malformed: {cause}"),
+            Some(Ok(AnyResponse::ListTrash(_) | AnyResponse::PurgeTrash(_))) => "a listing".to_owned(),
+            other => format!("{other:?}"),
         };
-        let response =
-            response.map(|bytes| DiagnosisResponse::from_bytes(&bytes).expect("a node encoded it"));
-        let outcome = response.as_ref().map(|it| (it.error_code, &it.error_message, &it.restore));
-        self.note(format!("sends the trash operation {operation} to {}: {outcome:?}", address.0));
-        response
+        self.note(format!("sends {:?} to {}: {outcome}", O::KIND, address.0));
+        result.map(|it| it.and_then(typed_response::<O>))
     }
 
     /// Sets or deletes configs of a topic, or the defaults of the cluster. Returns whether that succeeded.

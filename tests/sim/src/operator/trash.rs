@@ -16,7 +16,8 @@ use std::time::Duration;
 use checker::coverage::Event;
 use checker::trash::Visibility;
 use model::{ErrorCode, NodeId, Offset, TopicId, TrashCause};
-use private_rpc::diagnosis::{TrashQuery, operation};
+use private_rpc::diagnosis::TrashQuery;
+use private_rpc::operations::{OperationError, PrivateOperation, PurgeTrash, RestoreRecords, RestoreTopic};
 use tokio::time::{Instant, sleep};
 
 use super::{Operator, OperatorAction, Step, WAIT_TIMEOUT};
@@ -126,7 +127,7 @@ impl Operator<'_> {
         self.between_steps(case).await?;
         let query = TrashQuery { target: target.clone(), ..case.query() };
         let is_restored = |this: &Self| this.topic_id(&target).is_some();
-        self.request_until(case, operation::RESTORE_TOPIC, query, is_restored).await?;
+        self.request_until(case, |query| RestoreTopic { query }, query, is_restored).await?;
         self.coverage.count(Event::TopicRestored);
         self.check_offset(case, &target).await?;
         self.maybe_stop_replica(case).await;
@@ -170,7 +171,7 @@ impl Operator<'_> {
         if (0..case.plan.partitions).any(is_due) {
             let is_restored =
                 |this: &Self| this.restored_starts(id).iter().any(|it| before.get(it.0) != Some(it.1));
-            self.request_until(case, operation::RESTORE_RECORDS, case.query(), is_restored).await?;
+            self.request_until(case, |query| RestoreRecords { query }, case.query(), is_restored).await?;
             self.coverage.count_many(Event::RestoredInPlace, u64::from(is_restored(self)));
         }
         Ok(())
@@ -183,8 +184,13 @@ impl Operator<'_> {
         }
         let target = case.other_name();
         let query = TrashQuery { target: target.clone(), ..case.query() };
-        self.request_until(case, operation::RESTORE_RECORDS, query, |this| this.topic_id(&target).is_some())
-            .await?;
+        self.request_until(
+            case,
+            |query| RestoreRecords { query },
+            query,
+            |this| this.topic_id(&target).is_some(),
+        )
+        .await?;
         self.maybe_stop_replica(case).await;
         self.heal_until_healthy(case).await?;
         self.check_split(case, &target).await
@@ -245,7 +251,7 @@ impl Operator<'_> {
             self.heal_until_healthy(case).await?;
             self.alter(None, &[(TRASH_RETENTION, Some("3000"))]).await;
         } else {
-            self.request_until(case, operation::PURGE_TRASH, case.query(), |_| false).await?;
+            self.request_until(case, |query| PurgeTrash { query }, case.query(), |_| false).await?;
             self.pause(0, 2_000).await;
             self.heal_until_healthy(case).await?;
         }
@@ -291,10 +297,10 @@ impl Operator<'_> {
     }
 
     /// Sends a request until it succeeds or `is_done` holds. If the faults prevent that, they are healed.
-    async fn request_until(
+    async fn request_until<O: PrivateOperation>(
         &mut self,
         case: &mut TrashCase,
-        operation: i8,
+        request: fn(TrashQuery) -> O,
         mut query: TrashQuery,
         is_done: impl Fn(&Self) -> bool,
     ) -> Step {
@@ -308,11 +314,11 @@ impl Operator<'_> {
                 if is_done(self) {
                     return Ok(());
                 }
-                let response = self.request_trash(operation, query.clone()).await;
-                match response.map(|it| (ErrorCode::from_code(it.error_code), it.error_message)) {
-                    Some((ErrorCode::None, _)) => return Ok(()),
+                let response = self.request_trash(request(query.clone())).await;
+                match response.map(|it| it.map(drop)) {
+                    Some(Ok(())) => return Ok(()),
                     // After a power loss, there are also entries of the recovery. The message lists the causes.
-                    Some((ErrorCode::InvalidRequest, message)) => {
+                    Some(Err(OperationError::Failed(ErrorCode::InvalidRequest, message))) => {
                         let mut causes = TrashCause::ALL.into_iter().filter(|it| it.advances_start());
                         let cause = causes.find(|it| message.contains(it.name()));
                         (query.cause, last) = (cause.map(|it| it.to_string()).unwrap_or_default(), message);
@@ -322,7 +328,7 @@ impl Operator<'_> {
                 self.pause(200, 1_000).await;
             }
         }
-        Err(format!("the operation {operation} fails in a healthy cluster: {last}"))
+        Err(format!("the operation {:?} fails in a healthy cluster: {last}", O::KIND))
     }
 
     /// Waits until a mistake whose request got no response cannot repeat itself after the correction.

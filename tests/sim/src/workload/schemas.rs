@@ -8,12 +8,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use checker::schemas::SchemaHistory;
-use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, RegistryRequest, operation};
-use private_rpc::private_tags;
+use private_rpc::call::{Outgoing, decode_reply};
+use private_rpc::diagnosis::RegistryRequest;
+use private_rpc::operations::CallRegistry;
 use serde_json::{Value, json};
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::{Instant, sleep};
-use wire::messages::{DescribeClusterRequest, ResponseKind};
 use world::trace;
 
 use crate::workload::client::{SimClient, await_response, start_request};
@@ -141,18 +141,12 @@ impl RegistryClient {
         body: Value,
     ) -> Option<(i16, Value)> {
         let (method, body) = (method.to_owned(), body.to_string().into());
-        let registry =
-            Some(RegistryRequest { method, target: target.into(), body, ..RegistryRequest::default() });
-        let request = DiagnosisRequest { registry, ..DiagnosisRequest::new(operation::CALL_REGISTRY) };
-        let request = DescribeClusterRequest::default()
-            .with_unknown_tagged_field(private_tags::DIAGNOSIS, request.to_bytes().into());
+        let request = RegistryRequest { method, target: target.into(), body, ..RegistryRequest::default() };
+        let request = Outgoing::new(CallRegistry { request }).message;
         let link = self.client.link(broker).await.ok()?;
         let response = await_response(start_request(&link, 0, request, self.client.request_timeout)).await;
-        let Ok(ResponseKind::DescribeCluster(response)) = response else { return None };
         let response =
-            DiagnosisResponse::from_bytes(&response.unknown_tagged_fields[&private_tags::DIAGNOSIS]);
-        let response =
-            response.expect("a node encoded it").registry.expect("every broker serves the registry");
+            decode_reply::<CallRegistry>(&response.ok()?).result.expect("every broker serves the registry");
         let body: Value = serde_json::from_slice(&response.body).expect("the body is JSON");
         trace!("{} sends {target} to {}: {} {body}", self.client.name, broker.0, response.status);
         Some((response.status, body))

@@ -3,7 +3,8 @@
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use mirror::status::{Summary, by_topic};
-use private_rpc::diagnosis::{MirrorPartitionStatus, MirrorRequest, MirrorStatus, operation};
+use private_rpc::diagnosis::{MirrorPartitionStatus, MirrorRequest, MirrorStatus};
+use private_rpc::operations::MirrorAction;
 use serde::{Deserialize, Serialize};
 
 use crate::caller::Caller;
@@ -93,16 +94,16 @@ async fn change(
 ) -> ApiResult<Json<Changed>> {
     let mut cluster = caller.change_client();
     let (operation, verb) = match action {
-        Action::Pause => (operation::PAUSE_MIRROR, "pause"),
-        Action::Resume => (operation::RESUME_MIRROR, "resume"),
-        Action::Promote => (operation::PROMOTE_MIRROR, "promote"),
-        Action::Failover => (operation::FAIL_OVER_MIRROR, "fail over"),
+        Action::Pause => (MirrorAction::Pause, "pause"),
+        Action::Resume => (MirrorAction::Resume, "resume"),
+        Action::Promote => (MirrorAction::Promote, "promote"),
+        Action::Failover => (MirrorAction::FailOver, "fail over"),
     };
     let (action, request) =
         (format!("{verb} mirror {name}"), MirrorRequest { name, topics, ..MirrorRequest::default() });
     let response = match operation {
-        operation::PROMOTE_MIRROR => client::mirrors::promote(&mut cluster, &request).await?,
-        _ => client::mirrors::call(&mut cluster, None, (operation, &request), &action).await?,
+        MirrorAction::Promote => client::mirrors::promote(&mut cluster, &request).await?,
+        _ => client::mirrors::change(&mut cluster, operation, &request, &action).await?,
     };
     match response.blockers.is_empty() {
         true => Ok(Json(Changed { warnings: response.notes })),

@@ -6,7 +6,8 @@ use clap::Args;
 use client::{ClusterClient, FanOut};
 use mirror::option;
 use mirror::status::{state_name, topics_with};
-use private_rpc::diagnosis::{MirrorEntry, MirrorRequest, MirrorResponse, operation};
+use private_rpc::diagnosis::{MirrorEntry, MirrorRequest, MirrorResponse};
+use private_rpc::operations::MirrorAction;
 use serde_json::json;
 
 use super::describe::wait_for_copy;
@@ -134,13 +135,8 @@ pub async fn alter(
         is_dry_run: change.dry_run,
         ..MirrorRequest::default()
     };
-    client::mirrors::call(
-        &mut cluster,
-        None,
-        (operation::ALTER_MIRROR, &request),
-        &format!("change mirror {name}"),
-    )
-    .await?;
+    client::mirrors::change(&mut cluster, MirrorAction::Alter, &request, &format!("change mirror {name}"))
+        .await?;
     change.print_result(
         &format!("{} mirror {name}", change.verb("changed", "would change")),
         target.json.then(|| json!({"name": name})),
@@ -154,7 +150,7 @@ async fn send(
 ) -> CommandResult<MirrorResponse> {
     let (_progress, action) =
         (Progress::spinner("checking the source"), format!("create mirror {}", arguments.name));
-    Ok(client::mirrors::call(cluster, None, (operation::CREATE_MIRROR, request), &action).await?)
+    Ok(client::mirrors::change(cluster, MirrorAction::Create, request, &action).await?)
 }
 
 impl Arguments {

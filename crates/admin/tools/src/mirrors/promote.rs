@@ -6,7 +6,8 @@ use clap::Args;
 use client::groups::{description, observe};
 use client::{ClusterClient, FanOut};
 use mirror::status::{Summary, by_topic, is_copying, state, topics_with};
-use private_rpc::diagnosis::{MirrorPartitionStatus, MirrorStatus, operation};
+use private_rpc::diagnosis::{MirrorPartitionStatus, MirrorStatus};
+use private_rpc::operations::MirrorAction;
 use record_schemas::metadata::MirrorState;
 use tokio::time::{Instant, sleep};
 
@@ -102,10 +103,10 @@ pub async fn fail_over(
         format!("Records that are not copied yet stay behind. Stop copying {topics}, and accept writes?");
     change.require_confirmation(&format!("fail over {topics}"), &question)?;
     let action = format!("fail over mirror {}", selection.name);
-    client::mirrors::call(
+    client::mirrors::change(
         &mut cluster,
-        None,
-        (operation::FAIL_OVER_MIRROR, &selection.request(change.dry_run)),
+        MirrorAction::FailOver,
+        &selection.request(change.dry_run),
         &action,
     )
     .await?;

@@ -39,7 +39,7 @@ impl Selection {
     /// Like [`Self::visible_status`], but fails if a selected topic is hidden, because the caller would leave it out.
     pub async fn status(&self, cluster: &mut ClusterClient) -> CommandResult<MirrorStatus> {
         let status = self.visible_status(cluster).await?;
-        match self.topics.is_empty() && status.notes.iter().any(|it| it == HIDDEN_TOPICS) {
+        match self.topics.is_empty() && status.has_hidden_topics {
             true => Err(Failure::rejected(format!("mirror {}: {HIDDEN_TOPICS}", self.name))),
             false => Ok(status),
         }

@@ -7,7 +7,8 @@ use client::groups::{description, observe, reset};
 use client::offsets::{NamedPartition, Offsets};
 use client::{ClusterClient, FanOut};
 use mirror::status::{is_copying, state, state_name, topics_with};
-use private_rpc::diagnosis::{MirrorPartitionStatus, MirrorRequest, MirrorStatus, operation};
+use private_rpc::diagnosis::{MirrorPartitionStatus, MirrorRequest, MirrorStatus};
+use private_rpc::operations::MirrorAction;
 use record_schemas::metadata::MirrorState;
 use serde_json::json;
 
@@ -49,7 +50,7 @@ pub struct DeleteArguments {
 pub async fn pause(mut cluster: ClusterClient, arguments: &Arguments) -> CommandResult {
     let Arguments { change, selection } = arguments;
     let topics = topics_with(&selection.status(&mut cluster).await?, is_copying);
-    send(&mut cluster, operation::PAUSE_MIRROR, "pause", &selection.request(change.dry_run)).await?;
+    send(&mut cluster, MirrorAction::Pause, "pause", &selection.request(change.dry_run)).await?;
     selection
         .wait_for(&mut cluster, APPLY_TIMEOUT, |it| change.dry_run || state(it) != MirrorState::Mirroring)
         .await?;
@@ -72,7 +73,7 @@ pub async fn resume(
     if !missed.is_empty() {
         print_note(format_args!("this dismisses the missed offsets of {}", describe_names("topic", &missed)));
     }
-    send(&mut brokers.client, operation::RESUME_MIRROR, "resume", &selection.request(change.dry_run)).await?;
+    send(&mut brokers.client, MirrorAction::Resume, "resume", &selection.request(change.dry_run)).await?;
     if !change.dry_run {
         let is_decided = |it: &MirrorPartitionStatus| {
             !is_copying(it) || (state_name(it) != "paused" && !it.needs_comparison)
@@ -94,7 +95,7 @@ pub async fn delete(
     let request =
         MirrorRequest { name: name.clone(), is_dry_run: change.dry_run, ..MirrorRequest::default() };
     change.confirm(&format!("Delete mirror {name}? Its topics stay."))?;
-    send(&mut cluster, operation::DELETE_MIRROR, "delete", &request).await?;
+    send(&mut cluster, MirrorAction::Delete, "delete", &request).await?;
     change.print_result(
         &format!("{} mirror {name}", change.verb("deleted", "would delete")),
         target.json.then(|| json!({"name": name})),
@@ -130,14 +131,14 @@ pub async fn truncate(
     if !change.dry_run {
         send(
             &mut brokers.client,
-            operation::RESUME_MIRROR,
+            MirrorAction::Resume,
             "truncate the topics of",
             &MirrorRequest { is_dry_run: true, ..request.clone() },
         )
         .await?;
         prepare_groups(brokers, status, &request.topics).await?;
     }
-    send(&mut brokers.client, operation::RESUME_MIRROR, "truncate the topics of", &request).await?;
+    send(&mut brokers.client, MirrorAction::Resume, "truncate the topics of", &request).await?;
     selection
         .wait_for(&mut brokers.client, APPLY_TIMEOUT, |it| change.dry_run || state_name(it) != "failed")
         .await
@@ -184,11 +185,10 @@ pub fn print(selection: &Selection, change: ChangeArguments, verb: &str, topics:
 
 async fn send(
     cluster: &mut ClusterClient,
-    operation: i8,
+    operation: MirrorAction,
     verb: &str,
     request: &MirrorRequest,
 ) -> CommandResult {
-    client::mirrors::call(cluster, None, (operation, request), &format!("{verb} mirror {}", request.name))
-        .await?;
+    client::mirrors::change(cluster, operation, request, &format!("{verb} mirror {}", request.name)).await?;
     Ok(())
 }

@@ -3,7 +3,7 @@
 use clap::Args;
 use client::ClusterClient;
 use mirror::status::by_topic;
-use private_rpc::diagnosis::{MirrorPartitionStatus, MirrorRequest, MirrorVerification, operation};
+use private_rpc::diagnosis::{MirrorPartitionStatus, MirrorRequest, MirrorVerification};
 use serde_json::json;
 
 use super::selection::Selection;
@@ -79,15 +79,9 @@ async fn verify(
         ..selection.request(false)
     };
     loop {
-        let response = client::mirrors::call(
-            cluster,
-            Some(partition.leader),
-            (operation::VERIFY_MIRROR, &request),
-            &format!("verify {name}"),
-        )
-        .await;
-        let MirrorVerification { next_offset, end_offset, records, unmatched, difference } =
-            response?.verification;
+        let response =
+            client::mirrors::verify(cluster, partition.leader, &request, &format!("verify {name}")).await;
+        let MirrorVerification { next_offset, end_offset, records, unmatched, difference } = response?;
         progress.advance((next_offset - request.offset).max(0).unsigned_abs());
         (request.offset, verified.records, verified.unmatched) =
             (next_offset, verified.records + records, verified.unmatched + unmatched);

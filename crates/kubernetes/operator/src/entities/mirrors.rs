@@ -9,7 +9,8 @@ use mirror::SourceSettings;
 use mirror::status::{is_copying, state, topics_with};
 use operator_resources::entity::{Entity, Problem};
 use operator_resources::mirror::{DesiredState, KastleMirror};
-use private_rpc::diagnosis::{MirrorRequest, MirrorResponse, MirrorStatus, operation};
+use private_rpc::diagnosis::{MirrorRequest, MirrorResponse, MirrorStatus};
+use private_rpc::operations::MirrorAction;
 use record_schemas::metadata::MirrorState;
 
 use super::context::api_call;
@@ -87,7 +88,7 @@ impl MirrorPass<'_, '_> {
             );
             return Err(Problem::error("TopicsReadOnly", message));
         }
-        self.send((operation::DELETE_MIRROR, "delete"), MirrorRequest::default()).await?;
+        self.send((MirrorAction::Delete, "delete"), MirrorRequest::default()).await?;
         self.item.changes.push("deleted the mirror".to_owned());
         Ok(())
     }
@@ -110,9 +111,9 @@ impl MirrorPass<'_, '_> {
         }
         let options = entity.spec.changed_options(status.map_or(&[], |it| &it.options));
         let (request, change) = match status {
-            None => ((operation::CREATE_MIRROR, "create"), "created"),
+            None => ((MirrorAction::Create, "create"), "created"),
             Some(_) if source.is_empty() && options.is_empty() => return Ok(()),
-            Some(_) => ((operation::ALTER_MIRROR, "change"), "changed"),
+            Some(_) => ((MirrorAction::Alter, "change"), "changed"),
         };
         self.send(request, MirrorRequest { source, options, ..MirrorRequest::default() }).await?;
         self.item.status.details.secret_version = version;
@@ -124,8 +125,8 @@ impl MirrorPass<'_, '_> {
     async fn set_state(&mut self) -> Result<MirrorStatus, Problem> {
         let (status, desired) = (self.existing().await?, self.item.entity.spec.state);
         let (other, request, change) = match desired {
-            DesiredState::Paused => (MirrorState::Mirroring, (operation::PAUSE_MIRROR, "pause"), "paused"),
-            _ => (MirrorState::Paused, (operation::RESUME_MIRROR, "resume"), "resumed"),
+            DesiredState::Paused => (MirrorState::Mirroring, (MirrorAction::Pause, "pause"), "paused"),
+            _ => (MirrorState::Paused, (MirrorAction::Resume, "resume"), "resumed"),
         };
         let topics = topics_with(&status, |it| state(it) == other);
         if !topics.is_empty() && desired != DesiredState::FailedOver {
@@ -134,8 +135,8 @@ impl MirrorPass<'_, '_> {
         }
         if desired.is_final() && (!status.is_closed || status.partitions.iter().any(is_copying)) {
             let (request, change) = match desired {
-                DesiredState::Promoted => ((operation::PROMOTE_MIRROR, "promote"), "promoted"),
-                _ => ((operation::FAIL_OVER_MIRROR, "fail over"), "failed over"),
+                DesiredState::Promoted => ((MirrorAction::Promote, "promote"), "promoted"),
+                _ => ((MirrorAction::FailOver, "fail over"), "failed over"),
             };
             let response = self.send(request, MirrorRequest::default()).await?;
             if !response.blockers.is_empty() {
@@ -161,16 +162,13 @@ impl MirrorPass<'_, '_> {
 
     async fn send(
         &mut self,
-        (operation, verb): (i8, &str),
+        (operation, verb): (MirrorAction, &str),
         request: MirrorRequest,
     ) -> Result<MirrorResponse, Problem> {
         let request = MirrorRequest { name: self.item.entity.kafka_name().to_owned(), ..request };
         let sent = match operation {
-            operation::PROMOTE_MIRROR => mirrors::promote(self.target.admin, &request).await,
-            _ => {
-                mirrors::call(self.target.admin, None, (operation, &request), &format!("{verb} the mirror"))
-                    .await
-            }
+            MirrorAction::Promote => mirrors::promote(self.target.admin, &request).await,
+            _ => mirrors::change(self.target.admin, operation, &request, &format!("{verb} the mirror")).await,
         };
         sent.map_err(|error| kafka_problem(&error))
     }

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_link::call_node;
 use controller::balancer::LoadReports;
 use futures_util::future::join_all;
-use model::{ErrorCode, Millis, NodeId};
-use net::{ConnectOptions, Connection, Network};
-use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, LoadReport, operation};
-use private_rpc::private_tags;
-use wire::messages::{DescribeClusterRequest, ResponseKind};
+use model::{Millis, NodeId};
+use net::{ConnectOptions, Dialer, Network};
+use private_rpc::diagnosis::LoadReport;
+use private_rpc::operations::ReportLoad;
+use wire::api::ListenerKind;
 
 use crate::liveness::ProbeTarget;
 
@@ -27,7 +28,8 @@ pub(super) async fn load_reports(
     let options =
         ConnectOptions { client_id: format!("kastle-{controller}-balancer"), ..ConnectOptions::default() };
     let queries = brokers.iter().map(|(&node, target)| {
-        tokio::time::timeout(TIMEOUT, query(network.as_ref(), node, target, &options))
+        let dialer = Dialer::new(network.clone(), &target.host, target.port, options.clone());
+        tokio::time::timeout(TIMEOUT, query(dialer, node))
     });
     let mut loads = LoadReports { time, ..LoadReports::default() };
     for (&node, result) in brokers.keys().zip(join_all(queries).await) {
@@ -39,29 +41,15 @@ pub(super) async fn load_reports(
     loads
 }
 
-async fn query(
-    network: &dyn Network,
-    node: NodeId,
-    target: &ProbeTarget,
-    options: &ConnectOptions,
-) -> Result<LoadReport, String> {
-    let field = DiagnosisRequest::new(operation::REPORT_LOAD).to_bytes();
-    let request =
-        DescribeClusterRequest::default().with_unknown_tagged_field(private_tags::DIAGNOSIS, field.into());
-    let connection = Connection::connect(network, &target.host, target.port, options).await;
-    let connection = connection.map_err(|error| error.to_string())?;
-    let response = connection.send(0, request, TIMEOUT).await;
-    let ResponseKind::DescribeCluster(response) = response.map_err(|error| error.to_string())? else {
-        return Err("the response is for another API".to_owned());
-    };
-    let outdated = || "it runs Kafka, or a release without the balancer".to_owned();
-    let field = response.unknown_tagged_fields.get(&private_tags::DIAGNOSIS).ok_or_else(outdated)?;
-    let response = DiagnosisResponse::from_bytes(field).map_err(|error| error.to_string())?;
-    match ErrorCode::from_code(response.error_code) {
-        _ if response.node_id != node.get() => {
-            Err(format!("node {} responded at its address", response.node_id))
-        }
-        ErrorCode::None | ErrorCode::UnsupportedVersion => response.load.ok_or_else(outdated),
-        _ => Err(response.error_message),
+async fn query(dialer: Dialer, node: NodeId) -> Result<LoadReport, String> {
+    let connection = dialer.connection().await.map_err(|error| error.to_string())?;
+    let reply = call_node(&connection, ListenerKind::Broker, ReportLoad {}, TIMEOUT).await;
+    let reply = reply.map_err(|error| error.to_string())?;
+    if let Some(other) = reply.responder.filter(|it| it.node_id != node.get()) {
+        return Err(format!("node {} responded at its address", other.node_id));
     }
+    reply.result.map_err(|error| match error.is_unsupported() {
+        true => "it runs Kafka, or a release without the balancer".to_owned(),
+        false => error.to_string(),
+    })
 }

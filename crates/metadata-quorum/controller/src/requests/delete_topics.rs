@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use config::{DELETION_PROTECTION, has_deletion_protection};
 use metadata::ConfigResource;
 use model::{ErrorCode, TopicId};
+use private_rpc::deletion_policy::DeletionPolicy;
 use record_schemas::metadata::{MetadataRecord, RemoveTopicRecord, TopicDeletion};
 use wire::messages::delete_topics_request::DeleteTopicState;
 use wire::messages::delete_topics_response::DeletableTopicResult;
@@ -27,7 +28,8 @@ pub enum DeleteTopicError {
     /// `deletion.protection.enable` is true.
     #[error("Topic '{0}' is protected. To delete it, first set {DELETION_PROTECTION}=false on the topic.")]
     Protected(String),
-    /// A restore would make the topic writable without a promotion.
+    /// A restore would make the topic writable without a promotion. Commands of version 0.4 recognize this case by
+    /// the start of its message.
     #[error(
         "Mirror '{mirror}' copies topic '{topic}'. To delete it, first run `kastle mirrors failover {mirror} --topic {topic}`."
     )]
@@ -112,6 +114,11 @@ pub fn decide(
                 result.with_name(name).with_topic_id(to_wire_uuid(id))
             }
             Err(error) => {
+                let result = match error {
+                    DeleteTopicError::Protected(_) => DeletionPolicy::Protected.add_to(result),
+                    DeleteTopicError::Mirrored { .. } => DeletionPolicy::Mirrored.add_to(result),
+                    _ => result,
+                };
                 let api_error = ApiError::new(error.code(), error);
                 result.with_error_code(api_error.code.code()).with_error_message(api_error.error_message())
             }

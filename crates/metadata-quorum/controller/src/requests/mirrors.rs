@@ -1,7 +1,6 @@
 //! Creates mirrors, and changes the states of their topics.
 //!
-//! A broker authorizes the user and reads the source. It sends the change as a restore is sent, in a tagged field of
-//! DeleteTopics. The first result is that of the change, and each further one is a topic that could not be synced.
+//! A broker authorizes the user and reads the source. It then sends the change as a private operation.
 //!
 //! Invariant: a topic becomes writable only after each of its leaders has ended the source's transactions.
 
@@ -13,14 +12,12 @@ use std::collections::BTreeMap;
 use metadata::{Image, Topic};
 use mirror::{MirrorOptions, SourceSettings};
 use model::{ErrorCode, SCHEMAS_TOPIC};
-use private_rpc::diagnosis::{MirrorChange, MirrorEntry, MirrorRequest, operation};
-use private_rpc::private_tags;
+use private_rpc::diagnosis::{MirrorEntry, MirrorRequest};
+use private_rpc::operations::{CommitMirrorChange, Done, MirrorAction, ReportMirror, SyncMirror};
 use record_schemas::metadata::{
     MetadataRecord, Mirror, MirrorSetting, MirrorState, MirrorTruncation, MirroredPartition, MirroredTopic,
     PartitionChangeRecord,
 };
-use wire::messages::delete_topics_response::DeletableTopicResult;
-use wire::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
 use crate::decision::{ApiError, Decision};
 use crate::requests::schema_ids;
@@ -31,65 +28,64 @@ const SETTINGS_BYTES_MAX: usize = 512 << 10;
 
 type Records = Result<Vec<MetadataRecord>, ApiError>;
 
-/// Whether `request` carries a change of a mirror.
-pub fn is_requested(request: &DeleteTopicsRequest) -> bool {
-    request.unknown_tagged_fields.contains_key(&private_tags::MIRROR_CHANGE)
-}
-
-/// Decides the change.
-pub fn decide(view: &ControllerView<'_>, request: &DeleteTopicsRequest) -> Decision<DeleteTopicsResponse> {
-    let field = request.unknown_tagged_fields.get(&private_tags::MIRROR_CHANGE);
-    let change = field.and_then(|it| MirrorChange::from_bytes(it).ok()).unwrap_or_default();
-    let mut skipped = Vec::new();
-    let (mut records, first) = match decide_change(view, &change, &mut skipped) {
-        Ok(records) => (records, ApiError::new(ErrorCode::None, "")),
-        Err(error) => (Vec::new(), error),
-    };
+/// Decides an operator's change.
+pub fn decide_change(
+    view: &ControllerView<'_>,
+    change: &CommitMirrorChange,
+) -> Result<Decision<Done>, ApiError> {
+    let mut records = change_records(view, change)?;
     if change.request.is_dry_run {
         records.clear();
     }
-    let results = [first].into_iter().chain(skipped).map(|it| {
-        DeletableTopicResult::default()
-            .with_name(None)
-            .with_error_code(it.code.code())
-            .with_error_message(it.error_message())
-    });
-    let decision = Decision::new(records, DeleteTopicsResponse::default().with_responses(results.collect()));
-    // A new topic must be read-only from its first record on, a truncation needs its leader epoch, and the report of a
-    // topic's last promoted partition also changes the topic's state.
-    if change.topics.is_empty() && !change.request.truncates && change.reports.is_empty() {
-        decision.divisible()
-    } else {
-        decision
-    }
+    let decision = Decision::new(records, Done {});
+    // A truncation needs its leader epoch.
+    Ok(if change.request.truncates { decision } else { decision.divisible() })
 }
 
-fn decide_change(view: &ControllerView<'_>, change: &MirrorChange, skipped: &mut Vec<ApiError>) -> Records {
+/// Applies the source's topics, configs or ACLs. The response has the reason for each skipped topic.
+pub fn decide_sync(
+    view: &ControllerView<'_>,
+    request: &SyncMirror,
+) -> Result<Decision<Vec<String>>, ApiError> {
+    let mut skipped = Vec::new();
+    let records = sync::decide(view, find(view.image, &request.name)?, request, &mut skipped)?;
+    let decision = Decision::new(records, skipped);
+    // A new topic must be read-only from its first record on.
+    Ok(if request.topics.is_empty() { decision.divisible() } else { decision })
+}
+
+/// Stores the reports of leaders.
+pub fn decide_reports(view: &ControllerView<'_>, request: &ReportMirror) -> Result<Decision<Done>, ApiError> {
+    let records = reports::decide(view.image, find(view.image, &request.name)?, &request.reports);
+    // The report of a topic's last promoted partition also changes the topic's state, so the records are atomic.
+    Ok(Decision::new(records, Done {}))
+}
+
+fn find<'a>(image: &'a Image, name: &str) -> Result<&'a Mirror, ApiError> {
+    let unknown = || ApiError::new(ErrorCode::ResourceNotFound, format_args!("There is no mirror '{name}'."));
+    image.mirrors().get(name).map(|it| &**it).ok_or_else(unknown)
+}
+
+fn change_records(view: &ControllerView<'_>, change: &CommitMirrorChange) -> Records {
     let request = &change.request;
-    if change.operation == operation::CREATE_MIRROR {
-        return create(view.image, change);
-    }
-    let unknown =
-        || ApiError::new(ErrorCode::ResourceNotFound, format_args!("There is no mirror '{}'.", request.name));
-    let mirror = view.image.mirrors().get(&request.name).ok_or_else(unknown)?;
-    match change.operation {
-        operation::ALTER_MIRROR => Ok(vec![with_settings(mirror, request)?.into()]),
-        operation::DELETE_MIRROR => delete(view.image, mirror),
-        operation::SYNC_MIRROR => sync::decide(view, mirror, change, skipped),
-        operation::REPORT_MIRROR => Ok(reports::decide(view.image, mirror, &change.reports)),
-        operation::PAUSE_MIRROR => {
+    match (change.action, find(view.image, &request.name)) {
+        (MirrorAction::Create, _) => create(view.image, change),
+        (_, Err(unknown)) => Err(unknown),
+        (MirrorAction::Alter, Ok(mirror)) => Ok(vec![with_settings(mirror, request)?.into()]),
+        (MirrorAction::Delete, Ok(mirror)) => delete(view.image, mirror),
+        (MirrorAction::Pause, Ok(_)) => {
             Ok(set_state(&select(view.image, request)?, MirrorState::Paused).collect())
         }
-        operation::RESUME_MIRROR => resume(view, request),
-        operation::PROMOTE_MIRROR | operation::FAIL_OVER_MIRROR => {
+        (MirrorAction::Resume, Ok(_)) => resume(view, request),
+        (MirrorAction::Promote | MirrorAction::FailOver, Ok(mirror)) => {
             // The source is obsolete, so a topic that is deleted here must not return from it.
             let closed = (request.topics.is_empty() && !mirror.is_closed)
                 .then(|| Mirror { is_closed: true, ..Mirror::clone(mirror) });
             let topics = select(view.image, request)?;
-            if change.operation == operation::PROMOTE_MIRROR {
+            if change.action == MirrorAction::Promote {
                 topics.iter().try_for_each(|(topic, _)| check_complete(view.image, topic))?;
             }
-            let may_lack_schemas = change.operation == operation::FAIL_OVER_MIRROR
+            let may_lack_schemas = change.action == MirrorAction::FailOver
                 && topics.iter().any(|(it, _)| it.name.as_str() == SCHEMAS_TOPIC);
             let reserved = schema_ids::skip_after_failover(view.image).filter(|_| may_lack_schemas);
             Ok(reserved
@@ -97,14 +93,10 @@ fn decide_change(view: &ControllerView<'_>, change: &MirrorChange, skipped: &mut
                 .chain(set_state(&topics, MirrorState::Promoting))
                 .collect())
         }
-        other => Err(ApiError::new(
-            ErrorCode::UnsupportedVersion,
-            format_args!("The mirror operation {other} is unknown."),
-        )),
     }
 }
 
-fn create(image: &Image, change: &MirrorChange) -> Records {
+fn create(image: &Image, change: &CommitMirrorChange) -> Records {
     let name = &change.request.name;
     mirror::validate_name(name).map_err(invalid)?;
     if let Some(node) = image.node_without_private_records() {

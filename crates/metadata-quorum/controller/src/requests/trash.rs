@@ -1,7 +1,6 @@
 //! Restores, purges and expires the contents of the trash.
 //!
-//! A broker authorizes the user and plans. It sends the result in a tagged field of a DeleteTopics request without topics,
-//! which changes nothing at a controller that does not know the field.
+//! A broker authorizes the user and plans. It sends the result as `CommitRestore` or `CommitPurge`.
 //!
 //! Invariant: after a restore, the ISR has only replicas that hold the restored records.
 
@@ -11,15 +10,14 @@ use std::time::Duration;
 use config::{DELETION_PROTECTION, Layers, Overrides};
 use metadata::{ConfigResource, ResourceKind};
 use model::{ErrorCode, LeaderEpoch, NodeId, PartitionIndex, TRASH_RETENTION_KEY, TopicId, is_planted};
-use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashChange, TrashQuery};
-use private_rpc::private_tags;
+use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashQuery};
+use private_rpc::operations::Done;
 use record_schemas::metadata::{
     ConfigRecord, DeletedTopic, MetadataRecord, PartitionChangeRecord, PartitionRecord, PartitionRestore,
     TopicOrigin, TopicRecord, TrashPurge, deleted_state,
 };
 use wire::messages::create_topics_request::CreatableTopic;
-use wire::messages::delete_topics_response::DeletableTopicResult;
-use wire::messages::{CreateTopicsRequest, DeleteTopicsRequest, DeleteTopicsResponse, from_wire_uuid, topic};
+use wire::messages::{CreateTopicsRequest, from_wire_uuid, topic};
 
 use crate::decision::{ApiError, Decision};
 use crate::partition_change::ids;
@@ -39,33 +37,15 @@ const REPLICATION_FACTOR: usize = 3;
 const RETAINING_CONFIGS: [(&str, &str); 3] =
     [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
 
-/// Whether `request` carries a restore or a purge.
-pub fn is_requested(request: &DeleteTopicsRequest) -> bool {
-    request.unknown_tagged_fields.contains_key(&private_tags::TRASH_CHANGE)
+/// Decides a restore.
+pub fn decide_restore(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Decision<Done>, ApiError> {
+    let records = if plan.is_in_place { restore_in_place(view, plan) } else { restore_topic(view, plan) };
+    Ok(Decision::new(records?, Done {}))
 }
 
-/// Decides the restore or the purge. The response has one result.
-pub fn decide(view: &ControllerView<'_>, request: &DeleteTopicsRequest) -> Decision<DeleteTopicsResponse> {
-    let change = request
-        .unknown_tagged_fields
-        .get(&private_tags::TRASH_CHANGE)
-        .and_then(|it| TrashChange::from_bytes(it).ok());
-    let is_purge = change.as_ref().is_some_and(|it| it.purge.is_some());
-    let decided = match change {
-        Some(TrashChange { purge: Some(query), .. }) => Ok(purge(view, &query)),
-        Some(TrashChange { restore: Some(plan), .. }) if plan.is_in_place => restore_in_place(view, &plan),
-        Some(TrashChange { restore: Some(plan), .. }) => restore_topic(view, &plan),
-        _ => Err(ApiError::new(ErrorCode::InvalidRequest, "The request has neither a restore nor a purge.")),
-    };
-    let result = DeletableTopicResult::default().with_name(None).with_error_message(None);
-    let (records, result) = match decided {
-        Ok(records) => (records, result),
-        Err(error) => {
-            (Vec::new(), result.with_error_code(error.code.code()).with_error_message(error.error_message()))
-        }
-    };
-    let decision = Decision::new(records, DeleteTopicsResponse::default().with_responses(vec![result]));
-    if is_purge { decision.divisible() } else { decision }
+/// Decides a purge.
+pub fn decide_purge(view: &ControllerView<'_>, query: &TrashQuery) -> Decision<Done> {
+    Decision::new(purge(view, query), Done {}).divisible()
 }
 
 /// Erases the deleted topics that have expired, and drops what all brokers have applied. The response tells whether more

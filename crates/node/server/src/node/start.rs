@@ -34,7 +34,6 @@ use wire::api::ListenerKind;
 use crate::audit::AuditLog;
 use crate::authorizer;
 use crate::client_metrics::ClientMetricsManager;
-use crate::console_protocol::SenderSecrets;
 use crate::context::{BrokerComponents, ControllerComponents, DiagnosisSources, NodeContext};
 use crate::node::listeners::DynamicListeners;
 use crate::node::security::{DynamicSecurity, TlsClients};
@@ -43,6 +42,7 @@ use crate::node::start::metadata::MetadataLog;
 use crate::node::start::zookeeper::PendingZooKeeper;
 use crate::node::{Node, NodeFailure, NodeOptions, StartError, connection_quotas, setup};
 use crate::quotas::ClientQuotas;
+use crate::sender_secrets::SenderSecrets;
 use crate::server::{BoundListener, SocketServer};
 
 /// The state that the steps of the startup share.

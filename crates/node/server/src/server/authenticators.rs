@@ -12,9 +12,9 @@ use auth::sasl::{Client, ClientCredentials, CredentialStore, SaslStep, Scram, Se
 use config::{ClientAuth, ConsoleConfig, NodeConfig, SaslConfig};
 use locks::Mutex;
 use model::{Mechanism, Timestamp};
+use private_rpc::operations::ListenerAuthentication;
 use tls::PeerCertificates;
 
-use crate::console_protocol::ListenerAuthentication;
 use crate::context::NodeContext;
 use crate::server::SaslSettings;
 use crate::server::sasl::SaslListener;

@@ -39,6 +39,7 @@ use tokio_util::sync::CancellationToken;
 use wire::server::{Body, Request};
 
 use crate::context::NodeContext;
+use crate::dispatch;
 use crate::quotas::QuotaLookup;
 use crate::server::ServerLimits;
 use crate::server::authenticators::Authenticators;
@@ -49,7 +50,6 @@ use crate::server::request_metrics::{RequestMetrics, RequestTiming};
 use crate::server::sasl::{SaslAuthenticator, SaslListener};
 use crate::server::users::SaslIdentity;
 use crate::server::write_timeout::WriteTimeout;
-use crate::{console_protocol, dispatch};
 
 /// Buffered responses are flushed when they reach this size.
 const WRITE_BUFFER_BYTES: usize = 16 << 10;
@@ -365,8 +365,8 @@ impl ClientConnection {
         if self.must_wait_for_stall(&body) {
             Box::pin(self.wait_for_stall(&body)).await?;
         }
-        if let Some(field) = console_protocol::request_field(&body) {
-            return Box::pin(self.handle_console_request(meta, ctx, field)).await;
+        if let Some(incoming) = console::operation_in(&body) {
+            return Box::pin(self.handle_operation(meta, ctx, incoming)).await;
         }
         let quotas = self.shared.context.quotas.applicable(&ctx, &mut self.quota_lookup);
         if self.starts_pipeline(&body) {

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use auth::{Operation, ResourceType};
 use model::{ErrorCode, NodeId};
 use net::Connection;
+use private_rpc::operations::{Done, Impersonate, OperationError};
 use wire::api::ListenerKind;
 use wire::messages::{DescribeAclsRequest, ResponseKind, text};
 
@@ -12,7 +13,6 @@ use super::UserAccess;
 use super::login::Identity;
 use super::policy::LoginPolicy;
 use crate::console_peers::{self, TIMEOUT};
-use crate::console_protocol::{ConsoleRequest, ConsoleResponse};
 
 /// A version of DescribeAcls that every supported release of Kafka has.
 const DESCRIBE_ACLS_VERSION: i16 = 2;
@@ -75,24 +75,27 @@ impl UserAccess {
     ) -> Result<Connection, UserConnectError> {
         let connection = console_peers::open(&self.context, kind, host, port).await;
         let connection = connection.map_err(UserConnectError::Unreachable)?;
-        let request = ConsoleRequest::Impersonate {
+        let request = Impersonate {
             user: user.map(|identity| identity.principal().into()),
-            address: from.to_canonical(),
+            address: from.to_canonical().to_string(),
             sender: Some(self.context.sender_secrets.sender(self.context.node)),
         };
         // The other node may first connect to this one, to confirm the sender.
-        let response = console_peers::send(&self.context, (&connection, kind), &request, 2 * TIMEOUT).await;
-        let reason = match response.map_err(UserConnectError::Unreachable)? {
-            Some(ConsoleResponse::Impersonated) => return Ok(connection),
-            Some(ConsoleResponse::Rejected(reason)) => reason,
-            Some(_) => "its response does not match the request".to_owned(),
-            None if user.is_none() && self.has_no_authorizer(&connection).await? => return Ok(connection),
-            None => {
+        let reply = console_peers::call(&self.context, (&connection, kind), request, 2 * TIMEOUT).await;
+        let reason = match reply.map_err(UserConnectError::Unreachable)?.result {
+            Ok(Done {}) => return Ok(connection),
+            Err(OperationError::Unsupported)
+                if user.is_none() && self.has_no_authorizer(&connection).await? =>
+            {
+                return Ok(connection);
+            }
+            Err(OperationError::Unsupported) => {
                 return Err(UserConnectError::OtherSoftware(format!(
                     "cannot use node {node} in the console: it runs Kafka or an earlier release, which cannot \
                      authorize the console's users; finish the upgrade or migration, or use the kastle commands"
                 )));
             }
+            Err(error) => error,
         };
         Err(UserConnectError::Refused(format!("cannot use node {node} in the console: {reason}")))
     }

@@ -10,12 +10,12 @@ use std::time::Duration;
 use auth::Principal;
 use auth::sasl::{ClientCredentials, Scram};
 use model::{Mechanism, NodeId, Timestamp};
+use private_rpc::operations::{Authenticate, Authenticated, SecretText};
 use tls::PeerCertificates;
 
 use super::UserAccess;
 use super::peers::SettingsVersion;
 use super::policy::KnownListeners;
-use crate::console_protocol::{ConsoleRequest, ConsoleResponse};
 use crate::server::SaslSession;
 
 /// The timeout of a verification on a broker, which may have to fetch the keys of a token's issuer.
@@ -194,18 +194,17 @@ impl UserAccess {
         else {
             return Ok(Identity::local(self.own.verify(mechanism, user, secret).await?, mechanism));
         };
-        let (name, user, secret) = (mechanism.name(), user.to_owned(), secret.to_owned());
+        let (name, user, secret) = (mechanism.name(), user.to_owned(), SecretText(secret.to_owned()));
         let sender = Some(self.context.sender_secrets.sender(self.context.node));
-        let request = ConsoleRequest::Authenticate { mechanism: name.to_owned(), user, secret, sender };
-        match Box::pin(self.query(broker, &request, REMOTE_TIMEOUT)).await {
-            Ok(ConsoleResponse::Authenticated { user, expires_at }) => {
+        let request = Authenticate { mechanism: name.to_owned(), user, secret, sender };
+        match Box::pin(self.query(broker, request, REMOTE_TIMEOUT)).await {
+            Ok(Authenticated { user, expires_at }) => {
                 let proof = match expires_at {
-                    Some(expires_at) => Proof::RemoteToken(Timestamp::new(expires_at)),
-                    None => Proof::RemotePassword(broker.id, SettingsVersion::of(&versioned.image, broker)),
+                    -1 => Proof::RemotePassword(broker.id, SettingsVersion::of(&versioned.image, broker)),
+                    _ => Proof::RemoteToken(Timestamp::new(expires_at)),
                 };
                 Ok(Identity::new(Principal::user(&user), name, proof))
             }
-            Ok(_) => Err(format!("broker {}: its response does not match the request", broker.id)),
             Err(reason) => Err(format!("broker {}: {reason}", broker.id)),
         }
     }

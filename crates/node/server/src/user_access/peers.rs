@@ -6,11 +6,11 @@ use std::time::Duration;
 use config::{Overrides, SaslLogin};
 use metadata::{BrokerRegistration, Endpoint, Image};
 use model::{BrokerEpoch, NodeId};
+use private_rpc::operations::{OperationError, PrivateOperation};
 use wire::api::ListenerKind;
 
 use super::UserAccess;
 use crate::console_peers::{self, MISSING_SETTINGS};
-use crate::console_protocol::{ConsoleRequest, ConsoleResponse};
 use crate::node::listener_configs;
 
 /// Identifies the listener settings of a broker, which change only with a restart or a dynamic config.
@@ -63,21 +63,20 @@ impl UserAccess {
     }
 
     /// Sends one request to a broker on a new connection. A rejection is an error.
-    pub(super) async fn query(
+    pub(super) async fn query<O: PrivateOperation>(
         &self,
         broker: &BrokerRegistration,
-        request: &ConsoleRequest,
+        request: O,
         timeout: Duration,
-    ) -> Result<ConsoleResponse, String> {
+    ) -> Result<O::Response, String> {
         let endpoint = self.endpoint(broker).ok_or(MISSING_SETTINGS)?;
         let connection =
             console_peers::open(&self.context, ListenerKind::Broker, &endpoint.host, endpoint.port).await?;
-        match console_peers::send(&self.context, (&connection, ListenerKind::Broker), request, timeout)
-            .await?
-        {
-            Some(ConsoleResponse::Rejected(reason)) => Err(reason),
-            Some(response) => Ok(response),
-            None => Err("it runs Kafka or an earlier release".to_owned()),
-        }
+        let reply =
+            console_peers::call(&self.context, (&connection, ListenerKind::Broker), request, timeout).await?;
+        reply.result.map_err(|error| match error {
+            OperationError::Unsupported => "it runs Kafka or an earlier release".to_owned(),
+            error => error.to_string(),
+        })
     }
 }

@@ -12,13 +12,13 @@ use config::Protocol;
 use futures_util::future::join_all;
 use metadata::{BrokerRegistration, Image};
 use model::{Mechanism, NodeId};
+use private_rpc::operations::{DescribeListeners, ListenerAuthentication};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::UserAccess;
 use super::peers::SettingsVersion;
 use crate::console_peers::{MISSING_SETTINGS, TIMEOUT};
-use crate::console_protocol::{ConsoleRequest, ConsoleResponse, ListenerAuthentication};
 
 /// The time for which a broker's response is used. The broker may apply a dynamic config after this node has seen it.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
@@ -173,10 +173,7 @@ impl UserAccess {
         if broker.fenced {
             return Err("it is fenced".to_owned());
         }
-        match self.query(broker, &ConsoleRequest::DescribeListeners, TIMEOUT).await? {
-            ConsoleResponse::Listeners(listeners) => Ok(listeners),
-            _ => Err("its response does not match the request".to_owned()),
-        }
+        self.query(broker, DescribeListeners {}, TIMEOUT).await
     }
 
     fn methods(&self, known: &KnownListeners) -> LoginMethods {

@@ -2,7 +2,8 @@
 
 use client::ClusterClient;
 use config::Properties;
-use private_rpc::diagnosis::{MirrorRequest, operation};
+use private_rpc::diagnosis::MirrorRequest;
+use private_rpc::operations::MirrorAction;
 
 use super::{SINGLE, admin_with, entries, eventually, named};
 use crate::security::SECURED;
@@ -42,7 +43,7 @@ async fn create(client: &mut ClusterClient, password: &str) -> Result<(), String
         options: entries(&[("acls", "true"), ("acls.principals", "User:alice->User:ann")]),
         ..named()
     };
-    client::mirrors::call(client, None, (operation::CREATE_MIRROR, &request), "act")
+    client::mirrors::change(client, MirrorAction::Create, &request, "act")
         .await
         .map(drop)
         .map_err(|error| error.to_string())
@@ -111,13 +112,14 @@ fn each_missing_permission_is_named_and_no_secret_is_returned() {
         allow(&mut admin, true, DESCRIBE_CONFIGS).await;
         let hidden = client::mirrors::describe(&mut alice, "").await.expect("a response").remove(0);
         assert!(
-            hidden.partitions.is_empty() && hidden.notes.concat().contains("topics are hidden"),
+            hidden.partitions.is_empty()
+                && hidden.has_hidden_topics
+                && hidden.notes.concat().contains("topics are hidden"),
             "{hidden:?}"
         );
         // The promotion is the last chance to sync this.
         allow(&mut theirs, false, WRITE).await;
-        let promoted =
-            client::mirrors::call(&mut admin, None, (operation::PROMOTE_MIRROR, &named()), "act").await;
+        let promoted = client::mirrors::change(&mut admin, MirrorAction::Promote, &named(), "act").await;
         assert_eq!((promoted.map(|it| it.blockers), acls().await.len()), (Ok(Vec::new()), 5));
         local.stop_all().await;
         source.stop_all().await;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use private_rpc::diagnosis::operation;
+use private_rpc::operations::MirrorAction;
 use tokio::time::sleep;
 
 use super::{
@@ -88,15 +88,15 @@ fn tombstones_that_may_have_expired_unseen_are_reported_and_block_a_promotion() 
     for (retention_ms, is_missed) in [("3600000", false), ("5000", true)] {
         run(async {
             let sites = mirror_compacted(retention_ms).await;
-            change(&sites.local, operation::PAUSE_MIRROR).await;
+            change(&sites.local, MirrorAction::Pause).await;
             delete_key(&sites.source).await;
-            change(&sites.local, operation::RESUME_MIRROR).await;
+            change(&sites.local, MirrorAction::Resume).await;
             assert_eq!(
                 await_partitions(&sites.local, |it| it.end_offset == 12).await.missed_offsets > 0,
                 is_missed
             );
             let blockers =
-                call(&sites.local, operation::PROMOTE_MIRROR, named()).await.expect("a response").blockers;
+                call(&sites.local, MirrorAction::Promote, named()).await.expect("a response").blockers;
             assert_eq!(blockers.concat().contains("has missed offsets"), is_missed, "{blockers:?}");
             sites.stop().await;
         });
@@ -107,7 +107,7 @@ fn tombstones_that_may_have_expired_unseen_are_reported_and_block_a_promotion() 
 fn tombstones_that_expired_before_a_failback_are_reported() {
     run(async {
         let sites = mirror_compacted("5000").await;
-        make_writable(&sites.local, operation::FAIL_OVER_MIRROR).await;
+        make_writable(&sites.local, MirrorAction::FailOver).await;
         delete_key(&sites.local).await;
         let back = Sites { source: sites.local, local: sites.source };
         reverse(&back).await.expect("it is accepted");
@@ -122,7 +122,7 @@ fn a_copy_keeps_the_records_that_follow_the_end_of_its_sources_compaction() {
         let sites = mirror_compacted("5000").await;
         configure(&sites.source.client(1).await, 2, "t", "cleanup.policy", "delete").await;
         delete_key(&sites.source).await;
-        make_writable(&sites.local, operation::PROMOTE_MIRROR).await;
+        make_writable(&sites.local, MirrorAction::Promote).await;
         assert_eq!(verify(&sites.local).await, (12, String::new()));
         sites.stop().await;
     });

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::{LeaderEpoch, Offset, Timestamp};
-use private_rpc::diagnosis::operation;
+use private_rpc::operations::MirrorAction;
 use records::batch::{BatchBuilder, NewRecord};
 use tokio::time::sleep;
 
@@ -49,7 +49,7 @@ fn a_start_time_skips_older_records_unless_the_topic_is_compacted() {
             write_at(&sites.source, TIME, "new").await;
             await_partitions(&sites.local, |it| it.end_offset == 4 && it.missed_offsets == 0).await;
             assert_eq!(verify(&sites.local).await, (expected.split(' ').count() as i64, String::new()));
-            make_writable(&sites.local, operation::PROMOTE_MIRROR).await;
+            make_writable(&sites.local, MirrorAction::Promote).await;
             assert_eq!(values(&sites.local).await, expected);
             sites.stop().await;
         });
@@ -62,7 +62,7 @@ fn a_failback_keeps_the_records_that_the_standby_has_skipped() {
         let sites = Sites::single(&[]).await;
         write(&sites.source, &["a", "b", "c"]).await;
         sites.mirror(&[("from.timestamp", &(TIME + 1).to_string())]).await;
-        make_writable(&sites.local, operation::PROMOTE_MIRROR).await;
+        make_writable(&sites.local, MirrorAction::Promote).await;
         write(&sites.local, &["d"]).await;
         let back = Sites { source: sites.local, local: sites.source };
         reverse(&back).await.expect("it is accepted");
@@ -102,7 +102,7 @@ fn a_new_leader_deletes_nothing_that_the_source_still_has() {
         sleep(Duration::from_secs(60)).await;
         create(&source.client(1).await, "t", 1, 1, &[("retention.ms", "1"), ("segment.ms", "1")]).await;
         write(&source, &["a", "b"]).await;
-        call(&local, operation::CREATE_MIRROR, creation(&source, &[("replication.factor", "3")]))
+        call(&local, MirrorAction::Create, creation(&source, &[("replication.factor", "3")]))
             .await
             .expect("it is accepted");
         for _ in 0..3 {
@@ -133,7 +133,7 @@ fn a_tiered_source_is_copied_from_its_remote_segments() {
         eventually(async || offset_at(&client, "t", EARLIEST_LOCAL).await, |it| *it == 2).await;
         write(&sites.source, &["c"]).await;
         sites.mirror(&[]).await;
-        make_writable(&sites.local, operation::PROMOTE_MIRROR).await;
+        make_writable(&sites.local, MirrorAction::Promote).await;
         assert_eq!(
             (values(&sites.local).await.as_str(), verify(&sites.local).await),
             ("a b c", (3, String::new()))
@@ -158,7 +158,7 @@ fn an_idle_partition_stays_current_and_gets_a_record_at_once_with_or_without_a_f
                 sleep(Duration::from_millis(50)).await;
                 assert_eq!(status(&sites.local).await.partitions[0].end_offset, end, "{slots} sessions");
             }
-            change(&sites.local, operation::PAUSE_MIRROR).await;
+            change(&sites.local, MirrorAction::Pause).await;
             write(&sites.source, &["paused"]).await;
             sleep(Duration::from_secs(5)).await;
             assert_eq!(values(&sites.local).await, "a a a");

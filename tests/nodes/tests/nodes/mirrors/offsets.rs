@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use private_rpc::diagnosis::operation;
+use private_rpc::operations::MirrorAction;
 use tokio::time::sleep;
 
 use super::{SINGLE, Sites, await_partitions, call, change, eventually, make_writable, named, status, write};
@@ -70,7 +70,7 @@ fn a_group_that_has_moved_keeps_its_own_offsets() {
         for id in ["member", "committer"] {
             TestGroup::new(id).commit(&sites.source, "t", &[(0, 3)]).await;
         }
-        let notes = call(&sites.local, operation::PROMOTE_MIRROR, named()).await.expect("a response").notes;
+        let notes = call(&sites.local, MirrorAction::Promote, named()).await.expect("a response").notes;
         assert_eq!(notes.iter().filter(|it| it.contains("keeps its own offsets")).count(), 1, "{notes:?}");
         assert_eq!(
             [member.offsets(&sites.local, "t", &[0]).await, committer.offsets(&sites.local, "t", &[0]).await],
@@ -90,13 +90,12 @@ fn a_promotion_syncs_the_last_commit_and_a_pause_blocks_it() {
         group.commit(&sites.source, "t", &[(0, 1)]).await;
         sites.mirror(&[]).await;
         await_offset(&sites.local, &group, "1").await;
-        change(&sites.local, operation::PAUSE_MIRROR).await;
-        let blockers =
-            call(&sites.local, operation::PROMOTE_MIRROR, named()).await.expect("a response").blockers;
+        change(&sites.local, MirrorAction::Pause).await;
+        let blockers = call(&sites.local, MirrorAction::Promote, named()).await.expect("a response").blockers;
         assert_eq!(blockers, ["topic 't' is paused"]);
         group.commit(&sites.source, "t", &[(0, 2)]).await;
-        change(&sites.local, operation::RESUME_MIRROR).await;
-        make_writable(&sites.local, operation::PROMOTE_MIRROR).await;
+        change(&sites.local, MirrorAction::Resume).await;
+        make_writable(&sites.local, MirrorAction::Promote).await;
         assert_eq!(group.offsets(&sites.local, "t", &[0]).await, "2");
         sites.stop().await;
     });
@@ -136,7 +135,7 @@ fn a_failover_lowers_a_synced_offset_that_is_beyond_the_end() {
         group.offsets(&sites.local, "t", &[0]).await;
         group.send(&sites.local, 4, sync.with_retention_time_ms(i64::MAX), |_| 0).await;
         await_offset(&sites.local, &group, "20").await;
-        make_writable(&sites.local, operation::FAIL_OVER_MIRROR).await;
+        make_writable(&sites.local, MirrorAction::FailOver).await;
         write(&sites.local, &["b", "c"]).await;
         await_offset(&sites.local, &group, "1").await;
         sites.stop().await;

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use disk::MemDisk;
 use model::ErrorCode;
-use private_rpc::diagnosis::{MirrorRequest, operation};
+use private_rpc::diagnosis::MirrorRequest;
+use private_rpc::operations::MirrorAction;
 use tokio::time::sleep;
 
 use super::{
@@ -19,7 +20,7 @@ use crate::support::{Cluster, run, trash};
 use crate::tiered::TIERED;
 
 async fn truncate(cluster: &Cluster) {
-    call(cluster, operation::RESUME_MIRROR, MirrorRequest { truncates: true, ..named() })
+    call(cluster, MirrorAction::Resume, MirrorRequest { truncates: true, ..named() })
         .await
         .expect("it is accepted");
 }
@@ -128,7 +129,7 @@ fn older_records_that_return_at_the_source_block_a_promotion() {
         let expected = ["t-0 lacks the offsets 0 to 0, which the source has; copy the topic again"];
         eventually(async || status(&sites.local).await.notes, |it| *it == expected).await;
         assert_eq!(
-            call(&sites.local, operation::PROMOTE_MIRROR, named()).await.expect("a response").blockers,
+            call(&sites.local, MirrorAction::Promote, named()).await.expect("a response").blockers,
             expected
         );
         sites.stop().await;
@@ -144,12 +145,12 @@ fn a_transaction_whose_marker_is_the_only_missed_offset_is_aborted() {
         producer.send(&sites.source, "t", 0, "aborted").await;
         sites.mirror(&[("own.retention", "true")]).await;
         await_partitions(&sites.local, |it| it.open_transactions == 1).await;
-        change(&sites.local, operation::PAUSE_MIRROR).await;
+        change(&sites.local, MirrorAction::Pause).await;
         producer.end(&sites.source, false).await;
         producer.wait_for_state(&sites.source, "CompleteAbort").await;
         write(&sites.source, &["a"]).await;
         delete_records(&sites.source.client(1).await, "t", 2, 1_000).await;
-        change(&sites.local, operation::RESUME_MIRROR).await;
+        change(&sites.local, MirrorAction::Resume).await;
         await_partitions(&sites.local, |it| it.end_offset == 3).await;
         assert_eq!(values(&sites.local).await, "a");
         sites.stop().await;
@@ -168,8 +169,7 @@ fn a_failback_needs_a_source_that_is_promoted_and_a_promotion_needs_every_topic(
         for cluster in [&sites.local, &sites.source] {
             create(&cluster.client(1).await, "both", 1, 1, &[]).await;
         }
-        let blockers =
-            call(&sites.local, operation::PROMOTE_MIRROR, named()).await.expect("a response").blockers;
+        let blockers = call(&sites.local, MirrorAction::Promote, named()).await.expect("a response").blockers;
         assert!(blockers.iter().any(|it| it.starts_with("topic 'both' has no copy")), "{blockers:?}");
         sites.stop().await;
     });
@@ -186,12 +186,12 @@ fn a_source_that_has_lost_records_fails_the_partition_and_deletes_nothing() {
                 (2, "the source has lost or replaced the offsets 2 to 3")
             );
             assert_eq!(verify(&sites.local).await.0, 2);
-            change(&sites.local, operation::RESUME_MIRROR).await;
+            change(&sites.local, MirrorAction::Resume).await;
             await_partitions(&sites.local, |it| it.diverged_at == 2).await;
             write(&sites.source, &["1", "2", "3"]).await;
             delete_records(&sites.source.client(1).await, "t", -1, 1_000).await;
             sleep(Duration::from_secs(20)).await;
-            make_writable(&sites.local, operation::FAIL_OVER_MIRROR).await;
+            make_writable(&sites.local, MirrorAction::FailOver).await;
             assert_eq!(values(&sites.local).await, "a b c d");
             sites.stop().await;
         });
@@ -208,7 +208,7 @@ fn offsets_of_the_sources_new_records_are_not_applied_to_the_old_ones() {
         restore(&mut sites, backup, &["X"]).await;
         group.commit(&sites.source, "t", &[(0, 3)]).await;
         await_partitions(&sites.local, |it| !it.failure.is_empty()).await;
-        make_writable(&sites.local, operation::FAIL_OVER_MIRROR).await;
+        make_writable(&sites.local, MirrorAction::FailOver).await;
         assert_eq!(group.offsets(&sites.local, "t", &[0]).await, "0");
         sites.stop().await;
     });
@@ -229,7 +229,7 @@ fn a_truncation_moves_the_records_to_the_trash_and_lowers_the_groups_offsets() {
         );
         assert_eq!(trash::describe(&sites.local.client(1).await).await, ["1 truncated 2..4"]);
         assert_eq!(group.offsets(&sites.local, "t", &[0]).await, "2");
-        make_writable(&sites.local, operation::PROMOTE_MIRROR).await;
+        make_writable(&sites.local, MirrorAction::Promote).await;
         delete(&sites.local.client(1).await, "t").await;
         crate::restored_offsets::restore(&sites.local.client(1).await, "t", "t").await;
         eventually(async || group.offsets(&sites.local, "t", &[0]).await, |it| it == "2").await;
@@ -292,7 +292,7 @@ fn an_empty_source_keeps_its_end_offset() {
         delete_records(&sites.source.client(1).await, "t", -1, 1_000).await;
         sites.mirror(&[]).await;
         await_partitions(&sites.local, |it| it.end_offset == 2).await;
-        make_writable(&sites.local, operation::PROMOTE_MIRROR).await;
+        make_writable(&sites.local, MirrorAction::Promote).await;
         let offset = produce(&sites.local.client(1).await, "t", -1, batch(&["c"], None)).await;
         assert!(offset >= Ok(2), "{offset:?}");
         sites.stop().await;
@@ -309,15 +309,15 @@ fn offsets_that_the_source_deletes_first_are_reported_and_leave_no_transaction_o
         producer.send(&sites.source, "t", 0, "aborted").await;
         sites.mirror(&[("own.retention", "true")]).await;
         await_partitions(&sites.local, |it| it.open_transactions == 1).await;
-        change(&sites.local, operation::PAUSE_MIRROR).await;
+        change(&sites.local, MirrorAction::Pause).await;
         producer.end(&sites.source, false).await;
         write(&sites.source, &["missed", "missed", "b"]).await;
         let end = offset_at(&sites.source.client(1).await, "t", -1).await;
         delete_records(&sites.source.client(1).await, "t", end - 1, 1_000).await;
-        change(&sites.local, operation::RESUME_MIRROR).await;
+        change(&sites.local, MirrorAction::Resume).await;
         assert_eq!(await_partitions(&sites.local, |it| it.end_offset == end).await.missed_offsets, end - 3);
         assert_eq!(values(&sites.local).await, "a b", "its own retention keeps the older record");
-        change(&sites.local, operation::RESUME_MIRROR).await;
+        change(&sites.local, MirrorAction::Resume).await;
         assert_eq!(status(&sites.local).await.partitions[0].missed_offsets, 0);
         sites.stop().await;
     });
@@ -370,14 +370,14 @@ fn a_failback_keeps_records_aborted_whose_marker_the_source_lacks() {
         // The copy starts after the transaction's record.
         sites.mirror(&[("from.timestamp", &i64::MAX.to_string())]).await;
         await_partitions(&sites.local, |it| it.end_offset == 2).await;
-        make_writable(&sites.local, operation::FAIL_OVER_MIRROR).await;
+        make_writable(&sites.local, MirrorAction::FailOver).await;
         assert_eq!(open.end(&sites.source, false).await, ErrorCode::None);
         open.wait_for_state(&sites.source, "CompleteAbort").await;
         let back = Sites { source: sites.local, local: sites.source };
         reverse(&back).await.expect("it is accepted");
         assert_eq!(await_partitions(&back.local, |it| !it.needs_comparison).await.diverged_at, 0);
         truncate(&back.local).await;
-        make_writable(&back.local, operation::PROMOTE_MIRROR).await;
+        make_writable(&back.local, MirrorAction::Promote).await;
         assert!(!values(&back.local).await.contains("aborted"));
         back.stop().await;
     });
@@ -389,15 +389,15 @@ fn a_loss_that_is_found_during_a_promotion_blocks_it() {
         run(async {
             let mut sites = Sites::single(&[]).await;
             let backup = mirror_with_backup(&sites).await;
-            change(&sites.local, operation::PAUSE_MIRROR).await;
+            change(&sites.local, MirrorAction::Pause).await;
             if is_deleted {
                 write(&sites.source, &["e", "f"]).await;
                 delete_records(&sites.source.client(1).await, "t", 5, 1_000).await;
             } else {
                 restore(&mut sites, backup, &["X", "Y"]).await;
             }
-            change(&sites.local, operation::RESUME_MIRROR).await;
-            let response = call(&sites.local, operation::PROMOTE_MIRROR, named()).await;
+            change(&sites.local, MirrorAction::Resume).await;
+            let response = call(&sites.local, MirrorAction::Promote, named()).await;
             assert!(!response.expect("a response").blockers.is_empty());
             sites.stop().await;
         });
@@ -409,10 +409,10 @@ fn a_promotion_needs_a_leader_that_has_seen_the_source_recently() {
     run(async {
         let sites = Sites::single(&[]).await;
         sites.mirror(&[]).await;
-        change(&sites.local, operation::PAUSE_MIRROR).await;
+        change(&sites.local, MirrorAction::Pause).await;
         sleep(Duration::from_secs(20)).await;
         sites.source.network.partition("n1", "s1");
-        change(&sites.local, operation::RESUME_MIRROR).await;
+        change(&sites.local, MirrorAction::Resume).await;
         let promote = async || {
             client::mirrors::promote(&mut super::admin(&sites.local), &named())
                 .await
@@ -439,8 +439,8 @@ fn a_failback_replaces_only_the_records_after_the_failover() {
         write(&sites.source, &["a", "b"]).await;
         sites.mirror(&[]).await;
         sites.await_copy().await;
-        make_writable(&sites.local, operation::FAIL_OVER_MIRROR).await;
-        change(&sites.local, operation::DELETE_MIRROR).await;
+        make_writable(&sites.local, MirrorAction::FailOver).await;
+        change(&sites.local, MirrorAction::Delete).await;
         write(&sites.source, &["behind"]).await;
         let mut open = TxnProducer::new("p", TxnProtocol::V2);
         open.init(&sites.source).await;
@@ -465,7 +465,7 @@ fn a_failback_replaces_only_the_records_after_the_failover() {
         truncate(&back.local).await;
         back.await_copy().await;
         assert_eq!(trash::describe(&client).await, ["1 truncated 2..5"]);
-        make_writable(&back.local, operation::PROMOTE_MIRROR).await;
+        make_writable(&back.local, MirrorAction::Promote).await;
         write(&back.local, &["e"]).await;
         assert_eq!(
             [values(&back.local).await, group.offsets(&back.local, "t", &[0]).await],

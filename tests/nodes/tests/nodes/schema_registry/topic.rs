@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use model::{ErrorCode, LeaderEpoch, Offset, Timestamp};
-use private_rpc::diagnosis::{DiagnosisRequest, TrashQuery, operation};
+use private_rpc::diagnosis::TrashQuery;
+use private_rpc::operations::RestoreTopic;
 use records::batch::{BatchBuilder, NewRecord};
 use serde_json::json;
 use wire::messages::create_partitions_request::CreatePartitionsTopic;
@@ -11,7 +12,7 @@ use wire::messages::{
     CreatePartitionsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest, ResponseKind, text, topic,
 };
 
-use super::{ENABLED, assert_error, diagnose, facts, get, register, schema, settle};
+use super::{ENABLED, assert_error, facts, get, register, schema, settle};
 use crate::restored_offsets::{delete, restore};
 use crate::support::groups::TestGroup;
 use crate::support::records::{configure, create, create_on, delete_records, next_leader, produce};
@@ -121,9 +122,8 @@ fn a_deleted_topic_is_not_replaced_while_it_can_be_restored() {
         assert_eq!(crate::security::create(&client, "_schemas").await, ErrorCode::PolicyViolation);
         let query =
             TrashQuery { topic: "_schemas".to_owned(), target: "other".to_owned(), ..TrashQuery::default() };
-        let renamed =
-            DiagnosisRequest { trash: Some(query), ..DiagnosisRequest::new(operation::RESTORE_TOPIC) };
-        assert_eq!(diagnose(&client, renamed).await.error_code, ErrorCode::PolicyViolation.code());
+        let renamed = client.invoke(RestoreTopic { query }).await;
+        assert_eq!(renamed.map_err(|error| error.code()), Err(ErrorCode::PolicyViolation));
         restore(&client, "_schemas", "").await;
         assert_eq!(register(&client, "s", "b").await["id"], 2);
         assert_eq!(get(&client, "/subjects/s/versions").await, json!([1, 2]));

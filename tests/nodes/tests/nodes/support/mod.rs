@@ -20,6 +20,8 @@ use log::dirs::identity::{META_PROPERTIES, MetaProperties};
 use model::{NodeId, Timestamp, Uuid};
 use net::pipe::PipeNetwork;
 use net::{ConnectOptions, Connection, Network, NetworkThreads, Stream, VirtualClock};
+use private_rpc::call::{Outgoing, decode_reply};
+use private_rpc::operations::{OperationResult, PrivateOperation};
 use quorum::Blocking;
 use server::{Node, NodeOptions};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -345,6 +347,12 @@ impl Client {
     /// Wraps an existing connection.
     pub fn new(connection: Connection) -> Self {
         Self { connection }
+    }
+
+    /// Sends a private operation.
+    pub async fn invoke<O: PrivateOperation>(&self, request: O) -> OperationResult<O::Response> {
+        let Outgoing { version, message } = Outgoing::new(request);
+        decode_reply::<O>(&self.send(version, message).await).result
     }
 
     pub async fn send(&self, version: i16, request: impl Into<RequestKind>) -> ResponseKind {

@@ -1,24 +1,13 @@
 //! Lists the trash of a cluster.
 
-use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, TrashEntry, TrashQuery, operation};
-use private_rpc::private_tags;
-use wire::messages::{DescribeClusterRequest, ResponseKind};
+use private_rpc::diagnosis::{TrashEntry, TrashQuery};
+use private_rpc::operations::ListTrash;
 
 use super::Client;
 
 /// Returns the entries of all brokers.
 pub async fn entries(client: &Client) -> Vec<TrashEntry> {
-    let trash = Some(TrashQuery::default());
-    let field =
-        DiagnosisRequest { node_id: -1, trash, ..DiagnosisRequest::new(operation::LIST_TRASH) }.to_bytes();
-    let request =
-        DescribeClusterRequest::default().with_unknown_tagged_field(private_tags::DIAGNOSIS, field.into());
-    let ResponseKind::DescribeCluster(response) = client.send(0, request).await else {
-        panic!("unexpected response type")
-    };
-    let response = DiagnosisResponse::from_bytes(&response.unknown_tagged_fields[&private_tags::DIAGNOSIS])
-        .expect("valid");
-    response.trash.unwrap_or_else(|| panic!("{}", response.error_message)).entries
+    client.invoke(ListTrash { query: TrashQuery::default() }).await.expect("a listing").entries
 }
 
 /// Returns the entries of all brokers, each as `BROKER CAUSE START..END`.

@@ -2,8 +2,7 @@
 
 use auth::{Operation, ResourceType};
 use model::ErrorCode;
-use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, SenderCheck, operation};
-use private_rpc::private_tags;
+use private_rpc::operations::{CheckSender, SecretText};
 use serde_json::{Value, json};
 use wire::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use wire::messages::create_acls_request::AclCreation;
@@ -110,21 +109,12 @@ fn only_a_node_may_impersonate_and_only_once() {
 fn checking_a_secret_needs_cluster_action() {
     run(async {
         let cluster = Cluster::start_configured(1, 1, SECURED).await;
-        let identify = DiagnosisRequest::new(operation::IDENTIFY);
-        let field = DiagnosisRequest { sender_secret: Some(String::new()), ..identify }.to_bytes();
-        let request = DescribeClusterRequest::default()
-            .with_unknown_tagged_field(private_tags::DIAGNOSIS, field.into());
-        for (user, password, expected) in [
-            ("alice", "al1ce", (ErrorCode::ClusterAuthorizationFailed, None)),
-            ("node", "n0de", (ErrorCode::None, Some(SenderCheck { is_own: false }))),
-        ] {
-            let response = client(&cluster, user, password).await.send(0, request.clone()).await;
-            let ResponseKind::DescribeCluster(response) = response else {
-                panic!("unexpected response type")
-            };
-            let field = &response.unknown_tagged_fields[&private_tags::DIAGNOSIS];
-            let response = DiagnosisResponse::from_bytes(field).expect("valid");
-            assert_eq!((ErrorCode::from_code(response.error_code), response.sender), expected);
+        for (user, password, expected) in
+            [("alice", "al1ce", Err(ErrorCode::ClusterAuthorizationFailed)), ("node", "n0de", Ok(false))]
+        {
+            let request = CheckSender { secret: SecretText::default() };
+            let result = client(&cluster, user, password).await.invoke(request).await;
+            assert_eq!(result.map_err(|error| error.code()), expected);
         }
         cluster.stop_all().await;
     });

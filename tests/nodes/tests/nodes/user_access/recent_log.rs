@@ -1,24 +1,16 @@
 //! The recent log of a dedicated controller, which a broker fetches for its client.
 
 use model::ErrorCode;
-use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse, operation};
-use private_rpc::private_tags;
-use wire::messages::{DescribeClusterRequest, ResponseKind};
+use private_rpc::diagnosis::LogQuery;
+use private_rpc::operations::ReadRecentLog;
 
 use super::start_separate;
 use crate::support::{Client, run};
 
 /// Returns the error code, and whether the response has a log.
 async fn read(client: &Client, node_id: i32) -> (ErrorCode, bool) {
-    let field = DiagnosisRequest { node_id, ..DiagnosisRequest::new(operation::RECENT_LOG) }.to_bytes();
-    let request =
-        DescribeClusterRequest::default().with_unknown_tagged_field(private_tags::DIAGNOSIS, field.into());
-    let ResponseKind::DescribeCluster(response) = client.send(0, request).await else {
-        panic!("unexpected response type")
-    };
-    let response = DiagnosisResponse::from_bytes(&response.unknown_tagged_fields[&private_tags::DIAGNOSIS])
-        .expect("valid");
-    (ErrorCode::from_code(response.error_code), response.log.is_some())
+    let result = client.invoke(ReadRecentLog { node_id, query: LogQuery::default() }).await;
+    result.map_or_else(|error| (error.code(), false), |_| (ErrorCode::None, true))
 }
 
 #[test]

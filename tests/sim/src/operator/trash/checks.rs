@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use checker::view::{NodeView, PartitionId, RoleView};
 use model::{LeaderEpoch, NodeId, Offset, PartitionIndex};
-use private_rpc::diagnosis::operation;
+use private_rpc::operations::ListTrash;
 use tokio::time::{Instant, sleep};
 
 use super::TrashCase;
@@ -54,8 +54,7 @@ impl Operator<'_> {
     pub(super) async fn check_listed(&mut self, case: &TrashCase) -> Step {
         let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
-            let listing =
-                self.request_trash(operation::LIST_TRASH, case.query()).await.and_then(|it| it.trash);
+            let listing = self.request_trash(ListTrash { query: case.query() }).await.and_then(Result::ok);
             let entries = listing.map(|listing| listing.entries).unwrap_or_default();
             let result = (0..case.plan.partitions).try_for_each(|index| {
                 let entries = entries.iter().filter(|entry| entry.partition == index);

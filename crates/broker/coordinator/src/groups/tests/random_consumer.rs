@@ -122,7 +122,7 @@ fn run_seed(seed: u64, steps: usize) -> usize {
         owned.extend(group.current(id).owned_partitions());
     }
     let subscribed = group.topics();
-    let all = [("t", 4), ("u", 2)]
+    let all: usize = [("t", 4), ("u", 2)]
         .iter()
         .filter(|(name, _)| subscribed.contains(name))
         .map(|(_, count)| count)

@@ -4,7 +4,8 @@ use metadata::{ConfigResource, ResourceKind, Topic};
 use mirror::MirrorOptions;
 use mirror::topics::{TopicRelation, changed_configs, relation};
 use model::ErrorCode;
-use private_rpc::diagnosis::{MirrorChange, SourceAcl, SourceTopic};
+use private_rpc::diagnosis::{SourceAcl, SourceTopic};
+use private_rpc::operations::SyncMirror;
 use record_schemas::metadata::{ConfigRecord, Mirror, MirrorState, MirroredPartition, MirroredTopic};
 use wire::messages::create_acls_request::AclCreation;
 use wire::messages::create_partitions_request::CreatePartitionsTopic;
@@ -20,14 +21,13 @@ use crate::view::ControllerView;
 pub(super) fn decide(
     view: &ControllerView<'_>,
     mirror: &Mirror,
-    change: &MirrorChange,
-    skipped: &mut Vec<ApiError>,
+    change: &SyncMirror,
+    skipped: &mut Vec<String>,
 ) -> Records {
     let options = MirrorOptions::parse(&mirror.options).map_err(invalid)?;
     let (mut records, mut new, mut rng) = (Vec::new(), Vec::new(), SplitMix64::new(view.seed));
     let mut skip = |name: &str, error: ApiError| {
-        skipped
-            .push(ApiError::new(error.code, format_args!("topic '{name}' is not synced: {}", error.message)));
+        skipped.push(format!("topic '{name}' is not synced: {}", error.message));
     };
     for source in &change.topics {
         let decided = match relation(view.image, mirror, &options, source) {
@@ -44,9 +44,7 @@ pub(super) fn decide(
                     records
                 })
             }
-            TopicRelation::Conflicting(topic) if change.request.takes_over => {
-                take_over(view, mirror, source, topic)
-            }
+            TopicRelation::Conflicting(topic) if change.takes_over => take_over(view, mirror, source, topic),
             TopicRelation::Conflicting(_) | TopicRelation::Ignored | TopicRelation::Recreated => continue,
         };
         match decided {
@@ -67,12 +65,13 @@ pub(super) fn decide(
             code => skip(&source.name, ApiError::new(code, result.error_message.unwrap_or_default())),
         }
     }
-    if change.has_acls && options.syncs_acls && !mirror.is_closed {
+    if let Some(acls) = &change.acls
+        && options.syncs_acls
+        && !mirror.is_closed
+    {
         // One invalid denial fails all, because the others might then allow too much.
-        let wanted = change
-            .acls
-            .iter()
-            .map(|acl| check_acl(view, acl).map(|()| mirror::acls::record(&mirror.name, acl)));
+        let wanted =
+            acls.iter().map(|acl| check_acl(view, acl).map(|()| mirror::acls::record(&mirror.name, acl)));
         records.extend(mirror::acls::changes(view.image, &mirror.name, wanted.collect::<Result<_, _>>()?));
     }
     Ok(records)

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use model::{ErrorCode, PartitionIndex};
-use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashChange, TrashQuery};
-use private_rpc::private_tags;
+use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashQuery};
 use record_schemas::metadata::deleted_state::{ERASED, RESTORABLE, RESTORED};
 use wire::messages::{DeleteTopicsRequest, topic};
 
-use super::{decide, expire};
+use super::{decide_purge, decide_restore, expire};
 use crate::requests::delete_topics;
 use crate::testing::{TestCluster, assert_lines, cluster, epochs, ids, topic_id};
 
@@ -27,18 +26,9 @@ fn delete(cluster: &mut TestCluster) -> ErrorCode {
     ErrorCode::from_code(cluster.apply(decision).1.responses[0].error_code)
 }
 
-/// Returns the records without those of the deleted topics, or the error.
-fn change(cluster: &mut TestCluster, change: &TrashChange) -> String {
-    let request = DeleteTopicsRequest::default()
-        .with_unknown_tagged_field(private_tags::TRASH_CHANGE, change.to_bytes().into());
-    let decision = decide(&cluster.view(), &request);
-    let (records, response) = cluster.apply(decision);
-    match ErrorCode::from_code(response.responses[0].error_code) {
-        ErrorCode::None => {
-            records.lines().filter(|it| !it.starts_with("NoOp")).collect::<Vec<_>>().join("\n")
-        }
-        code => code.to_string(),
-    }
+fn purge_selected(cluster: &mut TestCluster, query: &TrashQuery) {
+    let decision = decide_purge(&cluster.view(), query);
+    cluster.apply(decision);
 }
 
 /// Plans to restore `t` as `target`, with the given holders for each partition.
@@ -59,8 +49,18 @@ fn plan(target: &str, holders: &[&str]) -> RestorePlan {
     }
 }
 
+/// Returns the records without those of the deleted topics, or the error.
 fn restore(cluster: &mut TestCluster, plan: RestorePlan) -> String {
-    change(cluster, &TrashChange { restore: Some(plan), purge: None })
+    match decide_restore(&cluster.view(), &plan) {
+        Ok(decision) => cluster
+            .apply(decision)
+            .0
+            .lines()
+            .filter(|it| !it.starts_with("NoOp"))
+            .collect::<Vec<_>>()
+            .join("\n"),
+        Err(error) => error.code.to_string(),
+    }
 }
 
 fn state(cluster: &TestCluster) -> Option<i8> {
@@ -137,7 +137,7 @@ fn an_expired_or_purged_topic_is_remembered_while_a_broker_is_fenced() {
         expire_after(&mut cluster, 23);
         assert_eq!(state(&cluster), Some(RESTORABLE));
         if is_purged {
-            change(&mut cluster, &TrashChange { restore: None, purge: Some(TrashQuery::default()) });
+            purge_selected(&mut cluster, &TrashQuery::default());
         } else {
             expire_after(&mut cluster, 1);
         }
@@ -158,7 +158,7 @@ fn a_protected_topic_is_not_deleted() {
 fn a_purge_of_a_name_does_not_apply_to_a_topic_that_is_restored_under_it_later() {
     let purge = |cluster: &mut TestCluster| {
         let query = TrashQuery { topic: "u".to_owned(), ..TrashQuery::default() };
-        change(cluster, &TrashChange { restore: None, purge: Some(query) });
+        purge_selected(cluster, &query);
         cluster.now = cluster.now.after(Duration::from_secs(1));
     };
     let is_purged = |cluster: &TestCluster| {

@@ -266,7 +266,7 @@ impl NodeStartup {
         let options = RegistryOptions {
             config: self.config.clone(),
             cluster: self.identity.cluster.clone(),
-            release: crate::handlers::diagnosis::release(),
+            release: crate::handlers::operations::release(),
             published: published.clone(),
             controllers: links.clone(),
             data: data.clone(),

@@ -1,4 +1,4 @@
-//! Sends Kastle's diagnostic requests, and finds a bootstrap server that responds.
+//! Sends Kastle's private operations, and finds a bootstrap server that responds.
 //!
 //! The commands that use them run while nodes are down or frozen, so each wait has a short timeout.
 
@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use model::ErrorCode;
-use private_rpc::diagnosis::{DiagnosisRequest, DiagnosisResponse};
-use private_rpc::private_tags;
-use wire::messages::{ApiVersionsResponse, DescribeClusterRequest};
+use private_rpc::call::{Outgoing, decode_reply};
+use private_rpc::operations::{OperationError, OperationReply, PrivateOperation, Site};
+use wire::messages::ApiVersionsResponse;
 
 use super::{ClusterClient, Destination, api_versions_request};
 use crate::address::{Address, format_address};
@@ -17,25 +16,6 @@ use crate::error::{Error, Resource, Result};
 
 /// The time for which a bootstrap server is preferred over the next one.
 const HEAD_START: Duration = Duration::from_millis(500);
-
-/// A node's response to a diagnostic request.
-pub struct DiagnosisReply {
-    /// The id of the node's cluster.
-    pub cluster_id: String,
-    /// `None` if the node is Kafka or an earlier release.
-    pub response: Option<DiagnosisResponse>,
-}
-
-impl DiagnosisReply {
-    /// Fails if the node returned an error. The response of a node that lacks the operation has no result.
-    pub(crate) fn supported(self, resource: Resource, action: &str) -> Result<DiagnosisResponse> {
-        let response = self.response.unwrap_or_default();
-        if response.error_code != ErrorCode::UnsupportedVersion.code() {
-            resource.check(action, response.error_code, Some(&response.error_message))?;
-        }
-        Ok(response)
-    }
-}
 
 impl ClusterClient {
     /// Returns the first bootstrap server that responds, and prefers it from now on.
@@ -80,37 +60,36 @@ impl ClusterClient {
         Ok(response)
     }
 
-    /// Sends a diagnostic request that takes long or changes something. It is not sent to a second node, because the
+    /// Sends an operation that takes long or changes something. It is not sent to a second node, because the
     /// first one may have executed it.
-    pub(crate) async fn diagnose_once(
+    pub(crate) async fn invoke_once<O: PrivateOperation>(
         &mut self,
-        request: &DiagnosisRequest,
+        request: O,
         timeout: Duration,
-    ) -> Result<DiagnosisReply> {
+    ) -> Result<OperationReply<O::Response>> {
         self.await_startup().await?;
         let address = self.connect_to_first(Destination::Any).await.map_err(|error| self.failure(error))?;
         let mut node = self.for_node(address.clone()).with_request_timeout(timeout);
         node.connections.extend(self.connections.remove_entry(&address));
-        let reply = node.diagnose(request).await;
+        let reply = node.invoke(request).await;
         self.connections.append(&mut node.connections);
         reply
     }
 
-    /// Sends a diagnostic request. The caller checks the error code of the response.
-    pub async fn diagnose(&mut self, request: &DiagnosisRequest) -> Result<DiagnosisReply> {
-        let request = DescribeClusterRequest::default()
-            .with_unknown_tagged_field(private_tags::DIAGNOSIS, request.to_bytes().into());
-        let response = self.call(Destination::Any, request).await?;
-        let decoded = response
-            .unknown_tagged_fields
-            .get(&private_tags::DIAGNOSIS)
-            .map(|bytes| DiagnosisResponse::from_bytes(bytes));
-        let decoded = decoded.transpose().map_err(|error| {
-            Error::Rejected(format!(
-                "cannot read the node's diagnostics: {error}; use tools of the node's release"
-            ))
-        })?;
-        Ok(DiagnosisReply { cluster_id: response.cluster_id.to_string(), response: decoded })
+    /// Sends a private operation to any node, or to the controller if that handles it. The caller checks its result.
+    pub async fn invoke<O: PrivateOperation>(&mut self, request: O) -> Result<OperationReply<O::Response>> {
+        let to = match O::KIND.site() {
+            Site::Controller => Box::pin(self.controller()).await?,
+            Site::Node | Site::Broker | Site::Connection => Destination::Any,
+        };
+        let request = Outgoing::new(request).with_forwarding_timeout_ms(self.operation_timeout_ms());
+        let reply = decode_reply::<O>(&self.send(to, request.message).await?);
+        if let Err(OperationError::Malformed(cause)) = &reply.result {
+            return Err(Error::Rejected(format!(
+                "cannot read the node's diagnostics: {cause}; use tools of the node's release"
+            )));
+        }
+        Ok(reply)
     }
 }
 

@@ -8,11 +8,13 @@ use std::time::Duration;
 
 use model::ErrorCode;
 use net::{ConnectOptions, Connection};
-use private_rpc::diagnosis::{AdvertisedEndpoint, DiagnosisRequest, ProbeResult, operation};
-use private_rpc::private_tags;
-use wire::messages::{ApiKey, ApiVersionsRequest, DescribeClusterRequest, ResponseKind};
+use private_rpc::call::Outgoing;
+use private_rpc::diagnosis::{AdvertisedEndpoint, ProbeResult};
+use private_rpc::operations::{DescribeNode, Identify, OperationResult, ProbeAddress};
+use wire::api::ListenerKind;
+use wire::messages::{ApiKey, ApiVersionsRequest, ResponseKind};
 
-use super::{Rejection, facts};
+use super::{NodeCall, NodeHandler, facts};
 use crate::context::NodeContext;
 
 /// The upper bound of a probe's timeout, below the request timeout of clients.
@@ -21,28 +23,29 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(25);
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 /// Kafka's id of the security protocol PLAINTEXT.
 const PLAINTEXT: i16 = 0;
-/// The endpoint types of DescribeCluster.
-const BROKERS: i8 = 1;
-const CONTROLLERS: i8 = 2;
 
-pub(super) async fn run(context: &NodeContext, request: &DiagnosisRequest) -> Result<ProbeResult, Rejection> {
-    let endpoints = facts::endpoints(context, &context.published.get().image);
-    let endpoint =
-        endpoints.iter().find(|it| it.node_id == request.node_id && it.listener == request.listener);
-    let endpoint = endpoint
-        .ok_or_else(|| (ErrorCode::InvalidRequest, "no node is registered with this listener".to_owned()))?;
-    let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0)).min(TIMEOUT_MAX);
-    let outcome = tokio::time::timeout(timeout, connect(context, endpoint)).await;
-    let outcome = outcome.unwrap_or_else(|_| Err(format!("no response within {} ms", timeout.as_millis())));
-    Ok(outcome.unwrap_or_else(|error| ProbeResult { error, ..ProbeResult::default() }))
+impl NodeHandler for ProbeAddress {
+    async fn handle(self, call: NodeCall) -> OperationResult<ProbeResult> {
+        let context = &call.context;
+        let endpoints = facts::endpoints(context, &context.published.get().image);
+        let endpoint = endpoints.iter().find(|it| it.node_id == self.node_id && it.listener == self.listener);
+        let endpoint = endpoint.ok_or_else(|| {
+            (ErrorCode::InvalidRequest, "no node is registered with this listener".to_owned())
+        })?;
+        let timeout = Duration::from_millis(u64::try_from(self.timeout_ms).unwrap_or(0)).min(TIMEOUT_MAX);
+        let outcome = tokio::time::timeout(timeout, connect(context, endpoint)).await;
+        let outcome =
+            outcome.unwrap_or_else(|_| Err(format!("no response within {} ms", timeout.as_millis())));
+        Ok(outcome.unwrap_or_else(|error| ProbeResult { error, ..ProbeResult::default() }))
+    }
 }
 
 async fn connect(context: &NodeContext, endpoint: &AdvertisedEndpoint) -> Result<ProbeResult, String> {
     let sources = &context.diagnosis;
-    let (network, operation) = match (endpoint.is_internal, endpoint.is_controller) {
-        (true, true) => (&sources.to_controllers, operation::FACTS),
-        (true, false) => (&sources.to_brokers, operation::FACTS),
-        (false, _) => (&sources.network, operation::IDENTIFY),
+    let (network, request) = match (endpoint.is_internal, endpoint.is_controller) {
+        (true, true) => (&sources.to_controllers, Outgoing::new(DescribeNode {})),
+        (true, false) => (&sources.to_brokers, Outgoing::new(DescribeNode {})),
+        (false, _) => (&sources.network, Outgoing::new(Identify {})),
     };
     let options = ConnectOptions {
         client_id: format!("kastle-{}", context.node),
@@ -55,14 +58,14 @@ async fn connect(context: &NodeContext, endpoint: &AdvertisedEndpoint) -> Result
     if !endpoint.is_internal && endpoint.security_protocol != PLAINTEXT {
         return Ok(ProbeResult::default());
     }
-    identify(&connection, endpoint, operation).await
+    identify(&connection, endpoint, request).await
 }
 
 /// Requests the identity of the other node. Kafka's controllers support that only from DescribeCluster version 1 on.
 async fn identify(
     connection: &Connection,
     endpoint: &AdvertisedEndpoint,
-    operation: i8,
+    request: Outgoing,
 ) -> Result<ProbeResult, String> {
     let not_kafka = || "the server does not use the Kafka protocol".to_owned();
     let versions = connection.send(0, ApiVersionsRequest::default(), 2 * TIMEOUT_MAX).await;
@@ -71,23 +74,11 @@ async fn identify(
     };
     let api = versions.api_keys.iter().find(|api| api.api_key == ApiKey::DescribeCluster as i16);
     let Some(version) = api.map(|api| api.max_version.min(1)) else { return Ok(ProbeResult::default()) };
-    let request = DescribeClusterRequest::default()
-        .with_endpoint_type(if endpoint.is_controller && version > 0 { CONTROLLERS } else { BROKERS })
-        .with_unknown_tagged_field(
-            private_tags::DIAGNOSIS,
-            DiagnosisRequest::new(operation).to_bytes().into(),
-        );
-    let response = connection.send(version, request, 2 * TIMEOUT_MAX).await;
+    let listener =
+        if endpoint.is_controller && version > 0 { ListenerKind::Controller } else { ListenerKind::Broker };
+    let response = connection.send(version, request.for_listener(listener).message, 2 * TIMEOUT_MAX).await;
     let ResponseKind::DescribeCluster(response) = response.map_err(|error| error.to_string())? else {
         return Err(not_kafka());
     };
-    Ok(ProbeResult {
-        error: String::new(),
-        cluster_id: response.cluster_id.to_string(),
-        response: response
-            .unknown_tagged_fields
-            .get(&private_tags::DIAGNOSIS)
-            .map(|bytes| bytes.to_vec())
-            .unwrap_or_default(),
-    })
+    Ok(ProbeResult::relaying(&response))
 }

@@ -12,16 +12,24 @@ use model::{NodeId, PartitionIndex};
 use private_rpc::diagnosis::{
     BrokerSummary, ClusterSummary, DegradedPartition, DegradedTopic, RunningReassignment,
 };
+use private_rpc::operations::{OperationResult, SummarizeCluster};
 use quorum::migration::KASTLE_BROKER_FEATURE;
 
+use super::{NodeCall, NodeHandler};
 use crate::context::NodeContext;
 
 /// The number of reassignments that are listed. The others are only counted.
 const REASSIGNMENTS_MAX: usize = 100;
 const MIN_ISR: &str = "min.insync.replicas";
 
+impl NodeHandler for SummarizeCluster {
+    async fn handle(self, call: NodeCall) -> OperationResult<ClusterSummary> {
+        call.blocking(|context, ctx| Ok(collect(context, ctx))).await
+    }
+}
+
 /// Collects the summary. Takes milliseconds in a large cluster.
-pub(super) fn collect(context: &NodeContext, ctx: &RequestContext) -> ClusterSummary {
+fn collect(context: &NodeContext, ctx: &RequestContext) -> ClusterSummary {
     let versioned = context.published.get();
     let (image, zookeeper) = (&versioned.image, versioned.zookeeper.as_ref());
     let may_describe_cluster = ctx.authorize_silently(Operation::Describe, Resource::CLUSTER);

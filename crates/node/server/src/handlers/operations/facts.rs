@@ -5,12 +5,18 @@ use std::sync::OnceLock;
 use auth::{Operation, RequestContext, Resource};
 use config::Layers;
 use metadata::{ConfigResource, Endpoint, Image};
-use model::NodeId;
+use model::{ErrorCode, NodeId};
 use private_rpc::diagnosis::{
-    AdvertisedEndpoint, ConsoleFacts, DirectorySpace, ListenerCertificate, NodeFacts, QuorumFacts,
+    AdvertisedEndpoint, ConsoleFacts, DirectorySpace, ListenerCertificate, LoadReport, NodeFacts,
+    QuorumFacts, RestartCheck,
+};
+use private_rpc::operations::{
+    CheckRestart, DescribeNode, Done, Identify, OperationError, OperationResult, ReportLoad,
 };
 
+use super::{BrokerCall, BrokerHandler, NodeCall, NodeHandler, mirrors, registry};
 use crate::context::NodeContext;
+use crate::restart_risk;
 
 /// Parts of the startup warnings that point to a mistake. The others are about keys that a node may ignore.
 const MISTAKES: [&str; 3] = [": unknown key", ": the quotes are part of the value", ": a placeholder in "];
@@ -29,8 +35,39 @@ pub fn release() -> &'static str {
     RELEASE.get().copied().unwrap_or(env!("CARGO_PKG_VERSION"))
 }
 
+impl NodeHandler for Identify {
+    async fn handle(self, _: NodeCall) -> OperationResult<Done> {
+        Ok(Done {})
+    }
+}
+
+impl NodeHandler for DescribeNode {
+    async fn handle(self, call: NodeCall) -> OperationResult<NodeFacts> {
+        let registry = Box::pin(registry::facts(&call.context, &call.ctx)).await;
+        let mirror_problems = mirrors::problems(&call.context, &call.ctx);
+        call.blocking(|context, ctx| Ok(NodeFacts { registry, mirror_problems, ..collect(context, ctx) }))
+            .await
+    }
+}
+
+impl NodeHandler for CheckRestart {
+    async fn handle(self, call: NodeCall) -> OperationResult<RestartCheck> {
+        let is_visible = |name: &str| call.ctx.authorize_silently(Operation::Describe, Resource::topic(name));
+        let risk = Box::pin(restart_risk::check(&call.context, is_visible)).await;
+        Ok(RestartCheck { risk: risk.unwrap_or_default() })
+    }
+}
+
+impl BrokerHandler for ReportLoad {
+    async fn handle(self, call: BrokerCall<'_>) -> OperationResult<LoadReport> {
+        let data = call.broker.data.clone();
+        let report = call.context.blocking.run(move || data.load_report()).await;
+        report.map_err(|error| OperationError::Failed(ErrorCode::KafkaStorageError, error))
+    }
+}
+
 /// Collects the facts. Blocks on the file system.
-pub(super) fn collect(context: &NodeContext, ctx: &RequestContext) -> NodeFacts {
+fn collect(context: &NodeContext, ctx: &RequestContext) -> NodeFacts {
     let (versioned, config) = (context.published.get(), &context.config);
     let number = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
     let listeners = context.diagnosis.listeners.get().map(|inspect| inspect()).unwrap_or_default();

@@ -12,7 +12,9 @@ use model::{Offset, TrashCause};
 use private_rpc::diagnosis::{
     OpenTransaction, RecordFacts, ReplicaFault, RetainedLog, TrashEntry, fault_kind,
 };
+use private_rpc::operations::{Done, OperationResult, ValidateRecords};
 
+use super::{NodeCall, NodeHandler};
 use crate::context::NodeContext;
 
 /// The number of entries of each kind. A failed disk or an outage affects every partition.
@@ -22,11 +24,13 @@ const ERROR_CHARS_MAX: usize = 500;
 /// The longest validation, which occupies a blocking thread.
 const VALIDATION_MAX: Duration = Duration::from_secs(15);
 
-/// Validates the broker's records for up to `timeout_ms`.
-pub(super) async fn validate(context: &NodeContext, timeout_ms: i32) {
-    let limit = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0)).min(VALIDATION_MAX);
-    if let Some(broker) = &context.broker {
-        broker.data.validate_records(limit).await;
+impl NodeHandler for ValidateRecords {
+    async fn handle(self, call: NodeCall) -> OperationResult<Done> {
+        let limit = Duration::from_millis(u64::try_from(self.timeout_ms).unwrap_or(0)).min(VALIDATION_MAX);
+        if let Some(broker) = &call.context.broker {
+            broker.data.validate_records(limit).await;
+        }
+        Ok(Done {})
     }
 }
 

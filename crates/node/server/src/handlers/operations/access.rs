@@ -1,29 +1,32 @@
-//! Serves the changes in this node's audit log, and the settings of its authorizer.
-
-use std::sync::Arc;
+//! Serves the changes in this node's audit log, the settings of its authorizer, and the check of its secret.
 
 use auth::{Operation, RequestContext, Resource};
-use private_rpc::diagnosis::{AuditEntry, AuditPage, AuditQuery, AuthorizerFacts};
+use private_rpc::diagnosis::{AuditEntry, AuditPage, AuthorizerFacts};
+use private_rpc::operations::{CheckSender, DescribeAuthorizer, OperationResult, SearchAuditLog};
 
-use crate::context::NodeContext;
+use super::{NodeCall, NodeHandler};
 
-/// Searches the audit log for the changes of resources that the principal may describe.
-pub(super) async fn read_audit(
-    context: &Arc<NodeContext>,
-    ctx: RequestContext,
-    query: AuditQuery,
-) -> AuditPage {
-    context.audit.search(&context.blocking, query, move |entry| is_visible(&ctx, entry)).await
+impl NodeHandler for SearchAuditLog {
+    async fn handle(self, NodeCall { context, ctx }: NodeCall) -> OperationResult<AuditPage> {
+        Ok(context.audit.search(&context.blocking, self.query, move |entry| is_visible(&ctx, entry)).await)
+    }
 }
 
-pub(super) fn authorizer(context: &NodeContext) -> AuthorizerFacts {
-    context.config.security.authorizer.as_ref().map_or_else(AuthorizerFacts::default, |config| {
-        AuthorizerFacts {
+impl NodeHandler for DescribeAuthorizer {
+    async fn handle(self, call: NodeCall) -> OperationResult<AuthorizerFacts> {
+        let config = call.context.config.security.authorizer.as_ref();
+        Ok(config.map_or_else(AuthorizerFacts::default, |config| AuthorizerFacts {
             is_enabled: true,
             is_open_by_default: config.is_open_by_default,
             super_users: config.super_users.clone(),
-        }
-    })
+        }))
+    }
+}
+
+impl NodeHandler for CheckSender {
+    async fn handle(self, call: NodeCall) -> OperationResult<bool> {
+        Ok(call.context.sender_secrets.is_own(&self.secret))
+    }
 }
 
 /// Applies the rules of the metadata log: a topic or group needs Describe, and its configs need DescribeConfigs.

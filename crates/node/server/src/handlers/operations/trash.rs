@@ -6,98 +6,102 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::{Operation, RequestContext, Resource};
+use cluster_link::call_node;
 use config::Layers;
 use futures_util::future::join_all;
 use metadata::Image;
 use model::{ErrorCode, NodeId, TRASH_RETENTION_KEY, TopicName};
-use private_rpc::diagnosis::{
-    DiagnosisRequest, DiagnosisResponse, RestorableTopic, RestorePlan, TrashChange, TrashEntry, TrashListing,
-    TrashQuery, operation,
+use private_rpc::diagnosis::{RestorableTopic, RestorePlan, TrashEntry, TrashListing, TrashQuery};
+use private_rpc::operations::{
+    AnyRequest, CommitPurge, CommitRestore, ListLocalTrash, ListTrash, OperationError, OperationResult,
+    PrivateOperation, PurgeTrash, Rejection, RestoreRecords, RestoreTopic,
 };
-use private_rpc::private_tags;
 use quorum::migration::KASTLE_BROKER_FEATURE;
 use tokio::time::{Instant, timeout};
-use wire::messages::{DeleteTopicsRequest, DescribeClusterRequest, ResponseKind};
+use wire::api::ListenerKind;
 
-use super::Rejection;
+use super::{BrokerCall, BrokerHandler};
 use crate::audit::PendingChange;
 use crate::context::{BrokerComponents, NodeContext};
 
 /// The time for a broker's listing, which waits until the logs of a deleted topic are renamed.
 const LIST_TIMEOUT: Duration = Duration::from_secs(20);
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(20);
-const CONTROLLER_BACKOFF: Duration = Duration::from_millis(200);
 /// The time for which this broker waits to learn of a deletion, or of its own change.
 const METADATA_WAIT: Duration = Duration::from_secs(2);
 /// The time for which a purge waits until the running brokers have erased their entries, and its poll interval.
 const PURGE_WAIT: Duration = Duration::from_secs(10);
 const PURGE_POLL: Duration = Duration::from_millis(200);
-const DELETE_TOPICS_VERSION: i16 = 6;
-const DESCRIBE_CLUSTER_VERSION: i16 = 0;
 
-/// Handles one of the trash operations.
-pub(super) async fn handle(
-    context: &Arc<NodeContext>,
-    ctx: &RequestContext,
-    request: DiagnosisRequest,
-    response: &mut DiagnosisResponse,
-) -> Result<(), Rejection> {
-    let not_broker =
-        || (ErrorCode::UnsupportedVersion, "A controller has no trash. Connect to a broker.".to_owned());
-    let (broker, query) =
-        (context.broker.as_ref().ok_or_else(not_broker)?, request.trash.unwrap_or_default());
-    let cluster = Cluster { context, broker };
-    match request.operation {
-        operation::LIST_LOCAL_TRASH => {
-            super::require(ctx, Operation::ClusterAction)?;
-            let entries =
-                cluster.list_local(query).await.ok_or_else(|| (ErrorCode::RequestTimedOut, String::new()))?;
-            response.trash = Some(TrashListing { entries, ..TrashListing::default() });
-        }
-        operation::LIST_TRASH => response.trash = Some(visible(ctx, cluster.list(&query).await)),
-        operation::PURGE_TRASH => {
-            let (resource, detail) = match &*query.topic {
-                "" => ("Cluster:kafka-cluster".to_owned(), String::new()),
-                name => (format!("Topic:{name}"), describe_id(&query)),
-            };
-            let audited = (!query.is_dry_run).then(|| {
-                PendingChange::named(
-                    (&context.audit, &context.published),
-                    ctx,
-                    "PurgeTrash",
-                    resource,
-                    detail,
-                )
-            });
-            let purged = cluster.purge(ctx, query).await;
-            audited.into_iter().for_each(|it| it.finish(purged.as_ref().err().map(|(code, _)| *code)));
-            response.trash = Some(visible(ctx, purged?));
-        }
-        restore => {
-            let planned = cluster.plan(ctx, restore == operation::RESTORE_TOPIC, &query).await;
-            let detail = planned.as_ref().map(describe_plan).unwrap_or_default();
-            let resource = format!("Topic:{}", query.topic);
-            let audited = (!query.is_dry_run).then(|| {
-                PendingChange::named(
-                    (&context.audit, &context.published),
-                    ctx,
-                    "RestoreTrash",
-                    resource,
-                    detail,
-                )
-            });
-            let restored = match planned {
-                Ok(plan) if !query.is_dry_run => cluster
-                    .change(TrashChange { restore: Some(plan.clone()), purge: None })
-                    .await
-                    .map(|()| plan),
-                planned => planned,
-            };
-            audited.into_iter().for_each(|it| it.finish(restored.as_ref().err().map(|(code, _)| *code)));
-            response.restore = Some(restored?);
+impl BrokerHandler for ListTrash {
+    async fn handle(self, call: BrokerCall<'_>) -> OperationResult<TrashListing> {
+        Ok(visible(call.ctx, Cluster::of(call).list(&self.query).await))
+    }
+}
+
+impl BrokerHandler for ListLocalTrash {
+    async fn handle(self, call: BrokerCall<'_>) -> OperationResult<Vec<TrashEntry>> {
+        let entries = Cluster::of(call).list_local(self.query).await;
+        entries.ok_or(OperationError::Failed(ErrorCode::RequestTimedOut, String::new()))
+    }
+}
+
+impl BrokerHandler for RestoreTopic {
+    async fn handle(self, call: BrokerCall<'_>) -> OperationResult<RestorePlan> {
+        Cluster::of(call).restore(call.ctx, true, &self.query).await
+    }
+}
+
+impl BrokerHandler for RestoreRecords {
+    async fn handle(self, call: BrokerCall<'_>) -> OperationResult<RestorePlan> {
+        Cluster::of(call).restore(call.ctx, false, &self.query).await
+    }
+}
+
+impl BrokerHandler for PurgeTrash {
+    async fn handle(self, call: BrokerCall<'_>) -> OperationResult<TrashListing> {
+        let audited = AuditedRequest::purge(&self.query).map(|it| it.begin(call.context, call.ctx));
+        let purged = Cluster::of(call).purge(self.query).await;
+        audited.into_iter().for_each(|it| it.finish(purged.as_ref().err().map(|(code, _)| *code)));
+        Ok(visible(call.ctx, purged?))
+    }
+}
+
+/// The audit entry of a restore or a purge, which is also written for a denied one. A dry run has none.
+pub(super) struct AuditedRequest {
+    operation: &'static str,
+    resource: String,
+    detail: String,
+}
+
+impl AuditedRequest {
+    pub(super) fn of(request: &AnyRequest) -> Option<Self> {
+        match request {
+            AnyRequest::RestoreTopic(RestoreTopic { query })
+            | AnyRequest::RestoreRecords(RestoreRecords { query }) => Self::restore(query, None),
+            AnyRequest::PurgeTrash(PurgeTrash { query }) => Self::purge(query),
+            _ => None,
         }
     }
-    Ok(())
+
+    pub(super) fn begin(self, context: &NodeContext, ctx: &RequestContext) -> PendingChange {
+        let Self { operation, resource, detail } = self;
+        PendingChange::named((&context.audit, &context.published), ctx, operation, resource, detail)
+    }
+
+    fn restore(query: &TrashQuery, plan: Option<&RestorePlan>) -> Option<Self> {
+        let (resource, detail) =
+            (format!("Topic:{}", query.topic), plan.map(describe_plan).unwrap_or_default());
+        (!query.is_dry_run).then_some(Self { operation: "RestoreTrash", resource, detail })
+    }
+
+    fn purge(query: &TrashQuery) -> Option<Self> {
+        let (resource, detail) = match &*query.topic {
+            "" => ("Cluster:kafka-cluster".to_owned(), String::new()),
+            name => (format!("Topic:{name}"), describe_id(query)),
+        };
+        (!query.is_dry_run).then_some(Self { operation: "PurgeTrash", resource, detail })
+    }
 }
 
 /// The cluster, as this broker reaches it.
@@ -106,7 +110,35 @@ struct Cluster<'a> {
     broker: &'a BrokerComponents,
 }
 
-impl Cluster<'_> {
+impl<'a> Cluster<'a> {
+    fn of(BrokerCall { context, broker, .. }: BrokerCall<'a>) -> Self {
+        Self { context, broker }
+    }
+
+    async fn restore(
+        &self,
+        ctx: &RequestContext,
+        is_topic: bool,
+        query: &TrashQuery,
+    ) -> OperationResult<RestorePlan> {
+        let planned = self.plan(ctx, is_topic, query).await;
+        let audited =
+            AuditedRequest::restore(query, planned.as_ref().ok()).map(|it| it.begin(self.context, ctx));
+        let restored = match planned {
+            Ok(plan) if !query.is_dry_run => {
+                let last_restore = |image: &Image| {
+                    let index = model::PartitionIndex::new(plan.partitions.first()?.partition);
+                    Some(image.topic(&plan.target)?.partition(index)?.restore().cloned())
+                };
+                let committed = self.commit(CommitRestore { plan: plan.clone() }, last_restore).await;
+                committed.map(|()| plan)
+            }
+            planned => planned,
+        };
+        audited.into_iter().for_each(|it| it.finish(restored.as_ref().err().map(|(code, _)| *code)));
+        Ok(restored?)
+    }
+
     async fn plan(
         &self,
         ctx: &RequestContext,
@@ -116,7 +148,6 @@ impl Cluster<'_> {
         self.require_quorum()?;
         let invalid = |error| (ErrorCode::InvalidTopicException, format!("Topic name is invalid: {error}"));
         TopicName::new(&query.topic).map_err(invalid)?;
-        require_on_topic(ctx, Operation::Read, &query.topic)?;
         if is_topic {
             let is_known = |image: &Image| restorable(image, query).next().is_some();
             _ = timeout(METADATA_WAIT, self.context.published.clone().wait_for(|it| is_known(&it.image)))
@@ -129,24 +160,21 @@ impl Cluster<'_> {
         let plan = plan.map_err(|error| (error.code(), error.to_string()))?;
         TopicName::new(&plan.target).map_err(invalid)?;
         if !ctx.authorize_create_topic(&plan.target) {
-            return Err(denied(Operation::Create, &plan.target));
+            let message = format!("This needs Create on topic '{}'.", plan.target);
+            return Err((ErrorCode::TopicAuthorizationFailed, message));
         }
         Ok(plan)
     }
 
-    async fn purge(&self, ctx: &RequestContext, query: TrashQuery) -> Result<TrashListing, Rejection> {
+    async fn purge(&self, query: TrashQuery) -> Result<TrashListing, Rejection> {
         self.require_quorum()?;
-        if query.topic.is_empty() {
-            super::require(ctx, Operation::Delete)?;
-        } else if !ctx.authorize_silently(Operation::Delete, Resource::CLUSTER) {
-            require_on_topic(ctx, Operation::Delete, &query.topic)?;
-        }
         let purge = TrashQuery { topic: query.topic, topic_id: query.topic_id, ..TrashQuery::default() };
         let mut listing = self.list(&purge).await;
         if query.is_dry_run {
             return Ok(listing);
         }
-        self.change(TrashChange { restore: None, purge: Some(purge.clone()) }).await?;
+        self.commit(CommitPurge { query: purge.clone() }, |image| image.purges().next_back().cloned())
+            .await?;
         let (deadline, mut selected) =
             (Instant::now() + PURGE_WAIT, listing.entries.iter().map(|it| it.id.clone()).collect::<Vec<_>>());
         selected.sort_unstable();
@@ -168,36 +196,20 @@ impl Cluster<'_> {
         }
     }
 
-    /// Has the controller decide, and waits briefly until this broker has the result.
-    async fn change(&self, change: TrashChange) -> Result<(), Rejection> {
-        let request = DeleteTopicsRequest::default()
-            .with_unknown_tagged_field(private_tags::TRASH_CHANGE, change.to_bytes().into());
-        let (mut published, deadline) = (self.context.published.clone(), Instant::now() + CONTROLLER_TIMEOUT);
-        let before = published.get();
-        let result = loop {
-            let response =
-                self.context.controllers.request(DELETE_TOPICS_VERSION, request.clone(), deadline).await;
-            let response =
-                response.map_err(|error| (error.code(), format!("The outcome is unknown: {error}.")))?;
-            let ResponseKind::DeleteTopics(mut response) = response else {
-                unreachable!("a response has the API of its request")
-            };
-            if let Some(result) = response.responses.pop() {
-                break result;
-            }
-            // A request without topics has no result that could carry NOT_CONTROLLER during a failover.
-            if Instant::now() + CONTROLLER_TIMEOUT / 2 >= deadline {
-                let message = "The controller rejected the request. It is not active, it runs an earlier release, or the change is too large.";
-                return Err((ErrorCode::UnsupportedVersion, message.to_owned()));
-            }
-            tokio::time::sleep(CONTROLLER_BACKOFF).await;
-        };
-        if result.error_code != 0 {
-            let message = result.error_message.as_deref().unwrap_or_default().to_string();
-            return Err((ErrorCode::from_code(result.error_code), message));
-        }
-        _ = timeout(METADATA_WAIT, published.wait_for(|it| is_applied(&change, &before.image, &it.image)))
-            .await;
+    /// Has the controller decide, and waits briefly until this broker's metadata has another `state`.
+    async fn commit<T: PartialEq>(
+        &self,
+        change: impl PrivateOperation,
+        state: impl Fn(&Image) -> T,
+    ) -> Result<(), Rejection> {
+        let mut published = self.context.published.clone();
+        let before = state(&published.get().image);
+        self.context
+            .controllers
+            .call(change, CONTROLLER_TIMEOUT)
+            .await
+            .map_err(OperationError::for_client)?;
+        _ = timeout(METADATA_WAIT, published.wait_for(|it| state(&it.image) != before)).await;
         Ok(())
     }
 
@@ -250,25 +262,13 @@ impl Cluster<'_> {
         node: NodeId,
         query: &TrashQuery,
     ) -> Result<Vec<TrashEntry>, ErrorCode> {
-        let field = DiagnosisRequest {
-            trash: Some(query.clone()),
-            ..DiagnosisRequest::new(operation::LIST_LOCAL_TRASH)
-        };
-        let request = DescribeClusterRequest::default()
-            .with_unknown_tagged_field(private_tags::DIAGNOSIS, field.to_bytes().into());
+        let request = ListLocalTrash { query: query.clone() };
         let sending = async {
             let connection = self.broker.query_connections.connection(image, node).await.ok()?;
-            connection.send(DESCRIBE_CLUSTER_VERSION, request, LIST_TIMEOUT).await.ok()
+            call_node(&connection, ListenerKind::Broker, request, LIST_TIMEOUT).await.ok()
         };
-        let Ok(Some(ResponseKind::DescribeCluster(response))) = timeout(LIST_TIMEOUT, sending).await else {
-            return Err(ErrorCode::NetworkException);
-        };
-        let field = response
-            .unknown_tagged_fields
-            .get(&private_tags::DIAGNOSIS)
-            .ok_or(ErrorCode::UnsupportedVersion)?;
-        let response = DiagnosisResponse::from_bytes(field).map_err(|_| ErrorCode::CorruptMessage)?;
-        response.trash.map(|it| it.entries).ok_or(ErrorCode::from_code(response.error_code))
+        let reply = timeout(LIST_TIMEOUT, sending).await.ok().flatten().ok_or(ErrorCode::NetworkException)?;
+        reply.result.map_err(|error| error.code())
     }
 
     fn require_quorum(&self) -> Result<(), Rejection> {
@@ -292,32 +292,12 @@ fn restorable<'a>(image: &'a Image, query: &'a TrashQuery) -> impl Iterator<Item
     })
 }
 
-/// Whether `image` has the result of `change`, which `before` lacks.
-fn is_applied(change: &TrashChange, before: &Image, image: &Image) -> bool {
-    let Some(plan) = &change.restore else {
-        return image.purges().next_back() != before.purges().next_back();
-    };
-    let restore = |image: &'_ Image| {
-        let index = model::PartitionIndex::new(plan.partitions.first()?.partition);
-        Some(image.topic(&plan.target)?.partition(index)?.restore().cloned())
-    };
-    restore(image) != restore(before)
-}
-
 /// Hides the topics that the principal may not describe.
 fn visible(ctx: &RequestContext, mut listing: TrashListing) -> TrashListing {
     let is_visible = |name: &str| ctx.authorize_silently(Operation::Describe, Resource::topic(name));
     listing.entries.retain(|it| is_visible(&it.topic));
     listing.deleted_topics.retain(|it| is_visible(&it.topic));
     listing
-}
-
-fn require_on_topic(ctx: &RequestContext, operation: Operation, topic: &str) -> Result<(), Rejection> {
-    if ctx.authorize(operation, Resource::topic(topic)) { Ok(()) } else { Err(denied(operation, topic)) }
-}
-
-fn denied(operation: Operation, topic: &str) -> Rejection {
-    (ErrorCode::TopicAuthorizationFailed, format!("This needs {operation:?} on topic '{topic}'."))
 }
 
 fn describe_id(query: &TrashQuery) -> String {
