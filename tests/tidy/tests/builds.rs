@@ -61,7 +61,8 @@ fn the_tests_of_each_package_share_the_build_of_the_workspace() {
     let packages = packages.filter(|name| name != "kastle-test-features");
     let others = ["test", "build --package kastle --features test-features"].map(str::to_owned);
     for command in packages.map(|name| format!("test --package {name}")).chain(others) {
-        if let Some(unit) = units(&command).difference(&shared).next() {
+        // `cargo kastle` compiles the binary's own crate again, because the feature is that crate's.
+        if let Some(unit) = units(&command).difference(&shared).find(|it| it.package != "kastle") {
             let wanted = Vec::from_iter(shared.iter().filter(|it| it.package == unit.package));
             panic!(
                 "`cargo {command}` compiles {unit:?}, but the workspace has {wanted:?}; add `test-features` to the \
@@ -74,7 +75,10 @@ fn the_tests_of_each_package_share_the_build_of_the_workspace() {
 #[test]
 fn the_default_tests_build_neither_librdkafka_nor_the_kubernetes_client() {
     let count = |command| {
-        units(command).iter().filter(|it| ["rdkafka", "k8s-openapi"].contains(&&*it.package)).count()
+        units(command)
+            .iter()
+            .filter(|it| !it.is_for_host && ["rdkafka", "k8s-openapi"].contains(&&*it.package))
+            .count()
     };
     assert_eq!((count("test"), count("test --workspace")), (0, 2));
 }

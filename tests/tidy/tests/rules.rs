@@ -28,7 +28,7 @@ const IMPURE: &[(&str, &str)] = &[
 const CONFINED_LIBRARIES: &[(&str, &str)] = &[("openraft", "quorum"), ("kafka_protocol", "wire")];
 
 /// Code that must not be committed. `debug_assert` is banned because assertions must also hold in release builds.
-const LEFTOVERS: &[&str] = &["todo!(", "unimplemented!(", "dbg!(", "debug_assert"];
+const LEFTOVERS: &[&str] = &["todo!(", "unimplemented!(", "dbg!(", "debug_assert!", "debug_assert_"];
 
 /// The files of `log` and `data-plane` that remove markers, indexes, snapshots or the cleaner's unfinished output.
 const REMOVE_OTHER_FILES: &[&str] = &[
