@@ -18,7 +18,8 @@ case "$*" in
 esac
 exec "$KASTLE_BINARY" "$@"
 "#;
-const STEPS: &str = "[all]\nkastle topics create {run} --partitions 1 --dry-run\nkastle cluster describe\n\
+const STEPS: &str = "[all]\nkastle topics create {run} --partitions 1 --dry-run\n  varies id\n\
+    kastle cluster describe\n\
     kastle topics offsets missing";
 
 #[test]
