@@ -50,6 +50,7 @@ mod end_txn;
 mod error;
 mod error_response;
 mod init_producer_id;
+mod leadership;
 mod markers;
 mod record;
 mod route;

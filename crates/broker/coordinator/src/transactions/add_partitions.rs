@@ -16,8 +16,9 @@ use wire::messages::{
     ResponseKind,
 };
 
-use crate::transactions::decision::{TxnDecision, TxnTransition, TxnView};
+use crate::transactions::decision::{TxnDecision, TxnIdentity, TxnTransition, TxnView};
 use crate::transactions::error::TransactionError;
+use crate::transactions::leadership::{confirmation, respond_as_leader};
 use crate::transactions::transaction::{TransactionMetadata, TxnPartition};
 
 /// The first version whose clients understand PRODUCER_FENCED.
@@ -35,6 +36,7 @@ pub(super) fn decide(view: &TxnView<'_>, version: i16, request: &AddPartitionsTo
         return decide_one(view, version, request);
     }
     let (mut transitions, mut results) = (Vec::new(), Vec::with_capacity(request.transactions.len()));
+    let mut confirming: Option<TxnTransition> = None;
     for requested in &request.transactions {
         let result = if requested.verify_only {
             verify(view, requested)
@@ -48,32 +50,44 @@ pub(super) fn decide(view: &TxnView<'_>, version: i16, request: &AddPartitionsTo
             Ok(_) => ErrorCode::None,
             Err(error) => error.code(version, PRODUCER_FENCED_FROM),
         };
+        let mut topics = topic_results(&requested.topics, code);
+        let needs_confirmation = match &result {
+            Ok(_) => has_errors(&topics) && !is_being_added(view, requested),
+            Err(error) => *error != TransactionError::Concurrent,
+        };
+        if needs_confirmation {
+            match confirmation(view, &identity_of(requested)) {
+                Ok(transition) => confirming = confirming.or(transition),
+                Err(_) => topics = topic_results(&requested.topics, |_| ErrorCode::ConcurrentTransactions),
+            }
+        }
         results.push(
             AddPartitionsToTxnResult::default()
                 .with_transactional_id(requested.transactional_id.clone())
-                .with_topic_results(topic_results(&requested.topics, code)),
+                .with_topic_results(topics),
         );
     }
-    to_decision(
+    // Any record confirms the leadership, and a copy would undo a transition of the same ID.
+    if transitions.is_empty() {
+        transitions.extend(confirming);
+    }
+    TxnDecision::new(
         transitions,
         AddPartitionsToTxnResponse::default().with_results_by_transaction(results).into(),
     )
 }
 
 fn decide_one(view: &TxnView<'_>, version: i16, request: &AddPartitionsToTxnRequest) -> TxnDecision {
-    let identity = TxnIdentity {
-        id: request.v3_and_below_transactional_id.as_str().into(),
-        producer_id: ProducerId::new(request.v3_and_below_producer_id.0),
-        epoch: ProducerEpoch::new(request.v3_and_below_producer_epoch),
-    };
+    let identity = TxnIdentity::new(
+        request.v3_and_below_transactional_id.as_str(),
+        request.v3_and_below_producer_id.0,
+        request.v3_and_below_producer_epoch,
+    );
     let topics = &request.v3_and_below_topics;
-    let (code, transitions) =
-        to_code_and_transitions(add(view, &identity, topic_partitions(topics), CLIENT_ADDS), version);
-    let results = topic_results(topics, |_| code);
-    to_decision(
-        transitions,
-        AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(results).into(),
-    )
+    add_for_producer(view, version, &identity, topic_partitions(topics), |code| {
+        let results = topic_results(topics, |_| code);
+        AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(results).into()
+    })
 }
 
 /// Adds the group's partition of `__consumer_offsets`.
@@ -82,39 +96,25 @@ pub(super) fn decide_offsets(
     version: i16,
     request: &AddOffsetsToTxnRequest,
 ) -> TxnDecision {
-    let identity = TxnIdentity {
-        id: request.transactional_id.as_str().into(),
-        producer_id: ProducerId::new(request.producer_id.0),
-        epoch: ProducerEpoch::new(request.producer_epoch),
-    };
+    let identity =
+        TxnIdentity::new(request.transactional_id.as_str(), request.producer_id.0, request.producer_epoch);
     let partition = partition_for(&request.group_id, view.settings.offsets_partitions);
     let topic_partitions = vec![TxnPartition::new(OFFSETS_TOPIC, partition)];
-    let (code, transitions) =
-        to_code_and_transitions(add(view, &identity, topic_partitions, CLIENT_ADDS), version);
-    to_decision(transitions, AddOffsetsToTxnResponse::default().with_error_code(code.code()).into())
+    add_for_producer(view, version, &identity, topic_partitions, |code| {
+        AddOffsetsToTxnResponse::default().with_error_code(code.code()).into()
+    })
 }
 
-/// The transactional ID and producer of a request.
-struct TxnIdentity {
-    id: Arc<str>,
-    producer_id: ProducerId,
-    epoch: ProducerEpoch,
-}
-
-fn to_decision(transitions: Vec<TxnTransition>, response: ResponseKind) -> TxnDecision {
-    match transitions.is_empty() {
-        true => TxnDecision::Respond(response),
-        false => TxnDecision::Write { transitions, response },
-    }
-}
-
-fn to_code_and_transitions(
-    outcome: Result<Option<TxnTransition>, TransactionError>,
+fn add_for_producer(
+    view: &TxnView<'_>,
     version: i16,
-) -> (ErrorCode, Vec<TxnTransition>) {
-    match outcome {
-        Ok(transition) => (ErrorCode::None, transition.into_iter().collect()),
-        Err(error) => (error.code(version, PRODUCER_FENCED_FROM), Vec::new()),
+    identity: &TxnIdentity,
+    topic_partitions: Vec<TxnPartition>,
+    response: impl FnOnce(ErrorCode) -> ResponseKind,
+) -> TxnDecision {
+    match add(view, identity, topic_partitions, CLIENT_ADDS) {
+        Ok(transition) => TxnDecision::new(transition.into_iter().collect(), response(ErrorCode::None)),
+        Err(error) => respond_as_leader(view, identity, error.code(version, PRODUCER_FENCED_FROM), response),
     }
 }
 
@@ -146,11 +146,7 @@ fn add_batched(
     requested: &AddPartitionsToTxnTransaction,
     transitions: &mut Vec<TxnTransition>,
 ) -> Result<Arc<TransactionMetadata>, TransactionError> {
-    let identity = TxnIdentity {
-        id: requested.transactional_id.as_str().into(),
-        producer_id: ProducerId::new(requested.producer_id.0),
-        epoch: ProducerEpoch::new(requested.producer_epoch),
-    };
+    let identity = identity_of(requested);
     // A second entry for the same ID conflicts with the first, as it would in a separate request.
     if transitions.iter().any(|transition| transition.id == identity.id) {
         return Err(TransactionError::Concurrent);
@@ -185,6 +181,21 @@ fn verify(
         return Err(TransactionError::Concurrent);
     }
     Ok(txn)
+}
+
+/// Whether the last record has all requested partitions. Until it is committed, their verification fails
+/// immediately, as in Kafka: this coordinator has not yet allowed the producer to write to them.
+fn is_being_added(view: &TxnView<'_>, requested: &AddPartitionsToTxnTransaction) -> bool {
+    let txn = view.written.get(requested.transactional_id.as_str());
+    txn.is_some_and(|txn| topic_partitions(&requested.topics).iter().all(|it| txn.partitions.contains(it)))
+}
+
+fn has_errors(topics: &[AddPartitionsToTxnTopicResult]) -> bool {
+    topics.iter().flat_map(|topic| &topic.results_by_partition).any(|it| it.partition_error_code != 0)
+}
+
+fn identity_of(requested: &AddPartitionsToTxnTransaction) -> TxnIdentity {
+    TxnIdentity::new(requested.transactional_id.as_str(), requested.producer_id.0, requested.producer_epoch)
 }
 
 fn topic_partitions(topics: &[AddPartitionsToTxnTopic]) -> Vec<TxnPartition> {

@@ -20,12 +20,28 @@ pub(super) struct TxnView<'a> {
     pub settings: &'a TransactionSettings,
     /// The committed transactions.
     pub committed: &'a TransactionMap,
+    /// The transactions including uncommitted records.
+    pub written: &'a TransactionMap,
     /// The IDs with an uncommitted record.
     pub pending: &'a OrdMap<Arc<str>, Offset>,
     /// The offset after the last loaded record.
     pub loaded_end: Offset,
     /// An unused producer ID, if one is available.
     pub producer_id: Option<ProducerId>,
+}
+
+/// The transactional ID and producer of a request.
+pub(super) struct TxnIdentity {
+    pub id: Arc<str>,
+    pub producer_id: ProducerId,
+    pub epoch: ProducerEpoch,
+}
+
+impl TxnIdentity {
+    /// Converts the fields of a request.
+    pub fn new(id: &str, producer_id: i64, epoch: i16) -> Self {
+        Self { id: id.into(), producer_id: ProducerId::new(producer_id), epoch: ProducerEpoch::new(epoch) }
+    }
 }
 
 /// The outcome of a handler.
@@ -36,6 +52,16 @@ pub(super) enum TxnDecision {
     Write { transitions: Vec<TxnTransition>, response: ResponseKind },
     /// Handle the request again once a producer ID is available.
     NeedsProducerId,
+}
+
+impl TxnDecision {
+    /// Responds once `transitions` are committed, or immediately if there are none.
+    pub fn new(transitions: Vec<TxnTransition>, response: ResponseKind) -> Self {
+        match transitions.is_empty() {
+            true => Self::Respond(response),
+            false => Self::Write { transitions, response },
+        }
+    }
 }
 
 /// A state change to write. `next` is `None` to delete the ID.

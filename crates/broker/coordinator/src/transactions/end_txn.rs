@@ -17,8 +17,9 @@ use std::sync::Arc;
 use model::{ErrorCode, ProducerEpoch, ProducerId};
 use wire::messages::{EndTxnRequest, EndTxnResponse, ProducerId as WireProducerId};
 
-use crate::transactions::decision::{NoTransition, TxnDecision, TxnTransition, TxnView};
+use crate::transactions::decision::{NoTransition, TxnDecision, TxnIdentity, TxnTransition, TxnView};
 use crate::transactions::error::TransactionError;
+use crate::transactions::leadership::respond_as_leader;
 use crate::transactions::state::TxnState;
 use crate::transactions::transaction::TransactionMetadata;
 
@@ -48,15 +49,17 @@ pub(super) fn decide(view: &TxnView<'_>, version: i16, request: &EndTxnRequest) 
         false if bumps => end_with_bump(view, &id, request),
         false => end_without_bump(view, &id, request).map_err(NoTransition::from),
     };
+    let respond = |code| {
+        let identity = TxnIdentity::new(&id, request.producer_id.0, request.producer_epoch);
+        respond_as_leader(view, &identity, code, response_without_producer)
+    };
     match outcome {
         Err(NoTransition::NeedsProducerId) => TxnDecision::NeedsProducerId,
-        Err(NoTransition::Rejected(error)) => {
-            respond_as_leader(view, &id, request, error.code(version, PRODUCER_FENCED_FROM))
-        }
+        Err(NoTransition::Rejected(error)) => respond(error.code(version, PRODUCER_FENCED_FROM)),
         Ok(EndOutcome::AlreadyDone) if bumps => {
             TxnDecision::Respond(response_with_producer(&view.committed[&id]).into())
         }
-        Ok(EndOutcome::AlreadyDone) => respond_as_leader(view, &id, request, ErrorCode::None),
+        Ok(EndOutcome::AlreadyDone) => respond(ErrorCode::None),
         Ok(EndOutcome::Transition(transition)) => {
             let response = match &transition.next {
                 // Return the producer ID and epoch that are valid once the markers are written.
@@ -65,33 +68,6 @@ pub(super) fn decide(view: &TxnView<'_>, version: i16, request: &EndTxnRequest) 
             };
             TxnDecision::Write { transitions: vec![transition], response: response.into() }
         }
-    }
-}
-
-/// Responds to a request that changes nothing, after confirming the leadership if a newer state could change `code`.
-///
-/// A deposed coordinator serves requests until its metadata catches up, while partition leaders already add their
-/// partitions at its successor. It would reject the commit of that transaction, which is fatal to the producer, or take
-/// it for a retry. So the response waits for a copy of the current record, which only the real leader can commit. An
-/// older epoch needs no copy, so a fenced producer cannot delay its replacement.
-fn respond_as_leader(
-    view: &TxnView<'_>,
-    id: &Arc<str>,
-    request: &EndTxnRequest,
-    code: ErrorCode,
-) -> TxnDecision {
-    let unfenced = view.committed.get(id).filter(|txn| {
-        txn.producer_id.get() == request.producer_id.0 && txn.epoch.get() <= request.producer_epoch
-    });
-    match unfenced {
-        None => TxnDecision::Respond(response_without_producer(code).into()),
-        Some(_) if view.settled(id).is_err() => {
-            TxnDecision::Respond(response_without_producer(ErrorCode::ConcurrentTransactions).into())
-        }
-        Some(txn) => TxnDecision::Write {
-            transitions: vec![TxnTransition::to(id, TransactionMetadata::clone(txn))],
-            response: response_without_producer(code).into(),
-        },
     }
 }
 

@@ -46,8 +46,8 @@ pub fn validate_request(request: &RequestKind, timeout_max_ms: i32) -> Option<Er
     Some(error.code(0, 0))
 }
 
-/// Sets the error `code` on the response to a request that writes. Partitions that already have an error keep
-/// it.
+/// Sets the error `code` on the response to a request that writes. It also replaces the rejections of
+/// partitions, which may come from outdated state, unless they are retriable.
 pub(super) fn set_error(response: &mut ResponseKind, code: ErrorCode) {
     match response {
         ResponseKind::InitProducerId(response) => *response = init_producer_id::error_response(code),
@@ -58,8 +58,9 @@ pub(super) fn set_error(response: &mut ResponseKind, code: ErrorCode) {
                 response.results_by_transaction.iter_mut().flat_map(|result| &mut result.topic_results);
             let topics = response.results_by_topic_v3_and_below.iter_mut().chain(batched);
             let partitions = topics.flat_map(|topic| &mut topic.results_by_partition);
-            let accepted = partitions.filter(|partition| partition.partition_error_code == 0);
-            accepted.for_each(|partition| partition.partition_error_code = code.code());
+            let retriable = ErrorCode::ConcurrentTransactions.code();
+            let decided = partitions.filter(|partition| partition.partition_error_code != retriable);
+            decided.for_each(|partition| partition.partition_error_code = code.code());
         }
         other => unreachable!("not the response to a write request: {:?}", other.api()),
     }

@@ -7,8 +7,11 @@ use std::sync::Arc;
 use model::{ErrorCode, ProducerEpoch, ProducerId};
 use wire::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId as WireProducerId};
 
-use crate::transactions::decision::{NoTransition, TxnDecision, TxnTransition, TxnView, request_producer};
+use crate::transactions::decision::{
+    NoTransition, TxnDecision, TxnIdentity, TxnTransition, TxnView, request_producer,
+};
 use crate::transactions::error::TransactionError;
+use crate::transactions::leadership::respond_as_leader;
 use crate::transactions::state::TxnState;
 use crate::transactions::transaction::{TransactionMetadata, is_exhausted};
 
@@ -22,6 +25,11 @@ pub(super) fn decide(view: &TxnView<'_>, version: i16, request: &InitProducerIdR
             TxnDecision::Write { transitions: vec![transition], response: response.into() }
         }
         Err(NoTransition::NeedsProducerId) => TxnDecision::NeedsProducerId,
+        Err(NoTransition::Rejected(error @ TransactionError::Fenced { .. })) => {
+            let id = request.transactional_id.as_ref().map_or("", |id| id.as_str());
+            let identity = TxnIdentity::new(id, request.producer_id.0, request.producer_epoch);
+            respond_as_leader(view, &identity, error.code(version, PRODUCER_FENCED_FROM), error_response)
+        }
         Err(NoTransition::Rejected(error)) => {
             TxnDecision::Respond(error_response(error.code(version, PRODUCER_FENCED_FROM)).into())
         }

@@ -1,6 +1,9 @@
 //! Failed appends, commit timeouts, missing producer IDs and failovers. No response or marker reflects state
 //! that can still be lost.
 
+use wire::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
+use wire::messages::{AddPartitionsToTxnRequest, ProducerId, TransactionalId, text, topic};
+
 use crate::transactions::TransactionSettings;
 use crate::transactions::testing::{TransactionHarness, check, check_harness};
 
@@ -234,6 +237,98 @@ fn end_txn_of_a_fenced_producer_is_rejected_without_a_write() {
         > x end PRODUCER_FENCED
         end x commit v5 as=100/0
         > x end PRODUCER_FENCED
+        ",
+    );
+}
+
+/// Each request has an epoch, a producer ID, a transactional ID or a partition that a successor may know.
+#[test]
+fn rejection_that_a_newer_state_could_change_needs_confirmed_leadership() {
+    for (request, response, error) in [
+        ("init x as=100/1", "x init ", "PRODUCER_FENCED"),
+        ("init x as=7/0", "x init ", "PRODUCER_FENCED"),
+        ("add x t-0 as=100/1", "x add t-0=", "PRODUCER_FENCED"),
+        ("add x t-0 v5 as=100/1", "x add t-0=", "PRODUCER_FENCED"),
+        ("add x t-0 v5 as=7/0", "x add t-0=", "INVALID_PRODUCER_ID_MAPPING"),
+        ("add y t-0 v5 as=7/0", "y add t-0=", "INVALID_PRODUCER_ID_MAPPING"),
+        ("verify x t-0", "x add t-0=", "TRANSACTION_ABORTABLE"),
+        ("verify x t-0 as=100/1", "x add t-0=", "PRODUCER_FENCED"),
+        ("verify y t-0 as=7/0", "y add t-0=", "INVALID_PRODUCER_ID_MAPPING"),
+        ("offsets x g as=100/1", "x offsets ", "PRODUCER_FENCED"),
+        ("end x commit v5 as=7/0", "x end ", "INVALID_PRODUCER_ID_MAPPING"),
+        ("end y commit as=7/0", "y end ", "INVALID_PRODUCER_ID_MAPPING"),
+    ] {
+        check(&format!(
+            "
+            init x
+            > x init 100/0
+            hold
+            {request}
+            {request}
+            > {response}CONCURRENT_TRANSACTIONS
+            depose
+            > {response}NOT_COORDINATOR
+            {request}
+            release
+            > {response}{error}
+            list
+            > - list NONE x:100:Empty
+            "
+        ));
+    }
+}
+
+#[test]
+fn fenced_producers_and_successful_verifications_wait_for_no_write() {
+    check(
+        "
+        init x
+        > x init 100/0
+        init x
+        > x init 100/1
+        hold
+        init x as=100/0
+        > x init PRODUCER_FENCED
+        add x t-0 as=100/0
+        > x add t-0=PRODUCER_FENCED
+        add x t-0 v5 as=100/0
+        > x add t-0=PRODUCER_FENCED
+        verify x t-0 as=100/0
+        > x add t-0=PRODUCER_FENCED
+        offsets x g as=100/0
+        > x offsets PRODUCER_FENCED
+        add x t-0
+        release
+        > x add t-0=NONE
+        hold
+        verify x t-0
+        > x add t-0=NONE
+        add x t-0 v5
+        > x add t-0=NONE
+        ",
+    );
+}
+
+#[test]
+fn rejection_does_not_undo_a_transition_in_the_same_request() {
+    let entry = |verify_only| {
+        let requested = AddPartitionsToTxnTopic::default().with_name(topic("t")).with_partitions(vec![0]);
+        AddPartitionsToTxnTransaction::default()
+            .with_transactional_id(TransactionalId(text("x")))
+            .with_producer_id(ProducerId(100))
+            .with_producer_epoch(0)
+            .with_verify_only(verify_only)
+            .with_topics(vec![requested])
+    };
+    let mut harness = TransactionHarness::at_epoch(0);
+    let request = AddPartitionsToTxnRequest::default().with_transactions(vec![entry(false), entry(true)]);
+    harness.send("x", 5, request.into());
+    check_harness(
+        harness,
+        "
+        > x add t-0=NONE t-0=TRANSACTION_ABORTABLE
+        describe x
+        > x describe Ongoing 100/0 since=0 t-0
         ",
     );
 }
