@@ -1,6 +1,7 @@
 // An idempotent producer, a transactional producer and a consumer group, which run until a file appears.
 //
-// Arguments: the client properties file, the file that ends the run, the idempotent and the transactional topic.
+// Arguments: the client properties file, the file that ends the run, the idempotent and the transactional topic, and
+// the file that exists while a Kafka broker may be the transaction coordinator.
 // In each round, a producer writes the round's number to every partition. Every fifth transaction is aborted.
 // Prints "progress" with the last rounds written and read and the longest round in ms, then "done" or "FAILED".
 
@@ -18,7 +19,10 @@ import java.util.concurrent.atomic.AtomicLong;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.clients.producer.RecordMetadata;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.errors.InvalidTxnStateException;
+import org.apache.kafka.common.errors.ProducerFencedException;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
@@ -27,6 +31,7 @@ public class LiveWorkload {
     static final int ABORT_EVERY = 5;
     static final long PAUSE_MS = 250;
     static final AtomicLong longestMs = new AtomicLong();
+    static Path kafkaMayCoordinate;
 
     public static void main(String[] arguments) throws Exception {
         Thread.setDefaultUncaughtExceptionHandler((thread, error) -> {
@@ -38,6 +43,7 @@ public class LiveWorkload {
         common.load(new FileReader(arguments[0]));
         Path stop = Path.of(arguments[1]);
         List<String> topics = List.of(arguments[2], arguments[3]);
+        kafkaMayCoordinate = Path.of(arguments[4]);
         AtomicLong[] written = {new AtomicLong(), new AtomicLong()};
         List<Thread> producers = List.of(
             new Thread(() -> produce(common, topics.get(0), false, stop, written[0])),
@@ -95,28 +101,63 @@ public class LiveWorkload {
             settings.put("transactional.id", topic);
             settings.put("transaction.timeout.ms", "300000");
         }
-        try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
-            if (isTransactional) producer.initTransactions();
+        try {
+            var producer = startProducer(settings, isTransactional);
             for (long round = 1; !Files.exists(stop); round++) {
                 long started = System.nanoTime();
+                boolean beganWithKafka = Files.exists(kafkaMayCoordinate);
                 if (isTransactional) producer.beginTransaction();
-                List<Future<?>> sent = new ArrayList<>();
+                List<Future<RecordMetadata>> sent = new ArrayList<>();
                 for (int partition = 0; partition < PARTITIONS; partition++) {
                     sent.add(producer.send(new ProducerRecord<>(topic, partition, null, Long.toString(round))));
                 }
                 for (Future<?> record : sent) record.get();
-                if (isTransactional && round % ABORT_EVERY == 0) {
-                    producer.abortTransaction();
-                } else {
-                    if (isTransactional) producer.commitTransaction();
-                    written.set(round);
+                boolean aborts = isTransactional && round % ABORT_EVERY == 0;
+                try {
+                    if (aborts) producer.abortTransaction();
+                    else if (isTransactional) producer.commitTransaction();
+                } catch (ProducerFencedException | InvalidTxnStateException error) {
+                    // Kafka's deposed coordinator rejects the end of a transaction that began at its successor (KIP-890).
+                    if (!beganWithKafka && !Files.exists(kafkaMayCoordinate)) throw error;
+                    System.out.println("new producer in round " + round + " after " + error.getClass().getSimpleName());
+                    producer.close(Duration.ZERO);
+                    producer = startProducer(settings, true);
+                    // The rejected request may have been the retry of a successful commit.
+                    if (!aborts && !isCommitted(common, sent.get(0).get())) {
+                        round--;
+                        continue;
+                    }
                 }
+                if (!aborts) written.set(round);
                 // The first round also waits for the internal topics.
                 if (round > 1) longestMs.accumulateAndGet((System.nanoTime() - started) / 1_000_000, Math::max);
                 Thread.sleep(PAUSE_MS);
             }
+            producer.close();
         } catch (Exception error) {
             throw new IllegalStateException("the producer of " + topic + " failed", error);
+        }
+    }
+
+    static KafkaProducer<String, String> startProducer(Properties settings, boolean isTransactional) {
+        var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer());
+        if (isTransactional) producer.initTransactions();
+        return producer;
+    }
+
+    // Waits for the outcome of the transaction that wrote the last record of a partition.
+    static boolean isCommitted(Properties common, RecordMetadata last) {
+        Properties settings = (Properties) common.clone();
+        settings.put("isolation.level", "read_committed");
+        settings.put("auto.offset.reset", "none");
+        var partition = new TopicPartition(last.topic(), last.partition());
+        try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
+            consumer.assign(List.of(partition));
+            consumer.seek(partition, last.offset());
+            while (consumer.position(partition) <= last.offset()) {
+                if (!consumer.poll(Duration.ofMillis(PAUSE_MS)).isEmpty()) return true;
+            }
+            return false;
         }
     }
 }

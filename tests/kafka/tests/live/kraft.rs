@@ -104,6 +104,7 @@ impl Migration {
         let cluster = machines::start(kafka, layout)?;
         let migration =
             Self { workload: machines::start_clients(&cluster, layout)?, cluster, layout, topics: 0 };
+        migration.workload.tolerate_kafka_coordinator()?;
         for machine in &migration.cluster.machines {
             machine.migrate("preflight --live")?;
         }
@@ -124,8 +125,7 @@ impl Migration {
             .with_context(|| format!("in the phase {phase}, after a change of node {}", node_id(at)))
     }
 
-    /// Keeps the logs if a client fails, because the cause can be in either program. For example, Kafka's deposed
-    /// transaction coordinator can reject a commit with a fatal error.
+    /// Keeps the logs if a client fails, because the cause can be in either program.
     fn await_progress(&mut self) -> Result<()> {
         self.workload.await_progress().with_context(|| {
             self.cluster.keep_files();
@@ -195,6 +195,9 @@ impl Migration {
         let machine = &mut self.cluster.machines[at];
         if machine.kafka.is_some() {
             machine.stop_kafka()?;
+        }
+        if at == 2 {
+            self.workload.expect_kastle_coordinator()?;
         }
         machine.migrate("join --yes")?;
         machine.migrate("join --yes").context("a repeated join")?;
@@ -302,6 +305,7 @@ impl Migration {
                 ensure!(log.contains("NotAVoter"), "{log}");
             }
             self.cluster.machines[at].migrate("leave")?;
+            self.workload.tolerate_kafka_coordinator()?;
             self.cluster.start_kafka([node_id(at)])?;
             self.settle(at, if at == 2 { "kafka" } else { "mixed" })?;
         }

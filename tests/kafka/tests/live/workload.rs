@@ -46,6 +46,8 @@ pub fn plaintext(bootstrap: &str) -> ClientSettings {
 pub struct Workload {
     java: BackgroundTool,
     stop_file: PathBuf,
+    /// Exists while a Kafka broker may be the transaction coordinator.
+    kafka_file: PathBuf,
     settings: ClientSettings,
     shared: Arc<Shared>,
     producers: Vec<JoinHandle<()>>,
@@ -86,8 +88,9 @@ impl Workload {
         let (properties, stop_file) = (dir.join("workload.properties"), dir.join("workload.stop"));
         let lines: Vec<String> = java.iter().map(|(key, value)| format!("{key}={value}")).collect();
         fs::write(&properties, lines.join("\n"))?;
-        let paths = [&properties, &stop_file].map(|path| path.display().to_string());
-        let arguments = [&paths[0], &paths[1], TOPICS[2], TOPICS[3]];
+        let kafka_file = dir.join("workload.kafka-may-coordinate");
+        let paths = [&properties, &stop_file, &kafka_file].map(|path| path.display().to_string());
+        let arguments: [&str; 5] = [&paths[0], &paths[1], TOPICS[2], TOPICS[3], &paths[2]];
         let java = kafka.start(JAVA_SOURCE, &arguments, &dir.join("workload.log"))?;
         let shared = Arc::new(Shared::default());
         let spawn = |client: fn(&ClientSettings, &Shared) -> Result<()>| {
@@ -103,9 +106,21 @@ impl Workload {
             spawn(|settings, shared| produce(settings, shared, 1)),
         ];
         let consumer = Some(spawn(consume));
-        let workload = Self { java, stop_file, settings: librdkafka.clone(), shared, producers, consumer };
+        let workload =
+            Self { java, stop_file, kafka_file, settings: librdkafka.clone(), shared, producers, consumer };
         workload.await_progress()?;
         Ok(workload)
+    }
+
+    /// Lets the Java client continue with a new producer after a fatal error of EndTxn, which Kafka's deposed
+    /// coordinator can return if partition leaders start the transactions (KIP-890). librdkafka starts them itself.
+    pub fn tolerate_kafka_coordinator(&self) -> Result<()> {
+        Ok(fs::write(&self.kafka_file, "")?)
+    }
+
+    /// Makes that error a failure again, from the next transaction on.
+    pub fn expect_kastle_coordinator(&self) -> Result<()> {
+        Ok(fs::remove_file(&self.kafka_file)?)
     }
 
     /// Waits until the groups have read a round that each producer began after this call. Fails if a client has.
