@@ -24,6 +24,7 @@ mod state;
 mod status;
 mod takeover;
 mod topic;
+mod unusable_topic;
 mod validation;
 mod writer;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use model::Offset;
 use private_rpc::diagnosis::RegistryResponse;
 use private_rpc::operations::ReadRegistryLog;
-use registry::RegistryErrorCode::{BadRequest, Forwarding, NoLeader, Timeout};
+use registry::RegistryErrorCode::{BadRequest, Forwarding, NoLeader, Storage, Timeout};
 use registry::{
     Access, ClientFields, HttpResponse, Permission, ReadOutcome, ReadRequest, RegistryError, Request,
     Resource, Response, WriteRequest,
@@ -34,7 +34,12 @@ impl SchemaRegistry {
     pub async fn handle(self: &Arc<Self>, call: RestCall, caller: Arc<dyn Caller>) -> HttpResponse {
         let call = Arc::new(call);
         let served = self.stop.run_until_cancelled(Box::pin(self.serve(&call, &caller))).await;
-        let served = served.unwrap_or_else(|| Err(Forwarding.error("the broker is stopping")));
+        let mut served = served.unwrap_or_else(|| Err(Forwarding.error("the broker is stopping")));
+        if let Err(error) = &mut served
+            && error.code == Storage
+        {
+            error.message = self.with_topic_advice(std::mem::take(&mut error.message)).await;
+        }
         let response = served.unwrap_or_else(|error| {
             if let Some(access) = &error.denied {
                 let detail = format!("{} {} needs {access}", call.method, call.path());

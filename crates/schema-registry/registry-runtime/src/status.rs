@@ -52,7 +52,10 @@ impl SchemaRegistry {
                 config.compatibility_level, config.group
             ),
             error: match self.error() {
-                Some(error) => format!("cannot read the schema registry's topic: {error}"),
+                Some(error) => {
+                    let message = format!("cannot read the schema registry's topic: {error}");
+                    self.with_topic_advice(message).await
+                }
                 None => self.loss().await.map(|loss| format!("reports that {loss}")).unwrap_or_default(),
             },
             is_unprotected: topic::is_own(&versioned.image)

@@ -43,8 +43,7 @@ pub(crate) fn leadership(image: &Image) -> Result<Leadership> {
     let count = topic.partition_count();
     if count > 1 {
         return Err(Storage.error(format_args!(
-            "the topic _schemas has {count} partitions, but a schema registry needs exactly one; if a client created it \
-             by mistake and `kastle topics delete _schemas --dry-run` finds no records, replace it"
+            "the topic _schemas has {count} partitions, but a schema registry needs exactly one"
         )));
     }
     let partition = topic.partition(PartitionIndex::new(0));
@@ -61,16 +60,10 @@ pub(crate) fn check_trash(image: &Image) -> Result {
     {
         return Ok(());
     }
-    let first = match image.topic(SCHEMAS_TOPIC) {
-        Some(_) => {
-            "if `kastle topics delete _schemas --dry-run` finds no records in the new topic, delete it, and "
-        }
-        None => "",
-    };
-    Err(Storage.error(format_args!(
-        "the topic _schemas was deleted, and new schemas would reuse its IDs; {first}restore it with `kastle topics restore \
-         _schemas`, under that name. A new registry starts only once it has left the trash"
-    )))
+    Err(Storage.error(
+        "the topic _schemas was deleted, and new schemas would reuse its IDs; restore it with `kastle topics restore \
+         _schemas`, under that name. A new registry starts only once it has left the trash",
+    ))
 }
 
 pub(crate) fn configs(image: &Image) -> Option<&Overrides> {

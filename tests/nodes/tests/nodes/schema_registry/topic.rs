@@ -15,7 +15,7 @@ use wire::messages::{
 use super::{ENABLED, assert_error, facts, get, register, schema, settle};
 use crate::restored_offsets::{delete, restore};
 use crate::support::groups::TestGroup;
-use crate::support::records::{configure, create, create_on, delete_records, next_leader, produce};
+use crate::support::records::{configure, create, create_on, delete_records, leader, next_leader, produce};
 use crate::support::{Client, Cluster, run};
 
 /// Returns a version of the subject `old`, as Confluent's registry stores it.
@@ -145,6 +145,39 @@ fn a_topic_with_several_partitions_is_rejected_and_can_be_replaced() {
         assert_eq!(register(&client, "s", "a").await["id"], 1);
         cluster.stop_all().await;
     });
+}
+
+/// Checks the advice for an unusable topic in a REST error and in the facts.
+async fn assert_advice(client: &Client, finding: &str, advises_deletion: bool) {
+    settle().await;
+    for message in [register(client, "s", "a").await.to_string(), facts(client).await.error] {
+        assert!(message.contains(finding), "{message}");
+        assert_eq!(message.contains("kastle topics delete"), advises_deletion, "{message}");
+    }
+}
+
+#[test]
+fn deleting_an_unusable_topic_is_advised_only_if_all_replicas_are_known_to_be_empty() {
+    for has_predecessor in [false, true] {
+        run(async move {
+            let mut cluster = Cluster::start_configured(1, 3, ENABLED).await;
+            let client = cluster.client(1).await;
+            if has_predecessor {
+                // The member prevents a takeover, after which the controller would reject the second topic.
+                TestGroup::new("schema-registry").join(&cluster).await;
+                create(&client, "_schemas", 1, 3, &[("cleanup.policy", "compact")]).await;
+                delete(&client, "_schemas").await;
+            }
+            create(&client, "_schemas", if has_predecessor { 1 } else { 2 }, 3, &[]).await;
+            assert_advice(&client, "has no records", true).await;
+            cluster.stop(3).await;
+            assert_advice(&client, "may have records", false).await;
+            let producer = cluster.client(leader(&client, "_schemas").await.0).await;
+            assert_eq!(produce(&producer, "_schemas", 1, stored(1, 1, "a")).await, Ok(0));
+            assert_advice(&client, "has received records", false).await;
+            cluster.stop_all().await;
+        });
+    }
 }
 
 #[test]
