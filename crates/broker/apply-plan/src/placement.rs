@@ -45,6 +45,8 @@ pub enum StartupLog {
         epoch: Option<LeaderEpoch>,
         /// Whether all of its records are lost.
         is_emptied: bool,
+        /// Whether it belongs to an earlier topic with the same name, so that a new log replaces it.
+        is_of_earlier_topic: bool,
     },
 }
 
@@ -104,7 +106,8 @@ pub fn plan(
         (Some(dir), _) => (dir, LogOrigin::Restored, false),
         (None, StartupLog::Absent) => (dirs.choose(partition, node), LogOrigin::Created, false),
         (None, StartupLog::Vanished) => (dirs.choose(partition, node), LogOrigin::Recreated, true),
-        (None, StartupLog::Loaded { dir, epoch, is_emptied }) => {
+        (None, StartupLog::Loaded { dir, epoch, is_emptied, is_of_earlier_topic }) => {
+            let is_emptied = is_emptied && !is_of_earlier_topic;
             match assigned.filter(|it| !it.is_reserved() && *it != dirs.all[dir].0).zip(epoch) {
                 Some((elsewhere, epoch)) => {
                     let may_be_old_copy = dirs.index_of(elsewhere).is_none();
@@ -195,7 +198,12 @@ mod tests {
     }
 
     fn loaded(epoch: i32, is_emptied: bool) -> StartupLog {
-        StartupLog::Loaded { dir: 1, epoch: LeaderEpoch::from_wire(epoch), is_emptied }
+        StartupLog::Loaded {
+            dir: 1,
+            epoch: LeaderEpoch::from_wire(epoch),
+            is_emptied,
+            is_of_earlier_topic: false,
+        }
     }
 
     fn place(
@@ -265,6 +273,16 @@ mod tests {
             });
             assert_eq!((only.dir, only.origin, only.is_superseded), expected, "{assigned} {found:?}");
             assert_eq!(replicated, ReplicaPlacement { is_superseded: false, ..only });
+        }
+    }
+
+    #[test]
+    fn the_emptied_log_of_an_earlier_topic_does_not_supersede_a_new_replica() {
+        let epoch = Some(LeaderEpoch::new(2));
+        let found = StartupLog::Loaded { dir: 1, epoch, is_emptied: true, is_of_earlier_topic: true };
+        for assigned in [DirectoryId::ZERO, DIR_A, DIR_B] {
+            let placement = place(in_dir(&[1], assigned), &dirs(IDLE, IDLE), found, None);
+            assert_eq!((placement.dir, placement.is_superseded), (1, false), "{assigned}");
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use apply_plan::placement::{
     self, DirLoad, DirProblem, FoldedNames, LocalDirs, LogOrigin, ReplicaPlacement, StartupLog,
 };
-use model::TopicPartition;
+use model::{TopicId, TopicPartition};
 
 use crate::apply::new_replica::{NewReplica, has_other_topic_id, open_partition};
 use crate::apply::restore::{self, RestoreSource};
@@ -32,7 +32,7 @@ impl MetadataApplier {
         let name = TopicPartition { topic: topic.name.clone(), partition: key.1 };
         let has_log = self.loaded.get(&name).is_some_and(|loaded| !has_other_topic_id(loaded, topic.id));
         let source = if has_log { None } else { RestoreSource::find(&self.plane, view, key, &name) };
-        let (found, trash_dir) = (self.startup_log(&name), source.as_ref().map(|it| it.dir));
+        let (found, trash_dir) = (self.startup_log(&name, topic.id), source.as_ref().map(|it| it.dir));
         let placement = placement::plan(registration, view.node, &self.local_dirs(), found, trash_dir);
         self.record_placement(key, &name, placement);
         let path = self.plane.dirs.all[placement.dir].0.join(name.to_string());
@@ -40,12 +40,13 @@ impl MetadataApplier {
         NewReplica { key, name, placement, path, settings, source }
     }
 
-    fn startup_log(&self, name: &TopicPartition) -> StartupLog {
+    fn startup_log(&self, name: &TopicPartition, topic: TopicId) -> StartupLog {
         match self.loaded.get(name) {
             Some(loaded) => StartupLog::Loaded {
                 dir: loaded.dir,
                 epoch: loaded.log.as_ref().ok().map(|log| log.latest_epoch().unwrap_or_default()),
                 is_emptied: loaded.is_emptied,
+                is_of_earlier_topic: has_other_topic_id(loaded, topic),
             },
             None if self.vanished.contains(name) => StartupLog::Vanished,
             None => StartupLog::Absent,
@@ -88,7 +89,13 @@ impl MetadataApplier {
             None => {}
         }
         match placement.origin {
-            LogOrigin::Created | LogOrigin::Restored => self.dir_counts[placement.dir] += 1,
+            LogOrigin::Created => self.dir_counts[placement.dir] += 1,
+            LogOrigin::Restored => {
+                self.dir_counts[placement.dir] += 1;
+                if let Some(stray) = self.loaded.get(partition) {
+                    self.dir_counts[stray.dir] -= 1;
+                }
+            }
             LogOrigin::Recreated => {
                 tracing::warn!(%partition, "a log that had records is missing; other replicas are preferred as leader, and without one it starts empty");
                 self.dir_counts[placement.dir] += 1;

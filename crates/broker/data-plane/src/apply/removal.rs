@@ -65,7 +65,10 @@ impl MetadataApplier {
 
     /// Renames logs that were loaded at startup, and that no partition will claim.
     pub(super) async fn rename_as_strays(&mut self, strays: BTreeMap<TopicPartition, LoadedLog>) {
-        self.backlog.checkpointed.extend(strays.iter().map(|(name, loaded)| (loaded.dir, name.clone())));
+        for (name, loaded) in &strays {
+            self.dir_counts[loaded.dir] -= 1;
+            self.backlog.checkpointed.push((loaded.dir, name.clone()));
+        }
         let removed = strays.into_iter().map(|(name, mut loaded)| {
             let observed = loaded.log.as_mut().ok().and_then(|log| {
                 let key = (log.topic_id()?, name.partition);

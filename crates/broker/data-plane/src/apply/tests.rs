@@ -163,6 +163,20 @@ fn the_log_of_a_topic_that_vanished_from_zookeeper_is_set_aside() {
 }
 
 #[test]
+fn a_stray_log_does_not_count_in_the_placement_of_new_replicas() {
+    run(async {
+        let (disk, other) = (disk(), Uuid::from_u128(99));
+        let harness = with_small_topic(&disk).await;
+        assert_eq!(names(&disk, "/a"), ["t-0"]);
+        assert!(harness.data.stop().await);
+        let mut harness = Harness::open(&disk, true).await;
+        harness.data.applier.lock().await.rename_strays().await;
+        harness.apply_records(vec![topic(other, "s"), partition(other, 0, &[1], 1)]).await;
+        assert!(names(&disk, "/a").contains(&"s-0".to_owned()), "the first directory wins a tie");
+    });
+}
+
+#[test]
 fn a_topic_that_is_recreated_during_its_creation_or_deletion_gets_empty_logs() {
     run(async {
         for rounds in 0..6 {
