@@ -243,3 +243,6 @@ fn topic_id(routes: &Routes, topic: &OffsetCommitRequestTopic) -> Option<WireUui
     let partition = NamedPartition::new(topic.name.as_str(), topic.partitions.first()?.partition_index);
     routes.get(&partition).map(|route| route.topic)
 }
+
+#[cfg(test)]
+mod tests;

@@ -3,6 +3,7 @@
 //! They are renamed at once, which is fast and frees the name, and deleted later, which is slow. The delay
 //! (`file.delete.delay.ms`) lets reads in progress finish.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, PoisonError};
 
@@ -50,15 +51,86 @@ impl PendingDeletes {
     pub fn bytes_in(&self, disk: &dyn Disk, log_dir: &Path) -> u64 {
         let mut pending = Vec::from_iter(self.lock().iter().map(|(_, it)| it.clone()));
         pending.retain(|it| it.retired.path().starts_with(log_dir));
-        let size = |path: &Path| disk.file_len(path).unwrap_or(0);
-        let total = |path: &Path| match path.parent() == Some(log_dir) {
-            true => disk.list(path).unwrap_or_default().iter().map(|file| size(&path.join(&file.name))).sum(),
-            false => size(path),
-        };
-        pending.iter().map(|it| it.bytes.get_or_init(|| total(it.retired.path()))).sum()
+        pending.iter().map(|it| it.size(disk, log_dir).unwrap_or(0)).sum()
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<(Millis, Arc<PendingDelete>)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl PendingDelete {
+    /// Returns the size. After an error, the next call measures it again.
+    fn size(&self, disk: &dyn Disk, log_dir: &Path) -> io::Result<u64> {
+        if let Some(bytes) = self.bytes.get() {
+            return Ok(*bytes);
+        }
+        let path = self.retired.path();
+        let bytes = if path.parent() == Some(log_dir) {
+            let files = empty_if_missing(disk.list(path))?.into_iter().filter(|it| !it.is_dir);
+            files.map(|it| empty_if_missing(disk.file_len(&path.join(it.name)))).sum::<io::Result<u64>>()?
+        } else {
+            empty_if_missing(disk.file_len(path))?
+        };
+        Ok(*self.bytes.get_or_init(|| bytes))
+    }
+}
+
+/// Accepts a missing path, because a file may have been removed or moved together with its log.
+fn empty_if_missing<T: Default>(result: io::Result<T>) -> io::Result<T> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),
+        other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use disk::{MemDisk, write_atomically};
+    use log::ClosedLog;
+    use log::trash::{Disposal, Trash, TrashContext};
+    use model::{PartitionIndex, Timestamp, TopicName, TopicPartition, Uuid};
+
+    use super::*;
+
+    fn write_log(disk: &MemDisk, dir: &Path, bytes: &[u8]) {
+        disk.create_dir_all(dir).expect("no fault");
+        write_atomically(disk, &dir.join("00000000000000000000.log"), bytes).expect("no fault");
+    }
+
+    /// Schedules the deletion of a log of 7 bytes, and returns its new path too.
+    fn with_retired_log(disk: &MemDisk, log_dir: &Path) -> (PendingDeletes, PathBuf) {
+        let dir = log_dir.join("t-0");
+        write_log(disk, &dir, b"records");
+        let context =
+            TrashContext::new(Arc::new(disk.clone()), vec![log_dir.to_owned()], Timestamp::default, 0);
+        let trash = Trash::open(context, log_dir, Uuid::from_u128(500));
+        let topic = TopicName::new("t").expect("a valid name");
+        let name = TopicPartition { topic, partition: PartitionIndex::new(0) };
+        let retired = trash.dispose_log(&name, ClosedLog::Dir(dir), &Disposal::Routine).expect("no fault");
+        let path = retired.as_ref().expect("it bypasses the trash").path().to_owned();
+        let pending = PendingDeletes::default();
+        pending.schedule(Millis::default(), retired);
+        (pending, path)
+    }
+
+    #[test]
+    fn a_size_is_cached_only_after_a_successful_read() {
+        let (disk, log_dir) = (MemDisk::new(), Path::new("/a"));
+        let (pending, _) = with_retired_log(&disk, log_dir);
+        for (descriptors, expected) in [(Some(0), 0), (None, 7), (Some(0), 7)] {
+            disk.exhaust_descriptors_after(descriptors);
+            assert_eq!(pending.bytes_in(&disk, log_dir), expected);
+        }
+    }
+
+    #[test]
+    fn a_missing_path_is_cached_as_empty() {
+        let (disk, log_dir) = (MemDisk::new(), Path::new("/a"));
+        let (pending, path) = with_retired_log(&disk, log_dir);
+        disk.remove_dir_all(&path).expect("no fault");
+        assert_eq!(pending.bytes_in(&disk, log_dir), 0);
+        write_log(&disk, &path, b"not measured");
+        assert_eq!(pending.bytes_in(&disk, log_dir), 0);
     }
 }

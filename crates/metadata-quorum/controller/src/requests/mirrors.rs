@@ -279,3 +279,34 @@ fn check_truncation(image: &Image, topic: &Topic, has_leader: bool) -> Result<()
 fn invalid(error: impl ToString) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, error)
 }
+
+#[cfg(test)]
+mod tests {
+    use model::PartitionIndex;
+    use private_rpc::diagnosis::{MirrorReport, report_kind};
+
+    use super::*;
+    use crate::decision::Atomicity;
+    use crate::testing::{cluster, topic_id};
+
+    #[test]
+    fn the_last_promoted_end_and_the_state_of_its_topic_are_in_one_batch() {
+        let mut cluster = cluster("broker 1\nt-0 replicas=1 leader=1\nt-1 replicas=1 leader=1");
+        let (topic_id, state) = (topic_id("t"), MirrorState::Promoting as i8);
+        cluster.replay(&[
+            Mirror { name: "m".to_owned(), ..Mirror::default() }.into(),
+            MirroredTopic { topic_id, mirror: "m".to_owned(), state, ..MirroredTopic::default() }.into(),
+        ]);
+        for (partition, expected) in [(0, MirrorState::Promoting), (1, MirrorState::Promoted)] {
+            let kind = report_kind::PROMOTED;
+            let report = MirrorReport { topic_id, partition, leader_epoch: 5, kind, from: 0, to: 42 };
+            let request = ReportMirror { name: "m".to_owned(), reports: vec![report] };
+            let decision = decide_reports(&cluster.view(), &request).expect("the mirror exists");
+            assert_eq!(decision.atomicity, Atomicity::Atomic);
+            cluster.replay(&decision.records);
+            let mirrors = cluster.image.mirrors();
+            assert_eq!(mirrors.partition(topic_id, PartitionIndex::new(partition)).promoted_end, 42);
+            assert_eq!(mirrors.topic(topic_id).map(|it| it.state), Some(expected as i8));
+        }
+    }
+}
