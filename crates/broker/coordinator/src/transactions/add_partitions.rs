@@ -52,7 +52,7 @@ pub(super) fn decide(view: &TxnView<'_>, version: i16, request: &AddPartitionsTo
         };
         let mut topics = topic_results(&requested.topics, code);
         let needs_confirmation = match &result {
-            Ok(_) => has_errors(&topics) && !is_being_added(view, requested),
+            Ok(_) => has_errors(&topics),
             Err(error) => *error != TransactionError::Concurrent,
         };
         if needs_confirmation {
@@ -181,13 +181,6 @@ fn verify(
         return Err(TransactionError::Concurrent);
     }
     Ok(txn)
-}
-
-/// Whether the last record has all requested partitions. Until it is committed, their verification fails
-/// immediately, as in Kafka: this coordinator has not yet allowed the producer to write to them.
-fn is_being_added(view: &TxnView<'_>, requested: &AddPartitionsToTxnTransaction) -> bool {
-    let txn = view.written.get(requested.transactional_id.as_str());
-    txn.is_some_and(|txn| topic_partitions(&requested.topics).iter().all(|it| txn.partitions.contains(it)))
 }
 
 fn has_errors(topics: &[AddPartitionsToTxnTopicResult]) -> bool {

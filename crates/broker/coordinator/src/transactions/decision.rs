@@ -20,8 +20,6 @@ pub(super) struct TxnView<'a> {
     pub settings: &'a TransactionSettings,
     /// The committed transactions.
     pub committed: &'a TransactionMap,
-    /// The transactions including uncommitted records.
-    pub written: &'a TransactionMap,
     /// The IDs with an uncommitted record.
     pub pending: &'a OrdMap<Arc<str>, Offset>,
     /// The offset after the last loaded record.

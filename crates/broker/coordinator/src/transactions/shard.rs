@@ -417,7 +417,6 @@ impl TransactionShard {
             now,
             settings: &self.settings,
             committed: &self.committed_txns,
-            written: &self.written,
             pending: &self.pending,
             loaded_end: self.loaded_end,
             producer_id: self.producer_ids.front().copied(),

@@ -50,7 +50,7 @@ fn pending_transition_blocks_others_until_it_is_committed() {
         hold
         add x t-0
         verify x t-0
-        > x add t-0=TRANSACTION_ABORTABLE
+        > x add t-0=CONCURRENT_TRANSACTIONS
         add x t-0
         > x add t-0=CONCURRENT_TRANSACTIONS
         end x abort v5
