@@ -102,6 +102,15 @@ pub fn plan(
     trash_dir: Option<usize>,
 ) -> ReplicaPlacement {
     let assigned = partition.directory(node);
+    let offline = match found {
+        StartupLog::Loaded { is_of_earlier_topic: false, .. } => None,
+        _ => assigned.and_then(|it| dirs.problem(it)),
+    };
+    let found = match found {
+        // An offline replica does not replace the earlier topic's log, which becomes a stray.
+        StartupLog::Loaded { .. } if offline.is_some() => StartupLog::Absent,
+        other => other,
+    };
     let (dir, origin, lacks_last_log) = match (trash_dir, found) {
         (Some(dir), _) => (dir, LogOrigin::Restored, false),
         (None, StartupLog::Absent) => (dirs.choose(partition, node), LogOrigin::Created, false),
@@ -117,10 +126,6 @@ pub fn plan(
                 None => (dir, LogOrigin::Loaded, is_emptied),
             }
         }
-    };
-    let offline = match found {
-        StartupLog::Loaded { .. } => None,
-        StartupLog::Absent | StartupLog::Vanished => assigned.and_then(|it| dirs.problem(it)),
     };
     ReplicaPlacement { dir, origin, offline, is_superseded: lacks_last_log && partition.replicas.len() == 1 }
 }
@@ -283,6 +288,18 @@ mod tests {
         for assigned in [DirectoryId::ZERO, DIR_A, DIR_B] {
             let placement = place(in_dir(&[1], assigned), &dirs(IDLE, IDLE), found, None);
             assert_eq!((placement.dir, placement.is_superseded), (1, false), "{assigned}");
+        }
+    }
+
+    #[test]
+    fn the_log_of_an_earlier_topic_does_not_hide_a_missing_directory() {
+        let epoch = Some(LeaderEpoch::new(2));
+        let found = StartupLog::Loaded { dir: 1, epoch, is_emptied: false, is_of_earlier_topic: true };
+        for (assigned, problem) in
+            [(DIR_A, DirProblem::Unusable), (DIR_UNKNOWN, DirProblem::Missing(DIR_UNKNOWN))]
+        {
+            let placement = place(in_dir(&[1], assigned), &dirs(None, IDLE), found, None);
+            assert_eq!((placement.offline, placement.origin), (Some(problem), Created));
         }
     }
 

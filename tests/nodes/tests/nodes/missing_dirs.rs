@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use disk::{Disk, MemDisk};
 
+use crate::restored_offsets::delete;
 use crate::support::records::{
     batch, configure, create_on, fetch, leader, leader_and_isr, produce, reassign, wait_for_isr,
 };
@@ -80,6 +81,25 @@ fn the_only_replica_stays_offline_until_its_directory_returns() {
             cluster.stop_all().await;
         });
     }
+}
+
+#[test]
+fn the_log_of_an_earlier_topic_does_not_replace_a_missing_directory() {
+    run(async {
+        let mut cluster = start(&[2]).await;
+        restart(&mut cluster, 2, MISTYPED_B).await;
+        let client = cluster.client(2).await;
+        delete(&client, "t").await;
+        create_on(&client, "t", &[2], &[]).await;
+        wait_for_isr(&client, "t", "2 [2]").await;
+        assert_eq!(produce(&client, "t", -1, batch(&["b"], None)).await, Ok(0));
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        restart(&mut cluster, 2, BOTH).await;
+        check_offline(&cluster).await;
+        restart(&mut cluster, 2, "log.dirs=/data,/b,/typo").await;
+        assert_eq!(records(&cluster).await, "@0 b hw=1");
+        cluster.stop_all().await;
+    });
 }
 
 #[test]

@@ -92,7 +92,7 @@ impl MetadataApplier {
             LogOrigin::Created => self.dir_counts[placement.dir] += 1,
             LogOrigin::Restored => {
                 self.dir_counts[placement.dir] += 1;
-                if let Some(stray) = self.loaded.get(partition) {
+                if let Some(stray) = self.loaded.get(partition).filter(|_| placement.offline.is_none()) {
                     self.dir_counts[stray.dir] -= 1;
                 }
             }
@@ -134,7 +134,8 @@ impl MetadataApplier {
         let jobs: Vec<(NewReplica, Option<LoadedLog>)> = new_replicas
             .into_iter()
             .map(|new_replica| {
-                let loaded = self.loaded.remove(&new_replica.name);
+                let is_online = new_replica.placement.offline.is_none();
+                let loaded = is_online.then(|| self.loaded.remove(&new_replica.name)).flatten();
                 (new_replica, loaded)
             })
             .collect();
