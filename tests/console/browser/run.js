@@ -13,8 +13,10 @@ const FAILURES_MAX = 5;
 
 const all = readdirSync(new URL(".", import.meta.url)).filter((file) => file.endsWith(".js") && !["harness.js", "run.js"].includes(file));
 const selected = process.argv.length > 3 ? process.argv.slice(3) : (process.env.KASTLE_CONSOLE_SCRIPTS?.split(",") ?? all);
-const executablePath = process.env.KASTLE_CHROMIUM ?? process.env.PATH?.split(delimiter).map((dir) => join(dir, "chromium")).find(existsSync);
-if (!executablePath) throw new Error("chromium is not on the path or in KASTLE_CHROMIUM; to get it: apt-get install chromium");
+// The headless shell has the same engine, but does not draw the browser's own window for each test.
+const candidates = ["chromium-headless-shell", "chromium"].flatMap((name) => (process.env.PATH ?? "").split(delimiter).map((dir) => join(dir, name)));
+const executablePath = process.env.KASTLE_CHROMIUM ?? candidates.find(existsSync);
+if (!executablePath) throw new Error("chromium is not on the path or in KASTLE_CHROMIUM; to get it: apt-get install chromium-headless-shell");
 
 // Chromium blocks the ports of some other protocols, and a test node may get one of them.
 const ports = [...cluster.urls.map((url) => new URL(url).port), ...cluster.sparePorts];
