@@ -99,7 +99,11 @@ impl GroupCoordinator {
             runtime: CoordinatorRuntime::new(InternalTopic::Offsets, data, context),
             share_state_ops,
             end_offsets,
-            streams_topics: Arc::new(StreamsTopicCreator::new(controllers.clone(), faults)),
+            streams_topics: Arc::new(StreamsTopicCreator::new(
+                controllers.clone(),
+                config.topics.auto_create_replication_factor,
+                faults,
+            )),
             controllers,
             published,
             partitions: topic.partitions,

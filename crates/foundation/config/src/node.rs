@@ -131,6 +131,11 @@ pub struct TopicDefaults {
     pub partitions: u32,
     /// `default.replication.factor`; at most 32,767, because the protocol field has 16 bits.
     pub replication_factor: u16,
+    /// The partition count that a broker requests for a topic that it creates automatically: `num.partitions` if
+    /// its file sets that, and otherwise -1, which selects the controller's value.
+    pub auto_create_partitions: i32,
+    /// The same for `default.replication.factor`.
+    pub auto_create_replication_factor: i16,
     /// `min.insync.replicas`.
     pub min_insync_replicas: u32,
     /// `auto.create.topics.enable`.
@@ -416,9 +421,13 @@ fn read_session(reader: &Reader<'_>) -> SessionConfig {
 
 fn read_topics(reader: &Reader<'_>) -> TopicDefaults {
     let factor = reader.count_u32("default.replication.factor").min(i16::MAX as u32);
+    let requested = |key: &str| reader.number(key).filter(|_| reader.is_set(key)).unwrap_or(-1);
     TopicDefaults {
         partitions: reader.count_u32("num.partitions"),
         replication_factor: u16::try_from(factor).expect("bounded above"),
+        auto_create_partitions: i32::try_from(requested("num.partitions")).unwrap_or(i32::MAX),
+        auto_create_replication_factor: i16::try_from(requested("default.replication.factor"))
+            .unwrap_or(i16::MAX),
         min_insync_replicas: reader.count_u32("min.insync.replicas"),
         auto_create: reader.flag("auto.create.topics.enable"),
         may_delete: reader.flag("delete.topic.enable"),

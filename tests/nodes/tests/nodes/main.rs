@@ -37,6 +37,7 @@ mod replication;
 mod restored_offsets;
 mod schema_registry;
 mod security;
+mod separate_roles;
 mod share_delivery;
 mod share_groups;
 mod share_states;

@@ -11,10 +11,12 @@ use wire::messages::{
     share_fetch_request as share, text, topic,
 };
 
+use crate::separate_roles::replica_counts;
 use crate::share_groups::join;
 use crate::support::groups::TestGroup;
 use crate::support::records::{batch, configure, create, leader, produce, produce_request};
 use crate::support::{Client, Cluster, run};
+use crate::user_access::{start_separate, stop_separate};
 
 pub const SINGLE_NODE: &str = "offsets.topic.num.partitions=1\noffsets.topic.replication.factor=1\n\
     share.coordinator.state.topic.num.partitions=1\nshare.coordinator.state.topic.replication.factor=1\n\
@@ -183,4 +185,29 @@ fn a_compacted_dead_letter_topic_loses_only_the_records_without_a_key() {
 #[test]
 fn an_old_source_record_does_not_make_its_dead_letter_too_old() {
     check_dlq(("message.timestamp.before.max.ms", "60000"), &[SMALL, SMALL], "0:kvh 1:kvh");
+}
+
+#[test]
+fn an_auto_created_dlq_gets_the_defaults_of_the_brokers_file() {
+    run(async {
+        let broker = format!(
+            "{SINGLE_NODE}errors.deadletterqueue.auto.create.topics.enable=true\n\
+             num.partitions=2\ndefault.replication.factor=1\n"
+        );
+        let cluster = start_separate("default.replication.factor=3\n", &broker).await;
+        let client = cluster.client(2).await;
+        configure(&client, GROUP, "g", "share.auto.offset.reset", "earliest").await;
+        configure(&client, GROUP, "g", "errors.deadletterqueue.topic.name", "dlq.t").await;
+        create(&client, "t", 1, 1, &[]).await;
+        let (_, id) = leader(&client, "t").await;
+        assert_eq!(produce(&client, "t", -1, encode(&[SMALL])).await, Ok::<_, ErrorCode>(0));
+        let mut group = TestGroup::new("g");
+        group.bootstrap_node = 2;
+        join(&cluster, &group, &[0]).await;
+        assert_eq!(share_fetch(&client, (id, 0), 0, None).await, [(0, 0)]);
+        share_fetch(&client, (id, 0), -1, Some((0, 0))).await;
+        leader(&client, "dlq.t").await;
+        assert_eq!(replica_counts(&client, "dlq.t").await, [1, 1]);
+        stop_separate(cluster).await;
+    });
 }

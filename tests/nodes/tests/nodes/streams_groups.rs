@@ -13,9 +13,11 @@ use wire::messages::{
     UpdateFeaturesRequest, text, topic,
 };
 
+use crate::separate_roles::replica_counts;
 use crate::support::groups::TestGroup;
 use crate::support::records::{create, leader};
 use crate::support::{Cluster, run};
+use crate::user_access::{start_separate, stop_separate};
 
 const FEW_PARTITIONS: &str = "offsets.topic.num.partitions=4\ngroup.streams.initial.rebalance.delay.ms=0\n\
                    group.streams.assignment.interval.ms=0\n";
@@ -118,6 +120,22 @@ fn internal_topics_are_created_and_tasks_survive_a_coordinator_failover() {
         );
         assert_ne!(group.coordinator(&cluster).await, first);
         cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn an_internal_topic_gets_the_replication_factor_of_the_brokers_file() {
+    run(async {
+        let broker =
+            format!("{FEW_PARTITIONS}offsets.topic.replication.factor=1\ndefault.replication.factor=1\n");
+        let cluster = start_separate("default.replication.factor=3\n", &broker).await;
+        let client = cluster.client(2).await;
+        create(&client, "t", 3, 1, &[]).await;
+        let mut group = TestGroup::new("g");
+        group.bootstrap_node = 2;
+        join(&cluster, &group).await;
+        assert_eq!(replica_counts(&client, CHANGELOG).await, [1, 1, 1]);
+        stop_separate(cluster).await;
     });
 }
 

@@ -29,7 +29,7 @@ super.users=User:ANONYMOUS;User:admin
 ";
 
 /// Starts node 1 as a dedicated controller, and node 2 as a broker.
-async fn start_separate(controller: &str, broker: &str) -> Cluster {
+pub async fn start_separate(controller: &str, broker: &str) -> Cluster {
     let mut cluster = Cluster::start_with(1, 0).await;
     let controller = format!("{controller}process.roles=controller\nlisteners=CONTROLLER://n1:9093\n");
     for (id, extra) in [(1, controller), (2, broker.to_owned())] {
@@ -42,7 +42,7 @@ async fn start_separate(controller: &str, broker: &str) -> Cluster {
     cluster
 }
 
-async fn stop_separate(mut cluster: Cluster) {
+pub async fn stop_separate(mut cluster: Cluster) {
     cluster.stop(2).await;
     cluster.stop(1).await;
 }

@@ -76,6 +76,8 @@ fn topic_names(subtopology: &Subtopology) -> impl Iterator<Item = &str> {
 /// Creates the internal topics of Streams applications.
 pub struct StreamsTopicCreator {
     controllers: ControllerLink,
+    /// The replication factor to request if the topology has none.
+    default_factor: i16,
     creations: Arc<Mutex<Creations>>,
     tasks: Tasks,
     stop: CancellationToken,
@@ -90,9 +92,9 @@ struct Creations {
 
 impl StreamsTopicCreator {
     /// Creates an idle instance that sends its requests to the active controller.
-    pub fn new(controllers: ControllerLink, faults: Faults) -> Self {
+    pub fn new(controllers: ControllerLink, default_factor: i16, faults: Faults) -> Self {
         let (tasks, stop) = (Tasks::new(faults), CancellationToken::new());
-        Self { controllers, creations: Arc::default(), tasks, stop }
+        Self { controllers, default_factor, creations: Arc::default(), tasks, stop }
     }
 
     /// Cancels the creations in flight and waits for their tasks.
@@ -148,7 +150,7 @@ impl StreamsTopicCreator {
 
     fn spawn_creation(&self, ctx: &RequestContext, topics: &[TopicInfo]) {
         let request = CreateTopicsRequest::default()
-            .with_topics(topics.iter().map(creatable).collect())
+            .with_topics(topics.iter().map(|info| creatable(info, self.default_factor)).collect())
             .with_timeout_ms(i32::try_from(CREATION_TIMEOUT.as_millis()).unwrap_or(i32::MAX));
         let names: Vec<String> = topics.iter().map(|info| info.name.to_string()).collect();
         let api_key = ApiKey::CreateTopics as i16;
@@ -192,15 +194,15 @@ fn unauthorized<'a>(ctx: &RequestContext, missing: &'a [TopicInfo]) -> Vec<&'a s
     missing.iter().map(|info| info.name.as_str()).filter(|name| !ctx.authorize_create_topic(name)).collect()
 }
 
-fn creatable(info: &TopicInfo) -> CreatableTopic {
+fn creatable(info: &TopicInfo, default_factor: i16) -> CreatableTopic {
+    let is_unset = matches!(info.replication_factor, -1 | 0);
     let configs = info.topic_configs.iter().map(|it| {
         CreatableTopicConfig::default().with_name(it.key.clone()).with_value(Some(it.value.clone()))
     });
     CreatableTopic::default()
         .with_name(info.name.clone())
         .with_num_partitions(info.partitions)
-        // 0 selects the cluster's default.
-        .with_replication_factor(if info.replication_factor == 0 { -1 } else { info.replication_factor })
+        .with_replication_factor(if is_unset { default_factor } else { info.replication_factor })
         .with_configs(configs.collect())
 }
 

@@ -203,8 +203,8 @@ impl DlqWriter {
         });
         let new_topic = CreatableTopic::default()
             .with_name(topic(name))
-            .with_num_partitions(-1)
-            .with_replication_factor(-1)
+            .with_num_partitions(self.config.topics.auto_create_partitions)
+            .with_replication_factor(self.config.topics.auto_create_replication_factor)
             .with_configs(configs.into());
         let request = CreateTopicsRequest::default().with_topics(vec![new_topic]).with_timeout_ms(30_000);
         let response = self.controllers.request(CREATE_TOPICS_VERSION, request, deadline).await;

@@ -116,7 +116,7 @@ fn broker_risks(configs: &Configs, brokers: usize) -> Vec<Risk> {
             add(
                 "default-replication-factor",
                 message,
-                "set default.replication.factor=3 in the configuration file of each broker, and restart it",
+                "set default.replication.factor=3 in the configuration file of each broker and controller, and restart it",
             );
         }
         (Some(factor), _) if factor > brokers => {

@@ -232,11 +232,10 @@ async fn create(
 ) -> Arc<VersionedImage> {
     let topic = |name: &StrBytes| match InternalTopic::from_name(name) {
         Some(internal) => internal.creatable(&context.config),
-        // Use the cluster's default partition count and replication factor.
         None => CreatableTopic::default()
             .with_name(wire::messages::topic(name))
-            .with_num_partitions(-1)
-            .with_replication_factor(-1),
+            .with_num_partitions(context.config.topics.auto_create_partitions)
+            .with_replication_factor(context.config.topics.auto_create_replication_factor),
     };
     let request = CreateTopicsRequest::default()
         .with_topics(names.iter().map(topic).collect())

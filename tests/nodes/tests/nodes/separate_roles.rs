@@ -1,0 +1,36 @@
+//! A broker and a dedicated controller whose configuration files differ.
+
+use wire::messages::metadata_request::MetadataRequestTopic;
+use wire::messages::{MetadataRequest, ResponseKind, topic};
+
+use crate::support::{Client, formatted, run};
+use crate::user_access::{start_separate, stop_separate};
+
+/// Returns the number of replicas of each partition. The request creates the topic if it is missing.
+pub async fn replica_counts(client: &Client, name: &str) -> Vec<usize> {
+    let topics = vec![MetadataRequestTopic::default().with_name(Some(topic(name)))];
+    let request = MetadataRequest::default().with_topics(Some(topics)).with_allow_auto_topic_creation(true);
+    let ResponseKind::Metadata(response) = client.send(12, request).await else {
+        panic!("unexpected response type")
+    };
+    response.topics[0].partitions.iter().map(|it| it.replica_nodes.len()).collect()
+}
+
+#[test]
+fn an_auto_created_topic_gets_the_brokers_defaults_and_otherwise_the_controllers() {
+    const DEFAULTS: &str = "num.partitions=4\ndefault.replication.factor=2\n";
+    for (controller, broker, expected) in
+        [("", DEFAULTS, vec![2; 4]), (DEFAULTS, "", vec![2; 4]), (DEFAULTS, "num.partitions=1\n", vec![2])]
+    {
+        run(async {
+            let mut cluster = start_separate(controller, broker).await;
+            cluster.replace_disk(3, formatted(3));
+            cluster.boot(3).await;
+            cluster.ready(3).await;
+            let client = cluster.client(2).await;
+            assert_eq!(replica_counts(&client, "orders").await, expected, "{broker}");
+            cluster.stop(3).await;
+            stop_separate(cluster).await;
+        });
+    }
+}
