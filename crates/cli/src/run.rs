@@ -203,6 +203,9 @@ pub fn log_warnings(config: &NodeConfig) {
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
+    if let Some(notice) = config.other_role_notice() {
+        tracing::info!("{notice}");
+    }
 }
 
 /// Reports readiness on stdout and to systemd.

@@ -7,6 +7,7 @@ mod addresses;
 mod availability;
 mod balancer;
 mod clocks;
+mod key_roles;
 mod mirrors;
 mod observation;
 mod partitions;
@@ -46,6 +47,7 @@ pub fn diagnose(cluster: &ClusterObservation, thresholds: &Thresholds) -> Health
     clocks::check(&clocks, thresholds.clock_skew_max_ms, &mut report);
     resources::check(cluster, thresholds, &mut report);
     settings::check(cluster, &mut report);
+    key_roles::check(cluster, &mut report);
     schema_registry::check(cluster, &mut report);
     mirrors::check(cluster, &mut report);
     balancer::check(cluster, &mut report);

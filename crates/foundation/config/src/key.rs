@@ -6,6 +6,8 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use crate::roles::Roles;
+
 /// The type of resource that a key configures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scope {
@@ -138,6 +140,8 @@ pub struct Key {
     pub update: Update,
     /// Whether Kastle honors the key. Other keys are accepted and have no effect.
     pub is_honored: bool,
+    /// The role of the nodes on which it takes effect. Only the honored keys of [`Scope::Broker`] have one.
+    pub role: Option<Roles>,
     /// The description; empty unless the key is honored.
     pub doc: &'static str,
 }

@@ -20,6 +20,7 @@ mod dynamic;
 mod external;
 mod groups;
 mod key;
+mod key_roles;
 mod layers;
 pub mod legacy;
 mod listener;

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use crate::key::{Default, Importance, Key, Kind, Scope, Update, Valid};
+use crate::roles::Roles;
 
 type Table = BTreeMap<Scope, BTreeMap<&'static str, Key>>;
 
@@ -73,7 +74,7 @@ pub(crate) fn misspelling_distance(name: &str, key: &str) -> Option<usize> {
 }
 
 fn read_line(line: &'static str) -> Option<Key> {
-    let mut columns = line.splitn(9, ' ');
+    let mut columns = line.splitn(10, ' ');
     let mut next = || columns.next();
     let scope = match next()? {
         "broker" => Scope::Broker,
@@ -110,8 +111,15 @@ fn read_line(line: &'static str) -> Option<Key> {
         "ignored" => false,
         _ => return None,
     };
+    let role = match (scope == Scope::Broker && is_honored, next()?) {
+        (true, "broker") => Some(Roles::Broker),
+        (true, "controller") => Some(Roles::Controller),
+        (true, "both") => Some(Roles::Both),
+        (false, "-") => None,
+        _ => return None,
+    };
     let doc = next().unwrap_or_default();
-    Some(Key { scope, name, kind, default, valid, importance, internal, update, is_honored, doc })
+    Some(Key { scope, name, kind, default, valid, importance, internal, update, is_honored, role, doc })
 }
 
 fn read_kind(text: &str) -> Option<Kind> {

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::path::Path;
 
-use kastle_config::{Default, Key, Kind, NodeConfig, Properties, Scope, Update, Valid};
+use kastle_config::{Default, Key, Kind, NodeConfig, Properties, Roles, Scope, Update, Valid};
 
 const EXAMPLE: &str = "\
 process.roles=broker,controller
@@ -57,10 +57,17 @@ fn keys() -> String {
         write!(text, "\n### {title}\n\n| Key | Type | Default | Values |")
             .expect("writing to a string cannot fail");
         let is_broker = scope == Scope::Broker;
-        text.push_str(if is_broker { " Dynamic |" } else { "" });
+        text.push_str(if is_broker { " Role | Dynamic |" } else { "" });
         text.push_str(" Honored | Description |\n|---|---|---|---|---|---|");
-        text.push_str(if is_broker { "---|\n" } else { "\n" });
+        text.push_str(if is_broker { "---|---|\n" } else { "\n" });
         for key in kastle_config::keys(scope) {
+            let role = match key.role {
+                _ if !is_broker => "",
+                Some(Roles::Broker) => " broker |",
+                Some(Roles::Controller) => " controller |",
+                Some(Roles::Both) => " both |",
+                None => "  |",
+            };
             let dynamic = match key.update {
                 _ if !is_broker => "",
                 Update::Fixed => " no |",
@@ -74,8 +81,12 @@ fn keys() -> String {
             };
             let (kind, default, values) = (kind(key), default(key), values(key));
             let doc = key.doc.replace('*', "\\*");
-            writeln!(text, "| `{}` | {kind} | {default} | {values} |{dynamic} {honored} | {doc} |", key.name)
-                .expect("writing to a string cannot fail");
+            writeln!(
+                text,
+                "| `{}` | {kind} | {default} | {values} |{role}{dynamic} {honored} | {doc} |",
+                key.name
+            )
+            .expect("writing to a string cannot fail");
         }
     }
     text.push('\n');

@@ -406,3 +406,25 @@ fn invalid_group_settings_get_kafkas_messages() {
          group.consumer.max.heartbeat.interval.ms",
     );
 }
+
+#[test]
+fn a_node_names_the_keys_of_the_other_role_that_change_a_default() {
+    let notice = |role: &str| {
+        let shared = "delete.topic.enable=false\nauto.leader.rebalance.enable=TRUE\nlog.retention.ms=-1\n\
+                      log.retention.hours=168\nnum.partitions=3";
+        let config = changed(&format!("{role}\n{shared}")).expect("a valid file");
+        assert_eq!(config.warnings, [""; 0]);
+        config.other_role_notice()
+    };
+    let broker = "process.roles=broker\nnode.id=2\nlisteners=PLAINTEXT://localhost:9092";
+    assert_eq!(
+        notice(broker).as_deref(),
+        Some("these keys have no effect unless they are set on the controllers: delete.topic.enable")
+    );
+    assert_eq!(
+        notice("process.roles=controller\nlisteners=CONTROLLER://localhost:9093").as_deref(),
+        Some("these keys have no effect unless they are set on the brokers: log.retention.ms")
+    );
+    assert_eq!(notice(""), None);
+    assert_eq!(notice(&format!("{broker}\nzookeeper.live.migration.enable=true")), None);
+}

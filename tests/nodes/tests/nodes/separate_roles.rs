@@ -1,8 +1,10 @@
 //! A broker and a dedicated controller whose configuration files differ.
 
+use private_rpc::operations::DescribeNode;
 use wire::messages::metadata_request::MetadataRequestTopic;
 use wire::messages::{MetadataRequest, ResponseKind, topic};
 
+use crate::support::records::{configure, create, leader};
 use crate::support::{Client, formatted, run};
 use crate::user_access::{start_separate, stop_separate};
 
@@ -33,4 +35,28 @@ fn an_auto_created_topic_gets_the_brokers_defaults_and_otherwise_the_controllers
             stop_separate(cluster).await;
         });
     }
+}
+
+#[test]
+fn a_node_reports_the_keys_of_its_file_and_the_dynamic_keys_that_it_reads() {
+    /// The config resource type of brokers.
+    const BROKER: i8 = 4;
+    run(async {
+        let cluster = start_separate("log.roll.hours=1\n", "delete.topic.enable=false\n").await;
+        let (controller, broker) = (cluster.client_at(1, 9093).await, cluster.client(2).await);
+        configure(&broker, BROKER, "", "log.roll.ms", "60000").await;
+        // A broker that knows the topic has applied the config.
+        create(&broker, "t", 1, 1, &[]).await;
+        leader(&broker, "t").await;
+        for (client, expected) in
+            [(controller, "log.roll.hours node.id"), (broker, "delete.topic.enable log.roll.ms node.id")]
+        {
+            let mut keys = client.invoke(DescribeNode {}).await.expect("the node responds").configured_keys;
+            keys.retain(|key| {
+                key.starts_with("log.roll.") || key == "delete.topic.enable" || key == "node.id"
+            });
+            assert_eq!(keys.join(" "), expected);
+        }
+        stop_separate(cluster).await;
+    });
 }

@@ -415,3 +415,44 @@ fn the_balancers_urgent_problems_are_warnings_only_in_automatic_mode() {
         assert_eq!(Vec::from_iter(report.problems.iter().map(|it| it.message.as_str())), expected);
     }
 }
+
+/// Adds the dedicated controllers 4 and 5, and sets `key` on `nodes`.
+fn set_with_separate_roles(cluster: &mut ClusterObservation, key: &str, nodes: &[i32]) {
+    let controllers = [4, 5].map(|id| NodeObservation { is_broker: false, is_controller: true, ..node(id) });
+    cluster.nodes.extend(controllers);
+    for node in &mut cluster.nodes {
+        let keys = &mut node.facts.as_mut().expect("the node has facts").configured_keys;
+        keys.push("node.id".to_owned());
+        keys.extend(nodes.contains(&node.id).then(|| key.to_owned()));
+    }
+}
+
+#[test]
+fn a_key_is_reported_if_only_nodes_of_the_other_role_set_it() {
+    for (key, nodes, expected) in [
+        ("delete.topic.enable", vec![1, 2, 3], "config-wrong-role[1, 2, 3]"),
+        ("log.retention.ms", vec![4], "config-wrong-role[4]"),
+        ("delete.topic.enable", vec![1, 2, 3, 4, 5], ""),
+        ("log.retention.ms", vec![1, 4, 5], ""),
+        ("num.partitions", vec![1, 2, 3], ""),
+        ("key.of.a.later.release", vec![4], ""),
+    ] {
+        check(|it| set_with_separate_roles(it, key, &nodes), expected);
+    }
+}
+
+#[test]
+fn a_key_is_not_reported_while_a_node_that_may_read_it_is_unknown() {
+    let changes: [fn(&mut ClusterObservation); 3] = [
+        |it| it.nodes[4].facts = Err("down".to_owned()),
+        |it| it.nodes[4].facts = node(5).facts,
+        |it| it.quorum = Err("the metadata is in ZooKeeper".to_owned()),
+    ];
+    for change in changes {
+        let mut cluster = healthy();
+        set_with_separate_roles(&mut cluster, "delete.topic.enable", &[1, 2, 3]);
+        change(&mut cluster);
+        let problems = diagnose(&cluster, &THRESHOLDS).problems;
+        assert!(problems.iter().all(|it| it.code != "config-wrong-role"), "{problems:#?}");
+    }
+}

@@ -33,6 +33,8 @@ pub struct NodeFacts {
     pub registry: Option<RegistryFacts>,
     /// In every version, tag 4.
     pub mirror_problems: Vec<MirrorProblem>,
+    /// In every version, tag 5.
+    pub configured_keys: Vec<String>,
 }
 
 impl Wire for NodeFacts {
@@ -65,6 +67,9 @@ impl Wire for NodeFacts {
         if !self.mirror_problems.is_empty() {
             tags.put(4, &self.mirror_problems, form)?;
         }
+        if !self.configured_keys.is_empty() {
+            tags.put(5, &self.configured_keys, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -85,6 +90,7 @@ impl Wire for NodeFacts {
             console: None,
             registry: None,
             mirror_problems: Vec::new(),
+            configured_keys: Vec::new(),
         };
         reader.tags(form, |tag, reader| {
             match tag {
@@ -93,6 +99,7 @@ impl Wire for NodeFacts {
                 2 => record.console = Wire::get(form, reader)?,
                 3 => record.registry = Wire::get(form, reader)?,
                 4 => record.mirror_problems = Wire::get(form, reader)?,
+                5 => record.configured_keys = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)

@@ -45,7 +45,9 @@ pub fn apply(setup: &mut Setup, bootstrap: &Bootstrap) {
     }
     let id = setup.get("node.id").or_else(|| setup.get("broker.id")).unwrap_or("1").to_owned();
     add(setup, &[VOTERS, SERVERS], &format!("{id}@localhost:9093"));
-    if setup.get(SERVERS).is_none() && setup.get(VOTERS).is_none_or(|voters| !voters.contains(',')) {
+    let has_one_voter =
+        setup.get(SERVERS).is_none() && setup.get(VOTERS).is_none_or(|voters| !voters.contains(','));
+    if has_one_voter && setup.has_role("broker") {
         for (key, value) in SINGLE_NODE {
             add(setup, &[key], value);
         }

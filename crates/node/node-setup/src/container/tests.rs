@@ -124,6 +124,14 @@ fn listeners_default_to_the_advertised_ports() {
 }
 
 #[test]
+fn a_dedicated_node_gets_no_defaults_of_the_other_role() {
+    for role in ["controller", "broker KAFKA_NODE_ID=2"] {
+        let text = format!("KAFKA_PROCESS_ROLES={role} KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:9093");
+        assert_eq!(Root::with(&[]).config(&text).other_role_notice(), None, "{role}");
+    }
+}
+
+#[test]
 fn a_controller_advertises_its_host_in_the_list_of_voters() {
     let host = |text: &str| Root::with(&[]).config(text).advertised_controllers[0].host.clone();
     let voters = "KAFKA_PROCESS_ROLES=controller KAFKA_CONTROLLER_QUORUM_VOTERS=2@b:9093,1@a:9093";

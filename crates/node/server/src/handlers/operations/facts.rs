@@ -96,7 +96,14 @@ fn collect(context: &NodeContext, ctx: &RequestContext) -> NodeFacts {
         }),
         registry: None,
         mirror_problems: Vec::new(),
+        configured_keys: configured_keys(context, &versioned.image),
     }
+}
+
+fn configured_keys(context: &NodeContext, image: &Image) -> Vec<String> {
+    let resources = [ConfigResource::broker(context.node), ConfigResource::all_brokers()];
+    let dynamic: Vec<_> = resources.iter().filter_map(|resource| image.configs(resource)).collect();
+    context.config.configured_keys(&dynamic).into_iter().map(str::to_owned).collect()
 }
 
 fn quorum(context: &NodeContext) -> Option<QuorumFacts> {

@@ -1,0 +1,61 @@
+//! Checks for config keys that are set only on nodes without the role that reads them.
+//!
+//! A node that is unreachable or runs an earlier release may set any key, so no key of its role is reported.
+
+use std::collections::BTreeMap;
+
+use config::{Roles, Scope};
+
+use crate::health::observation::{ClusterObservation, NodeObservation, QuorumObservation};
+use crate::health::report::{Check, HealthReport};
+use crate::text;
+
+pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
+    check_role(cluster, (Roles::Broker, "broker"), |node| node.is_broker, report);
+    // Without the list of voters, as in ZooKeeper mode, the controllers are unknown.
+    if matches!(&cluster.quorum, Ok(QuorumObservation::Voters(voters)) if !voters.is_empty()) {
+        check_role(cluster, (Roles::Controller, "controller"), |node| node.is_controller, report);
+    }
+}
+
+fn check_role(
+    cluster: &ClusterObservation,
+    (role, noun): (Roles, &str),
+    has_role: fn(&NodeObservation) -> bool,
+    report: &mut HealthReport,
+) {
+    let readers: Vec<&[String]> =
+        cluster.nodes.iter().filter(|node| has_role(node)).map(configured_keys).collect();
+    if readers.is_empty() || readers.iter().any(|keys| keys.is_empty()) {
+        return;
+    }
+    let is_unread = |name: &String| {
+        config::find(Scope::Broker, name).is_some_and(|key| key.role == Some(role))
+            && !readers.iter().any(|keys| keys.contains(name))
+    };
+    // Nodes with the same keys share one problem.
+    let mut found: BTreeMap<String, Vec<i32>> = BTreeMap::new();
+    for node in &cluster.nodes {
+        let keys: Vec<&str> =
+            configured_keys(node).iter().filter(|name| is_unread(name)).map(String::as_str).collect();
+        if !keys.is_empty() {
+            found.entry(keys.join(", ")).or_default().push(node.id);
+        }
+    }
+    for (keys, nodes) in found {
+        let message = format!(
+            "node {}: setting {keys} has no effect: only {noun}s read that, and no {noun} sets it",
+            text::list(&nodes)
+        );
+        let fix = format!(
+            "remove the setting to keep the current behavior, or check its value and add it to the configuration \
+             file of each {noun}; then restart the changed nodes"
+        );
+        report.warn((Check::Settings, "config-wrong-role"), &nodes, message, &fix);
+    }
+}
+
+/// Returns the keys that are set on a node, or none if they are unknown.
+fn configured_keys(node: &NodeObservation) -> &[String] {
+    node.facts.as_ref().map(|facts| facts.configured_keys.as_slice()).unwrap_or_default()
+}
