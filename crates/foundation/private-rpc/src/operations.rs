@@ -12,13 +12,13 @@ mod outcome;
 mod permission;
 mod values;
 
-use auth::Operation::{Alter, ClusterAction, Delete, DescribeConfigs, Read};
+use auth::Operation::{Alter, ClusterAction, Delete, DescribeConfigs};
 use auth::{RequestContext, Resource};
 use model::Uuid;
 use record_schemas::codec::{DecodeError, EncodeError, Form, Reader, Wire};
 
 use self::Permission::{
-    Cluster, ClusterOrTopic, Describe, Diagnosis, DiagnosisOrClusterAction, NodeConnection, Nothing, Topic,
+    Cluster, ClusterOrTopic, Describe, Diagnosis, DiagnosisOrClusterAction, NodeConnection, Nothing, Restore,
 };
 pub use self::outcome::{OperationError, OperationReply, OperationResult, Rejection, Responder};
 pub use self::permission::Permission;
@@ -89,9 +89,9 @@ operations! {
         /// Lists the trash entries of this broker.
         101 ListLocalTrash { query: TrashQuery } -> Vec<TrashEntry>, needs Cluster(ClusterAction);
         /// Restores a deleted topic. The target that the plan chooses also needs Create.
-        102 RestoreTopic { query: TrashQuery } -> RestorePlan, needs Topic(Read, &query.topic);
+        102 RestoreTopic { query: TrashQuery } -> RestorePlan, needs Restore(&query.topic);
         /// Restores the records of trash entries. The target that the plan chooses also needs Create.
-        103 RestoreRecords { query: TrashQuery } -> RestorePlan, needs Topic(Read, &query.topic);
+        103 RestoreRecords { query: TrashQuery } -> RestorePlan, needs Restore(&query.topic);
         /// Erases trash entries and deleted topics on all brokers, and returns them.
         104 PurgeTrash { query: TrashQuery } -> TrashListing,
             needs if query.topic.is_empty() { Cluster(Delete) } else { ClusterOrTopic(Delete, &query.topic) };

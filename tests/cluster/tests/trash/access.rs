@@ -44,8 +44,12 @@ fn each_operation_needs_its_permissions_and_is_audited() -> Result<()> {
         check(denied, 1, "TOPIC_AUTHORIZATION_FAILED")?;
     }
     allow("Read", "orders")?;
-    check("topics restore orders", 1, "TOPIC_AUTHORIZATION_FAILED")?;
     allow("Delete", "copy")?;
+    for denied in ["topics restore", "topics restore --dry-run", "trash restore"] {
+        check(&format!("{denied} orders --as copy"), 1, "needs Delete on topic 'orders'")?;
+    }
+    allow("Delete", "orders")?;
+    check("topics restore orders", 1, "TOPIC_AUTHORIZATION_FAILED")?;
     check("topics restore orders --as copy", 0, "restored orders as copy with 1 record")?;
     check("topics delete copy --dry-run", 0, "It is unknown whether a trash keeps them")?;
     check("trash purge --all", 1, "CLUSTER_AUTHORIZATION_FAILED")?;

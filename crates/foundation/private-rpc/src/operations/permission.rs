@@ -14,7 +14,9 @@ pub enum Permission<'a> {
     /// Describe on the cluster, a topic or a group.
     Describe(Resource<'a>),
     Cluster(Operation),
-    Topic(Operation, &'a str),
+    /// Read and Delete on the topic's old name. Read may have been granted after the deletion, and a restore moves the
+    /// records to a name under which the principal may be able to purge them.
+    Restore(&'a str),
     /// The operation on either resource.
     ClusterOrTopic(Operation, &'a str),
     /// Describe and DescribeConfigs on the cluster.
@@ -49,6 +51,9 @@ impl Permission<'_> {
             true => Ok(()),
             false => Err((resource.kind.authorization_error(), message.to_owned())),
         };
+        let require_on_topic = |operation: Operation, name: &str| {
+            require(operation, Resource::topic(name), &format!("This needs {operation:?} on topic '{name}'."))
+        };
         let has_on_cluster = |operation| ctx.authorize_silently(operation, Resource::CLUSTER);
         match self {
             Self::Nothing => Ok(()),
@@ -65,11 +70,11 @@ impl Permission<'_> {
                 require(operation, Resource::CLUSTER, &format!("this needs {operation:?} on the cluster"))
             }
             Self::ClusterOrTopic(operation, _) if has_on_cluster(operation) => Ok(()),
-            Self::Topic(operation, name) | Self::ClusterOrTopic(operation, name) => require(
-                operation,
-                Resource::topic(name),
-                &format!("This needs {operation:?} on topic '{name}'."),
-            ),
+            Self::ClusterOrTopic(operation, name) => require_on_topic(operation, name),
+            Self::Restore(name) => {
+                require_on_topic(Operation::Read, name)?;
+                require_on_topic(Operation::Delete, name)
+            }
             Self::DiagnosisOrClusterAction if has_on_cluster(Operation::ClusterAction) => Ok(()),
             Self::Diagnosis | Self::DiagnosisOrClusterAction => {
                 let message = "this needs Describe and DescribeConfigs on the cluster";
