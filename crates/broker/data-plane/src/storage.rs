@@ -11,3 +11,4 @@ pub mod missing;
 pub mod moved;
 pub mod open;
 pub mod pending_deletes;
+pub mod pending_space;

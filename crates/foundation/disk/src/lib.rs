@@ -116,6 +116,11 @@ pub trait Disk: Send + Sync + 'static {
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DirLock>>;
     /// Returns the available space on the file system that contains `path`.
     fn free_bytes(&self, path: &Path) -> io::Result<u64>;
+    /// Returns the space that removing a file or directory would free, as far as it is known. Files with other hard
+    /// links and the targets of symbolic links are excluded. [`Self::free_bytes`] may report that space only later.
+    fn reclaimable_bytes(&self, _path: &Path) -> u64 {
+        0
+    }
     /// Returns the capacity of the file system that contains `path`.
     fn total_bytes(&self, path: &Path) -> io::Result<u64>;
     /// Returns the bytes that one reader may load into the page cache before it uses them.

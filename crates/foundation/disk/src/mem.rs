@@ -117,6 +117,11 @@ impl MemDisk {
         self.lock().capacity = bytes;
     }
 
+    /// Sets whether removed files keep their space until the next call, as they do for a while on XFS and btrfs.
+    pub fn delay_freeing(&self, is_delayed: bool) {
+        self.lock().unfreed = is_delayed.then_some(0);
+    }
+
     /// Makes names that differ only in ASCII case refer to one entry, which keeps its first spelling, as on macOS.
     pub fn ignore_case(&self) {
         self.lock().ignores_case = true;
@@ -227,6 +232,7 @@ impl Disk for MemDisk {
         state.file(path)?;
         let (dir, name) = state.parent_and_name(path)?;
         state.check_mutation()?;
+        state.record_removal(path);
         let number = state.begin_change();
         state.set(&dir, name, None, number);
         Ok(())
@@ -237,6 +243,7 @@ impl Disk for MemDisk {
         let removed = state.dir(dir)?;
         let (parent, name) = state.parent_and_name(dir)?;
         state.check_mutation()?;
+        state.record_removal(dir);
         state.clear_dir(&removed);
         let number = state.begin_change();
         state.set(&parent, name, None, number);
@@ -300,8 +307,11 @@ impl Disk for MemDisk {
     }
 
     fn free_bytes(&self, _path: &Path) -> io::Result<u64> {
-        let state = Self::lock(self);
-        Ok(state.capacity.map_or(u64::MAX, |capacity| capacity.saturating_sub(state.used)))
+        Ok(Self::lock(self).free_bytes())
+    }
+
+    fn reclaimable_bytes(&self, path: &Path) -> u64 {
+        Self::lock(self).bytes_at(path)
     }
 
     fn total_bytes(&self, _path: &Path) -> io::Result<u64> {

@@ -57,6 +57,8 @@ pub struct MemDiskState {
     pub moves: Vec<(u64, [DirRef; 2])>,
     /// The total size of all files that have a directory entry.
     pub used: u64,
+    /// The space of removed files that is not free yet, or `None` if removals free it at once.
+    pub unfreed: Option<u64>,
     /// The held locks, each with the id of its holder.
     pub locks: BTreeMap<PathBuf, u64>,
     pub next_lock: u64,
@@ -80,6 +82,16 @@ pub fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl FsNode {
+    fn bytes(&self) -> u64 {
+        match self {
+            Self::File(file) => locked(file).len(),
+            Self::Dir(dir) => {
+                let children: Vec<Self> = locked(dir).entries.values().cloned().collect();
+                children.iter().map(Self::bytes).sum()
+            }
+        }
+    }
+
     fn ptr_eq(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::File(one), Self::File(other)) => Arc::ptr_eq(one, other),
@@ -135,12 +147,22 @@ impl MemDiskState {
 
     /// Fails if growing by `bytes` would exceed the capacity.
     pub fn check_capacity(&self, bytes: u64) -> io::Result<()> {
-        match self.capacity {
-            Some(capacity) if bytes > 0 && self.used + bytes > capacity => {
-                Err(io::ErrorKind::StorageFull.into())
-            }
-            _ => Ok(()),
-        }
+        if bytes > self.free_bytes() { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+    }
+
+    /// Returns the free space.
+    pub fn free_bytes(&self) -> u64 {
+        self.capacity.map_or(u64::MAX, |it| it.saturating_sub(self.used + self.unfreed.unwrap_or(0)))
+    }
+
+    /// Returns the total size of the files at or below `path`.
+    pub fn bytes_at(&self, path: &Path) -> u64 {
+        self.node(path).map_or(0, |node| node.bytes())
+    }
+
+    /// Keeps the space of `path` in use, if freeing is delayed. Called before its removal.
+    pub fn record_removal(&mut self, path: &Path) {
+        self.unfreed = self.unfreed.map(|bytes| bytes + self.bytes_at(path));
     }
 
     /// Resolves `path`.

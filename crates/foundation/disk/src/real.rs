@@ -223,6 +223,18 @@ impl Disk for RealDisk {
         Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
     }
 
+    fn reclaimable_bytes(&self, path: &Path) -> u64 {
+        let _call = Call::begin();
+        let Ok(metadata) = fs::symlink_metadata(path) else { return 0 };
+        // The unit of `st_blocks` does not depend on the file system.
+        let bytes = metadata.blocks() * 512;
+        if !metadata.is_dir() {
+            return if metadata.nlink() == 1 { bytes } else { 0 };
+        }
+        let entries = self.list(path).unwrap_or_default();
+        bytes + entries.iter().map(|it| self.reclaimable_bytes(&path.join(&it.name))).sum::<u64>()
+    }
+
     fn cache_budget(&self) -> u64 {
         os::cache_budget()
     }
@@ -445,6 +457,17 @@ mod tests {
         assert_eq!(written(&[b""], 9), b"axyde\0p");
         // One system call takes at most 1,024 parts.
         assert_eq!(written(&[&b"abc"[..]; 3_000], 0), b"abc".repeat(3_000));
+    }
+
+    #[test]
+    fn a_file_with_another_hard_link_is_not_reclaimable() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let path = dir.path().join("file");
+        std::fs::write(&path, vec![1_u8; 100_000]).expect("enough disk space");
+        let bytes = RealDisk.reclaimable_bytes(&path);
+        assert!(bytes > 0 && RealDisk.reclaimable_bytes(dir.path()) >= bytes);
+        std::fs::hard_link(&path, dir.path().join("link")).expect("hard links are supported");
+        assert_eq!(RealDisk.reclaimable_bytes(&path), 0);
     }
 
     #[test]

@@ -65,6 +65,8 @@ pub struct Trash {
     home: PathBuf,
     /// By partition and ID. A caller that changes the files of an entry holds the lock, or has taken the entry out.
     entries: Mutex<Entries>,
+    /// See [`Self::take_erased_bytes`].
+    erased_bytes: AtomicI64,
 }
 
 type Entries = BTreeMap<(TopicPartition, String), Entry>;
@@ -167,6 +169,11 @@ impl Trash {
         taken.into_iter().filter_map(|entry| self.erase_taken(entry)).collect()
     }
 
+    /// Returns the disk space of the entries that were evicted, purged or expired since the last call.
+    pub fn take_erased_bytes(&self) -> u64 {
+        u64::try_from(self.erased_bytes.swap(0, Ordering::Relaxed)).unwrap_or(0)
+    }
+
     /// Like [`Self::entries`], but forgets those that the operator or `kastle migrate finalize` has removed.
     pub fn existing_entries(&self, is_selected: impl Fn(&Entry) -> bool) -> Vec<Entry> {
         let mut entries = self.entries(is_selected);
@@ -186,10 +193,14 @@ impl Trash {
 
     /// Erases an entry that is no longer listed. After an error, it is listed again.
     fn erase_taken(&self, entry: Entry) -> Option<Entry> {
+        // Counted first, so that a concurrent measurement never sees the free space rise before the count.
+        let bytes = i64::try_from(self.disk().reclaimable_bytes(&entry.path)).unwrap_or(0);
+        self.erased_bytes.fetch_add(bytes, Ordering::Relaxed);
         match remove::entry(self.disk(), &entry.path, &self.context.log_dirs) {
             Ok(()) => Some(entry),
             Err(error) => {
                 tracing::warn!(path = %entry.path.display(), %error, "cannot erase a trash entry");
+                self.erased_bytes.fetch_sub(bytes, Ordering::Relaxed);
                 self.insert(entry);
                 None
             }

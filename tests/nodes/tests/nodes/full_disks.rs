@@ -61,6 +61,39 @@ async fn produce_with_retries(client: &Client, name: &str) -> i64 {
     panic!("the partition does not recover");
 }
 
+/// Creates and deletes a topic of 300 KB for each name.
+async fn fill_trash(client: &Client, names: &[&str]) {
+    for &name in names {
+        create(client, name, 1, 1, &SMALL).await;
+        leader(client, name).await;
+        for _ in 0..30 {
+            produce(client, name, -1, large("x")).await.expect("the disk has space");
+        }
+        let delete = DeleteTopicsRequest::default().with_topic_names(vec![topic(name)]);
+        client.send(5, delete.with_timeout_ms(10_000)).await;
+        tokio::time::sleep(Duration::from_secs(2)).await;
+    }
+}
+
+/// Returns the names, sorted and concatenated.
+async fn topics_in_trash(client: &Client) -> String {
+    let mut topics: Vec<String> = trash::entries(client).await.into_iter().map(|it| it.topic).collect();
+    topics.sort();
+    topics.concat()
+}
+
+/// Starts a node with the topic `t`, and `a` to `f` in the trash. Its disk frees space late, and is 50 KB short.
+async fn start_with_delayed_freeing() -> (Cluster, Client) {
+    let config = format!("{WITH_RESERVE}log.trash.min.free.bytes=1000000\n").leak();
+    let cluster = Cluster::start_configured(1, 1, config).await;
+    let client = cluster.client(1).await;
+    create(&client, "t", 1, 1, &[]).await;
+    fill_trash(&client, &["a", "b", "c", "d", "e", "f"]).await;
+    cluster.disk(1).delay_freeing(true);
+    set_free_space(&cluster, 1, 950_000).await;
+    (cluster, client)
+}
+
 #[test]
 fn produce_stops_at_the_reserve_and_everything_else_continues() {
     run(async {
@@ -111,22 +144,10 @@ fn no_write_is_rejected_before_the_trash_is_empty() {
             let client = cluster.client(1).await;
             create(&client, "t", 1, 1, &SMALL).await;
             set_free_space(&cluster, 1, 2_000_000).await;
-            for name in ["a", "b", "c", "d"] {
-                create(&client, name, 1, 1, &SMALL).await;
-                leader(&client, name).await;
-                for _ in 0..30 {
-                    produce(&client, name, -1, large("x")).await.expect("the disk has space");
-                }
-                let delete = DeleteTopicsRequest::default().with_topic_names(vec![topic(name)]);
-                client.send(5, delete.with_timeout_ms(10_000)).await;
-                tokio::time::sleep(Duration::from_secs(2)).await;
-            }
+            fill_trash(&client, &["a", "b", "c", "d"]).await;
             let (mut accepted, mut states) = (0, Vec::new());
             loop {
-                let mut topics: Vec<String> =
-                    trash::entries(&client).await.into_iter().map(|it| it.topic).collect();
-                topics.sort();
-                states.push(topics.concat());
+                states.push(topics_in_trash(&client).await);
                 if let Err(code) = produce(&client, "t", -1, large("y")).await {
                     assert_eq!(code, ErrorCode::KafkaStorageError);
                     break;
@@ -141,6 +162,45 @@ fn no_write_is_rejected_before_the_trash_is_empty() {
             cluster.stop_all().await;
         });
     }
+}
+
+#[test]
+fn the_trash_waits_for_space_that_is_freed_late_but_not_forever() {
+    for (is_freed, expected) in [(true, "bcdef"), (false, "cdef")] {
+        run(async {
+            let (cluster, client) = start_with_delayed_freeing().await;
+            tokio::time::sleep(Duration::from_secs(30)).await;
+            assert_eq!(topics_in_trash(&client).await, "bcdef");
+            if is_freed {
+                cluster.disk(1).delay_freeing(false);
+            }
+            tokio::time::sleep(Duration::from_secs(40)).await;
+            assert_eq!(topics_in_trash(&client).await, expected);
+            cluster.stop_all().await;
+        });
+    }
+}
+
+#[test]
+fn eviction_follows_the_writes_while_no_space_is_freed() {
+    run(async {
+        let (cluster, client) = start_with_delayed_freeing().await;
+        // The shortage grows to 450 KB, and then to 830 KB, when the free space is already below the reserve.
+        for (batches, expected) in [(40, "cdef"), (37, "def")] {
+            for _ in 0..batches {
+                produce(&client, "t", -1, large("x")).await.expect("the trash has entries");
+            }
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            assert_eq!(topics_in_trash(&client).await, expected);
+        }
+        let accepted = 77 + produce_until_rejected(&client, "t").await;
+        assert_eq!(topics_in_trash(&client).await, "");
+        let free = cluster.disk(1).free_bytes(Path::new("/data")).expect("no fault");
+        assert!(free > RESERVE / 2, "only {free} bytes remain for replication and metadata");
+        cluster.disk(1).delay_freeing(false);
+        assert_eq!(produce(&client, "t", -1, large("x")).await, Ok(accepted));
+        cluster.stop_all().await;
+    });
 }
 
 #[test]

@@ -12,11 +12,13 @@
 //! slow one, and catches up when there is space. Operations that free space are never rejected.
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
 use disk::Disk;
 use model::NodeId;
+
+use crate::storage::pending_space::{SpaceSample, usable_bytes};
 
 /// Interval between measurements, and the backoff of a paused follower.
 pub const INTERVAL: Duration = Duration::from_secs(1);
@@ -77,6 +79,10 @@ struct DirSpace {
     path: PathBuf,
     /// The last measurement, minus the bytes appended since.
     free: AtomicI64,
+    /// The bytes appended since the last [`DiskSpace::sample`].
+    appended: AtomicU64,
+    /// The space of deleted files that the file system has not freed yet.
+    pending: AtomicU64,
     total: AtomicI64,
     level: AtomicU8,
     cordoned: AtomicBool,
@@ -88,6 +94,8 @@ impl DiskSpace {
         let space = |path| DirSpace {
             path,
             free: AtomicI64::new(i64::MAX),
+            appended: AtomicU64::new(0),
+            pending: AtomicU64::new(0),
             total: AtomicI64::new(i64::MAX),
             level: AtomicU8::new(SpaceLevel::Enough as u8),
             cordoned: AtomicBool::new(false),
@@ -110,8 +118,8 @@ impl DiskSpace {
         self.trash_min_free.store(bytes, Ordering::Relaxed);
     }
 
-    /// Measures the bytes that the trash of directory `dir` must give up.
-    pub fn trash_shortage(&self, disk: &dyn Disk, dir: usize) -> u64 {
+    /// Measures directory `dir` for the eviction of its trash. Returns `None` on an error.
+    pub fn sample(&self, disk: &dyn Disk, dir: usize) -> Option<SpaceSample> {
         let dir = &self.dirs[dir];
         let (reserve, default) =
             (self.reserve_of(dir), dir.total.load(Ordering::Relaxed) / TRASH_FREE_DIVISOR);
@@ -120,7 +128,17 @@ impl DiskSpace {
             configured if configured < 0 => default.min(TRASH_FREE_MAX).max(reserve.saturating_mul(2)),
             configured => configured.max(reserve.saturating_mul(2)),
         };
-        disk.free_bytes(&dir.path).map_or(0, |free| min_free.unsigned_abs().saturating_sub(free))
+        Some(SpaceSample {
+            free: disk.free_bytes(&dir.path).ok()?,
+            appended: dir.appended.swap(0, Ordering::Relaxed),
+            min_free: min_free.unsigned_abs(),
+            reserve: reserve.unsigned_abs(),
+        })
+    }
+
+    /// Sets the space of deleted files that the file system of directory `dir` has not freed yet.
+    pub fn set_pending(&self, dir: usize, bytes: u64) {
+        self.dirs[dir].pending.store(bytes, Ordering::Relaxed);
     }
 
     /// Applies a new `cordoned.log.dirs`.
@@ -163,6 +181,7 @@ impl DiskSpace {
     pub fn record_append(&self, dir: usize, bytes: usize) {
         if let Some(dir) = self.dirs.get(dir) {
             dir.free.fetch_sub(i64::try_from(bytes).unwrap_or(i64::MAX), Ordering::Relaxed);
+            dir.appended.fetch_add(bytes as u64, Ordering::Relaxed);
         }
     }
 
@@ -204,7 +223,8 @@ impl DiskSpace {
     fn update_level(&self, dir: &DirSpace) -> SpaceLevel {
         let (free, reserve) = (dir.free.load(Ordering::Relaxed).max(0), self.reserve_of(dir));
         let previous = SpaceLevel::from_code(dir.level.load(Ordering::Relaxed));
-        let level = classify(free, reserve, previous);
+        let usable = usable_bytes(free, dir.pending.load(Ordering::Relaxed), reserve);
+        let level = classify(usable, reserve, previous);
         if level != previous && dir.level.swap(level as u8, Ordering::Relaxed) != level as u8 {
             self.log_level_change(dir, level, free, reserve);
         }

@@ -49,9 +49,18 @@ impl PendingDeletes {
 
     /// Returns the size of the scheduled files and log directories in `log_dir`. Blocks on the file system.
     pub fn bytes_in(&self, disk: &dyn Disk, log_dir: &Path) -> u64 {
+        self.scheduled_in(log_dir).iter().map(|it| it.size(disk, log_dir).unwrap_or(0)).sum()
+    }
+
+    /// Returns the disk space that their deletion would free now. Blocks on the file system.
+    pub fn reclaimable_bytes_in(&self, disk: &dyn Disk, log_dir: &Path) -> u64 {
+        self.scheduled_in(log_dir).iter().map(|it| disk.reclaimable_bytes(it.retired.path())).sum()
+    }
+
+    fn scheduled_in(&self, log_dir: &Path) -> Vec<Arc<PendingDelete>> {
         let mut pending = Vec::from_iter(self.lock().iter().map(|(_, it)| it.clone()));
         pending.retain(|it| it.retired.path().starts_with(log_dir));
-        pending.iter().map(|it| it.size(disk, log_dir).unwrap_or(0)).sum()
+        pending
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<(Millis, Arc<PendingDelete>)>> {

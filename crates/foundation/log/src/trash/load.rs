@@ -44,7 +44,13 @@ impl Trash {
     /// Loads the trash of the log directory with this ID. What cannot be read is logged, and stays on the disk.
     pub fn open(context: Arc<TrashContext>, log_dir: &Path, id: DirectoryId) -> Arc<Self> {
         let home = log_dir.join(log_dir::trash_name(id));
-        let trash = Self { context, log_dir: log_dir.to_owned(), home, entries: Mutex::default() };
+        let trash = Self {
+            context,
+            log_dir: log_dir.to_owned(),
+            home,
+            entries: Mutex::default(),
+            erased_bytes: 0.into(),
+        };
         let report = |path: &Path, error: io::Error| {
             tracing::warn!(path = %path.display(), %error, "cannot load a part of the trash; it stays on the disk");
         };

@@ -63,6 +63,9 @@ impl Disk for MountedDisk {
         panic_if_set(&self.panics.free_space);
         self.disk(path).free_bytes(path)
     }
+    fn reclaimable_bytes(&self, path: &Path) -> u64 {
+        self.disk(path).reclaimable_bytes(path)
+    }
     fn total_bytes(&self, path: &Path) -> io::Result<u64> {
         self.disk(path).total_bytes(path)
     }

@@ -284,7 +284,7 @@ impl Appender<'_> {
             .any(Option::is_some)
             .then(|| state.settings.clone());
         drop(state);
-        self.plane.dirs.check_append(dir, &self.plane.trash.dirs)?;
+        self.plane.dirs.check_append(dir, &self.plane.trash.dirs, self.now)?;
         Ok(AppendSettings { rules, codec, dir, validated })
     }
 
