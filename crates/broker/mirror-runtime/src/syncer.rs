@@ -277,6 +277,7 @@ impl Syncer {
     ) -> Result<(), String> {
         let context = self.context.clone();
         let partitions = live_partitions(&context.node.published.get().image, &context.mirror.name, metadata);
+        let other_notes = notes.len();
         // A snapshot that has waited is followed by a new one, which may apply at once.
         for _ in 0..=usize::from(self.pending.is_some()) {
             let mut snapshot = match self.pending.take() {
@@ -305,6 +306,8 @@ impl Syncer {
             match snapshot.applicable(&context.node.offsets(&versioned.image, &live, LATEST).await) {
                 Ok(groups) => {
                     let Commits { in_use, failures } = self.commit(groups, snapshot.time).await;
+                    // This result replaces that of the older snapshot.
+                    notes.truncate(other_notes);
                     notes.extend(in_use.iter().map(|id| in_use_note(id)).chain(failures));
                 }
                 Err((topic, index)) => {
