@@ -3,11 +3,13 @@
 //! The exchange is not part of BrokerHeartbeat, because dedicated controllers send none, and a heartbeat's response
 //! waits for the metadata log.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_link::{ControllerLocation, call_node};
 use locks::watch;
+use model::NodeId;
 use net::{Clock, ConnectOptions, Connection, Dialer};
 use tokio::time::{Instant, sleep};
 use wire::api::ListenerKind;
@@ -93,9 +95,11 @@ async fn follow_controller(context: &NodeContext, options: &ConnectOptions, moni
             context.node_clock.stop_waiting();
         } else if let Some(remote) = &mut remote {
             remote.exchange_if_due(&context.node_clock).await;
-        } else if location == ControllerLocation::Local {
-            context.node_clock.compare_samples();
-            if is_only_node(context).await {
+        } else if location == ControllerLocation::Local
+            && let Some(peers) = registered_peers(context).await
+        {
+            context.node_clock.compare_samples(&peers);
+            if peers.is_empty() {
                 context.node_clock.stop_waiting();
             }
         }
@@ -106,16 +110,22 @@ async fn follow_controller(context: &NodeContext, options: &ConnectOptions, moni
     }
 }
 
-/// Whether the committed metadata has no other node.
-async fn is_only_node(context: &NodeContext) -> bool {
-    let Some(committed) = context.metadata.get().map(|status| status.borrow().high_watermark) else {
-        return false;
+/// Returns the other voters and registered brokers, fenced or not. Returns `None` unless this node is the active
+/// controller, because incomplete metadata would make a few nodes look like a majority.
+pub(crate) async fn registered_peers(context: &NodeContext) -> Option<BTreeSet<NodeId>> {
+    let committed = {
+        let status = context.metadata.get()?.borrow();
+        status.is_leader_ready.then_some(status.high_watermark)?
     };
     let mut published = context.published.clone();
-    published.wait_for(|it| it.end_offset >= committed).await.is_some_and(|versioned| {
-        versioned.image.brokers().all(|it| it.id == context.node)
-            && versioned.image.controllers().all(|it| it.id == context.node)
-    })
+    let versioned = published.wait_for(|it| it.end_offset >= committed).await?;
+    let mut peers: BTreeSet<NodeId> = match context.controller.get()?.quorum.committed_voters() {
+        Some((_, voters)) => voters.0.into_keys().collect(),
+        None => context.config.quorum.voters.iter().map(|it| it.id).collect(),
+    };
+    peers.extend(versioned.image.brokers().map(|it| it.id));
+    peers.remove(&context.node);
+    Some(peers)
 }
 
 impl RemoteController {
@@ -201,7 +211,7 @@ async fn save(context: &NodeContext, mut unsaved: watch::Receiver<Option<SavedTi
 
 #[cfg(test)]
 mod tests {
-    use model::{AgreedTime, NodeId, Timestamp};
+    use model::{AgreedTime, Timestamp};
     use net::pipe::{PipeNetwork, serve_api_versions};
     use net::{Network, VirtualClock};
 

@@ -15,6 +15,7 @@ mod samples;
 mod steps;
 mod tracker;
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -58,7 +59,7 @@ impl NodeClock {
         Self { node, machine, reference, state, may_stamp: CancellationToken::new() }
     }
 
-    /// Returns a token that is canceled once the node has seen another clock, or has stopped waiting for one.
+    /// Returns a token that is canceled once the node has seen enough other clocks, or has stopped waiting for them.
     pub(crate) fn may_stamp(&self) -> &CancellationToken {
         &self.may_stamp
     }
@@ -85,8 +86,12 @@ impl NodeClock {
         }
     }
 
-    /// Records another node's clock, and returns the cluster's time.
-    pub(crate) fn handle_request(&self, request: &ExchangeClocks) -> ClusterTime {
+    /// Records another node's clock, and returns the cluster's time. Without `peers`, the other registered nodes, there is none.
+    pub(crate) fn handle_request(
+        &self,
+        request: &ExchangeClocks,
+        peers: Option<&BTreeSet<NodeId>>,
+    ) -> ClusterTime {
         self.update(|state, reading| {
             let (sender, now) = (NodeId::new(request.node_id), reading.now);
             let received_at = now.get().cast_signed();
@@ -95,9 +100,14 @@ impl NodeClock {
             let mut times = Vec::new();
             if is_prompt && sender != self.node {
                 let offset = offset_of(Timestamp::new(request.time), now);
-                state.samples.record(sender, Sample { offset, is_confirmed: request.is_confirmed }, now);
-                let median = state.compare(reading);
-                let offsets = median.into_iter().flat_map(|it| [it.earlier, it.later]);
+                let sample = Sample { offset, is_confirmed: request.is_confirmed };
+                state.samples.record(sender, sample, now);
+                let median = peers.and_then(|peers| {
+                    state.compare(peers, reading);
+                    let own = state.own_sample(reading);
+                    state.samples.median(own, sample, peers, now)
+                });
+                let offsets = median.into_iter().flat_map(Median::encode);
                 times.extend(offsets.map(|offset| time_at(offset, now).get()));
             }
             ClusterTime { received_at, times }
@@ -106,17 +116,18 @@ impl NodeClock {
 
     /// Applies the active controller's response. Returns whether it had a time.
     pub(crate) fn handle_response(&self, response: &ClusterTime) -> bool {
-        let &[earlier, later] = response.times.as_slice() else { return false };
         self.update(|state, Reading { now, .. }| {
-            let [earlier, later] = [earlier, later.max(earlier)].map(|it| offset_of(Timestamp::new(it), now));
-            state.tracker.observe(Some(Median { earlier, later }), now);
-        });
-        true
+            let offsets: Vec<i64> =
+                response.times.iter().map(|it| offset_of(Timestamp::new(*it), now)).collect();
+            let Some(median) = Median::decode(&offsets) else { return false };
+            state.tracker.observe(Some(median), now);
+            true
+        })
     }
 
-    /// Compares the clocks that other nodes have sent to this one.
-    pub(crate) fn compare_samples(&self) {
-        self.update(State::compare);
+    /// Compares the clocks that other nodes have sent to this one. `peers` are the other registered nodes.
+    pub(crate) fn compare_samples(&self, peers: &BTreeSet<NodeId>) {
+        self.update(|state, reading| state.compare(peers, reading));
     }
 
     /// Stops waiting for the cluster's time, because no node can provide it.
@@ -179,11 +190,14 @@ impl Clock for NodeClock {
 }
 
 impl State {
-    fn compare(&mut self, reading: Reading) -> Option<Median> {
-        let own = Sample { offset: reading.offset(), is_confirmed: self.tracker.confirms(reading) };
-        let median = self.samples.median(own, reading.now);
+    fn own_sample(&self, reading: Reading) -> Sample {
+        Sample { offset: reading.offset(), is_confirmed: self.tracker.confirms(reading) }
+    }
+
+    fn compare(&mut self, peers: &BTreeSet<NodeId>, reading: Reading) {
+        let own = self.own_sample(reading);
+        let median = self.samples.median(own, own, peers, reading.now);
         self.tracker.observe(median, reading.now);
-        median
     }
 }
 
@@ -207,11 +221,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn delayed_requests_do_not_move_the_time_back() {
         let (controller, brokers) = (clock(1), [clock(2), clock(3)]);
+        let peers = BTreeSet::from([2, 3].map(NodeId::new));
         let delayed = brokers.each_ref().map(|it| it.request(0));
-        assert!(brokers[0].handle_response(&controller.handle_request(&delayed[0])));
+        assert!(brokers[0].handle_response(&controller.handle_request(&delayed[0], Some(&peers))));
         tokio::time::advance(Duration::from_secs(60)).await;
         for request in &delayed {
-            assert!(controller.handle_request(request).times.is_empty());
+            assert!(controller.handle_request(request, Some(&peers)).times.is_empty());
         }
         for clock in [&controller, &brokers[0]] {
             assert_eq!(clock.agreed(), AgreedTime::exact(clock.wall()));
@@ -223,7 +238,8 @@ mod tests {
         let clock = clock(1);
         for time in [i64::MIN, i64::MAX] {
             for sent_at in [0, time] {
-                clock.handle_request(&ExchangeClocks { node_id: 2, time, is_confirmed: true, sent_at });
+                let request = ExchangeClocks { node_id: 2, time, is_confirmed: true, sent_at };
+                clock.handle_request(&request, Some(&BTreeSet::new()));
             }
             clock.handle_response(&ClusterTime { received_at: time, times: vec![time, 0] });
             assert!(clock.agreed().confirmed <= clock.wall());

@@ -266,3 +266,95 @@ fn a_node_without_its_clock_file_compares_its_clock_with_its_last_write() {
         });
     }
 }
+
+/// Starts a cluster in which each broker has the only replica of a topic `t<ID>` with one record.
+async fn cluster_with_records(voters: i32, size: i32, retention_ms: &str) -> Cluster {
+    let cluster = Cluster::start_configured(voters, size, "log.retention.check.interval.ms=1000\n").await;
+    let configs = [("message.timestamp.type", "LogAppendTime"), ("retention.ms", retention_ms)];
+    for id in 1..=size {
+        let (client, name) = (cluster.client(id).await, format!("t{id}"));
+        create_on(&client, &name, &[id], &configs).await;
+        sleep(SETTLE).await;
+        assert_eq!(produce(&client, &name, -1, batch(&["a"], None)).await, Ok(0));
+    }
+    cluster
+}
+
+async fn log_starts(cluster: &Cluster, ids: &[i32]) -> Vec<i64> {
+    let mut starts = Vec::new();
+    for id in ids {
+        starts.push(offset_at(&cluster.client(*id).await, &format!("t{id}"), -2).await);
+    }
+    starts
+}
+
+async fn stop_nodes(cluster: &mut Cluster, ids: &[i32]) {
+    for id in ids {
+        cluster.stop(*id).await;
+    }
+}
+
+/// Starts nodes whose clocks have the same error, and lets them run for a minute.
+async fn run_nodes(cluster: &mut Cluster, ids: &[i32], error_ms: i64) {
+    for id in ids {
+        cluster.set_clock_error(*id, error_ms);
+        cluster.boot(*id).await;
+    }
+    sleep(20 * SETTLE).await;
+}
+
+#[test]
+fn two_nodes_that_reboot_with_one_wrong_clock_get_the_time_from_a_running_broker() {
+    for error in [EIGHT_DAYS_MS, -EIGHT_DAYS_MS] {
+        run(async {
+            let mut cluster = cluster_with_records(1, 4, "3600000").await;
+            stop_nodes(&mut cluster, &[4, 2, 1]).await;
+            run_nodes(&mut cluster, &[1, 2], error).await;
+            assert_eq!(log_starts(&cluster, &[1, 2, 3]).await, [0, 0, 0]);
+            assert_eq!(
+                [1, 2, 3].map(|id| cluster.node(id).clock_skew_ms().abs() > 1_000),
+                [true, true, false]
+            );
+        });
+    }
+}
+
+#[test]
+fn two_nodes_with_one_wrong_clock_erase_nothing_while_the_other_brokers_start_late() {
+    run(async {
+        let mut cluster = cluster_with_records(1, 4, "3600000").await;
+        stop_nodes(&mut cluster, &[4, 3, 2, 1]).await;
+        run_nodes(&mut cluster, &[1, 2], EIGHT_DAYS_MS).await;
+        sleep(40 * SETTLE).await;
+        run_nodes(&mut cluster, &[3, 4], 0).await;
+        assert_eq!(log_starts(&cluster, &[3, 4]).await, [0, 0]);
+        let mut entries = trash::describe(&cluster.client(1).await).await;
+        entries.sort();
+        assert_eq!(entries, ["1 clock-in-doubt 0..1", "2 clock-in-doubt 0..1"]);
+    });
+}
+
+#[test]
+fn two_nodes_with_one_wrong_clock_remove_nothing_after_a_controller_failover() {
+    run(async {
+        let mut cluster = cluster_with_records(3, 5, "3600000").await;
+        let controller = cluster.controller().await;
+        let running: Vec<i32> = (1..=4).filter(|id| *id != controller).collect();
+        cluster.set_clock_error(running[0], EIGHT_DAYS_MS);
+        cluster.set_clock_error(4, EIGHT_DAYS_MS);
+        stop_nodes(&mut cluster, &[5, controller]).await;
+        sleep(20 * SETTLE).await;
+        assert_eq!(log_starts(&cluster, &running).await, [0, 0, 0]);
+    });
+}
+
+#[test]
+fn retention_erases_on_nodes_that_restart_without_a_majority() {
+    run(async {
+        let mut cluster = cluster_with_records(1, 4, "50000").await;
+        stop_nodes(&mut cluster, &[4, 3, 2, 1]).await;
+        run_nodes(&mut cluster, &[1, 2], 0).await;
+        assert_eq!(log_starts(&cluster, &[1, 2]).await, [1, 1]);
+        assert_eq!(trash::describe(&cluster.client(1).await).await.join(", "), "");
+    });
+}

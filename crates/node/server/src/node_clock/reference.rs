@@ -22,7 +22,7 @@ pub(super) struct Reading {
 pub(super) enum Trust {
     /// The node has just started, and waits for the cluster's time.
     Waiting = 0,
-    /// There are no other clocks, so the reference is the node's own clock without its recent jumps.
+    /// Too few other clocks agree, so the reference is the node's own clock without its recent jumps.
     Standalone = 1,
     /// The two middle clocks disagree, and nothing shows which is right.
     Disputed = 2,
@@ -35,7 +35,7 @@ pub(super) enum Trust {
 pub(super) struct Reference {
     pub(super) trust: Trust,
     pub(super) offset: i64,
-    /// The offset of the later clock in a dispute, or in a tie that precedes one. Otherwise it equals `offset`.
+    /// The offset of the later clock in a dispute, or of a later time without a majority. Otherwise it equals `offset`.
     pub(super) later: i64,
 }
 

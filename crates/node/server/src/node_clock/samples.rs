@@ -1,8 +1,8 @@
 //! The clocks that the nodes have sent to the active controller, and their median.
 //!
-//! Invariant: no single clock makes the median later than all other clocks, unless it has kept the cluster's time.
+//! Invariant: the cluster's time is a median that the missing clocks cannot change, or else a time that a node has kept.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use model::{Millis, NodeId, is_planted};
@@ -22,11 +22,15 @@ pub(super) struct Sample {
     pub(super) is_confirmed: bool,
 }
 
-/// The offset of the cluster's time. The fields differ only if two clocks are equally likely to be right.
+/// The result of a comparison, as offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Median {
-    pub(super) earlier: i64,
-    pub(super) later: i64,
+pub(super) enum Median {
+    /// The cluster's time.
+    Cluster(i64),
+    /// A majority of the nodes has reached `earlier`, but at least half of the received clocks have reached `later`.
+    Tie { earlier: i64, later: i64 },
+    /// A time without a majority. It can confirm a node's time, but not move it.
+    Minority(i64),
 }
 
 /// The last sample of each other node, with the time of its arrival.
@@ -34,8 +38,22 @@ pub(super) struct Median {
 pub(super) struct ClockSamples(BTreeMap<NodeId, (Sample, Millis)>);
 
 impl Median {
-    pub(super) fn exact(offset: i64) -> Self {
-        Self { earlier: offset, later: offset }
+    /// Returns the offsets of a response: two candidates, or one without a majority.
+    pub(super) fn encode(self) -> Vec<i64> {
+        match self {
+            Self::Cluster(offset) => vec![offset, offset],
+            Self::Tie { earlier, later } => vec![earlier, later],
+            Self::Minority(offset) => vec![offset],
+        }
+    }
+
+    pub(super) fn decode(offsets: &[i64]) -> Option<Self> {
+        match *offsets {
+            [earlier, later] if earlier < later => Some(Self::Tie { earlier, later }),
+            [offset, _] => Some(Self::Cluster(offset)),
+            [offset] => Some(Self::Minority(offset)),
+            _ => None,
+        }
     }
 }
 
@@ -46,8 +64,15 @@ impl ClockSamples {
         }
     }
 
-    /// Returns the median of the recent samples and `own`, or `None` if there is no other clock.
-    pub(super) fn median(&mut self, own: Sample, now: Millis) -> Option<Median> {
+    /// Returns the median of the recent samples and `own` for the node of `receiver`, or `None` if there is no other clock.
+    /// `peers` are the other registered nodes. A sender that is not registered yet is counted with them.
+    pub(super) fn median(
+        &mut self,
+        own: Sample,
+        receiver: Sample,
+        peers: &BTreeSet<NodeId>,
+        now: Millis,
+    ) -> Option<Median> {
         self.0.retain(|_, (_, received_at)| now.since(*received_at) <= LIFETIME);
         if self.0.is_empty() {
             return None;
@@ -55,48 +80,77 @@ impl ClockSamples {
         let mut samples: Vec<Sample> = self.0.values().map(|(sample, _)| *sample).chain([own]).collect();
         samples.sort_by_key(|sample| sample.offset);
         if is_planted!(SlowestClockWins) {
-            return Some(Median::exact(samples[0].offset));
+            return Some(Median::Cluster(samples[0].offset));
         }
-        let (earlier, later) = (samples[(samples.len() - 1) / 2], samples[samples.len() / 2]);
-        Some(match (earlier.is_confirmed, later.is_confirmed) {
-            _ if agree(earlier.offset, later.offset) => Median::exact(earlier.offset),
-            (true, false) => Median::exact(earlier.offset),
-            (false, true) => Median::exact(later.offset),
-            _ => Median { earlier: earlier.offset, later: later.offset },
+        let nodes = samples.len() + peers.iter().filter(|id| !self.0.contains_key(id)).count();
+        let (majority, middle) = (nodes / 2 + 1, samples[samples.len() / 2].offset);
+        // The latest time that a majority has reached.
+        let reached = samples.len().checked_sub(majority).map(|index| samples[index].offset);
+        Some(match (reached, kept_time(&samples)) {
+            (Some(offset), _) if agree(offset, samples[majority - 1].offset) => Median::Cluster(offset),
+            // Otherwise a clock that drifts would confirm itself, and take the time with it.
+            (_, Some(kept)) if receiver.is_confirmed => Median::Minority(kept),
+            (_, Some(kept)) => Median::Cluster(kept),
+            (Some(earlier), None) if !agree(earlier, middle) => Median::Tie { earlier, later: middle },
+            (_, None) => Median::Minority(middle),
         })
     }
+}
+
+/// Returns the earliest of the confirmed clocks, if they agree.
+fn kept_time(sorted: &[Sample]) -> Option<i64> {
+    let mut confirmed = sorted.iter().filter(|it| it.is_confirmed).map(|it| it.offset);
+    let earliest = confirmed.next()?;
+    confirmed.all(|it| agree(earliest, it)).then_some(earliest)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Each clock is an offset in seconds, with `!` if it is confirmed. The first is the controller's.
-    fn median(clocks: &str, age_ms: u64) -> Option<(i64, i64)> {
-        let mut clocks = clocks.split(' ').map(|it| Sample {
-            offset: it.trim_end_matches('!').parse::<i64>().expect("a number") * 1_000,
-            is_confirmed: it.ends_with('!'),
+    /// Each clock is an offset in seconds, with `!` if it is confirmed, or `?` if it is missing. The first is the
+    /// controller's, which also receives the result.
+    fn median(clocks: &str, age_ms: u64) -> Option<Median> {
+        let mut clocks = clocks.split(' ').map(|it| {
+            let seconds = it.trim_end_matches('!').parse::<i64>().ok()?;
+            Some(Sample { offset: seconds * 1_000, is_confirmed: it.ends_with('!') })
         });
-        let (own, mut samples) = (clocks.next().expect("a clock"), ClockSamples::default());
+        let own = clocks.next().flatten().expect("a clock");
+        let (mut samples, mut peers) = (ClockSamples::default(), BTreeSet::new());
         for (node, sample) in (2..).zip(clocks) {
-            samples.record(NodeId::new(node), sample, Millis::new(0));
+            peers.insert(NodeId::new(node));
+            if let Some(sample) = sample {
+                samples.record(NodeId::new(node), sample, Millis::new(0));
+            }
         }
-        samples.median(own, Millis::new(age_ms)).map(|it| (it.earlier / 1_000, it.later / 1_000))
+        Median::decode(&samples.median(own, own, &peers, Millis::new(age_ms))?.encode())
+    }
+
+    #[track_caller]
+    fn check(cases: &[&str], expected: Median) {
+        for clocks in cases {
+            assert_eq!(median(clocks, 0), Some(expected), "{clocks}");
+        }
     }
 
     #[test]
-    fn one_wrong_clock_is_outvoted() {
-        for clocks in ["99 0 0", "0 -99 0", "99! 0 0", "0 0 1 99", "-99 0 1 1"] {
-            assert_eq!(median(clocks, 0), Some((0, 0)), "{clocks}");
-        }
+    fn a_majority_sets_the_time() {
+        check(
+            &["99 0 0", "0 -99 0", "99! 0 0", "0 0 1 99", "-99 0 1 1", "0 3!", "0 0 ?"],
+            Median::Cluster(0),
+        );
     }
 
     #[test]
-    fn of_two_clocks_the_one_that_has_not_jumped_wins() {
-        for clocks in ["0! 99", "0! -99", "99 0!", "-99 0!", "0 3!"] {
-            assert_eq!(median(clocks, 0), Some((0, 0)), "{clocks}");
-        }
-        assert_eq!(median("99 0", 0), Some((0, 99)));
+    fn without_a_majority_a_clock_that_has_not_jumped_wins() {
+        check(&["99 0!", "-99 0!", "99 99 0! ?", "99 99 0! 1", "-99 -99 0! ? ? ?"], Median::Cluster(0));
+        check(&["0! 99", "0! -99", "0! 99 99 ? ? ?"], Median::Minority(0));
+    }
+
+    #[test]
+    fn the_first_clocks_to_arrive_do_not_set_the_time() {
+        check(&["99 99 ? ?", "99 99 0 ? ? ?", "99 99 200 ?"], Median::Minority(99_000));
+        check(&["99 0", "99! 0!", "99 99 0 ?", "99 99 0 0"], Median::Tie { earlier: 0, later: 99_000 });
     }
 
     #[test]

@@ -1,13 +1,13 @@
 //! Maintains a node's reference time, from the cluster's time or else from the node's own clocks.
 //!
 //! ```text
-//!   any state ---- a median ------------------> Cluster
-//!   any state ---- a lasting tie -------------> Disputed
-//!   Waiting ------ no other clocks -----------> Standalone
-//!   Cluster, Disputed -- a day without either -> Standalone
+//!   any state ------------ the cluster's time --------------------------> Cluster
+//!   Waiting, Standalone -- a lasting tie, unless it confirms the node --> Disputed
+//!   Waiting -------------- any other lasting lack of a majority --------> Standalone
+//!   Cluster, Disputed ---- a day without confirmation ------------------> Standalone
 //! ```
 //!
-//! Invariant: without other clocks, a jump of the wall clock moves the reference only after it has lasted for a day.
+//! Invariant: without a majority, a jump of the wall clock moves the reference only after it has lasted for a day.
 //! Invariant: a move of the reference beyond a time by which the node may have stamped data is recorded as a step.
 
 use std::time::Duration;
@@ -45,13 +45,15 @@ pub(crate) struct SavedTime {
 /// The state machine of the reference time.
 pub(super) struct TimeTracker {
     reference: Reference,
-    /// The last time that other clocks set the reference, or else the start.
+    /// The last time that other clocks set or confirmed the reference, or else the start.
     compared_at: Millis,
     /// The first of the consecutive comparisons without a clear result.
     undecided_since: Option<Millis>,
     /// Whether the reference continues the saved time, and so lacks the downtime.
     lacks_downtime: bool,
-    /// Whether the node has seen another clock, or has stopped waiting for one.
+    /// Whether the saved time was the cluster's, and no other clocks have set the reference since.
+    resumes_cluster_time: bool,
+    /// Whether the node has seen enough other clocks, or has stopped waiting for them.
     may_stamp: bool,
     /// The lowest offset by which the node may have stamped data since the cluster last confirmed its time.
     stamp_offset: Option<i64>,
@@ -79,6 +81,7 @@ impl TimeTracker {
             compared_at: reading.now,
             undecided_since: None,
             lacks_downtime: saved.is_some(),
+            resumes_cluster_time: saved.as_ref().is_some_and(|it| !it.may_be_behind),
             may_stamp: false,
             stamp_offset: None,
             jump: Jump::default(),
@@ -141,17 +144,22 @@ impl TimeTracker {
     pub(super) fn observe(&mut self, median: Option<Median>, now: Millis) {
         let has_waited = now.since(*self.undecided_since.get_or_insert(now)) >= SAMPLES_WAIT;
         match median {
-            Some(Median { earlier, later }) if earlier == later => {
-                self.follow_cluster(Reference::new(Trust::Cluster, earlier), now);
+            Some(Median::Cluster(offset)) => {
+                self.follow_cluster(Reference::new(Trust::Cluster, offset), now);
                 self.undecided_since = None;
             }
-            Some(Median { earlier, later }) if has_waited => {
+            Some(median) if self.reference.trust == Trust::Cluster => self.confirm(&median.encode(), now),
+            Some(Median::Tie { earlier, later }) if has_waited && !self.has_resumed_at(earlier) => {
                 self.follow_cluster(Reference { trust: Trust::Disputed, offset: earlier, later }, now);
             }
-            // A stamp cannot wait for further clocks, and one that is too early loses records.
-            Some(Median { later, .. }) if self.lacks_cluster_time() => {
+            Some(Median::Tie { later, .. } | Median::Minority(later)) if self.lacks_cluster_time() => {
+                // A stamp cannot wait long for further clocks, and one that is too early loses records.
                 self.reference.later = later.max(self.reference.offset);
-                self.allow_stamps();
+                if has_waited {
+                    self.use_own_clock(self.reference.later);
+                } else if matches!(median, Some(Median::Tie { .. })) || agree(later, self.reference.offset) {
+                    self.allow_stamps();
+                }
             }
             None if has_waited => self.stop_waiting(),
             Some(_) | None => {}
@@ -160,7 +168,7 @@ impl TimeTracker {
 
     pub(super) fn stop_waiting(&mut self) {
         if self.lacks_cluster_time() {
-            self.use_own_clock();
+            self.use_own_clock(self.reference.offset);
         }
     }
 
@@ -178,7 +186,7 @@ impl TimeTracker {
             Trust::Cluster | Trust::Disputed => DOUBT_PERIOD,
         };
         if reading.now.since(self.compared_at) >= validity {
-            self.use_own_clock();
+            self.use_own_clock(self.reference.offset);
         }
     }
 
@@ -186,9 +194,24 @@ impl TimeTracker {
         matches!(self.reference.trust, Trust::Waiting | Trust::Standalone)
     }
 
-    fn use_own_clock(&mut self) {
-        self.reference = Reference::new(Trust::Standalone, self.reference.offset);
-        let own = self.reference.offset.max(self.last_tick.offset());
+    /// Whether the node has kept the cluster's time across a short downtime, and `offset` agrees with it.
+    fn has_resumed_at(&self, offset: i64) -> bool {
+        self.resumes_cluster_time && !self.lacks_downtime && agree(self.reference.offset, offset)
+    }
+
+    /// Extends the validity of the reference, if one of `offsets` agrees with it.
+    fn confirm(&mut self, offsets: &[i64], now: Millis) {
+        let own = self.reference.offset;
+        if let Some(offset) = offsets.iter().find(|it| agree(own, **it)) {
+            self.shift((offset - own).clamp(-DRIFT_MAX_MS, DRIFT_MAX_MS));
+            self.compared_at = now;
+        }
+    }
+
+    /// Expires data like a single node, and stamps it no earlier than by `later`.
+    fn use_own_clock(&mut self, later: i64) {
+        self.reference = Reference { trust: Trust::Standalone, offset: self.reference.offset, later };
+        let own = later.max(self.last_tick.offset());
         self.stamp_offset = self.stamp_offset.map(|it| it.min(own));
         self.allow_stamps();
     }
@@ -197,7 +220,7 @@ impl TimeTracker {
         let size_ms = reference.offset - *self.stamp_offset.get_or_insert(reference.later);
         self.steps.record(Jump { size_ms, age: Duration::ZERO }, now);
         self.adopt(reference);
-        (self.compared_at, self.may_stamp) = (now, true);
+        (self.compared_at, self.may_stamp, self.resumes_cluster_time) = (now, true, false);
     }
 
     fn follow_wall_clock(&mut self, difference: i64, elapsed: Duration) {

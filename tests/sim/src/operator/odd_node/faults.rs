@@ -36,7 +36,14 @@ const ALTER_TIMEOUT: Duration = Duration::from_secs(90);
 
 impl OddNodeRun<'_> {
     pub(super) async fn inject(&mut self, kind: OddFault, node: NodeId) -> Step {
+        let spec = &self.operator.cluster.spec;
+        // Two of three clocks would be a majority, so the machine needs a fourth node, which is only a broker.
+        let shares_clock = kind == OddFault::ClockAhead
+            && spec.nodes > spec.voters
+            && node.get() <= spec.voters
+            && self.operator.rng.bool();
         match kind {
+            OddFault::ClockAhead if shares_clock => Box::pin(self.advance_shared_clock(node)).await,
             OddFault::ClockAhead => Box::pin(self.shift_clock(node, 1)).await,
             OddFault::ClockBehind => Box::pin(self.shift_clock(node, -1)).await,
             OddFault::FileKeepsLess => Box::pin(self.edit_file(node, KEEPS_LESS)).await,
@@ -71,6 +78,26 @@ impl OddNodeRun<'_> {
             self.operator.stop(&[node]).await;
         }
         Ok(())
+    }
+
+    /// Sets the clocks of `voter` and of the last broker ahead together, and restarts the active controller twice.
+    /// There are no other faults, so one node with a correct clock always keeps the cluster's time.
+    async fn advance_shared_clock(&mut self, voter: NodeId) -> Step {
+        let (broker, days) = (NodeId::new(self.operator.cluster.spec.nodes), self.operator.rng.i64(8..=400));
+        self.operator.note(format!("moves the clock of nodes {voter} and {broker} by {days} days"));
+        for node in [voter, broker] {
+            self.operator.cluster.machine(node).clock.jump(days * DAY.as_millis() as i64);
+        }
+        for _ in 0..2 {
+            sleep(HEARTBEAT_ROUND).await;
+            let controller = self.operator.cluster.active_controller().unwrap_or(voter);
+            self.operator.stop(&[controller]).await;
+            self.operator.pause(0, 6_000).await;
+            self.rejoin(controller).await?;
+        }
+        self.await_expiry(self.operator.now(), Some(voter)).await?;
+        self.await_writes().await?;
+        Box::pin(self.delete_and_restore()).await
     }
 
     /// Runs `node` with one of `edits`, and leaves it stopped with its old file.

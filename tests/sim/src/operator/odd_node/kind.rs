@@ -5,7 +5,7 @@ use crate::kinds::kinds;
 kinds! {
     /// An event that must neither destroy records nor stop retention.
     OddFault, "odd fault":
-    /// A wall clock is days ahead, from a jump or from a restart on.
+    /// A wall clock is days ahead, from a jump or from a restart on. A voter and a broker may share it.
     ClockAhead = "clock-ahead",
     /// A wall clock is days behind.
     ClockBehind = "clock-behind",

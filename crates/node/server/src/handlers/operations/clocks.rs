@@ -3,9 +3,11 @@
 use private_rpc::operations::{ClusterTime, ExchangeClocks, OperationResult};
 
 use super::{NodeCall, NodeHandler};
+use crate::clock_exchange::registered_peers;
 
 impl NodeHandler for ExchangeClocks {
     async fn handle(self, call: NodeCall) -> OperationResult<ClusterTime> {
-        Ok(call.context.node_clock.handle_request(&self))
+        let peers = registered_peers(&call.context).await;
+        Ok(call.context.node_clock.handle_request(&self, peers.as_ref()))
     }
 }

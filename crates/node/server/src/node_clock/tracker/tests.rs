@@ -7,6 +7,7 @@
 //!   restart N    restarts the node after this downtime
 //!   rebuild      restarts it without its file
 //!   median A B   the active controller returns these errors, or no time if there are none
+//!   median A     it returns the error of a minority
 //!   alone        there are no other clocks
 //!   is C P S     expects the errors of the confirmed time, the presumed time and the stamp
 //!   stamps S     expects the error of the stamp
@@ -56,9 +57,9 @@ fn check(script: &str) {
                 tracker = TimeTracker::new(machine.read(), tracker.saved(now));
             }
             ("rebuild", []) => tracker = TimeTracker::new(machine.read(), None),
-            ("median", []) => tracker.observe(None, now),
-            ("median", &[earlier, later]) => {
-                tracker.observe(Some(Median { earlier: offset + earlier, later: offset + later }), now);
+            ("median", errors) => {
+                let offsets: Vec<i64> = errors.iter().map(|error| offset + error).collect();
+                tracker.observe(Median::decode(&offsets), now);
             }
             ("alone", []) => tracker.stop_waiting(),
             ("is", _) => {
@@ -182,4 +183,31 @@ fn downtime_and_outvoted_clocks_leave_no_step() {
     check("median 0 0; restart 9000; alone; run 5; median 0 0; skips 60 0");
     check("alone; restart 30; alone; skips 60 0");
     check("median 0 0; clock -7200; run 5; median 0 0; clock 7200; restart 1; median 0 0; skips 60 0");
+}
+
+#[test]
+fn neither_a_minority_nor_a_tie_moves_the_clusters_time() {
+    for median in ["median 9000", "median -9000", "median 0 9000", "median -9000 0"] {
+        check(&format!("median 0 0; clock 9000; {median}; run 5; {median}; is 0 0 0; skips 60 0"));
+    }
+}
+
+#[test]
+fn a_minority_confirms_the_clusters_time_for_another_day() {
+    check("median 0 0; clock 9000; run 1400; median 0; run 1400; is 0 0 0");
+    check("median 0 0; clock 9000; run 1400; median 9000; run 100; is 0 9000 9000");
+}
+
+#[test]
+fn a_node_that_starts_in_a_minority_acts_like_a_single_node() {
+    check("median 0 0; restart 5; median 0; run 1; median 0; is 0 0 0");
+    check("median 0 0; clock 9000; restart 5; median 9000; waits; run 1; median 9000; is -5 9000 9000");
+    check("median 0 0; clock -9000; restart 5; median -9000; run 1; median -9000; stamps -5");
+    check("median 0 0; restart 9000; median 0; run 1; median 0; median 0 0; is 0 0 0; skips 60 0");
+}
+
+#[test]
+fn a_tie_removes_nothing_on_a_node_that_continues_the_clusters_time() {
+    check("median 0 0; restart 5; median 0 9000; run 1; median 0 9000; is 0 0 9000");
+    check("median 0 0; clock 30; restart 5; median 0 30; run 1; median 0 30; is 0 30 30");
 }
