@@ -13,6 +13,7 @@
 //!
 //! Invariant: an entry is durable before a log removes the segments that it preserves.
 
+mod damage;
 mod entry;
 mod evict;
 mod load;

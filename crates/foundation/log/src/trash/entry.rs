@@ -2,7 +2,7 @@
 //!
 //! The file names its directory. It is therefore ignored in a log that an operator has renamed into service and back.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -56,6 +56,9 @@ pub struct Entry {
     pub epoch: Option<LeaderEpoch>,
     /// The size of its segments.
     pub bytes: u64,
+    /// The base offsets of the segments that followed its own in the log, if it advanced the log start offset. Release
+    /// 0.4 does not store them.
+    pub(super) next_bases: BTreeSet<Offset>,
     /// The high watermark of a whole log.
     pub high_watermark: Offset,
     /// Whether a whole log had open transactions.
@@ -85,6 +88,7 @@ impl Entry {
             end: Offset::ZERO,
             epoch: None,
             bytes: 0,
+            next_bases: BTreeSet::new(),
             high_watermark: Offset::ZERO,
             has_open_transactions: false,
             recovery_point: Offset::ZERO,
@@ -151,6 +155,7 @@ impl Entry {
             ("end_offset", self.end.to_string()),
             ("leader_epoch", self.epoch.map_or(-1, LeaderEpoch::get).to_string()),
             ("bytes", self.bytes.to_string()),
+            ("next_bases", self.next_bases.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")),
             ("high_watermark", self.high_watermark.to_string()),
             ("open_transactions", self.has_open_transactions.to_string()),
             ("recovery_point", self.recovery_point.to_string()),
@@ -173,6 +178,7 @@ impl Entry {
             |list: &str| list.split(',').filter_map(|it| it.parse().ok()).map(ProducerId::new).collect();
         let (cause, detail) =
             TrashCause::from_stored(TrashCause::from_name(text("cause")?)?, text("detail")?);
+        let next_bases = text("next_bases").unwrap_or_default().split(',');
         Some(Self {
             id: text("id")?.to_owned(),
             path: dir.to_owned(),
@@ -194,6 +200,7 @@ impl Entry {
             end: offset("end_offset")?,
             epoch: LeaderEpoch::from_wire(text("leader_epoch")?.parse().ok()?),
             bytes: text("bytes")?.parse().ok()?,
+            next_bases: next_bases.filter_map(|it| Offset::from_wire(it.parse().ok()?)).collect(),
             high_watermark: offset("high_watermark")?,
             has_open_transactions: text("open_transactions")?.parse().ok()?,
             recovery_point: offset("recovery_point")?,

@@ -166,8 +166,8 @@ impl Trash {
         Ok(segments)
     }
 
-    /// Returns the segments that lead up to the one at `base` without an overlap, from the one with `start` on.
-    /// Compaction leaves gaps between them.
+    /// Returns the segments that lead up to the one at `base` without an overlap or lost records, from the one with
+    /// `start` on.
     fn segments_before(
         &self,
         entries: &[Entry],
@@ -182,7 +182,12 @@ impl Trash {
             if earlier >= base {
                 continue;
             }
-            if base <= start || LogEnd::of_segment(self.disk(), &dir, earlier)? > base {
+            if base <= start {
+                break;
+            }
+            let end = LogEnd::of_segment(self.disk(), &dir, earlier)?;
+            let owner = entries.iter().find(|it| it.path == dir).expect("the segment is from an entry");
+            if end > base || self.is_lost(owner, end..base)? {
                 break;
             }
             found.push((earlier, dir));

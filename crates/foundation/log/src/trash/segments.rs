@@ -108,12 +108,16 @@ impl LogTrash {
         let ends = segments.iter().skip(1).map(|it| it.base_offset).chain([end]);
         let with_entry = segments.iter().zip(ends).filter_map(|(segment, end)| {
             let overlapping = entries.iter().filter(|it| it.start < end && segment.base_offset < it.end);
-            Some((overlapping.max_by_key(|it| (it.time, it.end))?, segment))
+            Some((overlapping.max_by_key(|it| (it.time, it.end))?, segment, end))
         });
+        // An empty segment gets no link, so a restore must not expect it.
+        let empty: Vec<Offset> = segments.iter().filter(|it| it.size == 0).map(|it| it.base_offset).collect();
         for group in with_entry.collect::<Vec<_>>().chunk_by(|one, other| one.0.id == other.0.id) {
-            let segments = group.iter().map(|(_, segment)| *segment);
+            let mut extended = group[0].0.clone();
+            extended.next_bases.extend(group.iter().map(|(_, _, end)| *end).filter(|it| !empty.contains(it)));
+            let segments = group.iter().map(|(_, segment, _)| *segment);
             let link = |to: &Path| link_segments(trash.disk(), dir, segments, to);
-            trash.extend_unless_full(group[0].0, group[0].0, link)?;
+            trash.extend_unless_full(group[0].0, &extended, link)?;
         }
         Ok(Clearance(()))
     }
@@ -243,6 +247,7 @@ impl Trash {
             uncommitted,
             start: entry.start.min(later.start),
             end: later.end,
+            next_bases: &entry.next_bases | &later.next_bases,
             epoch: later.epoch,
             time: later.time,
             last_of_log: later.last_of_log.clone(),
