@@ -82,7 +82,8 @@ fn list(plane: &PlaneState, is_selected: impl Fn(&Entry) -> bool) -> Vec<TrashEn
                 let range = contiguous.as_ref().and_then(|(_, range)| *range);
                 let is_contiguous = entry.precedes_log()
                     && range.is_some_and(|(start, end)| start <= entry.start && entry.end <= end);
-                all.push(TrashEntry { is_contiguous, ..describe(plane, entry) });
+                let lacks_records = entry.end < entry.high_watermark || trash.is_damaged(entry);
+                all.push(TrashEntry { is_contiguous, lacks_records, ..describe(plane, entry) });
             }
         }
     }
@@ -130,7 +131,6 @@ fn describe(plane: &PlaneState, entry: &Entry) -> TrashEntry {
         path: std::path::absolute(&entry.path).unwrap_or_default().to_string_lossy().into_owned(),
         is_cause_active: settings.is_some_and(|it| SettingsHistory::is_in_effect(&entry.reason.detail, &it)),
         has_gap: entry.last_of_log.as_ref() == Some(&entry.id),
-        lacks_records: entry.end < entry.high_watermark,
         has_open_transactions: entry.has_open_transactions || is_open_in_log,
         ..TrashEntry::default()
     }

@@ -96,8 +96,11 @@ fn into_new_topic(
     let mut others = Vec::new();
     for (index, entries) in selected {
         let related = related.get(index).map_or(&[][..], Vec::as_slice);
+        let mut local: Vec<&TrashEntry> = entries.iter().copied().filter(|it| !it.is_remote).collect();
+        // Of equal candidates, the last one is chosen. A contiguous entry is known to have all its segments.
+        local.sort_by_key(|it| (!it.lacks_records, it.is_contiguous));
         let mut candidates: Vec<RestoredPartition> =
-            entries.iter().filter(|it| !it.is_remote).map(|it| with_earlier(it, related)).collect();
+            local.into_iter().map(|it| with_earlier(it, related)).collect();
         candidates.extend(tiered::copies(entries, &candidates));
         let best = candidates.iter().max_by_key(|it| (it.end_offset - first_offset(it), it.leader_epoch));
         let Some(best) = best.cloned() else { continue };

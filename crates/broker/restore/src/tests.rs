@@ -254,3 +254,21 @@ fn a_copy_that_lost_power_does_not_replace_an_intact_one_on_a_broker_that_is_dow
     assert_eq!(describe(plan(&[2])), "t [2] -1..-1!");
     assert!(plan(&[]).expect("a plan").partitions[0].is_incomplete);
 }
+
+#[test]
+fn an_intact_copy_is_preferred_to_a_damaged_one() {
+    for (entries, expected) in [
+        ("1 topic-deleted 0 9 1 short;2 topic-deleted 0 8 1", "t [2, 1] 0..8"),
+        ("1 topic-deleted 0 9 1 short;3 topic-deleted 0 9 1", "t [3, 1] 0..9!"),
+        ("1 topic-deleted 0 9 1 short;3 topic-deleted 0 2 1", "t [1, 3] 0..9!"),
+    ] {
+        assert_eq!(describe(plan_topic(&image(&[7], false), &listing(entries, &[]), &query())), expected);
+    }
+    let query = TrashQuery { target: "u".to_owned(), ..query() };
+    for entries in [
+        "1 truncated 0 9 1;2 truncated 0 9 1 short",
+        "1 records-deleted 0 9 1 contiguous;2 records-deleted 0 9 1",
+    ] {
+        assert_eq!(describe(plan_records(&image(&[7], true), &listing(entries, &[]), &query)), "u [1] 0..9");
+    }
+}

@@ -107,7 +107,7 @@ impl TopicPlanner<'_> {
             self.findings.missing.push(index);
             return RestoredPartition { is_available: true, ..empty };
         };
-        self.findings.incomplete.extend((!is_complete).then_some(index));
+        self.findings.incomplete.extend((!is_complete || best.lacks_records).then_some(index));
         self.findings.open.extend(best.has_open_transactions.then_some(index));
         self.findings.unknown_outcome.extend((best.has_open_transactions && !is_complete).then_some(index));
         RestoredPartition {
@@ -173,7 +173,7 @@ impl TopicPlanner<'_> {
                 some_of(&findings.offline),
             ),
             (
-                "These partitions may lack their last records, because no ISR member has an intact copy",
+                "These partitions may lack records, because no ISR member has an intact copy",
                 some_of(&findings.incomplete),
             ),
             (
@@ -241,14 +241,18 @@ fn copies_of<'a>(
 }
 
 /// Sorts the copies as an unclean election does, the most advanced first. Of equal ones, the preferred leader's wins.
+/// Those that lack records come last if another one has all committed records.
 fn ranked<'a>(mut copies: Vec<&'a TrashEntry>, partition: &DeletedPartition) -> Vec<&'a TrashEntry> {
     let latest = copies.iter().map(|it| it.leader_epoch).max().unwrap_or(-1);
+    let has_intact = copies.iter().any(|it| !it.lacks_records && partition.is_intact_on(it.broker_id));
     copies.sort_by_key(|it| {
         // A log whose records have all expired has no epoch.
         let epoch = if it.leader_epoch < 0 && it.end_offset > 0 { latest } else { it.leader_epoch };
         let preference =
             partition.replicas.iter().position(|node| *node == it.broker_id).unwrap_or(usize::MAX);
-        (-epoch, -it.end_offset, !partition.complete.contains(&it.broker_id), it.start_offset, preference)
+        let among_equals =
+            (it.lacks_records, !partition.complete.contains(&it.broker_id), it.start_offset, preference);
+        (has_intact && it.lacks_records, -epoch, -it.end_offset, among_equals)
     });
     if is_planted!(RestorePicksWorstCopy) {
         copies.reverse();

@@ -1,9 +1,12 @@
-//! A topic that is restored while all brokers with its records are down.
+//! A topic that is restored while all brokers with its records are down, or while a copy is damaged.
 
+use std::path::Path;
 use std::time::Duration;
 
+use disk::Disk;
+
 use crate::restored_offsets::{delete, restore};
-use crate::support::records::{batch, create_on, offset_at, produce, wait_for_isr};
+use crate::support::records::{self, batch, create_on, fetch, offset_at, produce, wait_for_isr};
 use crate::support::{Cluster, run, trash};
 
 #[test]
@@ -58,4 +61,36 @@ fn records_that_only_a_later_broker_has_go_to_the_trash_as_truncated() {
         assert_eq!(found, [("truncated", 1, 2)]);
         cluster.stop_all().await;
     });
+}
+
+#[test]
+fn a_replica_whose_entry_lacks_a_segment_copies_the_intact_log() {
+    for lost in 0..3 {
+        run(async {
+            let mut cluster = Cluster::start_with(1, 3).await;
+            let client = cluster.client(1).await;
+            // Recovery accepts a gap between synced segments.
+            create_on(&client, "t", &[2, 3], &[("internal.segment.bytes", "100"), ("flush.messages", "1")])
+                .await;
+            let leader = cluster.client(2).await;
+            wait_for_isr(&leader, "t", "2 [2, 3]").await;
+            for offset in 0..3 {
+                assert_eq!(produce(&leader, "t", -1, batch(&["a"], None)).await, Ok(offset));
+            }
+            delete(&client, "t").await;
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            let entries = trash::entries(&client).await;
+            let entry = entries.iter().find(|it| it.broker_id == 2).expect("an entry");
+            let segment = Path::new(&entry.path).join(format!("{lost:020}.log"));
+            cluster.disk(2).remove_file(&segment).expect("it exists");
+            restore(&client, "t", "").await;
+            wait_for_isr(&client, "t", "3 [2, 3]").await;
+            cluster.stop(3).await;
+            wait_for_isr(&leader, "t", "2 [2]").await;
+            let (_, id) = records::leader(&leader, "t").await;
+            let fetched = fetch(&leader, id, lost, 1_000).await;
+            assert!(fetched.starts_with(&format!("@{lost} a")), "{fetched}");
+            cluster.stop_all().await;
+        });
+    }
 }

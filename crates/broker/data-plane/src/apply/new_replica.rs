@@ -122,7 +122,10 @@ fn create_log(plane: &PlaneState, new_replica: &NewReplica) -> Result<(Log, Offs
     let dir = placement.dir;
     plane.dirs.check(dir)?;
     let _names = plane.dirs.lock_names();
-    if let Some(source) = source {
+    // A follower would join the ISR without fetching the records that its copy has lost.
+    if let Some(source) = source
+        && !(source.is_follower && plane.trash.dirs[dir].is_damaged(&source.entry))
+    {
         let new = NewLog {
             partition: name,
             topic_id: key.0,

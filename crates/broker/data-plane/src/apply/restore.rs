@@ -31,6 +31,8 @@ pub(super) struct RestoreSource {
     /// The directory of the log that it was removed from, if that still exists.
     pub(super) live: Option<PathBuf>,
     pub(super) continues_topic: bool,
+    /// Whether another broker leads the partition.
+    pub(super) is_follower: bool,
     pub(super) start: Offset,
     /// The partition's first leader epoch, if this replica leads in it.
     pub(super) leader_epoch: Option<LeaderEpoch>,
@@ -68,10 +70,12 @@ impl RestoreSource {
         let trashed = || {
             own.iter().find(|it| it.1.reason.cause == TrashCause::TopicDeleted).map(|it| it.1.path.clone())
         };
+        let leader = view.image.partition(key.0, index).and_then(|it| it.leader);
         Some(Self {
             dir,
             live: live.or_else(trashed),
             continues_topic: origin.is_deleted_topic,
+            is_follower: leader.is_some_and(|it| it != view.node),
             start: restore.log_start(entry.start),
             leader_epoch: restore.leader_epoch,
             entry,

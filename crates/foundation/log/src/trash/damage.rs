@@ -9,12 +9,30 @@ use std::ops::Range;
 use model::Offset;
 
 use super::{Entry, Trash};
+use crate::log_end::LogEnd;
 use crate::segment::{LOG_SUFFIX, parse_name};
 
 impl Trash {
+    /// Whether a segment with records of `entry` is missing, shortened or unreadable. Blocks on the file system.
+    pub fn is_damaged(&self, entry: &Entry) -> bool {
+        let checked = self.has_shrunk(entry).and_then(|has_shrunk| Ok(has_shrunk && self.has_gap(entry)?));
+        checked.unwrap_or_else(|error| !disk::is_temporary(&error))
+    }
+
     /// Whether records were lost in the `gap` after a segment of `entry`.
     pub(super) fn is_lost(&self, entry: &Entry, gap: Range<Offset>) -> io::Result<bool> {
         Ok(!gap.is_empty() && (entry.next_bases.range(gap).next().is_some() || self.has_shrunk(entry)?))
+    }
+
+    fn has_gap(&self, entry: &Entry) -> io::Result<bool> {
+        let mut end = entry.start;
+        for (base, dir) in self.segments_of(std::slice::from_ref(entry))? {
+            if base > end {
+                break;
+            }
+            end = end.max(LogEnd::of_segment(self.disk(), &dir, base)?);
+        }
+        Ok(end < entry.end)
     }
 
     fn has_shrunk(&self, entry: &Entry) -> io::Result<bool> {
