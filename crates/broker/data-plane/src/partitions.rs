@@ -20,7 +20,7 @@ pub mod progress;
 pub mod remote;
 pub mod removal_facts;
 pub mod removal_plan;
-mod restore_claims;
+pub mod restore_claims;
 mod restored_leaders;
 pub mod schema_validator;
 mod stall_report;

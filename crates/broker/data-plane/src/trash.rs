@@ -82,10 +82,10 @@ impl BrokerTrash {
         self.held_until.load(Ordering::Relaxed) != 0
     }
 
-    /// Returns the earliest time at which `entry` expires, if ever.
-    pub fn expires_at(&self, entry: &Entry) -> Option<Timestamp> {
+    /// Returns the earliest time at which `entry` expires, if ever. Its topic may have been `deleted_again`.
+    pub fn expires_at(&self, entry: &Entry, deleted_again: Option<Timestamp>) -> Option<Timestamp> {
         let since = self.retained_since(entry, self.clock.agreed().stamp);
-        let own = self.context.expires_at(entry, since)?;
+        let own = self.context.expires_at(entry, deleted_again.map_or(since, |it| it.max(since)))?;
         let held_until = Timestamp::new(self.held_until.load(Ordering::Relaxed));
         Some(if self.may_be_needed(entry) { own.max(held_until) } else { own })
     }

@@ -10,6 +10,7 @@ use private_rpc::diagnosis::{TrashEntry, TrashQuery};
 use crate::DataPlane;
 use crate::maintenance::remote::trash_listing as remote;
 use crate::partitions::plane::PlaneState;
+use crate::partitions::restore_claims::later_deletion;
 use crate::trash::SettingsHistory;
 use crate::trash::reported::is_reported;
 
@@ -113,6 +114,7 @@ fn describe(plane: &PlaneState, entry: &Entry) -> TrashEntry {
         .partition((topic_id, entry.partition.partition))
         .and_then(|it| it.peek().log.as_ref()?.producers().first_open_transaction());
     let is_open_in_log = entry.precedes_log() && first_open.is_some_and(|start| start < entry.end);
+    let deleted_again = later_deletion(&plane.options.published.get().image, entry);
     TrashEntry {
         id: entry.id.clone(),
         broker_id: plane.options.node.get(),
@@ -124,7 +126,7 @@ fn describe(plane: &PlaneState, entry: &Entry) -> TrashEntry {
         leader_epoch: entry.epoch.map_or(-1, LeaderEpoch::get),
         bytes: i64::try_from(entry.bytes).unwrap_or(i64::MAX),
         time: entry.time.get(),
-        expires_at: plane.trash.expires_at(entry).map_or(-1, Timestamp::get),
+        expires_at: plane.trash.expires_at(entry, deleted_again).map_or(-1, Timestamp::get),
         cause: entry.reason.cause.to_string(),
         detail: entry.reason.detail.to_string(),
         principal: entry.reason.principal.clone(),

@@ -4,6 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use disk::Disk;
+use private_rpc::diagnosis::TrashQuery;
+use private_rpc::operations::PurgeTrash;
 
 use crate::restored_offsets::{delete, restore};
 use crate::support::records::{self, batch, create_on, fetch, offset_at, produce, wait_for_isr};
@@ -90,6 +92,37 @@ fn a_replica_whose_entry_lacks_a_segment_copies_the_intact_log() {
             let (_, id) = records::leader(&leader, "t").await;
             let fetched = fetch(&leader, id, lost, 1_000).await;
             assert!(fetched.starts_with(&format!("@{lost} a")), "{fetched}");
+            cluster.stop_all().await;
+        });
+    }
+}
+
+#[test]
+fn a_broker_that_missed_a_restore_retains_its_copy_for_the_last_deletion() {
+    for (is_purged, live_seconds) in [(true, 0), (false, 130)] {
+        run(async {
+            let mut cluster = Cluster::start_configured(1, 2, "log.trash.retention.ms=120000\n").await;
+            let client = cluster.client(1).await;
+            create_on(&client, "t", &[2], &[]).await;
+            let leader = cluster.client(2).await;
+            wait_for_isr(&leader, "t", "2 [2]").await;
+            assert_eq!(produce(&leader, "t", -1, batch(&["a", "b"], None)).await, Ok(0));
+            delete(&client, "t").await;
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            cluster.stop(2).await;
+            restore(&client, "t", "").await;
+            if is_purged {
+                client.invoke(PurgeTrash { query: TrashQuery::default() }).await.expect("a purge");
+            }
+            tokio::time::sleep(Duration::from_secs(live_seconds)).await;
+            delete(&client, "t").await;
+            cluster.boot(2).await;
+            tokio::time::sleep(Duration::from_secs(20)).await;
+            assert_eq!(trash::describe(&client).await, ["2 topic-deleted 0..2"]);
+            restore(&client, "t", "").await;
+            wait_for_isr(&client, "t", "2 [2]").await;
+            let leader = cluster.client(2).await;
+            assert_eq!(produce(&leader, "t", -1, batch(&["c"], None)).await, Ok(2));
             cluster.stop_all().await;
         });
     }

@@ -1,5 +1,6 @@
 //! Erases the trash entries that expired or were purged, and syncs new ones.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,10 +27,7 @@ pub async fn run(plane: Arc<PlaneState>) {
         if is_planted!(MissedPurgeForgotten) { plane.trash.context.purge_stamp() } else { i64::MIN };
     let mut hold = ExpiryHold::new(plane.trash.context.is_migrating(), plane.options.clock.now());
     while plane.stop.run_until_cancelled(tokio::time::sleep(delay)).await.is_some() {
-        let (versioned, is_creating) = {
-            let progress = plane.progress.borrow();
-            (progress.applied.clone(), !progress.creating.is_empty())
-        };
+        let versioned = plane.progress.borrow().applied.clone();
         let trash = &plane.trash;
         let image = &versioned.image;
         let exists = |id| image.topic_by_id(id).is_some() || image.deleted_topic(id).is_some();
@@ -42,7 +40,7 @@ pub async fn run(plane: Arc<PlaneState>) {
             let shared = plane.clone();
             let work = move || {
                 stamp_startup_entries(&shared, started);
-                sweep(&shared, &versioned.image, !is_creating, may_expire, ignored)
+                sweep(&shared, &versioned.image, may_expire, ignored)
             };
             if plane.options.blocking.run(work).await {
                 delay = Duration::ZERO;
@@ -70,9 +68,8 @@ fn stamp_startup_entries(plane: &PlaneState, started: Millis) {
     }
 }
 
-/// Returns whether more logs have to be synced. The purges up to the time `ignored` have no effect. `may_erase` is false
-/// while a new replica may still need an entry.
-fn sweep(plane: &PlaneState, image: &Image, may_erase: bool, may_expire: bool, ignored: i64) -> bool {
+/// Returns whether more logs have to be synced. The purges up to the time `ignored` have no effect.
+fn sweep(plane: &PlaneState, image: &Image, may_expire: bool, ignored: i64) -> bool {
     write_history(plane);
     plane.trash.note_postdated();
     let (mut evidence, mut has_more) = (plane.evidence(None), false);
@@ -82,16 +79,22 @@ fn sweep(plane: &PlaneState, image: &Image, may_erase: bool, may_expire: bool, i
         let is_held = entry.is_held || (!may_expire && plane.trash.may_be_needed(entry));
         let time = plane.trash.retained_since(entry, evidence.time.confirmed);
         let proposal = Proposal::Entry { time, is_held, purge_stamp, last_purge };
-        decide(proposal, &evidence).permit().filter(|_| may_erase)
+        decide(proposal, &evidence).permit()
     };
-    let if_expired = |entry: &Entry| permit(entry, None);
-    let if_purged = |entry: &Entry| {
+    let if_due = |entry: &Entry| {
         permit(entry, image.last_purge(entry.partition.topic.as_str(), entry.topic_id.unwrap_or_default()))
     };
     for (dir, trash) in
         plane.trash.dirs.iter().enumerate().filter(|(dir, _)| !plane.dirs.failed.contains(*dir))
     {
-        for (reason, erased) in [("expired", trash.erase(if_expired)), ("purged", trash.erase(if_purged))] {
+        let mut due = trash.entries(|it| if_due(it).is_some());
+        if !due.is_empty() {
+            plane.remove_needed(&mut due);
+        }
+        let due: BTreeSet<_> = due.into_iter().map(|it| it.path).collect();
+        let expired = trash.erase(|it| due.get(&it.path).and_then(|_| permit(it, None)));
+        let purged = trash.erase(|it| due.get(&it.path).and_then(|_| if_due(it)));
+        for (reason, erased) in [("expired", expired), ("purged", purged)] {
             if !erased.is_empty() {
                 let (dir, bytes) =
                     (plane.dirs.all[dir].0.display(), erased.iter().map(|it| it.bytes).sum::<u64>());

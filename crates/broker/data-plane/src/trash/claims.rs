@@ -1,6 +1,6 @@
-//! Selects the trash entries that eviction must leave for restores.
+//! Selects the trash entries that eviction, expiry and purges must leave for restores.
 //!
-//! Invariant: no entry is evicted while the metadata has a restore of its partition that this broker has not completed.
+//! Invariant: no entry is erased while the metadata has a restore of its partition that this broker has not completed.
 
 use std::collections::BTreeSet;
 

@@ -8,7 +8,7 @@ use log::trash::{Disposal, Reason};
 use model::{Offset, PartitionIndex, Timestamp, TopicId, TrashCause, Uuid};
 use record_schemas::metadata::{
     ConfigRecord, MetadataRecord, PartitionChangeRecord, PartitionRecord, PartitionRestore,
-    RemoveTopicRecord, TopicDeletion, TopicOrigin, TopicRecord,
+    RemoveTopicRecord, TopicDeletion, TopicOrigin, TopicRecord, TrashPurge,
 };
 
 use crate::faults::FaultKind;
@@ -249,4 +249,18 @@ fn a_file_that_turns_the_trash_off_erases_no_entry_that_cannot_be_restored_yet()
         harness.apply_from_zookeeper(&records, cluster_link::ZooKeeperView::default()).await;
         assert!(retains_entries(&harness).await);
     });
+}
+
+#[test]
+fn a_purge_erases_no_entry_of_a_restore_that_is_not_applied() {
+    for (records, expected) in [(vec![restore(1)], true), (vec![topic(Uuid::from_u128(79), "u")], false)] {
+        run(async {
+            let mut harness = follower_with_deleted_record(&disk()).await;
+            let purge =
+                TrashPurge { time: 1_700_000_000_000, topic: String::new(), topic_id: TOPIC, is_done: false };
+            harness.apply_records(vec![purge.into()]).await;
+            harness.publish(records);
+            assert_eq!(retains_entries(&harness).await, expected);
+        });
+    }
 }
