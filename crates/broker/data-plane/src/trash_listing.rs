@@ -10,6 +10,7 @@ use private_rpc::diagnosis::{TrashEntry, TrashQuery};
 use crate::DataPlane;
 use crate::maintenance::remote::trash_listing as remote;
 use crate::partitions::plane::PlaneState;
+use crate::partitions::restore_claims::later_deletion;
 use crate::trash::SettingsHistory;
 use crate::trash::reported::is_reported;
 
@@ -82,7 +83,8 @@ fn list(plane: &PlaneState, is_selected: impl Fn(&Entry) -> bool) -> Vec<TrashEn
                 let range = contiguous.as_ref().and_then(|(_, range)| *range);
                 let is_contiguous = entry.precedes_log()
                     && range.is_some_and(|(start, end)| start <= entry.start && entry.end <= end);
-                all.push(TrashEntry { is_contiguous, ..describe(plane, entry) });
+                let lacks_records = entry.end < entry.high_watermark || trash.is_damaged(entry);
+                all.push(TrashEntry { is_contiguous, lacks_records, ..describe(plane, entry) });
             }
         }
     }
@@ -112,6 +114,7 @@ fn describe(plane: &PlaneState, entry: &Entry) -> TrashEntry {
         .partition((topic_id, entry.partition.partition))
         .and_then(|it| it.peek().log.as_ref()?.producers().first_open_transaction());
     let is_open_in_log = entry.precedes_log() && first_open.is_some_and(|start| start < entry.end);
+    let deleted_again = later_deletion(&plane.options.published.get().image, entry);
     TrashEntry {
         id: entry.id.clone(),
         broker_id: plane.options.node.get(),
@@ -123,14 +126,13 @@ fn describe(plane: &PlaneState, entry: &Entry) -> TrashEntry {
         leader_epoch: entry.epoch.map_or(-1, LeaderEpoch::get),
         bytes: i64::try_from(entry.bytes).unwrap_or(i64::MAX),
         time: entry.time.get(),
-        expires_at: plane.trash.expires_at(entry).map_or(-1, Timestamp::get),
+        expires_at: plane.trash.expires_at(entry, deleted_again).map_or(-1, Timestamp::get),
         cause: entry.reason.cause.to_string(),
         detail: entry.reason.detail.to_string(),
         principal: entry.reason.principal.clone(),
         path: std::path::absolute(&entry.path).unwrap_or_default().to_string_lossy().into_owned(),
         is_cause_active: settings.is_some_and(|it| SettingsHistory::is_in_effect(&entry.reason.detail, &it)),
         has_gap: entry.last_of_log.as_ref() == Some(&entry.id),
-        lacks_records: entry.end < entry.high_watermark,
         has_open_transactions: entry.has_open_transactions || is_open_in_log,
         ..TrashEntry::default()
     }
