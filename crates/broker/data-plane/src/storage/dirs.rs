@@ -112,7 +112,10 @@ impl LogDirs {
     /// Measures the free space, after evicting from `trash` where there is too little.
     pub fn measure(&self, trash: &BrokerTrash, claims: &dyn RestoreClaims, now: Millis) {
         let mut file_systems = self.file_systems.lock().unwrap_or_else(PoisonError::into_inner);
-        self.evict(trash, claims, &mut file_systems, now);
+        for file_system in &mut *file_systems {
+            file_system.evict(self, trash, claims, now);
+            file_system.has_only_claimed = false;
+        }
         self.space.measure(self.disk.as_ref());
     }
 
@@ -127,27 +130,15 @@ impl LogDirs {
     ) -> Result<(), LowDiskSpace> {
         self.space.check_append(dir).or_else(|_| {
             let mut file_systems = self.file_systems.lock().unwrap_or_else(PoisonError::into_inner);
-            if self.evict(trash, claims, &mut file_systems, now) {
+            let mut may_have_risen = false;
+            for file_system in file_systems.iter_mut().filter(|it| !it.has_only_claimed) {
+                may_have_risen |= file_system.evict(self, trash, claims, now);
+            }
+            if may_have_risen {
                 self.space.measure(self.disk.as_ref());
             }
             self.space.check_append(dir)
         })
-    }
-
-    /// Frees space in the directories that have too little because of their trash. Returns whether any directory had
-    /// evictable entries or pending space, so that its free space may have risen.
-    fn evict(
-        &self,
-        trash: &BrokerTrash,
-        claims: &dyn RestoreClaims,
-        file_systems: &mut [FileSystem],
-        now: Millis,
-    ) -> bool {
-        let mut may_have_risen = false;
-        for file_system in file_systems {
-            may_have_risen |= file_system.evict(self, trash, claims, now);
-        }
-        may_have_risen
     }
 
     /// Serializes the naming of logs if case is ignored. Otherwise `Orders-0` and `orders-0` could both find the

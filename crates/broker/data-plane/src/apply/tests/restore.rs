@@ -1,10 +1,11 @@
 //! Restores from the trash that meet a second problem.
 
+use std::cell::Cell;
 use std::path::Path;
 use std::time::Duration;
 
 use disk::{Disk, MemDisk, OpenMode};
-use log::trash::{Disposal, Reason};
+use log::trash::{Disposal, Entry, Reason};
 use model::{Offset, PartitionIndex, Timestamp, TopicId, TrashCause, Uuid};
 use record_schemas::metadata::{
     ConfigRecord, MetadataRecord, PartitionChangeRecord, PartitionRecord, PartitionRestore,
@@ -13,6 +14,7 @@ use record_schemas::metadata::{
 
 use crate::faults::FaultKind;
 use crate::tests::{Harness, TOPIC, batch, disk, partition, run, topic};
+use crate::trash::claims::RestoreClaims;
 
 const TYPO: &str = "retention.ms=7, before: retention.ms=604800000";
 
@@ -228,6 +230,37 @@ fn a_full_disk_evicts_no_entry_of_a_restore_that_is_not_applied() {
             assert_eq!(retains_entries(&harness).await, expected);
         });
     }
+}
+
+/// Claims every entry, and counts the scans.
+struct ClaimAll(Cell<u32>);
+
+impl RestoreClaims for ClaimAll {
+    fn may_be_incomplete(&self) -> bool {
+        false
+    }
+
+    fn remove_claimed(&self, entries: &mut Vec<Entry>) {
+        self.0.set(self.0.get() + 1);
+        entries.clear();
+    }
+}
+
+#[test]
+fn rejected_appends_scan_claimed_entries_once_per_measurement() {
+    run(async {
+        let disk = disk();
+        let harness = follower_with_deleted_record(&disk).await;
+        let (plane, claims) = (&harness.data.plane, ClaimAll(Cell::new(0)));
+        let now = plane.options.clock.now();
+        fill(&disk, 20_000);
+        for _ in 0..2 {
+            plane.dirs.measure(&plane.trash, &claims, now);
+            claims.0.set(0);
+            assert!((0..10).all(|_| plane.dirs.check_append(0, &plane.trash, &claims, now).is_err()));
+            assert_eq!(claims.0.get(), 1);
+        }
+    });
 }
 
 #[test]

@@ -22,6 +22,8 @@ const TOLERANCE_DIVISOR: u64 = 1_000;
 pub struct FileSystem {
     dirs: Vec<usize>,
     pending: PendingSpace,
+    /// Whether an append has found only claimed entries since the last periodic measurement.
+    pub has_only_claimed: bool,
 }
 
 impl FileSystem {
@@ -42,7 +44,11 @@ impl FileSystem {
         for dir in 0..dirs.len() {
             match all.iter_mut().find(|it| is_shared(it.dirs[0], dir)) {
                 Some(shared) => shared.dirs.push(dir),
-                None => all.push(Self { dirs: vec![dir], pending: PendingSpace::default() }),
+                None => all.push(Self {
+                    dirs: vec![dir],
+                    pending: PendingSpace::default(),
+                    has_only_claimed: false,
+                }),
             }
         }
         all
@@ -71,13 +77,16 @@ impl FileSystem {
             |dir: usize| dirs.pending_deletes.reclaimable_bytes_in(dirs.disk.as_ref(), &dirs.all[dir].0);
         let mut deleted: u64 = self.online(dirs).map(reclaimable).sum();
         dirs.delete_due(Millis::new(u64::MAX));
+        let mut is_short = false;
         // An entry frees nothing while a restored topic has hard links of its segments.
         let rounds = std::iter::repeat_with(|| {
             let (shortage, short_dirs) = self.measure(dirs, trash, now, std::mem::take(&mut deleted));
             let short_dirs = Vec::from_iter(short_dirs.iter().map(|dir| &*trash.dirs[*dir]));
+            is_short = shortage.total > 0;
             trash.evict(&short_dirs, shortage, claims)
         });
         let evicted: Vec<Entry> = rounds.take_while(|it| !it.is_empty()).flatten().collect();
+        self.has_only_claimed = is_short && evicted.is_empty();
         trash.note_evicted(&evicted);
         if let Some(newest) = evicted.iter().filter(|it| trash.may_be_needed(it)).max_by_key(|it| it.time) {
             tracing::warn!(
