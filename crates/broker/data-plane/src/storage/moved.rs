@@ -42,10 +42,10 @@ pub fn disposal_after_failed_swap() -> Disposal {
     Disposal::Trash(Reason::new(TrashCause::Stray, "its copy in another log directory is unusable"))
 }
 
-/// Whether `original` still has the offsets of the future log in `dir`. It may be damaged, or restored from a backup.
-pub fn is_future_redundant(disk: &dyn Disk, dir: &Path, original: &Log) -> bool {
-    !original.lacks_oldest_segments()
-        && LogEnd::read(disk, dir, Offset::new(i64::MAX)).is_ok_and(|end| end.offset <= original.end_offset())
+/// Whether `current` has the offsets of the other log of its move, in `dir`. It may be damaged, or restored from a backup.
+pub fn is_redundant(disk: &dyn Disk, dir: &Path, current: &Log) -> bool {
+    !current.lacks_oldest_segments()
+        && LogEnd::read(disk, dir, Offset::new(i64::MAX)).is_ok_and(|end| end.offset <= current.end_offset())
 }
 
 /// Moves a future log whose original is unavailable or incomplete to the trash, because it may be the only copy.

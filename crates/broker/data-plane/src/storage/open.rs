@@ -93,6 +93,8 @@ struct FoundLogs {
     paths: BTreeMap<TopicPartition, PathBuf>,
     /// The future logs of interrupted moves, with their directories.
     moving: Vec<(TopicPartition, usize, PathBuf)>,
+    /// The old logs of moves that were interrupted after the rename of the copy.
+    replaced: Vec<(TopicPartition, PathBuf)>,
     /// The logs of partitions that have several.
     duplicates: BTreeSet<PathBuf>,
 }
@@ -139,7 +141,7 @@ pub fn open_all(load_options: &LoadOptions) -> Result<LoadedLogs, DataPlaneError
         }
         checkpointed.push(lines);
     }
-    let FoundLogs { mut jobs, moving, duplicates, .. } = found;
+    let FoundLogs { mut jobs, moving, replaced, duplicates, .. } = found;
     if !duplicates.is_empty() {
         return Err(DataPlaneError::DuplicateLogs(duplicates::describe(disk, &duplicates)));
     }
@@ -157,9 +159,10 @@ pub fn open_all(load_options: &LoadOptions) -> Result<LoadedLogs, DataPlaneError
     {
         return Err(DataPlaneError::OutOfDescriptors(loaded.path.clone()));
     }
+    remove_replaced(load_options, replaced, &mut loaded, &mut failed);
     for (partition, to, path) in moving {
         let retired = match loaded.get(&partition) {
-            Some(LoadedLog { log: Ok(log), .. }) if moved::is_future_redundant(disk, &path, log) => {
+            Some(LoadedLog { log: Ok(log), .. }) if moved::is_redundant(disk, &path, log) => {
                 load_options.trash[to].remove_obsolete(&path)
             }
             _ => moved::retain_future(&load_options.trash[to], &partition, &path),
@@ -277,7 +280,7 @@ fn collect(
     load_options: &LoadOptions,
     (index, dir): (usize, &Path),
     [recovery, high_watermarks, start]: &CheckpointEntries,
-    FoundLogs { jobs, paths, moving, duplicates }: &mut FoundLogs,
+    FoundLogs { jobs, paths, moving, replaced, duplicates }: &mut FoundLogs,
 ) -> Result<(), DataPlaneError> {
     let disk = load_options.disk.as_ref();
     let failed = |error: std::io::Error| DataPlaneError::for_dir(dir, &error);
@@ -308,12 +311,12 @@ fn collect(
             DirName::Stray | DirName::Trash | DirName::Metadata | DirName::Other => continue,
         };
         if let Some(other) = paths.insert(partition.clone(), path.clone()) {
-            let Some(replaced) = moved::replaced(disk, &other, &path).map_err(failed)? else {
+            let Some(old) = moved::replaced(disk, &other, &path).map_err(failed)? else {
                 duplicates.extend([other, path]);
                 continue;
             };
-            remove_replaced(load_options, &partition, replaced).map_err(failed)?;
-            if replaced == path {
+            replaced.push((partition.clone(), old.to_owned()));
+            if old == path {
                 paths.insert(partition, other);
                 continue;
             }
@@ -333,20 +336,34 @@ fn collect(
     Ok(())
 }
 
-/// Removes the old log of a completed move. It is renamed first, because a partial deletion could remove its marker.
+/// Removes the old logs of completed moves, or holds them if their copies are unusable. Each is renamed first, because a
+/// partial deletion could remove its marker.
 fn remove_replaced(
     load_options: &LoadOptions,
-    partition: &TopicPartition,
-    path: &Path,
-) -> std::io::Result<()> {
+    replaced: Vec<(TopicPartition, PathBuf)>,
+    loaded: &mut BTreeMap<TopicPartition, LoadedLog>,
+    failed: &mut BTreeMap<usize, DataPlaneError>,
+) {
     let LoadOptions { disk, dirs, trash, .. } = load_options;
-    let dir = dirs.iter().position(|dir| path.parent() == Some(dir)).expect("a log is in a log directory");
-    let retired = trash[dir].dispose_log(
-        partition,
-        ClosedLog::Dir(path.to_owned()),
-        &moved::disposal_of_replaced(false),
-    )?;
-    retired.map_or(Ok(()), |it| it.remove(disk.as_ref(), dirs))
+    for (partition, path) in replaced {
+        let dir =
+            dirs.iter().position(|dir| path.parent() == Some(dir)).expect("a log is in a log directory");
+        let disposal = match loaded.get(&partition) {
+            Some(LoadedLog { log: Ok(copy), has_lost_records: false, .. })
+                if moved::is_redundant(disk.as_ref(), &path, copy) =>
+            {
+                moved::disposal_of_replaced(false)
+            }
+            _ => moved::disposal_after_failed_swap(),
+        };
+        let removed = trash[dir]
+            .dispose_log(&partition, ClosedLog::Dir(path), &disposal)
+            .and_then(|retired| retired.map_or(Ok(()), |it| it.remove(disk.as_ref(), dirs)));
+        if let Err(error) = removed {
+            loaded.retain(|_, loaded| loaded.dir != dir);
+            failed.insert(dir, DataPlaneError::for_dir(&dirs[dir], &error));
+        }
+    }
 }
 
 /// Opens a log. A broken link takes only this partition offline, because the log directory itself is intact.

@@ -274,6 +274,25 @@ fn a_moved_log_is_retained_if_its_copy_has_lost_records() {
     });
 }
 
+#[test]
+fn an_interrupted_swap_retains_the_old_log_if_its_copy_has_lost_records() {
+    for (is_damaged, expected) in [(false, "reassigned"), (true, "stray")] {
+        run(async move {
+            let disk = disk();
+            let harness = start_throttled_move(&disk).await;
+            assert!(harness.data.stop().await);
+            let (future, copy) = (Path::new("/b").join(&names(&disk, "/b")[0]), Path::new("/b/t-0"));
+            crate::storage::moved::mark(&disk, Path::new("/a/t-0")).expect("the disk works");
+            disk.rename(&future, copy).expect("the disk works");
+            if is_damaged {
+                empty_first_segment(&disk, copy);
+            }
+            let harness = Harness::open(&disk, false).await;
+            assert_eq!(trash_causes(&harness, 0), [expected]);
+        });
+    }
+}
+
 /// Stops the disk after `changes` more writes, crashes the node and restarts it. Returns whether the move had
 /// completed.
 async fn check_crash(changes: u64, crash: fn() -> Crash) -> bool {
