@@ -18,14 +18,16 @@ pub const RETENTION_CHECK_KEY: &str = "log.retention.check.interval.ms";
 pub const REMOTE_CHECK_KEY: &str = "remote.log.manager.task.interval.ms";
 /// The disk space reserve, which may differ between brokers.
 pub const RESERVE_KEY: &str = "log.dir.reserve.bytes";
+/// The remote storage location, whose text may differ between brokers.
+pub const LOCATION_KEY: &str = "remote.log.storage.location";
 /// The free space below which trash entries are erased.
 pub const TRASH_MIN_FREE_KEY: &str = "log.trash.min.free.bytes";
 /// Upper limit of the default of [`TRASH_MIN_FREE_KEY`], which depends on the disk size.
 pub const TRASH_FREE_MAX: i64 = 4 << 30;
 
 /// Brokers register these settings too, although they are not agreed, so that one high value neither delays retention
-/// nor erases the trash.
-const ALSO_REGISTERED: [&str; 3] = [RETENTION_CHECK_KEY, REMOTE_CHECK_KEY, RESERVE_KEY];
+/// nor erases the trash, and one stale location gets no uploads.
+const ALSO_REGISTERED: [&str; 4] = [RETENTION_CHECK_KEY, REMOTE_CHECK_KEY, RESERVE_KEY, LOCATION_KEY];
 
 /// A setting that must be equal on all brokers.
 #[derive(Clone, Copy, Debug)]
@@ -145,7 +147,8 @@ pub fn migration_keys() -> impl Iterator<Item = &'static str> {
 pub fn registered_values(file: &Overrides) -> Overrides {
     let layers = Layers::from_file(file);
     let registered = agreed_settings().chain(ALSO_REGISTERED.map(Setting::compared));
-    registered.map(|setting| (setting.key.to_owned(), setting.value(&layers))).collect()
+    let present = registered.filter(|setting| setting.key != LOCATION_KEY || file.contains_key(LOCATION_KEY));
+    present.map(|setting| (setting.key.to_owned(), setting.value(&layers))).collect()
 }
 
 /// Returns the settings in which a broker differs from the agreed values in its `layers`.

@@ -260,6 +260,44 @@ fn a_cluster_from_before_markers_binds_only_the_location_that_has_its_manifests(
 }
 
 #[test]
+fn a_broker_that_keeps_the_old_location_after_a_move_reports_it_and_uploads_nothing() {
+    run(async {
+        let (mut cluster, _, _, id) = start_tiered(2, TIERED, &CONFIGS).await;
+        let second = fill(&cluster).await;
+        for path in objects(&cluster, "") {
+            let copy =
+                Path::new("/store/new").join(path.strip_prefix(MOUNT).expect("it is under the mount point"));
+            cluster.shared.create_dir_all(copy.parent().expect("a folder")).expect("no fault");
+            let content = read_file(&cluster.shared, &path, 1 << 20).expect("the path exists");
+            write_atomically(&cluster.shared, &copy, &content).expect("writable");
+        }
+        cluster.extra = TIERED.replace("=/store", "=/store/new").leak();
+        restart(&mut cluster, 1).await;
+        sleep(Duration::from_secs(15)).await;
+        let (reported, before) = (stalls(&second).await, objects(&cluster, ".segment"));
+        assert!(reported.contains("broker 1 uses /store/new"), "{reported}");
+        write(&second, 40..60).await;
+        check_stalled(&cluster, 2, "is not shared by a majority").await;
+        assert_eq!(objects(&cluster, ".segment"), before);
+        restart(&mut cluster, 2).await;
+        check_resumed(&cluster.client(2).await, id, 60).await;
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn brokers_may_have_different_paths_to_one_location() {
+    run(async {
+        let (mut cluster, _, _, id) = start_tiered(2, TIERED, &CONFIGS).await;
+        cluster.extra = TIERED.replace("=/store", "=/store/").leak();
+        restart(&mut cluster, 2).await;
+        check_resumed(&cluster.client(2).await, id, 0).await;
+        assert_eq!(objects(&cluster, ".alias").len(), 2);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
 fn a_binding_is_not_replaced() {
     run(async {
         let (cluster, client, _, _) = start_tiered(2, TIERED, &CONFIGS).await;

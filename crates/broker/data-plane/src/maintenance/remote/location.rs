@@ -2,17 +2,22 @@
 //!
 //! Before the first upload a broker writes a marker, `CLUSTER/ID.location`, and stores its random id in the cluster
 //! metadata. A mistyped folder, an unmounted directory and the location of another cluster with the same cluster id
-//! all lack that marker. The location's text is not compared: mount points and endpoints may differ between brokers.
+//! all lack that marker.
+//!
+//! A copy of the location has the marker too, so brokers also register the location's text. Different texts may be mount
+//! points of one storage. Each broker then writes an alias, `CLUSTER/HASH.alias`, for its text, and looks for the others.
 //!
 //! Invariant: in a bound cluster, nothing is committed to or deleted from a location without the marker.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
 use config::alter::LOCATION_ID;
+use config::uniform::LOCATION_KEY;
 use metadata::{ConfigResource, Image, ResourceKind};
-use model::{Offset, is_planted};
+use model::{NodeId, Offset, is_planted, java_hash};
 use net::Chunk;
 use tokio::time::{Instant, sleep, timeout_at};
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -54,6 +59,17 @@ pub enum LocationError {
          and that the storage is mounted"
     )]
     NoManifests(String),
+    /// At least half of the live brokers use another storage.
+    #[error(
+        "{own} is not shared by a majority of the live brokers ({others}), so this broker uploads no segments; set \
+         remote.log.storage.location to the same storage on all brokers"
+    )]
+    NotShared {
+        /// This broker's location.
+        own: String,
+        /// The brokers that use another storage, with their locations.
+        others: String,
+    },
     /// The controller did not store the binding.
     #[error("cannot set {LOCATION_ID}: {0}")]
     NotBound(String),
@@ -65,11 +81,15 @@ pub async fn watch(plane: &PlaneState, remote_logs: &RemoteLogManager) {
     let (node, mut is_probed) = (plane.options.node, false);
     loop {
         let (checked_id, due) = (bound_id(plane), Instant::now() + CHECK_INTERVAL);
+        let locations = live_locations(plane);
         let mut checked = verify(plane, remote_logs).await;
         if checked.is_ok() && !is_probed {
             checked = probe(plane, remote_logs).await.map_err(LocationError::from);
         }
         is_probed = checked.is_ok();
+        if checked.is_ok() {
+            checked = verify_shared(plane, remote_logs).await;
+        }
         let error = checked.err().map(|error| error.to_string());
         match (plane.stalls.set_location_error(error.clone()), &error) {
             (None, Some(error)) => tracing::error!(%node, %error, "the remote storage cannot be used"),
@@ -77,7 +97,11 @@ pub async fn watch(plane: &PlaneState, remote_logs: &RemoteLogManager) {
             _ => {}
         }
         sleep(RETRY_INTERVAL).await;
-        while error.is_none() && Instant::now() < due && bound_id(plane) == checked_id {
+        while error.is_none()
+            && Instant::now() < due
+            && bound_id(plane) == checked_id
+            && live_locations(plane) == locations
+        {
             sleep(RETRY_INTERVAL).await;
         }
     }
@@ -105,6 +129,42 @@ pub async fn require(
         }
     }
     verify(plane, remote_logs).await
+}
+
+/// Checks that a majority of the live brokers use this broker's storage. Sends no request if all have the same text.
+pub async fn verify_shared(plane: &PlaneState, remote_logs: &RemoteLogManager) -> Result<(), LocationError> {
+    let locations = live_locations(plane);
+    let Some(own) = locations.get(&plane.options.node) else { return Ok(()) };
+    if locations.values().all(|it| it == own) {
+        return Ok(());
+    }
+    let folder = remote_logs.cluster_folder();
+    let names = remote_logs.store.list(&folder).await?;
+    if !names.contains(&alias(own)) {
+        let path = format!("{folder}/{}", alias(own));
+        remote_logs.store.put(&path, vec![Chunk::Bytes(Bytes::from(format!("{own}\n")))]).await?;
+    }
+    let others: Vec<String> = locations
+        .iter()
+        .filter(|(_, location)| *location != own && !names.contains(&alias(location)))
+        .map(|(broker, location)| format!("broker {broker} uses {location}"))
+        .collect();
+    if others.len() * 2 < locations.len() {
+        return Ok(());
+    }
+    Err(LocationError::NotShared { own: own.clone(), others: others.join(", ") })
+}
+
+/// Returns the registered locations of the unfenced brokers.
+fn live_locations(plane: &PlaneState) -> BTreeMap<NodeId, String> {
+    let metadata = plane.options.published.get();
+    let live = metadata.image.brokers().filter(|it| !it.fenced);
+    live.filter_map(|it| Some((it.id, it.settings.get(LOCATION_KEY)?.clone()))).collect()
+}
+
+/// Returns the name of the object that shows that a broker has reached this storage as `location`.
+fn alias(location: &str) -> String {
+    format!("{:08x}.alias", java_hash(location))
 }
 
 fn bound_id(plane: &PlaneState) -> Option<String> {

@@ -15,7 +15,7 @@ use tiering::{Manifest, RemoteEpochs, SegmentIndexError, UploadPolicy};
 
 use crate::maintenance::remote::manifest_writer::{ManifestWriter, TieringError};
 use crate::maintenance::remote::upload::{SegmentUpload, upload_segment};
-use crate::maintenance::remote::{follower, leader_epoch_of, local};
+use crate::maintenance::remote::{follower, leader_epoch_of, local, location};
 use crate::partitions::partition::{Partition, PartitionState};
 use crate::partitions::plane::PlaneState;
 use crate::partitions::remote::{LoadedManifest, PendingManifest, RemoteLogManager};
@@ -116,6 +116,7 @@ async fn upload(
     let ManifestWriter { plane, remote_logs, partition, objects, epoch } = *writer;
     let mut manifest = Manifest::clone(&current(partition, epoch)?.manifest);
     writer.discard_failed_uploads().await?;
+    location::verify_shared(plane, remote_logs).await?;
     partition.peek().remote.writes.start_upload(segment_upload.id);
     let segment = upload_segment(&plane.options.blocking, objects, segment_upload).await?;
     plane.throttles.uploads.record(plane.options.clock.now(), segment.bytes as usize);
