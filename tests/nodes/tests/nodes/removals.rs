@@ -157,6 +157,21 @@ fn a_follower_explains_delete_records_without_the_entry_of_its_leader() {
 }
 
 #[test]
+fn the_purge_of_a_repartition_topic_leaves_no_entry_under_any_retention() {
+    run(async {
+        let (cluster, client) = start(&[]).await;
+        let leader = cluster.client(2).await;
+        for (name, retention) in [("a-repartition", "-1"), ("b-repartition", "3600000")] {
+            create_on(&client, name, &[2, 3], &[("retention.ms", retention)]).await;
+            wait_for_isr(&leader, name, "2 [2, 3]").await;
+            assert_eq!(produce(&leader, name, -1, batch(&["a"], None)).await, Ok(0));
+            assert_eq!(delete_records(&leader, name, 1, 15_000).await, "low 1");
+        }
+        assert_eq!(entries(&client).await, [""; 0]);
+    });
+}
+
+#[test]
 fn old_input_of_a_streams_application_goes_to_the_trash_without_a_report() {
     run(async {
         let configs = [("retention.ms", "5000")];

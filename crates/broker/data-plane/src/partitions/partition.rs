@@ -70,6 +70,8 @@ pub struct PartitionState {
     pub dir: usize,
     /// Receives failures of that directory.
     failed_dirs: FailedDirs,
+    /// The leader epoch and the offset of the latest DeleteRecords that bypassed the trash.
+    pub purged: Option<(LeaderEpoch, Offset)>,
     /// Whether a sync is in progress.
     pub is_syncing: bool,
     /// The append time of the oldest unsynced record.
@@ -339,6 +341,7 @@ impl PartitionState {
             dir,
             failed_dirs,
             retention_plan: None,
+            purged: None,
             is_syncing,
             dirty_since,
             used_at,

@@ -1,7 +1,7 @@
 //! Passes a leader's facts about removals to its followers, so that they outlive the leader's replica.
 //!
-//! They are tagged fields of the Fetch response, which Kafka and earlier releases ignore. They never make a follower
-//! remove more records.
+//! They are tagged fields of the Fetch response, which Kafka and earlier releases ignore. They never advance a follower's
+//! log start offset beyond that of its leader.
 
 use log::Log;
 use model::{Offset, Timestamp, TrashCause};
@@ -39,7 +39,7 @@ pub fn encode(
             it.reason.cause == TrashCause::RecordsDeleted
                 || it.reason.detail.flag == Some(DetailFlag::Requested)
         });
-        let end = requested.map(|it| it.end).max();
+        let end = requested.map(|it| it.end).max().max(purged_end(state));
         fields.extend(end.map(|end| (DELETED_END, end.get().to_be_bytes().to_vec())));
     }
     let (start, written) = (log.start_offset(), state.loaded_manifest().map(|it| it.manifest.start()));
@@ -50,6 +50,18 @@ pub fn encode(
         fields.push((PENDING_START, start.get().to_be_bytes().to_vec()));
     }
     fields
+}
+
+/// Remembers a DeleteRecords that leaves no trash entry from which followers could learn of it.
+pub fn note_purge(partition: &Partition, state: &mut PartitionState, end: Offset) {
+    if removal::is_purged_routinely(partition.name.topic.as_str()) {
+        state.purged = state.purged.max(state.replica.leader_epoch().map(|epoch| (epoch, end)));
+    }
+}
+
+/// Returns the end of the purges in this leader epoch. A restore or a truncation may have undone earlier ones.
+pub fn purged_end(state: &PartitionState) -> Option<Offset> {
+    state.purged.filter(|(epoch, _)| state.replica.leader_epoch() == Some(*epoch)).map(|(_, end)| end)
 }
 
 /// Returns the start of the leader's whole log, if its manifest does not show that yet.

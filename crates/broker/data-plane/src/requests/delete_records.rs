@@ -24,6 +24,7 @@ use wire::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use crate::partitions::checkpoint;
 use crate::partitions::partition::{Partition, PartitionError, PartitionState};
 use crate::partitions::plane::PlaneState;
+use crate::partitions::removal_facts;
 use crate::partitions::waiters::{Waiter, WakeOn};
 
 /// The offset in a request that stands for the high watermark.
@@ -168,6 +169,7 @@ fn advance_start(
         // Update the manifest before the local logs, so that the next leader sees either all of the records
         // or none.
         state.remote.advance_start(below, Some(reason));
+        removal_facts::note_purge(&partition, &mut state, below);
         drop(state);
         return Ok(PendingDeletion { partition, below });
     }
@@ -178,6 +180,7 @@ fn advance_start(
         state.fail_if_poisoned();
         return Err(PartitionError::from(error).into());
     }
+    removal_facts::note_purge(&partition, &mut state, below);
     if state.awaits_clearing() {
         state.remote.schedule();
     }

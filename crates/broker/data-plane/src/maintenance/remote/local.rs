@@ -8,12 +8,13 @@
 
 use log::{ClosedSegment, LogError, RetentionLimits};
 use model::{Offset, Timestamp, is_planted};
-use removal::{Disposal, Proposal, RemoteCopy, decide};
+use removal::{Disposal, Proposal, decide};
 use tiering::{InactiveSegment, Manifest, RemoteRetention, UploadBacklog};
 
 use crate::maintenance::remote::trash::{TrashRules, local_reason};
 use crate::partitions::partition::{Partition, PartitionState};
 use crate::partitions::plane::PlaneState;
+use crate::partitions::removal_facts;
 
 /// Deletes expired segments of a leader's local log, and returns their number.
 pub fn retain(
@@ -26,7 +27,7 @@ pub fn retain(
     let (local, unverified, wall) = (local_retention(state), first_unverified(state), evidence.time.presumed);
     let (deletes, committed) = (state.settings.topic.cleanup.delete, state.replica.high_watermark());
     retention.uploads_promptly = uploads_promptly(plane, state);
-    let total = remote_retention(state);
+    let (total, purged_end) = (remote_retention(state), removal_facts::purged_end(state));
     let Some(log) = &mut state.log else { return Ok(0) };
     let manifest = &loaded.manifest;
     let uploaded = match is_planted!(UncopiedDeleted) {
@@ -36,7 +37,7 @@ pub fn retain(
     let deleted = manifest.start().min(committed);
     match local_reason(manifest, log.start_offset()) {
         Some(reason) => log.advance_start_offset(deleted, &Disposal::Trash(reason))?,
-        None => plane.follow_start(partition, (log, &state.settings), deleted, RemoteCopy::Unknown)?,
+        None => plane.follow_leader_start(partition, (log, &state.settings), deleted, purged_end)?,
     }
     if !deletes {
         return Ok(0);
