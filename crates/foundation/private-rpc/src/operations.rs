@@ -82,8 +82,9 @@ operations! {
         19 ReadCommitPositions { group: String } -> Statistics, needs Describe(Resource::group(group));
         /// Records a node's wall clock on the active controller. `is_confirmed` tells whether it agrees with the last
         /// cluster time. `sent_at` is the sender's estimate of the receiver's monotonic clock, which reveals a delay.
-        20 ExchangeClocks { node_id: i32, time: i64, is_confirmed: bool, sent_at: i64 } -> ClusterTime,
-            needs Cluster(ClusterAction);
+        /// `uptime_ms` is the cluster's uptime, as far as the sender knows it.
+        20 ExchangeClocks { node_id: i32, time: i64, is_confirmed: bool, sent_at: i64, uptime_ms: i64 }
+            -> ClusterTime, needs Cluster(ClusterAction);
     }
 
     /// The node that receives the request, which must be a broker.

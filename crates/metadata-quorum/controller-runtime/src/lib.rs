@@ -14,6 +14,7 @@
 
 mod balancer;
 mod decisions;
+mod early_deletions;
 mod limits;
 mod liveness;
 mod term;

@@ -33,6 +33,7 @@ use wire::messages::{RequestKind, ResponseKind};
 
 use crate::balancer::{BalancerInspection, BalancerRounds};
 use crate::decisions::{RegistrationRejections, decide};
+use crate::early_deletions::EarlyDeletions;
 use crate::limits::{Rejection, measure};
 use crate::liveness::{BrokerFailureKind, FailedBroker, ProbeTarget};
 use crate::unclean_recovery::{UncleanRecoveryManager, UncleanRecoveryOptions};
@@ -86,6 +87,7 @@ pub(super) struct WorkingImage {
     passwords: TokenHmacIndex,
     settings: ControllerSettings,
     clock: Arc<dyn Clock>,
+    early_deletions: Option<EarlyDeletions>,
     seeds: fastrand::Rng,
     bootstrap: Option<Vec<MetadataRecord>>,
     balance: Option<PeriodicTask>,
@@ -167,6 +169,7 @@ impl WorkingImage {
             passwords: TokenHmacIndex::new(delegation.map(|it| &it.secret), &versioned.image),
             settings: options.tuning.settings.clone(),
             clock: options.clock.clone(),
+            early_deletions: EarlyDeletions::begin(&versioned.image, options.clock.as_ref()),
             seeds: fastrand::Rng::with_seed(seed),
             bootstrap: options.bootstrap.clone(),
             balance: balance.map(|interval_max| PeriodicTask::new(FIRST_BALANCE_DELAY, interval_max, now)),
@@ -304,6 +307,9 @@ impl WorkingImage {
             self.balance.as_mut().expect("the task is due").reschedule(now, has_more);
         }
         let confirmed_time = self.clock.agreed_for(trash::retention(&self.view())).confirmed;
+        if let Some(deletions) = self.early_deletions.take_if(|_| self.clock.agreed().is_known()) {
+            self.apply_event(deletions.correct(&self.image, self.clock.as_ref()));
+        }
         while self.apply_periodic(trash::expire(&ControllerView { confirmed_time, ..self.view() })) {}
         self.apply_event(agreed_settings::expire(&ControllerView { confirmed_time, ..self.view() }));
         if self.expiry.as_ref().is_some_and(|task| task.is_due(now)) {

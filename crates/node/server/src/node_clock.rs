@@ -78,11 +78,13 @@ impl NodeClock {
     /// Builds a request for a receiver whose monotonic clock is thought to be `receiver_lead_ms` ahead of this node's.
     pub(crate) fn request(&self, receiver_lead_ms: i64) -> ExchangeClocks {
         let reading = read(self.machine.as_ref());
+        let state = self.state();
         ExchangeClocks {
             node_id: self.node.get(),
             time: reading.wall.get(),
-            is_confirmed: self.state().tracker.confirms(reading),
+            is_confirmed: state.tracker.confirms(reading),
             sent_at: time_at(receiver_lead_ms, reading.now).get(),
+            uptime_ms: state.tracker.uptime_ms(reading.now),
         }
     }
 
@@ -98,6 +100,7 @@ impl NodeClock {
             // Requests that waited together, as for a paused controller, would move the median into the past.
             let is_prompt = Duration::from_millis(received_at.abs_diff(request.sent_at)) <= DELAY_MAX;
             let mut times = Vec::new();
+            state.tracker.observe_uptime(request.uptime_ms, now);
             if is_prompt && sender != self.node {
                 let offset = offset_of(Timestamp::new(request.time), now);
                 let sample = Sample { offset, is_confirmed: request.is_confirmed };
@@ -105,18 +108,19 @@ impl NodeClock {
                 let median = peers.and_then(|peers| {
                     state.compare(peers, reading);
                     let own = state.own_sample(reading);
-                    state.samples.median(own, sample, peers, now)
+                    state.samples.median(own, sample, state.tracker.reference().offset, peers, now)
                 });
                 let offsets = median.into_iter().flat_map(Median::encode);
                 times.extend(offsets.map(|offset| time_at(offset, now).get()));
             }
-            ClusterTime { received_at, times }
+            ClusterTime { received_at, times, uptime_ms: state.tracker.uptime_ms(now) }
         })
     }
 
     /// Applies the active controller's response. Returns whether it had a time.
     pub(crate) fn handle_response(&self, response: &ClusterTime) -> bool {
         self.update(|state, Reading { now, .. }| {
+            state.tracker.observe_uptime(response.uptime_ms, now);
             let offsets: Vec<i64> =
                 response.times.iter().map(|it| offset_of(Timestamp::new(*it), now)).collect();
             let Some(median) = Median::decode(&offsets) else { return false };
@@ -196,7 +200,7 @@ impl State {
 
     fn compare(&mut self, peers: &BTreeSet<NodeId>, reading: Reading) {
         let own = self.own_sample(reading);
-        let median = self.samples.median(own, own, peers, reading.now);
+        let median = self.samples.median(own, own, self.tracker.reference().offset, peers, reading.now);
         self.tracker.observe(median, reading.now);
     }
 }
@@ -234,14 +238,39 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn downtime_counts_as_age_only_if_another_node_ran() {
+        let downtime = Duration::from_secs(200_000);
+        let exchange = |[controller, broker]: &[NodeClock; 2]| {
+            let response = controller.handle_request(&broker.request(0), Some(&BTreeSet::new()));
+            assert!(broker.handle_response(&response));
+        };
+        for stopped in [0..1, 1..2, 0..2] {
+            let mut clocks = [clock(1), clock(2)];
+            exchange(&clocks);
+            let saved = clocks.each_ref().map(NodeClock::tick);
+            tokio::time::advance(downtime).await;
+            let expected = if stopped == (0..2) { downtime } else { Duration::ZERO };
+            for (clock, saved) in clocks[stopped.clone()].iter_mut().zip(&saved[stopped]) {
+                *clock = NodeClock::new(clock.node, clock.machine.clone(), saved.clone());
+            }
+            exchange(&clocks);
+            for clock in &clocks {
+                let skipped_ms = clock.wall().get().abs_diff(clock.agreed_for(downtime).confirmed.get());
+                assert_eq!(Duration::from_millis(skipped_ms), expected);
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn extreme_values_confirm_no_later_time() {
         let clock = clock(1);
         for time in [i64::MIN, i64::MAX] {
             for sent_at in [0, time] {
-                let request = ExchangeClocks { node_id: 2, time, is_confirmed: true, sent_at };
+                let request =
+                    ExchangeClocks { node_id: 2, time, is_confirmed: true, sent_at, uptime_ms: time };
                 clock.handle_request(&request, Some(&BTreeSet::new()));
             }
-            clock.handle_response(&ClusterTime { received_at: time, times: vec![time, 0] });
+            clock.handle_response(&ClusterTime { received_at: time, times: vec![time, 0], uptime_ms: time });
             assert!(clock.agreed().confirmed <= clock.wall());
         }
     }

@@ -6,10 +6,11 @@ use std::time::Duration;
 use disk::{Disk, MemDisk, OpenMode};
 use log::dirs::CLOCK_FILE;
 use model::Timestamp;
-use private_rpc::diagnosis::fault_kind;
-use private_rpc::operations::DescribeNode;
+use private_rpc::diagnosis::{TrashQuery, fault_kind};
+use private_rpc::operations::{DescribeNode, ListTrash};
 use tokio::time::{sleep, timeout};
 
+use crate::restored_offsets::delete;
 use crate::support::groups::TestGroup;
 use crate::support::records::{batch, create_on, leader, offset_at, produce};
 use crate::support::{Cluster, run, trash};
@@ -331,6 +332,40 @@ fn two_nodes_with_one_wrong_clock_erase_nothing_while_the_other_brokers_start_la
         let mut entries = trash::describe(&cluster.client(1).await).await;
         entries.sort();
         assert_eq!(entries, ["1 clock-in-doubt 0..1", "2 clock-in-doubt 0..1"]);
+    });
+}
+
+#[test]
+fn a_majority_that_reboots_ahead_erases_nothing() {
+    for size in [2, 3] {
+        run(async {
+            let mut cluster = cluster_with_records(1, size, "3600000").await;
+            for error in [EIGHT_DAYS_MS, EIGHT_DAYS_MS, 0] {
+                stop_nodes(&mut cluster, &[2, 1]).await;
+                run_nodes(&mut cluster, &[1, 2], error).await;
+                let mut entries = trash::describe(&cluster.client(1).await).await;
+                entries.sort();
+                let expected: Vec<_> = (1..=size).map(|id| format!("{id} clock-in-doubt 0..1")).collect();
+                assert_eq!(entries, expected);
+            }
+        });
+    }
+}
+
+#[test]
+fn a_controller_that_was_behind_corrects_the_time_of_a_deletion() {
+    run(async {
+        let mut cluster = cluster_with_records(1, 3, "3600000").await;
+        stop_nodes(&mut cluster, &[3, 2, 1]).await;
+        sleep(Duration::from_secs(300)).await;
+        cluster.set_clock_error(1, -EIGHT_DAYS_MS);
+        cluster.boot(1).await;
+        cluster.ready(1).await;
+        let client = cluster.client(1).await;
+        delete(&client, "t2").await;
+        run_nodes(&mut cluster, &[2, 3], 0).await;
+        let listing = client.invoke(ListTrash { query: TrashQuery::default() }).await.expect("a listing");
+        assert!(listing.deleted_topics[0].time > START_MS + 300_000);
     });
 }
 

@@ -169,8 +169,8 @@ fn diagnosis() -> Vec<Sample> {
             with!(LogPage { total: 4 }),
         ),
         sample(
-            ExchangeClocks { node_id: 1, time: 3, is_confirmed: true, sent_at: 4 },
-            ClusterTime { received_at: 5, times: vec![6, 7] },
+            ExchangeClocks { node_id: 1, time: 3, is_confirmed: true, sent_at: 4, uptime_ms: 8 },
+            ClusterTime { received_at: 5, times: vec![6, 7], uptime_ms: 9 },
         ),
         sample(CheckRestart {}, RestartCheck { risk: "r".into() }),
         sample(ReportLoad {}, with!(LoadReport { is_migrating: true })),

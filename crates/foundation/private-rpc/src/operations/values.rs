@@ -19,8 +19,11 @@ wire_struct! {
     ClusterTime {
         /// The responder's monotonic clock, in milliseconds.
         received_at: i64,
-        /// The earlier and the later candidate, which are equal unless there is a tie. Empty for a delayed request.
+        /// The earlier and the later candidate, which are equal unless there is a tie. A single time lacks a majority.
+        /// Empty for a delayed request, or if the responder is not the active controller.
         times: Vec<i64>,
+        /// The total time for which at least one node of the cluster has run, by monotonic clocks.
+        uptime_ms: i64,
     }
 }
 

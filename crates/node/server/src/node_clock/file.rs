@@ -1,7 +1,8 @@
-//! The file `.kastle_clock`, by which a node without other clocks detects a jump across a restart.
+//! The file `.kastle_clock`, by which a node detects a jump across a restart.
 //!
-//! It has one line: the reference time, whether it may be behind, the size and the age of a pending jump and of each step,
-//! and a CRC-32. Times are in milliseconds. The line fits one block and is overwritten in place, which needs no free space.
+//! It has one line: the reference time, the cluster's uptime, whether the time may be behind, the size and the age of a
+//! pending jump and of each step, and a CRC-32. Times are in milliseconds.
+//! The line fits one block and is overwritten in place, which needs no free space.
 //! It is never synced. Without a valid line, the modification times of the node's other files replace it.
 
 use std::io;
@@ -25,8 +26,13 @@ pub(crate) fn load(disk: &dyn Disk, config: &NodeConfig, wall: Timestamp) -> Opt
     let dir = &config.metadata_log_dir;
     read(disk, dir).or_else(|| {
         let written = last_write(disk, config)?;
-        let saved =
-            SavedTime { time: written, may_be_behind: false, jump: Jump::default(), steps: Vec::new() };
+        let saved = SavedTime {
+            time: written,
+            uptime_ms: 0,
+            may_be_behind: false,
+            jump: Jump::default(),
+            steps: Vec::new(),
+        };
         // A file server has its own clock, so a small difference in either direction proves nothing.
         if written.get().abs_diff(wall.get()) <= DOWNTIME_MAX_MS.unsigned_abs() {
             return Some(SavedTime { time: wall, may_be_behind: true, ..saved });
@@ -71,7 +77,13 @@ pub(crate) fn write(disk: &dyn Disk, dir: &Path, saved: &SavedTime) -> io::Resul
 fn encode(saved: &SavedTime) -> String {
     let jumps = std::iter::once(&saved.jump).chain(&saved.steps);
     let jumps: Vec<_> = jumps.map(|it| format!("{:020}/{:020}", it.size_ms, it.age.as_millis())).collect();
-    let fields = format!("{:020} {} {}", saved.time.get(), u8::from(saved.may_be_behind), jumps.join(","));
+    let fields = format!(
+        "{:020} {:020} {} {}",
+        saved.time.get(),
+        saved.uptime_ms,
+        u8::from(saved.may_be_behind),
+        jumps.join(",")
+    );
     let mut crc = flate2::Crc::new();
     crc.update(fields.as_bytes());
     format!("{fields} {:08x}\n", crc.sum())
@@ -81,12 +93,13 @@ fn decode(bytes: &[u8]) -> Option<SavedTime> {
     let text = String::from_utf8_lossy(bytes);
     let mut fields = text.split(' ');
     let time = Timestamp::new(fields.next()?.parse().ok()?);
+    let uptime_ms = fields.next()?.parse().ok()?;
     let may_be_behind = fields.next()? == "1";
     let mut jumps = fields.next()?.split(',').filter_map(|jump| {
         let (size_ms, age_ms) = jump.split_once('/')?;
         Some(Jump { size_ms: size_ms.parse().ok()?, age: Duration::from_millis(age_ms.parse().ok()?) })
     });
-    let saved = SavedTime { time, may_be_behind, jump: jumps.next()?, steps: jumps.collect() };
+    let saved = SavedTime { time, uptime_ms, may_be_behind, jump: jumps.next()?, steps: jumps.collect() };
     text.starts_with(&encode(&saved)).then_some(saved)
 }
 
@@ -100,6 +113,7 @@ mod tests {
         let jump = Jump { size_ms: -9_000, age: Duration::from_secs(7) };
         let saved = SavedTime {
             time: Timestamp::new(1_700_000_000_000),
+            uptime_ms: 6_000,
             may_be_behind: true,
             jump,
             steps: vec![Jump { size_ms: 8_000, ..jump }; STEPS_MAX],

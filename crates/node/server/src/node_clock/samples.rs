@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use model::{Millis, NodeId, is_planted};
 
-use super::reference::agree;
+use super::reference::{TOLERANCE_MS, agree};
 
 /// The time for which a sample is used. It spans a few missed exchanges.
 const LIFETIME: Duration = Duration::from_secs(5);
@@ -66,10 +66,12 @@ impl ClockSamples {
 
     /// Returns the median of the recent samples and `own` for the node of `receiver`, or `None` if there is no other clock.
     /// `peers` are the other registered nodes. A sender that is not registered yet is counted with them.
+    /// `expected` is the offset of this node's reference time.
     pub(super) fn median(
         &mut self,
         own: Sample,
         receiver: Sample,
+        expected: i64,
         peers: &BTreeSet<NodeId>,
         now: Millis,
     ) -> Option<Median> {
@@ -92,7 +94,13 @@ impl ClockSamples {
             (_, Some(kept)) if receiver.is_confirmed => Median::Minority(kept),
             (_, Some(kept)) => Median::Cluster(kept),
             (Some(earlier), None) if !agree(earlier, middle) => Median::Tie { earlier, later: middle },
-            (_, None) => Median::Minority(middle),
+            (_, None) => {
+                // This time sets timestamps, so clocks that have gone back must not outvote a later one.
+                let earliest = middle.max(expected - TOLERANCE_MS);
+                Median::Minority(
+                    samples.iter().find(|it| it.offset >= earliest).map_or(middle, |it| it.offset),
+                )
+            }
         })
     }
 }
@@ -123,7 +131,7 @@ mod tests {
                 samples.record(NodeId::new(node), sample, Millis::new(0));
             }
         }
-        Median::decode(&samples.median(own, own, &peers, Millis::new(age_ms))?.encode())
+        Median::decode(&samples.median(own, own, 0, &peers, Millis::new(age_ms))?.encode())
     }
 
     #[track_caller]
@@ -151,6 +159,11 @@ mod tests {
     fn the_first_clocks_to_arrive_do_not_set_the_time() {
         check(&["99 99 ? ?", "99 99 0 ? ? ?", "99 99 200 ?"], Median::Minority(99_000));
         check(&["99 0", "99! 0!", "99 99 0 ?", "99 99 0 0"], Median::Tie { earlier: 0, later: 99_000 });
+    }
+
+    #[test]
+    fn without_a_majority_clocks_that_have_gone_back_set_no_timestamps() {
+        check(&["-99 -99 7 ?", "-99 -99 7 ? ? ?"], Median::Minority(7_000));
     }
 
     #[test]

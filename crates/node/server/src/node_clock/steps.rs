@@ -2,6 +2,7 @@
 //!
 //! A step may be the correction of a clock that was behind. Data that was stamped before it then looks older than it is,
 //! by the size of the step. That matters until the node has run for the data's retention since the step.
+//! A long time in which no node ran is also a step, because clocks that boot ahead look the same.
 
 use std::time::Duration;
 

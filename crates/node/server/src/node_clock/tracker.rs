@@ -9,6 +9,7 @@
 //!
 //! Invariant: without a majority, a jump of the wall clock moves the reference only after it has lasted for a day.
 //! Invariant: a move of the reference beyond a time by which the node may have stamped data is recorded as a step.
+//! Invariant: so is a gap after the saved time that exceeds the growth of the cluster's uptime by more than an hour.
 
 use std::time::Duration;
 
@@ -36,7 +37,9 @@ const DRIFT_MAX_MS: i64 = 1;
 pub(crate) struct SavedTime {
     /// The reference time.
     pub(super) time: Timestamp,
-    /// Whether no other clock had confirmed it. A later time after the restart may then be a correction.
+    /// The cluster's uptime at that time.
+    pub(super) uptime_ms: i64,
+    /// Whether no other clock had confirmed the time. A later time after the restart may then be a correction.
     pub(super) may_be_behind: bool,
     pub(super) jump: Jump,
     pub(super) steps: Vec<Jump>,
@@ -57,6 +60,11 @@ pub(super) struct TimeTracker {
     may_stamp: bool,
     /// The lowest offset by which the node may have stamped data since the cluster last confirmed its time.
     stamp_offset: Option<i64>,
+    /// The offset of the cluster's uptime: the total time for which at least one node has run. No wall clock affects it.
+    uptime_offset: i64,
+    /// The offset of the saved time, plus the part of the downtime that is accounted for: other nodes ran in it, or the
+    /// reference includes it. `None` once the node has had the cluster's time.
+    accounted_offset: Option<i64>,
     /// The smallest difference of the wall clock from the reference since they began to differ. A further jump gets its
     /// own period afterwards.
     jump: Jump,
@@ -76,6 +84,7 @@ impl SavedTime {
 impl TimeTracker {
     pub(super) fn new(reading: Reading, saved: Option<SavedTime>) -> Self {
         let offset = offset_of(saved.as_ref().map_or(reading.wall, |it| it.time), reading.now);
+        let uptime = Timestamp::new(saved.as_ref().map_or(0, |it| it.uptime_ms));
         let mut tracker = Self {
             reference: Reference::new(Trust::Waiting, offset),
             compared_at: reading.now,
@@ -84,6 +93,8 @@ impl TimeTracker {
             resumes_cluster_time: saved.as_ref().is_some_and(|it| !it.may_be_behind),
             may_stamp: false,
             stamp_offset: None,
+            uptime_offset: offset_of(uptime, reading.now),
+            accounted_offset: saved.is_some().then_some(offset),
             jump: Jump::default(),
             steps: ClockSteps::default(),
             last_tick: reading,
@@ -134,10 +145,25 @@ impl TimeTracker {
     pub(super) fn saved(&self, now: Millis) -> Option<SavedTime> {
         (self.reference.trust != Trust::Waiting).then(|| SavedTime {
             time: time_at(self.reference.offset, now),
+            uptime_ms: self.uptime_ms(now),
             may_be_behind: self.reference.trust != Trust::Cluster,
             jump: self.jump,
             steps: self.steps.at(now).collect(),
         })
+    }
+
+    pub(super) fn uptime_ms(&self, now: Millis) -> i64 {
+        time_at(self.uptime_offset, now).get()
+    }
+
+    /// Adopts another node's count of the cluster's uptime, if it is higher.
+    pub(super) fn observe_uptime(&mut self, uptime_ms: i64, now: Millis) {
+        let missed_ms = offset_of(Timestamp::new(uptime_ms), now) - self.uptime_offset;
+        // Without the tolerance, the rounding errors of all exchanges would add up.
+        if missed_ms > TOLERANCE_MS {
+            self.uptime_offset += missed_ms;
+            self.accounted_offset = self.accounted_offset.map(|it| it + missed_ms);
+        }
     }
 
     /// Applies the result of a comparison, which is `None` if the active controller has only its own clock.
@@ -146,7 +172,7 @@ impl TimeTracker {
         match median {
             Some(Median::Cluster(offset)) => {
                 self.follow_cluster(Reference::new(Trust::Cluster, offset), now);
-                self.undecided_since = None;
+                (self.undecided_since, self.accounted_offset) = (None, None);
             }
             Some(median) if self.reference.trust == Trust::Cluster => self.confirm(&median.encode(), now),
             Some(Median::Tie { earlier, later }) if has_waited && !self.has_resumed_at(earlier) => {
@@ -217,7 +243,9 @@ impl TimeTracker {
     }
 
     fn follow_cluster(&mut self, reference: Reference, now: Millis) {
-        let size_ms = reference.offset - *self.stamp_offset.get_or_insert(reference.later);
+        let correction_ms = reference.offset - *self.stamp_offset.get_or_insert(reference.later);
+        let gap_ms = self.accounted_offset.map_or(0, |it| reference.offset - it);
+        let size_ms = if gap_ms > DOWNTIME_MAX_MS { gap_ms.max(correction_ms) } else { correction_ms };
         self.steps.record(Jump { size_ms, age: Duration::ZERO }, now);
         self.adopt(reference);
         (self.compared_at, self.may_stamp, self.resumes_cluster_time) = (now, true, false);
@@ -249,6 +277,7 @@ impl TimeTracker {
         assert!(reference.offset <= reference.later, "the clocks of a dispute are out of order");
         (self.reference, self.jump) = (reference, Jump::default());
         self.lacks_downtime = false;
+        self.accounted_offset = self.accounted_offset.map(|it| it.max(reference.offset));
         self.stamp_offset = self.stamp_offset.map(|it| it.clamp(reference.offset, reference.later));
     }
 }

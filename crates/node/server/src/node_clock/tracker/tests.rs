@@ -5,6 +5,7 @@
 //!   run N        lets time pass
 //!   sleep N      the same, while the monotonic clock stands still
 //!   restart N    restarts the node after this downtime
+//!   missed N     other nodes have run for this part of the downtime
 //!   rebuild      restarts it without its file
 //!   median A B   the active controller returns these errors, or no time if there are none
 //!   median A     it returns the error of a minority
@@ -56,6 +57,7 @@ fn check(script: &str) {
                 machine.now = 0;
                 tracker = TimeTracker::new(machine.read(), tracker.saved(now));
             }
+            ("missed", &[time]) => tracker.observe_uptime(tracker.uptime_ms(now) + time, now),
             ("rebuild", []) => tracker = TimeTracker::new(machine.read(), None),
             ("median", errors) => {
                 let offsets: Vec<i64> = errors.iter().map(|error| offset + error).collect();
@@ -160,14 +162,15 @@ fn a_correction_does_not_count_as_age_for_a_whole_retention() {
 fn a_clock_that_proves_to_have_been_behind_leaves_a_step() {
     check("clock -7200; rebuild; alone; median 0 0; run 59; skips 60 7200; run 1; skips 60 0");
     check("clock -7200; rebuild; alone; clock 0; restart 0; median 0 0; skips 60 7200");
-    check("median 0 0; clock -7200; restart 9000; alone; median 0 0; skips 60 7200");
+    check("median 0 0; clock -7200; restart 9000; alone; missed 9000; median 0 0; skips 60 7200");
     check("clock -7200; rebuild; alone; median -7200 0; run 1; median -7200 0; median 0 0; skips 60 7200");
 }
 
 #[test]
 fn a_clock_that_stamped_nothing_leaves_no_step() {
     let dispute = "median -7200 0; run 1; median -7200 0";
-    for start in ["median 0 0", "clock -7200; rebuild", "median 0 0; clock -7200; restart 9000"] {
+    for start in ["median 0 0", "clock -7200; rebuild", "median 0 0; clock -7200; restart 9000; missed 9000"]
+    {
         check(&format!("{start}; median 0 0; skips 60 0"));
         check(&format!("{start}; {dispute}; median 0 0; skips 60 0"));
     }
@@ -180,9 +183,31 @@ fn a_node_that_was_alone_stamps_by_the_later_clock_from_the_first_tie() {
 
 #[test]
 fn downtime_and_outvoted_clocks_leave_no_step() {
-    check("median 0 0; restart 9000; alone; run 5; median 0 0; skips 60 0");
+    check("median 0 0; restart 9000; alone; run 5; missed 9000; median 0 0; skips 60 0");
     check("alone; restart 30; alone; skips 60 0");
     check("median 0 0; clock -7200; run 5; median 0 0; clock 7200; restart 1; median 0 0; skips 60 0");
+}
+
+#[test]
+fn a_long_gap_in_which_no_node_ran_is_a_step() {
+    check("median 0 0; restart 60; median 0 0; skips 60 0");
+    check("median 0 0; restart 3000; median 0 0; median 0 0; is 0 0 0; skips 60 3000; run 60; skips 60 0");
+    check("median 0 0; restart 3000; alone; run 1450; median 0 0; skips 9000 3000");
+    check("median 0 0; clock 9000; restart 500; missed 500; median 9000 9000; skips 60 9000");
+    let dispute = "median 0 9000; run 1; median 0 9000";
+    check(&format!("median 0 0; clock 9000; restart 0; {dispute}; median 9000 9000; skips 60 9000"));
+}
+
+#[test]
+fn a_majority_that_was_wrong_leaves_one_step_with_or_without_restarts() {
+    for error in [9000, -9000] {
+        for first in ["run 0", "restart 0"] {
+            for second in ["run 0", "restart 0"] {
+                let wrong = format!("median 0 0; clock {error}; {first}; median {error} {error}; run 5");
+                check(&format!("{wrong}; clock 0; {second}; median 0 0; is 0 0 0; skips 60 9000"));
+            }
+        }
+    }
 }
 
 #[test]
@@ -203,7 +228,9 @@ fn a_node_that_starts_in_a_minority_acts_like_a_single_node() {
     check("median 0 0; restart 5; median 0; run 1; median 0; is 0 0 0");
     check("median 0 0; clock 9000; restart 5; median 9000; waits; run 1; median 9000; is -5 9000 9000");
     check("median 0 0; clock -9000; restart 5; median -9000; run 1; median -9000; stamps -5");
-    check("median 0 0; restart 9000; median 0; run 1; median 0; median 0 0; is 0 0 0; skips 60 0");
+    check(
+        "median 0 0; restart 9000; missed 9000; median 0; run 1; median 0; median 0 0; is 0 0 0; skips 60 0",
+    );
 }
 
 #[test]
