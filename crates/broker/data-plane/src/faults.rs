@@ -226,7 +226,7 @@ fn faults(state: &PartitionState) -> Vec<(FaultKind, String, Option<Offset>)> {
         let error = format!("offsets {base} to {}: {}", end.get() - 1, fault.error);
         found.push((FaultKind::RemoteUnreadable, error, Some(end)));
     }
-    if let Some(first) = loaded.manifest.diverged().iter().min_by_key(|segment| segment.base()) {
+    if let Some(first) = loaded.manifest.other_histories().into_iter().min_by_key(|segment| segment.base()) {
         found.push((
             FaultKind::RemoteDiverged,
             format!("the first is {}; the `apart` lines of the partition's manifest list all", first.id),

@@ -103,7 +103,9 @@ pub(crate) fn in_place(
 /// Plans a new log for each contiguous run of remote entries among a partition's `entries`. One of the `local` plans
 /// continues it if possible. Diverged records stand alone, because a local entry may be of another history.
 pub(crate) fn copies(entries: &[&TrashEntry], local: &[RestoredPartition]) -> Vec<RestoredPartition> {
-    let is_diverged = |it: &TrashEntry| it.cause == TrashCause::Truncated.name();
+    let is_diverged = |it: &TrashEntry| {
+        matches!(TrashCause::from_name(&it.cause), Some(TrashCause::Truncated | TrashCause::Obsolete))
+    };
     let mut remote: Vec<&TrashEntry> = entries.iter().copied().filter(|it| it.is_remote).collect();
     remote.sort_by_key(|it| it.start_offset);
     let mut plans = Vec::new();

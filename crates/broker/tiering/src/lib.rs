@@ -30,7 +30,6 @@ mod salvage;
 mod segment_index;
 mod text;
 mod trash;
-mod unlisted;
 
 pub use content::first_difference;
 pub use copy::SegmentCopy;
@@ -42,4 +41,3 @@ pub use rebuild::RecoveredSegment;
 pub use segment_index::{CHUNK_BYTES, ChunkEntry, RemoteAbortedTxn, RemoteSegmentIndex, SegmentIndexError};
 pub use text::ManifestError;
 pub use trash::{RemoteRestore, TrashExpiry};
-pub use unlisted::UnlistedSegments;

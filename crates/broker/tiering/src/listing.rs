@@ -116,7 +116,7 @@ impl Listing {
     }
 
     /// Returns the segments that the log no longer needs once `manifest` is committed, including those that
-    /// `is_discarded` selects. [`crate::UnlistedSegments`] tracks when they may be erased.
+    /// `is_discarded` selects. The others may still hold the only copy of their records.
     pub fn obsolete_segments(
         &self,
         manifest: &Manifest,

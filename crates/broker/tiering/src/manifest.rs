@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use model::{LeaderEpoch, Offset, Timestamp, TrashCause};
-use removal::{Detail, Permit};
+use removal::{Detail, DetailFlag, Permit};
 
 use crate::names::SegmentId;
 
@@ -87,6 +87,19 @@ impl RemoteTrashEntry {
     /// Whether it describes diverged segments, which cannot return.
     pub fn is_diverged(&self) -> bool {
         self.note.cause == TrashCause::Truncated
+    }
+
+    /// Whether its segments are known to be of another history. Those that were merely unlisted cannot return either,
+    /// but an ordinary crash can leave them, so they are not reported and expire like other entries.
+    pub fn is_other_history(&self) -> bool {
+        self.is_diverged() && !self.note.is_unlisted()
+    }
+}
+
+impl TrashNote {
+    /// Whether the entry was made by [`Manifest::adopt`].
+    pub fn is_unlisted(&self) -> bool {
+        self.detail.flag == Some(DetailFlag::Unlisted)
     }
 }
 
@@ -294,8 +307,7 @@ pub(crate) mod tests {
     }
 
     pub(crate) fn erase() -> Removal {
-        let decision =
-            decide(Proposal::RemoteObjects { is_referenced: false, unlisted_since: None }, &Evidence::NONE);
+        let decision = decide(Proposal::RemoteObjects { is_referenced: false }, &Evidence::NONE);
         Removal::Erase(decision.permit().expect("nothing references them"))
     }
 

@@ -15,7 +15,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use model::{AgreedTime, LeaderEpoch, MetadataStatus, Offset, Timestamp, TrashCause};
-use removal::{Detail, Evidence, Proposal, decide};
+use removal::{Detail, DetailFlag, Evidence, Proposal, decide};
 
 use crate::manifest::{Manifest, RemoteEpochs, RemoteSegment, RemoteTrashEntry, Removal, TrashNote};
 use crate::plan::RemoteRetention;
@@ -54,7 +54,7 @@ impl TrashExpiry {
             Timestamp::new(time.get().saturating_add(i64::try_from(age.as_millis()).unwrap_or(i64::MAX)))
         };
         let own = after(entry.note.time, self.retention);
-        let Some(topic) = self.diverged.filter(|_| entry.is_diverged()) else { return Some(own) };
+        let Some(topic) = self.diverged.filter(|_| entry.is_other_history()) else { return Some(own) };
         let newest = entry.segments.iter().map(|it| it.max_timestamp).max()?;
         Some(own.max(after(newest, topic.age?)))
     }
@@ -89,7 +89,8 @@ impl TrashExpiry {
     }
 
     fn erases_diverged(&self, note: &TrashNote, segment: &RemoteSegment) -> bool {
-        let is_retained = self.diverged.is_some_and(|topic| topic.retains(segment, self.now));
+        let is_retained =
+            !note.is_unlisted() && self.diverged.is_some_and(|topic| topic.retains(segment, self.now));
         segment.base() >= self.copying_below
             && self.is_due(note, segment.base())
             && (self.is_purged(note) || !is_retained)
@@ -128,7 +129,7 @@ impl Manifest {
             self.start = start;
         } else {
             // Diverged segments get a new entry, because they no longer stay for the topic's retention.
-            self.trash.retain(|entry| !entry.is_diverged() || restored.contains(&entry.note.time));
+            self.trash.retain(|entry| !entry.is_other_history() || restored.contains(&entry.note.time));
             self.remove_first(self.segments.len(), start, removal);
         }
         self.epochs = RemoteEpochs::default();
@@ -136,13 +137,47 @@ impl Manifest {
 
     /// Adds an entry for the diverged segments that have none.
     pub fn note_diverged(&mut self, time: Timestamp, purge_stamp: i64, epoch: LeaderEpoch) {
+        self.note_apart(
+            Detail::new("the remote segments diverge from the leader's log"),
+            time,
+            purge_stamp,
+            epoch,
+        );
+    }
+
+    /// Adds an entry for `segments` that no manifest lists.
+    pub fn adopt(
+        &mut self,
+        segments: Vec<RemoteSegment>,
+        time: Timestamp,
+        purge_stamp: i64,
+        epoch: LeaderEpoch,
+    ) {
+        self.note_diverged(time, purge_stamp, epoch);
+        self.add_diverged(segments);
+        let mut detail = Detail::new("no manifest listed the remote segments");
+        detail.flag = Some(DetailFlag::Unlisted);
+        self.note_apart(detail, time, purge_stamp, epoch);
+    }
+
+    /// The diverged segments, without those of [`Manifest::adopt`].
+    pub fn other_histories(&self) -> Vec<RemoteSegment> {
+        let entries = self.trash.iter().filter(|entry| entry.note.is_unlisted());
+        let adopted: BTreeSet<_> = entries.flat_map(|entry| &entry.segments).map(|it| it.id).collect();
+        self.diverged.iter().filter(|it| !adopted.contains(&it.id)).copied().collect()
+    }
+
+    fn note_apart(&mut self, detail: Detail, mut time: Timestamp, purge_stamp: i64, epoch: LeaderEpoch) {
         let entries = self.trash.iter().filter(|entry| entry.is_diverged());
         let noted: BTreeSet<_> = entries.flat_map(|entry| &entry.segments).map(|it| it.id).collect();
         let segments: Vec<_> = self.diverged.iter().filter(|it| !noted.contains(&it.id)).copied().collect();
         let (start, end) =
             (segments.iter().map(|it| it.base()).min(), segments.iter().map(|it| it.end).max());
         let Some((start, end)) = start.zip(end) else { return };
-        let detail = Detail::new("the remote segments diverge from the leader's log");
+        // A restore identifies the entry by its time.
+        while self.trash.iter().any(|it| it.is_diverged() && it.note.time == time) {
+            time = Timestamp::new(time.get() + 1);
+        }
         let note = TrashNote {
             cause: TrashCause::Truncated,
             detail,

@@ -100,10 +100,7 @@ pub fn decide(proposal: Proposal<'_>, evidence: &Evidence) -> Decision {
         Proposal::FullDisk { cause } => erase_or_retain(cause != TrashCause::ClockInDoubt),
         Proposal::Leftover { is_migrating: true } => trash(TrashCause::Obsolete, ""),
         Proposal::Leftover { is_migrating: false } => ERASE,
-        Proposal::RemoteObjects { is_referenced, unlisted_since } => match unlisted_since {
-            Some(time) if !is_referenced => by_trash_retention(time, evidence),
-            _ => erase_or_retain(!is_referenced),
-        },
+        Proposal::RemoteObjects { is_referenced } => erase_or_retain(!is_referenced),
     }
 }
 

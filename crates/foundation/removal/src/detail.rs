@@ -30,11 +30,13 @@ pub enum DetailFlag {
     UploadUnknown,
     /// A follower found that the remote copy lacks records.
     UploadIncomplete,
+    /// A leader found remote segments that no manifest listed, at offsets that the remote log does not serve.
+    Unlisted,
 }
 
 impl DetailFlag {
-    pub(crate) const ALL: [Self; 4] =
-        [Self::ConfigFile, Self::Requested, Self::UploadUnknown, Self::UploadIncomplete];
+    pub(crate) const ALL: [Self; 5] =
+        [Self::ConfigFile, Self::Requested, Self::UploadUnknown, Self::UploadIncomplete, Self::Unlisted];
 
     fn stored_suffix(self) -> &'static str {
         match self {
@@ -42,6 +44,7 @@ impl DetailFlag {
             Self::Requested => " [requested]",
             Self::UploadUnknown => " [upload-unknown]",
             Self::UploadIncomplete => " [upload-incomplete]",
+            Self::Unlisted => " [unlisted]",
         }
     }
 }

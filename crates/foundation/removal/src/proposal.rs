@@ -52,8 +52,7 @@ pub enum Proposal<'a> {
     /// Startup removes the files of an interrupted deletion, compaction or move.
     Leftover { is_migrating: bool },
     /// Remote objects are deleted. A committed manifest references segments, and the metadata references folders.
-    /// `unlisted_since` is the time at which a segment was found that is not known to be redundant, expired or purged.
-    RemoteObjects { is_referenced: bool, unlisted_since: Option<Timestamp> },
+    RemoteObjects { is_referenced: bool },
 }
 
 /// A broker's knowledge of the cluster.

@@ -343,10 +343,10 @@ fn retention_and_delete_records_apply_to_remote_storage() {
         assert_eq!(delete_records(&second, "t", 5, 5_000).await, "low 5");
         assert_eq!(fetch(&second, id, 4, 500).await, "OFFSET_OUT_OF_RANGEhw=-1");
         read(&second, id, 5, 40).await;
-        let before = remote_paths(&cluster).len();
+        let before = segments(&cluster);
         configure(&client, 2, "t", "retention.bytes", "1500").await;
         for _ in 0..400 {
-            if remote_paths(&cluster).len() < before {
+            if segments(&cluster) < before {
                 break;
             }
             tokio::time::sleep(Duration::from_millis(25)).await;

@@ -81,6 +81,8 @@ pub struct FolderDeletion {
     pub folder: String,
     /// The last leader epochs that this broker knows. A controller of release 0.4 stores none for an erased topic.
     pub epochs: Vec<(PartitionIndex, LeaderEpoch)>,
+    /// Whether the user has purged the topic or turned the trash off.
+    pub is_purged: bool,
 }
 
 /// The manifest of a leader that has loaded it and is its only writer.

@@ -158,7 +158,11 @@ fn deleted_or_disabled_topic_leaves_no_remote_objects() {
         assert_eq!(response.responses[0].error_code, 0);
         tokio::time::sleep(Duration::from_secs(90)).await;
         assert!(
-            matches!(&remote_paths(&cluster)[..], [only] if only.ends_with(".location")),
+            remote_paths(&cluster)
+                .iter()
+                .filter(|it| !it.ends_with(".alias"))
+                .map(|it| it.ends_with(".location"))
+                .eq([true]),
             "{:?}",
             remote_paths(&cluster)
         );

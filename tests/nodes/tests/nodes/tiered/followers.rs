@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use disk::Disk;
+use disk::{Disk, OpenMode};
 use private_rpc::diagnosis::RecordFacts;
 use private_rpc::operations::{DescribeNode, ValidateRecords};
 use tokio::time::{Instant, sleep};
@@ -12,7 +12,7 @@ use wire::messages::{BrokerId, FetchRequest, ResponseKind};
 
 use super::faulty::{check_stalled, restart};
 use super::{CONFIGS, TIERED, start_tiered, wait_for_local_start, write};
-use crate::support::records::{configure, delete_records, wait_for_isr};
+use crate::support::records::{batch, configure, delete_records, wait_for_isr};
 use crate::support::{Cluster, run, trash};
 
 /// Time for a follower's checks, with their retries.
@@ -122,6 +122,27 @@ fn the_fetch_of_a_follower_that_has_not_checked_an_upload_waits_for_records() {
         };
         assert!(response.responses[0].partitions[0].log_start_offset >= 12, "{response:?}");
         assert!(started.elapsed() >= Duration::from_millis(400));
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_follower_keeps_and_reports_other_records_of_the_same_size_and_epoch() {
+    run(async {
+        let (cluster, client, leader, _) = start_tiered(3, TIERED, &CONFIGS[..2]).await;
+        write(&leader, 0..10).await;
+        // Without the offset, the length and the epoch.
+        let other = batch(&["xx"], None).slice(16..);
+        for (path, len) in cluster.disk(3).files() {
+            if path.starts_with("/data/t-0") && path.extension().is_some_and(|it| it == "log") && len > 0 {
+                let file = cluster.disk(3).open(&path, OpenMode::ReadWrite).expect("it exists");
+                file.write_at(&other, len - other.len() as u64).expect("no fault");
+            }
+        }
+        configure(&client, 2, "t", CONFIGS[2].0, CONFIGS[2].1).await;
+        sleep(SETTLE).await;
+        let reported = facts(&cluster, 3).await.trash;
+        assert!(reported.iter().any(|it| it.start_offset == 0), "{reported:?}");
         cluster.stop_all().await;
     });
 }

@@ -262,7 +262,11 @@ fn a_cluster_from_before_markers_binds_only_the_location_that_has_its_manifests(
 #[test]
 fn a_broker_that_keeps_the_old_location_after_a_move_reports_it_and_uploads_nothing() {
     run(async {
-        let (mut cluster, _, _, id) = start_tiered(2, TIERED, &CONFIGS).await;
+        let mut cluster = Cluster::start_configured(1, 3, TIERED).await;
+        let client = cluster.client(2).await;
+        create_on(&client, "t", &[2], &CONFIGS).await;
+        wait_for_isr(&client, "t", "2 [2]").await;
+        let (_, id) = crate::support::records::leader(&client, "t").await;
         let second = fill(&cluster).await;
         for path in objects(&cluster, "") {
             let copy =
@@ -272,8 +276,12 @@ fn a_broker_that_keeps_the_old_location_after_a_move_reports_it_and_uploads_noth
             write_atomically(&cluster.shared, &copy, &content).expect("writable");
         }
         cluster.extra = TIERED.replace("=/store", "=/store/new").leak();
+        restart(&mut cluster, 3).await;
         restart(&mut cluster, 1).await;
+        // A broker that is down still counts.
+        cluster.stop(3).await;
         sleep(Duration::from_secs(15)).await;
+        assert_eq!(stalls(&cluster.client(1).await).await, "");
         let (reported, before) = (stalls(&second).await, objects(&cluster, ".segment"));
         assert!(reported.contains("broker 1 uses /store/new"), "{reported}");
         write(&second, 40..60).await;
@@ -281,6 +289,23 @@ fn a_broker_that_keeps_the_old_location_after_a_move_reports_it_and_uploads_noth
         assert_eq!(objects(&cluster, ".segment"), before);
         restart(&mut cluster, 2).await;
         check_resumed(&cluster.client(2).await, id, 60).await;
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn one_wrong_location_of_two_does_not_stop_the_uploads_of_the_other_broker() {
+    run(async {
+        let (mut cluster, _, _, id) = start_tiered(2, TIERED, &CONFIGS).await;
+        let second = fill(&cluster).await;
+        cluster.extra = TIERED.replace("=/store", "=/store/typo").leak();
+        restart(&mut cluster, 1).await;
+        sleep(Duration::from_secs(15)).await;
+        write(&second, 40..60).await;
+        wait_for_local_start(&second, 50).await;
+        read(&second, id, 0, 60).await;
+        let reported = stalls(&second).await;
+        assert!(reported.contains("broker 1 uses /store/typo"), "{reported}");
         cluster.stop_all().await;
     });
 }

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use disk::{Disk, MemDisk, read_file, write_atomically};
+use private_rpc::diagnosis::TrashQuery;
+use private_rpc::operations::PurgeTrash;
 use tokio::time::sleep;
 use wire::messages::WireUuid;
 
@@ -380,5 +382,26 @@ fn a_postponed_retention_check_also_postpones_remote_retention() {
         sleep(RETRY).await;
         read(&leader, id, 0, 40).await;
         cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn deleting_a_topic_on_an_older_backup_keeps_the_newer_segments_until_a_purge() {
+    run(async {
+        let (mut site, older) = backed_up(2).await;
+        let shared = site.uploaded().await.len();
+        write(&site.leader, 20..60).await;
+        let newer = site.uploaded().await.split_off(shared);
+        site.restore(&older).await;
+        sleep(RETRY).await;
+        delete(&site.leader, "t").await;
+        configure(&site.leader, 4, "", "log.trash.retention.ms", "1000").await;
+        sleep(4 * RETRY).await;
+        assert_eq!(site.uploaded().await, newer);
+        let query = TrashQuery { topic: "t".to_owned(), ..TrashQuery::default() };
+        site.leader.invoke(PurgeTrash { query }).await.expect("the trash is purged");
+        sleep(RETRY).await;
+        assert_eq!(segments(&site.cluster), 0);
+        site.cluster.stop_all().await;
     });
 }

@@ -281,7 +281,7 @@ fn a_limit_that_is_corrected_during_an_outage_removes_no_remote_segment() {
 }
 
 #[test]
-fn the_segments_of_a_lost_manifest_wait_for_the_trash_retention_when_tiering_is_disabled() {
+fn the_segments_of_a_lost_manifest_go_to_the_trash_when_tiering_is_disabled() {
     run(async {
         let (cluster, client) = start().await;
         let before = objects(&cluster, ".segment");
@@ -290,9 +290,9 @@ fn the_segments_of_a_lost_manifest_wait_for_the_trash_retention_when_tiering_is_
         configure(&client, 2, "t", "remote.storage.enable", "false").await;
         sleep(RETRIES).await;
         assert_eq!(objects(&cluster, ".segment"), before);
-        configure(&client, 4, "", "log.trash.retention.ms", "1000").await;
+        assert!(check_copy(&client).await >= 20);
         sleep(5 * SETTLE).await;
-        assert_eq!(objects(&cluster, ".segment").len(), 0);
+        assert!(objects(&cluster, ".segment").iter().all(|it| !before.contains(it)));
         cluster.stop_all().await;
     });
 }
@@ -344,6 +344,50 @@ fn a_stall_names_the_missing_records_that_the_local_trash_has() {
         faulty::fail_over(&mut cluster, &client).await;
         faulty::check_stalled(&cluster, 3, "up to offset 30 are in the trash. Run `kastle trash restore t`")
             .await;
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn the_upload_of_a_crashed_leader_is_erased_once_listed_segments_have_its_records() {
+    run(async {
+        let (mut cluster, client, second, id) = start_tiered(3, TIERED, &CONFIGS).await;
+        write(&second, 0..30).await;
+        sleep(SETTLE).await;
+        let first = objects(&cluster, ".segment").remove(0);
+        let repeated = first.with_file_name("00000000000000000000-0000000000-0000000000001.segment");
+        let bytes = read_file(&cluster.shared, &first, 1 << 20).expect("it exists");
+        write_atomically(&cluster.shared, &repeated, &bytes).expect("writable");
+        let third = faulty::fail_over(&mut cluster, &client).await;
+        write(&third, 30..50).await;
+        sleep(SETTLE).await;
+        assert!(!cluster.shared.exists(&repeated).expect("no fault"));
+        assert!(trash::entries(&third).await.iter().all(|it| !it.is_remote));
+        read(&third, id, 0, 50).await;
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn an_incomplete_listing_postpones_the_clearing_of_a_folder() {
+    run(async {
+        let (mut cluster, store, _, _) = faulty::start(&CONFIGS).await;
+        // Every broker clears the folder, so node 1 needs the faulty store too.
+        faulty::restart(&mut cluster, 1).await;
+        sleep(5 * SETTLE).await;
+        let client = cluster.client(leader(&cluster.client(1).await, "t").await.0).await;
+        write(&client, 0..30).await;
+        sleep(SETTLE).await;
+        delete(&client, "t").await;
+        let before = objects(&cluster, ".segment");
+        assert!(!before.is_empty());
+        store.set(Fault::Lists(|_| false));
+        client.invoke(PurgeTrash { query: query() }).await.expect("the trash is purged");
+        sleep(RETRIES).await;
+        assert_eq!(objects(&cluster, ".segment"), before);
+        store.set(Fault::None);
+        sleep(RETRIES).await;
+        assert!(objects(&cluster, ".segment").is_empty());
         cluster.stop_all().await;
     });
 }

@@ -4,6 +4,7 @@
 //! bypassed the trash is known only to the brokers that had a replica.
 //!
 //! Invariant: a folder is never cleared while a topic in the metadata uses it, copies from it or can be restored with it.
+//! Segments of another history were not part of the deleted log, so only a purge erases them.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -13,8 +14,9 @@ use std::time::Duration;
 use metadata::Image;
 use model::{LeaderEpoch, PartitionIndex, TopicId};
 use removal::{Proposal, decide};
+use tiering::names::SegmentId;
 
-use crate::maintenance::remote::copies::is_being_copied;
+use crate::maintenance::remote::copies::{is_being_copied, read_manifest};
 use crate::maintenance::remote::location::{self, LocationError};
 use crate::partitions::partition::Partition;
 use crate::partitions::plane::PlaneState;
@@ -43,20 +45,28 @@ pub fn schedule(plane: &PlaneState, partitions: &[Arc<Partition>]) {
     } else if state.uses_remote_storage() {
         // By then every leader has applied the deletion.
         let due = plane.options.clock.now().after(state.settings.topic.file_delete_delay);
-        remote_logs.schedule_delete(due, FolderDeletion { folder: state.remote.folder().to_owned(), epochs });
+        remote_logs.schedule_delete(
+            due,
+            FolderDeletion { folder: state.remote.folder().to_owned(), epochs, is_purged: true },
+        );
     }
 }
 
 /// Runs until it is dropped. The metadata must have caught up.
 pub async fn run(plane: &PlaneState, remote_logs: &RemoteLogManager) {
-    let mut seen = BTreeSet::<TopicId>::new();
+    let mut seen = BTreeSet::<(TopicId, bool)>::new();
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let (metadata, now) = (plane.options.published.get(), plane.options.clock.now());
-        seen.retain(|id| metadata.image.deleted_topic(*id).is_some());
+        seen.retain(|(id, _)| metadata.image.deleted_topic(*id).is_some());
         let erased =
             metadata.image.deleted_topics().filter(|it| it.is_erased() && !it.remote_folder.is_empty());
-        for topic in erased.filter(|it| seen.insert(it.topic_id)) {
+        for topic in erased {
+            let is_purged = metadata.image.last_purge(&topic.name, topic.topic_id) >= Some(topic.time)
+                || metadata.image.trash_retention_ms(i64::MAX) == 0;
+            if seen.contains(&(topic.topic_id, true)) || !seen.insert((topic.topic_id, is_purged)) {
+                continue;
+            }
             let epochs: Vec<_> = (0..)
                 .zip(&topic.partitions)
                 .map(|(index, it)| (PartitionIndex::new(index), LeaderEpoch::new(it.leader_epoch)))
@@ -64,7 +74,7 @@ pub async fn run(plane: &PlaneState, remote_logs: &RemoteLogManager) {
             for due in [now, now.after(SECOND_PASS_DELAY)] {
                 remote_logs.schedule_delete(
                     due,
-                    FolderDeletion { folder: topic.remote_folder.clone(), epochs: epochs.clone() },
+                    FolderDeletion { folder: topic.remote_folder.clone(), epochs: epochs.clone(), is_purged },
                 );
             }
         }
@@ -107,6 +117,30 @@ async fn may_have_later_leader(
     Ok(false)
 }
 
+/// Returns the segments of other histories, unless they were purged.
+async fn kept_segments(
+    remote_logs: &RemoteLogManager,
+    deletion: &FolderDeletion,
+) -> io::Result<BTreeSet<(PartitionIndex, SegmentId)>> {
+    let mut kept = BTreeSet::new();
+    if deletion.is_purged {
+        return Ok(kept);
+    }
+    for &(index, _) in &deletion.epochs {
+        let objects = remote_logs.objects(&deletion.folder, index);
+        let manifest = match read_manifest(&objects).await {
+            // Another broker is clearing the folder, or no retry can succeed.
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData) => {
+                continue;
+            }
+            read => read?,
+        };
+        let entries = manifest.trash().iter().filter(|it| it.is_other_history());
+        kept.extend(entries.flat_map(|it| &it.segments).map(|it| (index, it.id)));
+    }
+    Ok(kept)
+}
+
 async fn clear(
     plane: &PlaneState,
     remote_logs: &RemoteLogManager,
@@ -122,13 +156,26 @@ async fn clear(
         );
         return Ok(());
     }
+    let kept = kept_segments(remote_logs, deletion).await?;
     if !plane.wait_for_metadata(None).await {
         return Ok(());
     }
     let is_referenced = is_in_use(&plane.options.published.get().image, folder);
-    let proposal = Proposal::RemoteObjects { is_referenced, unlisted_since: None };
-    if let Some(permit) = decide(proposal, &plane.evidence(None)).permit() {
+    let proposal = Proposal::RemoteObjects { is_referenced };
+    let Some(permit) = decide(proposal, &plane.evidence(None)).permit() else { return Ok(()) };
+    if kept.is_empty() {
         remote_logs.clear_folder(folder, permit).await?;
+        return Ok(());
+    }
+    tracing::warn!(folder, segments = kept.len(), "keeping the diverged remote segments of a deleted topic");
+    for &(index, _) in &deletion.epochs {
+        let objects = remote_logs.objects(folder, index);
+        let listing = objects.listing().await?;
+        for &id in listing.segments() {
+            if !kept.contains(&(index, id)) {
+                objects.remove_segment(id, permit).await?;
+            }
+        }
     }
     Ok(())
 }

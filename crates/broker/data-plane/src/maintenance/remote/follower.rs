@@ -2,7 +2,8 @@
 //!
 //! The leader may have uploaded to another location, or from a log that lacks records. So the follower reads the listing
 //! and the manifest from its own location. Replicas have the same batches, so a remote segment that is smaller than the
-//! same offsets of the log lacks records.
+//! same offsets of the log lacks records. Another history can have the same sizes and epochs, so the follower also compares
+//! the last batch that it deletes.
 //!
 //! Invariant: the log start offset advances whatever the result is. Records without a complete copy go to the trash.
 
@@ -11,6 +12,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use log::checkpoint::LOG_START;
 use log::{Log, LogError};
 use model::{LeaderEpoch, Offset};
@@ -35,6 +37,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 struct StoredLog {
     start: Offset,
     segments: Vec<RemoteSegment>,
+    /// The chunk with the last record that the follower deletes, or empty.
+    last_chunk: Bytes,
 }
 
 /// Advances the log start offset to `end`, if this replica still follows the leader of `epoch`.
@@ -52,7 +56,7 @@ pub async fn release_uploaded(
     let result = timeout(CHECK_TIMEOUT, read_with_retries(&objects, end)).await;
     let stored = result.unwrap_or_else(|late| Err(late.into())).unwrap_or_else(|error| {
         tracing::warn!(partition = %partition.name, %error, "cannot check the remote copy; the local one goes to the trash");
-        StoredLog { start: end, segments: Vec::new() }
+        StoredLog { start: end, ..StoredLog::default() }
     });
     let (shared, owner) = (plane.clone(), partition.clone());
     if plane.options.blocking.run(move || advance_start(&shared, &owner, epoch, end, &stored)).await {
@@ -67,17 +71,17 @@ fn is_due(state: &PartitionState, epoch: LeaderEpoch, end: Offset) -> bool {
 
 async fn read_with_retries(objects: &PartitionObjects, end: Offset) -> io::Result<StoredLog> {
     for _ in 0..RETRIES_MAX {
-        if let Ok(stored) = read(objects).await
+        if let Ok(stored) = read(objects, end).await
             && stored.segments.last().map_or(stored.start, |it| it.end) >= end
         {
             return Ok(stored);
         }
         sleep(RETRY_INTERVAL).await;
     }
-    read(objects).await
+    read(objects, end).await
 }
 
-async fn read(objects: &PartitionObjects) -> io::Result<StoredLog> {
+async fn read(objects: &PartitionObjects, end: Offset) -> io::Result<StoredLog> {
     let listing = objects.listing().await?;
     // A folder to which no leader has written has no sentinel.
     if let Err(incomplete) = listing.check(None)
@@ -87,8 +91,17 @@ async fn read(objects: &PartitionObjects) -> io::Result<StoredLog> {
     }
     let Some(newest) = listing.newest() else { return Ok(StoredLog::default()) };
     let manifest = objects.manifest(newest).await?;
-    let segments = manifest.segments().iter().filter(|it| listing.segments().contains(&it.id));
-    Ok(StoredLog { start: manifest.start(), segments: segments.copied().collect() })
+    let mut segments = manifest.segments().to_vec();
+    segments.retain(|it| listing.segments().contains(&it.id));
+    let last = segments.iter().find(|it| it.base() < end && end <= it.end).copied();
+    let mut last_chunk = Bytes::new();
+    if let Some(segment) = last {
+        let content = objects.segment_index(&segment).await?;
+        if let Some(index) = content.chunk_of(end.plus(-1)) {
+            last_chunk = objects.chunk(&segment, &content, index).await?;
+        }
+    }
+    Ok(StoredLog { start: manifest.start(), segments, last_chunk })
 }
 
 /// Returns whether the new log start offset needs a checkpoint. Blocks on the file system.
@@ -106,7 +119,12 @@ fn advance_start(
     let (settings, committed) = (state.settings.clone(), state.replica.high_watermark());
     let Some(log) = &mut state.log else { return false };
     let offsets = log.start_offset()..end;
-    let parts = stored.compare(offsets, |offset| log.bytes_below(offset));
+    let last = end.plus(-1);
+    let batch = log.read(last, 0, end, true).ok().flatten().and_then(|it| it.read().ok()).unwrap_or_default();
+    let parts = match tiering::first_difference(&stored.last_chunk, &batch, last..end) {
+        Some(_) => vec![(end, RemoteCopy::Incomplete)],
+        None => stored.compare(offsets, |offset| log.bytes_below(offset)),
+    };
     log.record_last_deleted_batch(end);
     let followed = parts
         .into_iter()
@@ -169,7 +187,8 @@ mod tests {
             index_bytes: 0,
             max_timestamp: Timestamp::new(0),
         });
-        let stored = StoredLog { start: Offset::new(start), segments: segments.collect() };
+        let stored =
+            StoredLog { start: Offset::new(start), segments: segments.collect(), last_chunk: Bytes::new() };
         let parts = stored.compare(Offset::ZERO..Offset::new(30), |end| Ok(end.get().unsigned_abs().min(20)));
         let parts: Vec<String> = parts.iter().map(|(end, copy)| format!("{copy:?} {end}")).collect();
         assert_eq!(parts.join(", "), expected);

@@ -5,7 +5,8 @@
 //! all lack that marker.
 //!
 //! A copy of the location has the marker too, so brokers also register the location's text. Different texts may be mount
-//! points of one storage. Each broker then writes an alias, `CLUSTER/HASH.alias`, for its text, and looks for the others.
+//! points of one storage. So each broker writes an alias, `CLUSTER/broker-ID-HASH.alias`, for its text, and looks for the others.
+//! A copy inherits the aliases of the old texts, so after a move only a broker in the old location misses any.
 //!
 //! Invariant: in a bound cluster, nothing is committed to or deleted from a location without the marker.
 
@@ -59,16 +60,18 @@ pub enum LocationError {
          and that the storage is mounted"
     )]
     NoManifests(String),
-    /// At least half of the live brokers use another storage.
+    /// At least half of the brokers use another storage.
     #[error(
-        "{own} is not shared by a majority of the live brokers ({others}), so this broker uploads no segments; set \
-         remote.log.storage.location to the same storage on all brokers"
+        "{own} is not shared by a majority of the brokers ({others}); set remote.log.storage.location to the same \
+         storage on all brokers"
     )]
     NotShared {
         /// This broker's location.
         own: String,
         /// The brokers that use another storage, with their locations.
         others: String,
+        /// Whether they are exactly half.
+        is_tie: bool,
     },
     /// The controller did not store the binding.
     #[error("cannot set {LOCATION_ID}: {0}")]
@@ -81,14 +84,14 @@ pub async fn watch(plane: &PlaneState, remote_logs: &RemoteLogManager) {
     let (node, mut is_probed) = (plane.options.node, false);
     loop {
         let (checked_id, due) = (bound_id(plane), Instant::now() + CHECK_INTERVAL);
-        let locations = live_locations(plane);
+        let locations = registered_locations(plane);
         let mut checked = verify(plane, remote_logs).await;
         if checked.is_ok() && !is_probed {
             checked = probe(plane, remote_logs).await.map_err(LocationError::from);
         }
         is_probed = checked.is_ok();
         if checked.is_ok() {
-            checked = verify_shared(plane, remote_logs).await;
+            checked = announce_and_compare(plane, remote_logs).await;
         }
         let error = checked.err().map(|error| error.to_string());
         match (plane.stalls.set_location_error(error.clone()), &error) {
@@ -100,7 +103,7 @@ pub async fn watch(plane: &PlaneState, remote_logs: &RemoteLogManager) {
         while error.is_none()
             && Instant::now() < due
             && bound_id(plane) == checked_id
-            && live_locations(plane) == locations
+            && registered_locations(plane) == locations
         {
             sleep(RETRY_INTERVAL).await;
         }
@@ -131,40 +134,70 @@ pub async fn require(
     verify(plane, remote_logs).await
 }
 
-/// Checks that a majority of the live brokers use this broker's storage. Sends no request if all have the same text.
+/// Fails if a majority of the brokers use another storage. A tie is only reported, by [`watch`]: the other half may have
+/// a mistyped location, which must not stop this broker's uploads.
 pub async fn verify_shared(plane: &PlaneState, remote_logs: &RemoteLogManager) -> Result<(), LocationError> {
-    let locations = live_locations(plane);
+    match compare(plane, remote_logs).await {
+        Err(LocationError::NotShared { is_tie: true, .. }) => Ok(()),
+        compared => compared,
+    }
+}
+
+/// Writes this broker's alias, once the location is in use or the texts differ, and looks for those of the others.
+async fn announce_and_compare(
+    plane: &PlaneState,
+    remote_logs: &RemoteLogManager,
+) -> Result<(), LocationError> {
+    let locations = registered_locations(plane);
     let Some(own) = locations.get(&plane.options.node) else { return Ok(()) };
-    if locations.values().all(|it| it == own) {
+    if bound_id(plane).is_none() && locations.values().all(|it| it == own) {
         return Ok(());
     }
-    let folder = remote_logs.cluster_folder();
-    let names = remote_logs.store.list(&folder).await?;
-    if !names.contains(&alias(own)) {
-        let path = format!("{folder}/{}", alias(own));
+    let path = alias(remote_logs, plane.options.node, own);
+    if !exists(remote_logs, &path).await? {
         remote_logs.store.put(&path, vec![Chunk::Bytes(Bytes::from(format!("{own}\n")))]).await?;
     }
-    let others: Vec<String> = locations
-        .iter()
-        .filter(|(_, location)| *location != own && !names.contains(&alias(location)))
-        .map(|(broker, location)| format!("broker {broker} uses {location}"))
-        .collect();
+    if compare(plane, remote_logs).await.is_ok() {
+        return Ok(());
+    }
+    // A broker registers before it writes its alias.
+    sleep(2 * RETRY_INTERVAL).await;
+    compare(plane, remote_logs).await
+}
+
+async fn exists(remote_logs: &RemoteLogManager, path: &str) -> io::Result<bool> {
+    match remote_logs.store.read_all(path).await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        read => read.map(|_| true),
+    }
+}
+
+/// Checks that a majority of the brokers use this broker's storage. Sends no request if all have the same text.
+async fn compare(plane: &PlaneState, remote_logs: &RemoteLogManager) -> Result<(), LocationError> {
+    let locations = registered_locations(plane);
+    let Some(own) = locations.get(&plane.options.node) else { return Ok(()) };
+    let mut others = Vec::new();
+    for (broker, location) in &locations {
+        if location != own && !exists(remote_logs, &alias(remote_logs, *broker, location)).await? {
+            others.push(format!("broker {broker} uses {location}"));
+        }
+    }
     if others.len() * 2 < locations.len() {
         return Ok(());
     }
-    Err(LocationError::NotShared { own: own.clone(), others: others.join(", ") })
+    let is_tie = others.len() * 2 == locations.len();
+    Err(LocationError::NotShared { own: own.clone(), others: others.join(", "), is_tie })
 }
 
-/// Returns the registered locations of the unfenced brokers.
-fn live_locations(plane: &PlaneState) -> BTreeMap<NodeId, String> {
+/// Returns the locations of all brokers that have registered one, fenced or not.
+fn registered_locations(plane: &PlaneState) -> BTreeMap<NodeId, String> {
     let metadata = plane.options.published.get();
-    let live = metadata.image.brokers().filter(|it| !it.fenced);
-    live.filter_map(|it| Some((it.id, it.settings.get(LOCATION_KEY)?.clone()))).collect()
+    metadata.image.brokers().filter_map(|it| Some((it.id, it.settings.get(LOCATION_KEY)?.clone()))).collect()
 }
 
-/// Returns the name of the object that shows that a broker has reached this storage as `location`.
-fn alias(location: &str) -> String {
-    format!("{:08x}.alias", java_hash(location))
+/// Returns the path of the object that shows that `broker` has reached this storage as `location`.
+fn alias(remote_logs: &RemoteLogManager, broker: NodeId, location: &str) -> String {
+    format!("{}/broker-{broker}-{:08x}.alias", remote_logs.cluster_folder(), java_hash(location))
 }
 
 fn bound_id(plane: &PlaneState) -> Option<String> {

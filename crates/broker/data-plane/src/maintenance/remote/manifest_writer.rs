@@ -229,11 +229,8 @@ impl ManifestWriter<'_> {
     /// Writes a manifest, possibly again, and deletes the objects that it makes obsolete.
     pub async fn commit(&self, pending: PendingManifest) -> Result<LoadedManifest, TieringError> {
         let listing = self.put(&pending).await?;
-        let obsolete = listing.obsolete_segments(&pending.manifest, |id| {
-            let writes = &mut self.partition.peek().remote.writes;
-            self.is_discarded(writes, id) || writes.unlisted(self.epoch).is_released(id)
-        });
-        let obsolete = self.without_returned_segments(obsolete);
+        let unlisted = listing.obsolete_segments(&pending.manifest, |id| self.is_released(id));
+        let (pending, listing, obsolete) = Box::pin(self.adopt_unlisted(pending, listing, unlisted)).await?;
         // On failure, the next commit deletes them.
         if let Err(error) = self.delete(&listing, &pending, obsolete).await {
             self.plane.stalls.errors.add(1);
@@ -273,7 +270,8 @@ impl ManifestWriter<'_> {
         };
         let listing = self.put(&pending).await?;
         let segments = listing.segments().difference(&pending.manifest.ids()).copied().collect();
-        self.delete(&listing, &pending, segments).await?;
+        let (pending, listing, obsolete) = Box::pin(self.adopt_unlisted(pending, listing, segments)).await?;
+        self.delete(&listing, &pending, obsolete).await?;
         Ok(pending.manifest)
     }
 
@@ -341,9 +339,11 @@ impl ManifestWriter<'_> {
     async fn put(&self, pending: &PendingManifest) -> Result<Listing, TieringError> {
         self.objects.put_manifest(pending.generation, Some(&pending.manifest)).await?;
         let listing = self.list(Some(ObjectName::Manifest(pending.generation))).await?;
-        self.partition.peek().remote.writes.commit(pending.generation);
-        let listed = pending.manifest.ids();
-        self.partition.peek().remote.writes.unlisted(self.epoch).commit(listed, listing.segments());
+        let writes = &mut self.partition.peek().remote.writes;
+        writes.commit(pending.generation);
+        let known = writes.known(self.epoch);
+        known.append(&mut pending.manifest.ids());
+        known.retain(|id| listing.segments().contains(id));
         Ok(listing)
     }
 
@@ -359,7 +359,6 @@ impl ManifestWriter<'_> {
             segments.iter().all(|id| !named.contains(id)),
             "a segment of the committed manifest is deleted"
         );
-        let due = self.release_due(segments);
         let manifests: Vec<_> = listing.obsolete_manifests(current).collect();
         for generation in manifests {
             self.objects.remove_manifest(generation).await?;
@@ -367,8 +366,8 @@ impl ManifestWriter<'_> {
         for generation in listing.trash_notes_before(current) {
             self.objects.remove_trash_notes(generation).await?;
         }
-        for (id, permit) in due {
-            self.objects.remove_segment(id, permit).await?;
+        for id in segments {
+            self.erase(id, &named).await?;
         }
         if listing.requests_recovery() {
             self.objects.remove_recovery_request().await?;
@@ -376,9 +375,9 @@ impl ManifestWriter<'_> {
         Ok(())
     }
 
-    /// Deletes a failed upload, unless it is among those that the committed manifest has `named`.
+    /// Deletes a segment, unless it is among those that the committed manifest has `named`.
     async fn erase(&self, id: SegmentId, named: &BTreeSet<SegmentId>) -> io::Result<()> {
-        let proposal = Proposal::RemoteObjects { is_referenced: named.contains(&id), unlisted_since: None };
+        let proposal = Proposal::RemoteObjects { is_referenced: named.contains(&id) };
         let Some(permit) = proposal.permit() else { return Ok(()) };
         self.objects.remove_segment(id, permit).await
     }
@@ -393,7 +392,8 @@ impl ManifestWriter<'_> {
     }
 
     async fn read_newest(&self, listing: &Listing) -> Result<Option<Manifest>, TieringError> {
-        self.partition.peek().remote.writes.unlisted(self.epoch).load(BTreeSet::new());
+        // The manifest that listed them may be lost.
+        self.partition.peek().remote.writes.known(self.epoch).clear();
         for successor in listing.successors(self.epoch) {
             if self.objects.has_manifest(successor).await? {
                 return Err(IncompleteListing(successor.to_string()).into());
@@ -408,7 +408,7 @@ impl ManifestWriter<'_> {
         self.objects.attach_trash(&mut manifest, newest, listing).await?;
         // A missing segment may return after a recovery has dropped it.
         let listed = manifest.ids().intersection(listing.segments()).copied().collect();
-        self.partition.peek().remote.writes.unlisted(self.epoch).load(listed);
+        *self.partition.peek().remote.writes.known(self.epoch) = listed;
         Ok(Some(manifest))
     }
 

@@ -61,7 +61,7 @@ pub async fn run_step(
     let Some(epoch) = leader_epoch_of(partition) else { return Ok(StepOutcome::Idle) };
     let objects = partition.remote_objects(remote_logs);
     let writer = ManifestWriter { plane, remote_logs, partition, objects: &objects, epoch };
-    let has_expired = writer.has_expired_unlisted() || writer.has_expired_entries().await;
+    let has_expired = writer.is_adoption_due() || writer.has_expired_entries().await;
     if !partition.peek().settings.topic.remote.is_enabled {
         return clear(&writer, has_expired).await;
     }

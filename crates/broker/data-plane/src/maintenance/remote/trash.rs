@@ -3,7 +3,7 @@
 use metadata::{ConfigResource, Image};
 use model::{LeaderEpoch, Offset, TopicName, TrashCause};
 use removal::{DetailFlag, Disposal, Evidence, Proposal, Reason, Records, Retention, decide};
-use tiering::{Manifest, RemoteRetention, Removal, TrashExpiry, TrashNote};
+use tiering::{Manifest, RemoteRetention, RemoteSegment, Removal, TrashExpiry, TrashNote};
 
 use crate::maintenance::remote::copies::RestoreCopy;
 use crate::partitions::partition::{Partition, PartitionState};
@@ -120,6 +120,11 @@ impl TrashRules {
                 self.expiry.held_below = self.expiry.held_below.max(entry.offsets.end);
             }
         }
+    }
+
+    /// See [`Manifest::adopt`].
+    pub fn adopt(&self, manifest: &mut Manifest, segments: Vec<RemoteSegment>) {
+        manifest.adopt(segments, self.evidence.time.stamp, self.purge_stamp, self.epoch);
     }
 
     /// Brings the entries of a manifest up to date before it is written.

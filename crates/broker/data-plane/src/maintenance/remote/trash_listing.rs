@@ -166,6 +166,8 @@ fn of_leader(
         let last = manifest.segment_to_copy(offsets.end.plus(-1), entry.is_diverged().then_some(note.time));
         // Diverged segments have no epochs, but none of their records is later than their upload.
         let epoch = entry.epochs.epoch_at(offsets.end.plus(-1)).or(last.map(|it| it.id.epoch));
+        // The stored cause keeps a leader of release 0.4 from returning unlisted segments to the log.
+        let cause = if note.is_unlisted() { TrashCause::Obsolete } else { note.cause };
         entries.push(TrashEntry {
             segment_end_offset: last.map_or(offsets.end, |it| it.end).get(),
             id: format!("remote-{}-{}-{:x}", partition.key.1, entry.offsets.start, note.time.get()),
@@ -179,7 +181,7 @@ fn of_leader(
             bytes: entry.segments.iter().map(|it| i64::from(it.bytes)).sum(),
             time: note.time.get(),
             expires_at: expiry.expires_at(entry).map_or(-1, Timestamp::get),
-            cause: note.cause.to_string(),
+            cause: cause.to_string(),
             detail: note.detail.to_string(),
             principal: note.principal.clone(),
             path: objects.folder().to_owned(),

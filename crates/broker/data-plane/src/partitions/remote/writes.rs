@@ -3,12 +3,13 @@
 //! Invariants: no name is used for two contents, and retries do not add objects. A manifest is retried under its own
 //! name, and a segment is deleted before it is uploaded again.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
-use model::LeaderEpoch;
+use model::{LeaderEpoch, Millis};
+use tiering::Manifest;
 use tiering::names::{ManifestGeneration, SegmentId};
-use tiering::{Manifest, UnlistedSegments};
 
 /// Discarded uploads to remember. A request that timed out can still create its object after the deletion.
 const DISCARDED_MAX: usize = 64;
@@ -31,7 +32,10 @@ pub struct RemoteWrites {
     /// Uploads that no manifest names and that may exist.
     unfinished: Vec<SegmentId>,
     discarded: VecDeque<SegmentId>,
-    unlisted: (LeaderEpoch, UnlistedSegments),
+    /// The stored segments that were in a manifest which the leader of this epoch has read or committed.
+    known: (LeaderEpoch, BTreeSet<SegmentId>),
+    /// The time of the next attempt to read unlisted segments after a failure, and the backoff before it.
+    pub adoption_retry: Option<(Millis, Duration)>,
 }
 
 impl RemoteWrites {
@@ -45,7 +49,6 @@ impl RemoteWrites {
         let last = self.last.max(found).filter(|last| last.epoch == epoch);
         let generation = last.unwrap_or_else(|| ManifestGeneration::announcement(epoch)).next();
         self.last = Some(generation);
-        self.unlisted(epoch).prepare(&manifest.ids());
         self.pending.insert(PendingManifest { generation, manifest: Arc::new(manifest) }).clone()
     }
 
@@ -54,12 +57,12 @@ impl RemoteWrites {
         self.pending.clone().filter(|pending| pending.generation.epoch == epoch)
     }
 
-    /// The unlisted segments that the leader of `epoch` knows. Another leader may have listed those of an earlier epoch.
-    pub fn unlisted(&mut self, epoch: LeaderEpoch) -> &mut UnlistedSegments {
-        if self.unlisted.0 != epoch {
-            self.unlisted = (epoch, UnlistedSegments::default());
+    /// The segments that the leader of `epoch` has seen listed. If its manifest lacks one, it has removed it itself.
+    pub fn known(&mut self, epoch: LeaderEpoch) -> &mut BTreeSet<SegmentId> {
+        if self.known.0 != epoch {
+            self.known = (epoch, BTreeSet::new());
         }
-        &mut self.unlisted.1
+        &mut self.known.1
     }
 
     /// Records that a manifest is committed.

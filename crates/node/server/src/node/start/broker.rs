@@ -172,6 +172,10 @@ impl NodeStartup {
     fn self_description(&mut self, previous_epoch: Option<BrokerEpoch>) -> BrokerDescription {
         let config = &self.config;
         let log_dirs = self.log_dirs();
+        let mut settings = config::uniform::registered_values(&config.file);
+        let location =
+            settings.remove_entry(config::uniform::LOCATION_KEY).filter(|_| config.remote.is_some());
+        settings.extend(location.map(|(key, text)| (key, without_credentials(&text))));
         BrokerDescription {
             node: config.node_id,
             cluster: self.identity.cluster.clone(),
@@ -181,7 +185,7 @@ impl NodeStartup {
             rack: config.rack.clone(),
             log_dirs: log_dirs.into_iter().map(|(_, id)| id).collect(),
             previous_epoch,
-            settings: config::uniform::registered_values(&config.file),
+            settings,
         }
     }
 
@@ -363,5 +367,24 @@ async fn apply_metadata(
             // A round may complete without awaiting anything, and requests share this thread.
             tokio::task::yield_now().await;
         }
+    }
+}
+
+/// Removes the user information and the query from a URL. They have no effect in a location, but may have been pasted.
+fn without_credentials(location: &str) -> String {
+    let Some((scheme, rest)) = location.split_once("://") else { return location.to_owned() };
+    let rest = rest.split_once('?').map_or(rest, |(path, _)| path);
+    format!("{scheme}://{}", rest.rsplit_once('@').map_or(rest, |(_, path)| path))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::without_credentials;
+
+    #[test]
+    fn a_registered_location_has_no_credentials() {
+        assert_eq!(without_credentials("az://container/folder?sig=secret"), "az://container/folder");
+        assert_eq!(without_credentials("s3://key:sec/ret@bucket/folder"), "s3://bucket/folder");
+        assert_eq!(without_credentials("/mnt/a@b"), "/mnt/a@b");
     }
 }

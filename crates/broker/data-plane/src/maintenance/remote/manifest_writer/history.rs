@@ -140,7 +140,7 @@ impl ManifestWriter<'_> {
         let Some((manifest, newest)) = self.read_newest(listing).await?.zip(listing.newest()) else {
             return Ok(false);
         };
-        if manifest.segments().is_empty() && manifest.diverged().is_empty() {
+        if manifest.segments().is_empty() && manifest.other_histories().is_empty() {
             return Ok(true);
         }
         let topic = ConfigResource::topic(self.partition.name.topic.as_str());

@@ -34,17 +34,7 @@ impl ManifestWriter<'_> {
         self.write(listing.newest(), manifest).await.map(|_| true)
     }
 
-    /// Removes from `obsolete` the segments that were missing at a restore, and have returned since. They are below the
-    /// log start offset, although nothing has deleted their records.
-    pub(super) fn without_returned_segments(&self, mut obsolete: Vec<SegmentId>) -> Vec<SegmentId> {
-        let Some(restore) = self.last_restore().filter(|it| it.accepts_gap) else { return obsolete };
-        let named = self.partition.peek().remote.loaded_manifest(self.epoch).map(|it| it.manifest.ids());
-        let named = named.unwrap_or_default();
-        obsolete.retain(|id| id.epoch.get() >= restore.first_leader_epoch || named.contains(id));
-        obsolete
-    }
-
-    fn last_restore(&self) -> Option<PartitionRestore> {
+    pub(super) fn last_restore(&self) -> Option<PartitionRestore> {
         let (metadata, (topic, index)) = (self.plane.options.published.get(), self.partition.key);
         metadata.image.partition(topic, index)?.restore().cloned()
     }
