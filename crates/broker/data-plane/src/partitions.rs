@@ -21,6 +21,7 @@ pub mod remote;
 pub mod removal_facts;
 pub mod removal_plan;
 pub mod restore_claims;
+pub mod restore_progress;
 mod restored_leaders;
 pub mod schema_validator;
 mod stall_report;

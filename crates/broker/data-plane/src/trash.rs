@@ -7,8 +7,7 @@ mod postdated;
 pub mod reported;
 
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use locks::Mutex;
@@ -27,8 +26,8 @@ pub struct BrokerTrash {
     pub dirs: Vec<Arc<Trash>>,
     /// The recent retention and compaction settings of the topics.
     pub history: SettingsHistory,
-    /// The earliest end of the suspension of expiry, or 0. It is 1 until the first check.
-    held_until: AtomicI64,
+    /// The earliest end of the suspension of expiry, if it is suspended. That is assumed until the first check.
+    held_until: Mutex<Option<Timestamp>>,
     clock: Arc<dyn net::Clock>,
     evictions: Mutex<evicted::Evictions>,
     postdated: Mutex<postdated::Postdated>,
@@ -51,7 +50,7 @@ impl BrokerTrash {
             context,
             dirs,
             history,
-            held_until: AtomicI64::new(1),
+            held_until: Mutex::new(Some(Timestamp::new(0))),
             clock,
             evictions: Mutex::default(),
             postdated: Mutex::default(),
@@ -71,23 +70,25 @@ impl BrokerTrash {
     /// Notes the time for which expiry is still suspended.
     pub fn set_hold(&self, options: &DataPlaneOptions, remaining: Duration) {
         let until = match i64::try_from(remaining.as_millis()).unwrap_or(i64::MAX) {
-            0 => 0,
-            remaining_ms => options.clock.agreed().stamp.get().saturating_add(remaining_ms),
+            0 => None,
+            remaining_ms => {
+                Some(Timestamp::new(options.clock.agreed().stamp.get().saturating_add(remaining_ms)))
+            }
         };
-        self.held_until.store(until, Ordering::Relaxed);
+        *self.held_until.lock().unwrap_or_else(PoisonError::into_inner) = until;
     }
 
     /// Whether expiry is suspended, because restores may have been impossible.
     pub fn is_expiry_held(&self) -> bool {
-        self.held_until.load(Ordering::Relaxed) != 0
+        self.held_until.lock().unwrap_or_else(PoisonError::into_inner).is_some()
     }
 
     /// Returns the earliest time at which `entry` expires, if ever. Its topic may have been `deleted_again`.
     pub fn expires_at(&self, entry: &Entry, deleted_again: Option<Timestamp>) -> Option<Timestamp> {
         let since = self.retained_since(entry, self.clock.agreed().stamp);
         let own = self.context.expires_at(entry, deleted_again.map_or(since, |it| it.max(since)))?;
-        let held_until = Timestamp::new(self.held_until.load(Ordering::Relaxed));
-        Some(if self.may_be_needed(entry) { own.max(held_until) } else { own })
+        let held_until = *self.held_until.lock().unwrap_or_else(PoisonError::into_inner);
+        Some(held_until.filter(|_| self.may_be_needed(entry)).map_or(own, |it| it.max(own)))
     }
 
     /// Whether an operator may want to restore `entry`. The suspension of expiry applies to such entries.

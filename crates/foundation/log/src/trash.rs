@@ -74,6 +74,8 @@ pub struct Trash {
     entries: Mutex<Entries>,
     /// See [`Self::take_erased_bytes`].
     erased_bytes: AtomicI64,
+    /// See [`Self::take_unwritten`].
+    unwritten: Mutex<Vec<Entry>>,
 }
 
 type Entries = BTreeMap<(TopicPartition, String), Entry>;

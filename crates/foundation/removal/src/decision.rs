@@ -97,7 +97,9 @@ pub fn decide(proposal: Proposal<'_>, evidence: &Evidence) -> Decision {
         Proposal::Entry { time, .. } => by_trash_retention(time, evidence),
         Proposal::Eviction { is_held, shortage_bytes } => erase_or_retain(!is_held && shortage_bytes > 0),
         // A doubt about the clock ends by itself. Any other deletion may be the only way to free space.
-        Proposal::FullDisk { cause } => erase_or_retain(cause != TrashCause::ClockInDoubt),
+        Proposal::FullDisk { cause, is_held } => {
+            erase_or_retain(!is_held && cause != TrashCause::ClockInDoubt)
+        }
         Proposal::Leftover { is_migrating: true } => trash(TrashCause::Obsolete, ""),
         Proposal::Leftover { is_migrating: false } => ERASE,
         Proposal::RemoteObjects { is_referenced, unlisted_since } => match unlisted_since {

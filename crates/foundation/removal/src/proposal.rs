@@ -47,8 +47,8 @@ pub enum Proposal<'a> {
     Entry { time: Timestamp, is_held: bool, purge_stamp: i64, last_purge: Option<i64> },
     /// A trash entry gives way on a disk that lacks `shortage_bytes`.
     Eviction { is_held: bool, shortage_bytes: u64 },
-    /// The disk has no space for the entry of records before the log start offset.
-    FullDisk { cause: TrashCause },
+    /// The entry of records before the log start offset is evicted, because the disk has no space to write it.
+    FullDisk { cause: TrashCause, is_held: bool },
     /// Startup removes the files of an interrupted deletion, compaction or move.
     Leftover { is_migrating: bool },
     /// Remote objects are deleted. A committed manifest references segments, and the metadata references folders.

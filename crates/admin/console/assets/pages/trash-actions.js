@@ -8,7 +8,7 @@ import { Button, Checkbox, Confirm, Dialog, ErrorNotice, KeyValues, Loading, Not
  * @typedef {{ entries: number, partitions: number, records: number, size_bytes: number }} Amount
  * @typedef {Amount & { topic: string, topic_id: string | null, cause: string, is_deleted_topic: boolean, time: number, expires_at: number | null,
  *   principal: string | null, detail: string }} Group
- * @typedef {{ target: string, is_deleted_topic: boolean, is_in_place: boolean, partitions: number, offline_partitions: number,
+ * @typedef {{ target: string, is_deleted_topic: boolean, is_in_place: boolean, is_incomplete: boolean, partitions: number, offline_partitions: number,
  *   missing_partitions: number, records: number, size_bytes: number, warnings: string[] }} Plan
  * @typedef {{ records: number, is_complete: boolean, size_bytes: number | null, notes: string[], trash_retention_ms: number | null,
  *   is_restore_deferred?: boolean }} Removal
@@ -58,7 +58,8 @@ export function Restore({ selection, onRestored, onClose }) {
   async function restore() {
     /** @type {Plan} */
     const done = await api.post("trash/restore", request);
-    toast(html`Restored ${isTopic ? "the topic " : "the records to "}<${Text} value=${done.target} href=${href("/topic", { name: done.target })} />`);
+    if (done.is_incomplete) toast(done.warnings.join(" "), "bad");
+    else toast(html`Restored ${isTopic ? "the topic " : "the records to "}<${Text} value=${done.target} href=${href("/topic", { name: done.target })} />`);
     onRestored();
   }
   return html`<${Dialog} title=${`Restore ${isTopic ? "" : "records of "}${selection.topic}`} submitLabel="Restore" submitDisabled=${!plan} onSubmit=${restore} onClose=${onClose}>

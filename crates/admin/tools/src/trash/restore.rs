@@ -62,8 +62,8 @@ pub async fn run_topic(mut cluster: ClusterClient, arguments: &TopicArguments) -
         is_dry_run: arguments.change.dry_run,
         ..TrashQuery::default()
     };
-    let plan = trash::restore_topic(&mut cluster, query).await.map_err(notes::failure)?;
-    report(&mut cluster, &plan, arguments.change, arguments.target.json).await
+    let mut plan = trash::restore_topic(&mut cluster, query).await.map_err(notes::failure)?;
+    report(&mut cluster, &mut plan, arguments.change, arguments.target.json).await
 }
 
 pub async fn run_records(mut cluster: ClusterClient, arguments: &RecordsArguments) -> CommandResult {
@@ -72,25 +72,21 @@ pub async fn run_records(mut cluster: ClusterClient, arguments: &RecordsArgument
         is_dry_run: arguments.change.dry_run,
         ..arguments.filter.query(&arguments.topic)
     };
-    let plan = trash::restore_records(&mut cluster, query).await.map_err(notes::failure)?;
-    report(&mut cluster, &plan, arguments.change, arguments.target.json).await
+    let mut plan = trash::restore_records(&mut cluster, query).await.map_err(notes::failure)?;
+    report(&mut cluster, &mut plan, arguments.change, arguments.target.json).await
 }
 
 async fn report(
     cluster: &mut ClusterClient,
-    plan: &RestorePlan,
+    plan: &mut RestorePlan,
     change: ChangeArguments,
     json: bool,
 ) -> CommandResult {
+    let is_served = change.dry_run || await_serving(cluster, plan).await;
     for warning in &plan.warnings {
         print_note(format_args!("warning: {warning}"));
     }
     let (topic, target) = (&plan.topic, &plan.target);
-    if !change.dry_run && !await_serving(cluster, plan).await {
-        print_note(format_args!(
-            "some partitions do not serve the records yet; see `kastle topics describe {target}`"
-        ));
-    }
     let sum = |field: fn(&RestoredPartition) -> i64| {
         plan.partitions.iter().map(|it| u64::try_from(field(it)).unwrap_or(0)).fold(0, u64::saturating_add)
     };
@@ -99,7 +95,7 @@ async fn report(
     let size = if bytes > 0 { format!(" ({})", size::text(bytes)) } else { String::new() };
     let bound = if plan.partitions.iter().all(|it| it.is_available) { "" } else { "at least " };
     let amount = format!("{bound}{}{size}", output::count(records, "record"));
-    let verb = change.verb("restored", "would restore");
+    let verb = change.verb(if is_served { "restored" } else { "started to restore" }, "would restore");
     let line = match (plan.is_deleted_topic, plan.is_in_place) {
         (true, _) if topic == target => format!("{verb} {topic} with {amount}"),
         (true, _) => format!("{verb} {topic} as {target} with {amount}"),
@@ -109,7 +105,7 @@ async fn report(
     change.print_result(&line, json.then(|| to_json(plan, records, bytes)))
 }
 
-async fn await_serving(cluster: &mut ClusterClient, plan: &RestorePlan) -> bool {
+async fn await_serving(cluster: &mut ClusterClient, plan: &mut RestorePlan) -> bool {
     let _spinner = Progress::spinner("waiting for the leaders");
     trash::await_serving(cluster, plan).await
 }

@@ -153,7 +153,7 @@ pub(super) async fn in_place(
 ) -> BTreeSet<PartitionKey> {
     let hosted = restores.iter().filter_map(|it| Some((plane.partition(it.key)?, *it)));
     let pending: Vec<_> =
-        hosted.filter(|(partition, it)| it.is_pending(partition.peek().restored_epoch)).collect();
+        hosted.filter(|(partition, it)| it.is_pending(partition.restores.epoch())).collect();
     if pending.is_empty() {
         return BTreeSet::new();
     }
@@ -171,7 +171,7 @@ fn restore_logs(
     for (partition, restore) in pending {
         plane.health.applier.set();
         let mut state = partition.write();
-        match restore_log(image, restore, &mut state) {
+        match restore_log(image, restore, partition, &mut state) {
             Ok(restored) => by_dir.entry(state.dir).or_default().extend(restored.map(|it| (partition, it))),
             Err(error) => {
                 tracing::error!(partition = %partition.name, %error, "cannot restore records from the trash; the replica is offline until a retry succeeds");
@@ -226,12 +226,13 @@ struct AppliedRestore {
 fn restore_log(
     image: &Image,
     restore: &InPlaceRestore,
+    partition: &Partition,
     state: &mut PartitionState,
 ) -> Result<Option<AppliedRestore>, RestoreError> {
     let Some(log) = &mut state.log else { return Ok(None) };
     let InPlaceRestore { epoch, start, fallback, .. } = *restore;
-    state.restored_epoch = log.restored_epoch()?;
-    if !restore.is_pending(state.restored_epoch) {
+    partition.restores.set_epoch(log.restored_epoch()?);
+    if !restore.is_pending(partition.restores.epoch()) {
         return Ok(None);
     }
     // A fetch response of the old leader would advance the log start offset again.
@@ -263,10 +264,10 @@ fn complete(
     partition: &Partition,
     applied: AppliedRestore,
 ) -> io::Result<()> {
-    let mut state = partition.peek();
+    let state = partition.peek();
     let Some(log) = &state.log else { return Ok(()) };
     log.mark_restored(applied.epoch).map_err(io::Error::other)?;
-    state.restored_epoch = Some(applied.epoch);
+    partition.restores.set_epoch(Some(applied.epoch));
     drop(state);
     plane.trash.dirs[dir].forget_restored(&partition.name, partition.key.0, applied.offsets)
 }

@@ -29,6 +29,7 @@ use crate::partitions::faults::FaultState;
 use crate::partitions::incoming::IncomingCopy;
 use crate::partitions::remote::RemoteLog;
 use crate::partitions::removal_plan::RetentionPlan;
+use crate::partitions::restore_progress::RestoreProgress;
 use crate::partitions::traffic::Traffic;
 use crate::partitions::waiters::Waiters;
 use crate::settings::TopicSettings;
@@ -46,6 +47,8 @@ pub struct Partition {
     pub traffic: Traffic,
     /// Whether any of its batches are traced.
     pub traced: TraceFlag,
+    /// The restores that it has completed.
+    pub restores: RestoreProgress,
     /// Incremented by [`Partition::write`], but not by [`Partition::peek`].
     version: AtomicU64,
     state: Mutex<PartitionState>,
@@ -86,8 +89,6 @@ pub struct PartitionState {
     pub is_handing_over: bool,
     /// The balancer's running move to this broker.
     pub incoming: Option<Box<IncomingCopy>>,
-    /// The leader epoch of the last restore in place that the log is known to have applied.
-    pub restored_epoch: Option<LeaderEpoch>,
 }
 
 /// The parameters of a read from one partition.
@@ -270,6 +271,7 @@ impl Partition {
             waiters: Waiters::default(),
             traffic: Traffic::default(),
             traced: TraceFlag::default(),
+            restores: RestoreProgress::new(state.log.is_some()),
             version: AtomicU64::new(0),
             state: Mutex::new(state),
         })
@@ -349,7 +351,6 @@ impl PartitionState {
             is_unverified: false,
             is_handing_over: false,
             incoming: None,
-            restored_epoch: None,
         }
     }
 

@@ -6,7 +6,6 @@ use log::trash::Entry;
 use metadata::Image;
 use model::{LeaderEpoch, MetadataStatus, Timestamp, TopicId, TrashCause};
 
-use crate::partitions::partition::PartitionKey;
 use crate::partitions::plane::PlaneState;
 use crate::trash::claims::RestoreClaims;
 
@@ -51,17 +50,30 @@ fn remove_pending(plane: &PlaneState, image: &Image, entries: &mut Vec<Entry>) {
         // A topic that still exists is its own last successor, which covers a restore in place.
         let mut targets =
             restored_as.get(&source).into_iter().flatten().copied().chain([image.last_successor(source)]);
-        !targets.any(|topic| is_restore_pending(plane, image, (topic, entry.partition.partition)))
+        !targets.any(|topic| is_claimed(plane, image, topic, entry))
     });
 }
 
-fn is_restore_pending(plane: &PlaneState, image: &Image, key: PartitionKey) -> bool {
-    let Some(registration) = image.partition(key.0, key.1) else { return false };
+/// Whether this broker's replica of `target` has yet to complete a restore that may read `entry`.
+fn is_claimed(plane: &PlaneState, image: &Image, target: TopicId, entry: &Entry) -> bool {
+    let (node, index) = (plane.options.node, entry.partition.partition);
+    let Some(registration) = image.partition(target, index) else { return false };
     let Some(restore) = registration.restore() else { return false };
-    let Some(partition) = plane.partition(key) else {
-        return registration.replicas.contains(&plane.options.node);
+    let Some(partition) = plane.partition((target, index)) else {
+        return registration.replicas.contains(&node);
     };
-    let (state, is_in_place) = (partition.peek(), restore.broker_id < 0);
-    state.log.is_none()
-        || (is_in_place && state.restored_epoch < Some(LeaderEpoch::new(restore.leader_epoch)))
+    let is_own = entry.topic_id == Some(target);
+    if restore.broker_id < 0 {
+        return is_own && partition.restores.epoch() < Some(LeaderEpoch::new(restore.leader_epoch));
+    }
+    if is_own || partition.restores.was_opened {
+        return false;
+    }
+    // The replica may stay offline for long, while a topic that still exists adds entries. Release 0.4 stores no end.
+    let end = restore.end_offset;
+    let has_restored_records =
+        || end <= 0 || entry.start.get() < end || entry.first_base_offset(plane.dirs.disk.as_ref()) < end;
+    let origin = image.topic_by_id(target).and_then(|it| it.origin.as_ref());
+    origin.is_some_and(|it| it.is_deleted_topic)
+        || (restore.broker_id == node.get() && has_restored_records())
 }

@@ -1,13 +1,13 @@
 //! Selects the trash entries that eviction, expiry and purges must leave for restores.
 //!
-//! Invariant: no entry is erased while the metadata has a restore of its partition that this broker has not completed.
+//! Invariant: no entry is erased while the metadata has a restore that this broker has yet to complete from it.
 
 use std::collections::BTreeSet;
 
 use log::trash::{Entry, Trash};
 
 use crate::trash::BrokerTrash;
-use crate::trash::evicted::REQUESTED_RANK;
+use crate::trash::evicted::requested_rank;
 
 /// The rank of the entries that stay.
 const CLAIMED_RANK: u8 = u8::MAX;
@@ -17,7 +17,7 @@ pub trait RestoreClaims {
     /// Whether the controller may have accepted a restore that this broker does not know.
     fn may_be_incomplete(&self) -> bool;
 
-    /// Removes the entries that a known restore still needs. Takes partition locks.
+    /// Removes the entries that a known restore still needs. Takes no partition lock, because appends wait for it.
     fn remove_claimed(&self, entries: &mut Vec<Entry>);
 }
 
@@ -45,7 +45,7 @@ impl BrokerTrash {
             |it: &Entry| if unclaimed.contains(&it.path) { self.eviction_rank(it) } else { CLAIMED_RANK };
         let shortage_for = |rank| match rank {
             CLAIMED_RANK => 0,
-            _ if may_be_incomplete && rank >= REQUESTED_RANK => shortage.essential,
+            _ if may_be_incomplete && rank >= requested_rank() => shortage.essential,
             _ => shortage.total,
         };
         Trash::evict(dirs, shortage_for, rank)

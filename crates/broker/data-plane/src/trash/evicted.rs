@@ -5,12 +5,14 @@ use std::sync::PoisonError;
 
 use locks::MutexGuard;
 use log::trash::Entry;
-use model::{Millis, TopicPartition};
+use model::{Millis, TopicPartition, TrashCause};
 
 use crate::trash::{BrokerTrash, reported};
 
-/// The rank of entries that a command caused. Only reported entries have a higher one.
-pub(super) const REQUESTED_RANK: u8 = 2;
+/// Returns the rank of entries that a command caused. Only reported entries have a higher one.
+pub(super) fn requested_rank() -> u8 {
+    TrashCause::RecordsDeleted.eviction_rank()
+}
 
 /// The time of the last eviction, by partition and by whether the entry was reported.
 pub(super) type Evictions = BTreeMap<(TopicPartition, bool), Millis>;
@@ -30,13 +32,13 @@ impl BrokerTrash {
     /// Returns the position of `entry` in the order of eviction. Reported entries come after all others.
     pub fn eviction_rank(&self, entry: &Entry) -> u8 {
         let rank = entry.reason.cause.eviction_rank();
-        if self.is_reported(entry) { rank.max(REQUESTED_RANK + 1) } else { rank.min(REQUESTED_RANK) }
+        if self.is_reported(entry) { rank.max(requested_rank() + 1) } else { rank.min(requested_rank()) }
     }
 
     /// Remembers those of the `evicted` entries that were reported, or that a command caused.
     pub fn note_evicted(&self, evicted: &[Entry]) {
         let (now, mut noted) = (self.clock.now(), Evictions::new());
-        for entry in evicted.iter().filter(|it| self.eviction_rank(it) >= REQUESTED_RANK) {
+        for entry in evicted.iter().filter(|it| self.eviction_rank(it) >= requested_rank()) {
             noted.insert((entry.partition.clone(), self.is_reported(entry)), now);
         }
         self.recent_evictions().extend(noted);

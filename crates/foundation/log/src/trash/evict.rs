@@ -3,7 +3,10 @@
 //! Invariant: an entry that has the last records of an earlier one has at least the rank of that one.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::sync::PoisonError;
 
+use disk::Disk;
 use removal::Proposal;
 
 use super::entry::OVERHEAD_BYTES;
@@ -26,6 +29,20 @@ impl Trash {
         dirs.iter().flat_map(|dir| dir.erase(|it| permits.get(&it.path).copied())).collect()
     }
 
+    /// Returns the entries that were evicted since the last call because the disk had no space to write them.
+    pub fn take_unwritten(&self) -> Vec<Entry> {
+        std::mem::take(&mut *self.unwritten.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Evicts a new or changed `entry` if `error` is a full disk and the removal cannot wait. Otherwise returns `error`.
+    pub(super) fn evict_unwritten(&self, entry: &Entry, error: io::Error) -> io::Result<()> {
+        let proposal = Proposal::FullDisk { cause: entry.reason.cause, is_held: entry.is_held };
+        let Some(permit) = proposal.permit().filter(|_| disk::is_full(&error)) else { return Err(error) };
+        self.erase(|it| (it.id == entry.id).then_some(permit));
+        self.unwritten.lock().unwrap_or_else(PoisonError::into_inner).push(entry.clone());
+        Ok(())
+    }
+
     /// Returns each entry with the highest rank of the entries whose records it has.
     fn ranked(&self, rank: &impl Fn(&Entry) -> u8) -> Vec<(u8, Entry)> {
         let all: Vec<(u8, Entry)> = self.entries(|_| true).into_iter().map(|it| (rank(&it), it)).collect();
@@ -39,7 +56,8 @@ impl Trash {
                         && earlier.reason.cause.advances_start()
                         && entry.reason.cause.advances_start()
                         && earlier.end <= entry.start
-                        && earlier.end.get() > *base.get_or_insert_with(|| self.first_base_offset(entry))
+                        && earlier.end.get()
+                            > *base.get_or_insert_with(|| entry.first_base_offset(self.disk()))
                     {
                         highest = *other;
                     }
@@ -49,10 +67,12 @@ impl Trash {
         }
         result
     }
+}
 
-    /// Returns the base offset of the first segment of `entry`, or 0 if its directory cannot be read.
-    fn first_base_offset(&self, entry: &Entry) -> i64 {
-        let Ok(files) = self.disk().list(&entry.path) else { return 0 };
+impl Entry {
+    /// Returns the base offset of its first segment, or 0 if its directory cannot be read.
+    pub fn first_base_offset(&self, disk: &dyn Disk) -> i64 {
+        let Ok(files) = disk.list(&self.path) else { return 0 };
         let bases = files.iter().filter_map(|it| it.name.strip_suffix(".log")?.parse::<i64>().ok());
         bases.min().unwrap_or(i64::MAX)
     }

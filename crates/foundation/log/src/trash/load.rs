@@ -50,6 +50,7 @@ impl Trash {
             home,
             entries: Mutex::default(),
             erased_bytes: 0.into(),
+            unwritten: Mutex::default(),
         };
         let report = |path: &Path, error: io::Error| {
             tracing::warn!(path = %path.display(), %error, "cannot load a part of the trash; it stays on the disk");

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use disk::{Disk, OpenMode};
 use model::{LeaderEpoch, Offset, ProducerId, TopicId, TopicPartition, TrashCause};
-use removal::{Disposal, Permit, Proposal};
+use removal::{Disposal, Proposal};
 
 use super::remove::Clearance;
 use super::{Entry, Reason, Trash, of_partition};
@@ -85,12 +85,11 @@ impl LogTrash {
             Some(last) => trash.extend(last, &entry, |_| Ok(0)),
             None => Ok(false),
         };
-        let cause = entry.reason.cause;
         let recorded = is_extended.and_then(|is_extended| match is_extended {
             true => Ok(()),
-            false => trash.create(entry, |_, _| Ok(())).map(|entry| log_entry(&entry)),
+            false => trash.create(entry.clone(), |_, _| Ok(())).map(|entry| log_entry(&entry)),
         });
-        recorded.or_else(|error| permit_if_full(error, cause).map(drop))
+        recorded.or_else(|error| trash.evict_unwritten(&entry, error))
     }
 
     /// Preserves those of the log's first `segments` that have records of an entry. The last one ends at `end`.
@@ -258,18 +257,14 @@ impl Trash {
         Ok(true)
     }
 
-    /// Like [`Self::extend`]. On a full disk it may erase the entry, which would be incomplete.
+    /// Like [`Self::extend`]. On a full disk it may evict the entry, which would be incomplete.
     fn extend_unless_full(
         &self,
         entry: &Entry,
         later: &Entry,
         add: impl FnOnce(&Path) -> io::Result<u64>,
     ) -> io::Result<()> {
-        if let Err(error) = self.extend(entry, later, add) {
-            let permit = permit_if_full(error, entry.reason.cause)?;
-            self.erase(|it| (it.id == entry.id).then_some(permit));
-        }
-        Ok(())
+        self.extend(entry, later, add).map(drop).or_else(|error| self.evict_unwritten(entry, error))
     }
 
     /// Decides on the files that a crash left behind.
@@ -334,15 +329,6 @@ pub(super) fn link_segment(disk: &dyn Disk, dir: &Path, base: Offset, to: &Path)
         }
     }
     Ok(())
-}
-
-/// Returns the permit to bypass the trash if `error` is a full disk and the removal cannot wait. Otherwise returns `error`.
-fn permit_if_full(error: io::Error, cause: TrashCause) -> io::Result<Permit> {
-    let permit = Proposal::FullDisk { cause }.permit().filter(|_| disk::is_full(&error));
-    if permit.is_some() {
-        tracing::warn!(%error, "deleted records bypass the trash, because the disk is full");
-    }
-    permit.ok_or(error)
 }
 
 pub(super) fn log_entry(entry: &Entry) {

@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::Query;
 use client::topics::await_metadata;
-use client::trash::{restore_records, restore_topic, restored_start};
+use client::trash::{await_serving, restore_records, restore_topic, restored_start};
 use model::TrashCause;
 use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashQuery};
 use serde::Serialize;
@@ -21,6 +21,8 @@ pub(super) struct Plan {
     target: String,
     is_deleted_topic: bool,
     is_in_place: bool,
+    /// Whether the leaders did not serve all records in time after the restore.
+    is_incomplete: bool,
     partitions: usize,
     /// The partitions whose only complete copy is on a broker that is down. The amounts exclude them.
     offline_partitions: usize,
@@ -33,16 +35,17 @@ pub(super) struct Plan {
 
 pub(super) async fn plan(caller: Caller, Query(selection): Query<Selection>) -> ApiResult<Json<Plan>> {
     caller.require(Capability::Details)?;
-    send(&caller, &selection, true).await.map(Json)
+    send(&caller, &selection, true).await.map(|plan| Json(Plan::new(plan)))
 }
 
 pub(super) async fn restore(caller: Caller, Json(selection): Json<Selection>) -> ApiResult<Json<Plan>> {
-    let plan = send(&caller, &selection, false).await?;
+    let mut plan = send(&caller, &selection, false).await?;
     await_metadata(&caller.client(), &plan.target, &|it| it.error_code == 0).await;
-    Ok(Json(plan))
+    let is_incomplete = !Box::pin(await_serving(&mut caller.client(), &mut plan)).await;
+    Ok(Json(Plan { is_incomplete, ..Plan::new(plan) }))
 }
 
-async fn send(caller: &Caller, selection: &Selection, is_dry_run: bool) -> ApiResult<Plan> {
+async fn send(caller: &Caller, selection: &Selection, is_dry_run: bool) -> ApiResult<RestorePlan> {
     if selection.topic.is_empty() {
         return Err(ApiError::invalid("cannot restore from the trash: no topic is given"));
     }
@@ -51,7 +54,7 @@ async fn send(caller: &Caller, selection: &Selection, is_dry_run: bool) -> ApiRe
         true => restore_topic(&mut client, TrashQuery { cause: String::new(), ..query }).await,
         false => restore_records(&mut client, query).await,
     };
-    Ok(Plan::new(plan.map_err(|error| error.with_action("restore"))?))
+    Ok(plan.map_err(|error| error.with_action("restore"))?)
 }
 
 impl Plan {
@@ -65,6 +68,7 @@ impl Plan {
             topic_id: plan.topic_id.to_string(),
             is_deleted_topic: plan.is_deleted_topic,
             is_in_place: plan.is_in_place,
+            is_incomplete: false,
             partitions: plan.partitions.len(),
             offline_partitions: count(|it| !it.is_available && !it.holders.is_empty()),
             missing_partitions: count(|it| it.holders.is_empty()),

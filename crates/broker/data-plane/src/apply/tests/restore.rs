@@ -22,15 +22,22 @@ const TYPO: &str = "retention.ms=7, before: retention.ms=604800000";
 async fn follower_with_deleted_record(disk: &MemDisk) -> Harness {
     let mut harness = Harness::open(disk, true).await;
     harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 2)]).await;
+    delete_new_record(&harness, || ());
+    harness
+}
+
+/// Appends a record to `TOPIC`, runs `prepare`, and deletes the record.
+fn delete_new_record(harness: &Harness, prepare: impl FnOnce()) {
     let partition = harness.data.plane.partition((TOPIC, PartitionIndex::new(0))).expect("it exists");
     let mut state = partition.write();
     let (log, now) = (state.log.as_mut().expect("it has a log"), Timestamp::new(1));
-    log.append_as_follower(&batch(now, "x"), now).expect("no fault");
+    let mut bytes = batch(now, "x");
+    bytes[..8].copy_from_slice(&log.end_offset().get().to_be_bytes());
+    log.append_as_follower(&bytes, now).expect("no fault");
+    prepare();
     let disposal = Disposal::Trash(Reason::new(TrashCause::FollowedLeader, ""));
-    log.advance_start_offset(Offset::new(1), &disposal).expect("no fault");
+    log.advance_start_offset(log.end_offset(), &disposal).expect("no fault");
     log.delete_segments_below_start().expect("no fault");
-    drop(state);
-    harness
 }
 
 fn restore(leader: i32) -> MetadataRecord {
@@ -168,10 +175,14 @@ fn a_restore_without_tiering_cancels_the_deletion_that_enabling_it_would_apply()
 
 /// Returns the records that restore the deleted `TOPIC` on this broker alone.
 fn topic_restore() -> Vec<MetadataRecord> {
+    new_topic_restore("t", true, PartitionRestore { broker_id: 1, ..Default::default() })
+}
+
+fn new_topic_restore(name: &str, is_deleted_topic: bool, restore: PartitionRestore) -> Vec<MetadataRecord> {
     let topic_id = Uuid::from_u128(78);
     let origin =
-        TopicOrigin { topic: "t".to_owned(), topic_id: TOPIC, is_deleted_topic: true, ..Default::default() };
-    let restore = Some(PartitionRestore { broker_id: 1, remote_start_offset: -1, ..Default::default() });
+        TopicOrigin { topic: "t".to_owned(), topic_id: TOPIC, is_deleted_topic, ..Default::default() };
+    let restore = Some(PartitionRestore { remote_start_offset: -1, ..restore });
     let replica = PartitionRecord {
         topic_id,
         partition_id: 0,
@@ -183,7 +194,7 @@ fn topic_restore() -> Vec<MetadataRecord> {
         restore,
         ..Default::default()
     };
-    vec![TopicRecord { name: "t".to_owned(), topic_id, origin: Some(origin) }.into(), replica.into()]
+    vec![TopicRecord { name: name.to_owned(), topic_id, origin: Some(origin) }.into(), replica.into()]
 }
 
 /// Leaves `free` bytes on a disk of 40 MiB, whose reserve is 2 MiB.
@@ -296,4 +307,55 @@ fn a_purge_erases_no_entry_of_a_restore_that_is_not_applied() {
             assert_eq!(retains_entries(&harness).await, expected);
         });
     }
+}
+
+#[test]
+fn an_entry_for_which_the_disk_has_no_space_is_reported_as_evicted() {
+    run(async {
+        let disk = disk();
+        let mut harness = Harness::open(&disk, true).await;
+        harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 2)]).await;
+        delete_new_record(&harness, || fill(&disk, 250));
+        disk.set_capacity(None);
+        assert!(!retains_entries(&harness).await);
+        assert!(harness.data.replica_faults().iter().any(|it| it.kind == FaultKind::TrashEvicted));
+    });
+}
+
+#[test]
+fn a_locked_partition_neither_delays_eviction_nor_claims_entries() {
+    run(async {
+        let disk = disk();
+        let mut harness = follower_with_deleted_record(&disk).await;
+        harness.apply_records(vec![restore(2)]).await;
+        delete_new_record(&harness, || ());
+        let plane = &harness.data.plane;
+        let partition = plane.partition((TOPIC, PartitionIndex::new(0))).expect("it exists");
+        let mut entries = plane.trash.dirs[0].entries(|_| true);
+        std::thread::scope(|scope| {
+            let (_state, (sender, receiver)) = (partition.peek(), std::sync::mpsc::channel());
+            scope.spawn(move || {
+                plane.remove_claimed(&mut entries);
+                _ = sender.send(entries.len());
+            });
+            assert_eq!(receiver.recv_timeout(Duration::from_secs(30)), Ok(1));
+        });
+    });
+}
+
+#[test]
+fn a_failed_restore_into_a_new_topic_claims_no_later_records() {
+    run(async {
+        let disk = disk();
+        let mut harness = follower_with_deleted_record(&disk).await;
+        let entry_id = harness.data.plane.trash.dirs[0].entries(|_| true).remove(0).id;
+        let restore = PartitionRestore { broker_id: 1, entry_id, end_offset: 1, ..Default::default() };
+        disk.exhaust_descriptors_after(Some(0));
+        harness.apply_records(new_topic_restore("copy", false, restore)).await;
+        disk.exhaust_descriptors_after(None);
+        delete_new_record(&harness, || ());
+        let mut entries = harness.data.plane.trash.dirs[0].entries(|_| true);
+        harness.data.plane.remove_needed(&mut entries);
+        assert_eq!(entries.iter().map(|it| it.start.get()).collect::<Vec<_>>(), [1]);
+    });
 }

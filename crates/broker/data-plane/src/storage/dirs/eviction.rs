@@ -62,6 +62,9 @@ impl FileSystem {
         claims: &dyn RestoreClaims,
         now: Millis,
     ) -> bool {
+        let unwritten: Vec<Entry> =
+            self.dirs.iter().flat_map(|dir| trash.dirs[*dir].take_unwritten()).collect();
+        self.report(dirs, trash, &unwritten);
         let has_entries = self.online(dirs).any(|dir| trash.dirs[dir].has(|entry| !entry.is_held));
         if !has_entries && self.pending.bytes() == 0 {
             // No sample is taken, so a later one could not tell whether these bytes were freed.
@@ -87,16 +90,24 @@ impl FileSystem {
         });
         let evicted: Vec<Entry> = rounds.take_while(|it| !it.is_empty()).flatten().collect();
         self.has_only_claimed = is_short && evicted.is_empty();
-        trash.note_evicted(&evicted);
+        self.report(dirs, trash, &evicted);
+        true
+    }
+
+    /// Reports `evicted` entries in the log and to `kastle doctor`.
+    fn report(&self, dirs: &LogDirs, trash: &BrokerTrash, evicted: &[Entry]) {
+        if evicted.is_empty() {
+            return;
+        }
+        trash.note_evicted(evicted);
         if let Some(newest) = evicted.iter().filter(|it| trash.may_be_needed(it)).max_by_key(|it| it.time) {
             tracing::warn!(
                 dir = %dirs.all[self.dirs[0]].0.display(), entries = evicted.len(),
                 bytes = evicted.iter().map(|it| it.bytes).sum::<u64>(), newest = %newest.partition,
-                "erased the oldest trash entries before they expired, because free space is below \
+                "erased trash entries before they expired, because free space is below \
                  log.trash.min.free.bytes; add disk space to retain them longer"
             );
         }
-        true
     }
 
     /// Returns the shortage, and the directories that report it. `deleted` bytes were removed outside the trash.
