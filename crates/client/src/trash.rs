@@ -7,7 +7,7 @@ mod summary;
 mod survey;
 
 pub use estimate::{ConfigTarget, Estimate, Removal, TrashRetention, estimate, is_estimated, retention};
-pub use removal::is_purged_routinely;
+pub use removal::{PLAUSIBLE_RETENTION_MIN, is_purged_routinely};
 pub use requests::{list, purge, restore_records, restore_topic};
 pub use restored::{await_serving, restored_start};
 pub use summary::{TrashAmount, TrashGroup, group_causes, summarize};

@@ -45,6 +45,8 @@ pub enum FaultKind {
     DeletionHeld,
     /// Retention and compaction wait for the metadata, or retention waits for a timestamp in the future.
     RemovalWaiting,
+    /// Without agreed settings, a config file may have moved records to the trash. It matters only if the files differ.
+    UnagreedRemoval,
     /// A trash entry that a command caused was erased for disk space.
     TrashEvicted,
     /// A trash entry that `kastle doctor` reported was erased for disk space.

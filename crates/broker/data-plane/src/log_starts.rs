@@ -3,14 +3,18 @@
 //! A follower knows why its leader has advanced the log start offset only after DeleteRecords. Only the facts of all
 //! replicas together show whether a command or retention explains it.
 
+use std::path::PathBuf;
+
 use log::trash::Entry;
 use model::{Offset, TrashCause};
 use private_rpc::diagnosis::{LogStartFacts, ReplicaStart};
-use removal::DetailFlag;
+use removal::{Detail, DetailFlag};
 
 use crate::DataPlane;
+use crate::faults::{FaultKind, ReplicaFault};
 use crate::partitions::partition::Partition;
 use crate::partitions::plane::PlaneState;
+use crate::trash::SettingsHistory;
 
 /// A log that size retention has shortened is at most this fraction below `retention.bytes`, even on a follower.
 const SIZE_TOLERANCE_DIVISOR: u64 = 4;
@@ -27,6 +31,39 @@ impl DataPlane {
             replicas: partitions.iter().filter_map(|it| describe(&self.plane, it)).collect(),
         })
     }
+
+    /// Returns the replicas with a [`FaultKind::UnagreedRemoval`]. Blocks on the file system.
+    pub fn unagreed_removals(&self) -> Vec<ReplicaFault> {
+        if !self.plane.options.published.get().image.settings().agreed().is_empty() {
+            return Vec::new();
+        }
+        let affected = self.plane.partitions().into_iter().filter(|it| has_unagreed_removal(&self.plane, it));
+        let faults = affected.map(|it| ReplicaFault {
+            partition: it.name.clone(),
+            path: PathBuf::new(),
+            kind: FaultKind::UnagreedRemoval,
+            error: String::new(),
+            resume_offset: None,
+        });
+        faults.collect()
+    }
+}
+
+/// Whether the trash has unreported records that this broker's file has removed, or possibly that of a leader.
+fn has_unagreed_removal(plane: &PlaneState, partition: &Partition) -> bool {
+    let entries =
+        plane.trash.dirs.iter().flat_map(|dir| dir.entries_of(&partition.name, Some(partition.key.0)));
+    let entries: Vec<Entry> = entries.filter(|it| !plane.trash.is_reported(it)).collect();
+    let state = partition.peek();
+    let is_by_own_file = |cause: TrashCause, detail: &Detail| {
+        let is_retention = cause.is_ordinary() && SettingsHistory::is_in_effect(detail, &state.settings);
+        let is_compaction = cause == TrashCause::CompactionChanged && !state.settings.is_compaction_dynamic;
+        state.settings.has_unagreed_rule && (is_retention || is_compaction)
+    };
+    entries.iter().any(|it| is_followed(it) || is_by_own_file(it.reason.cause, &it.reason.detail))
+        || state.loaded_manifest().is_some_and(|loaded| {
+            loaded.manifest.trash().iter().any(|it| is_by_own_file(it.note.cause, &it.note.detail))
+        })
 }
 
 fn describe(plane: &PlaneState, partition: &Partition) -> Option<ReplicaStart> {
@@ -73,7 +110,12 @@ fn describe(plane: &PlaneState, partition: &Partition) -> Option<ReplicaStart> {
     })
 }
 
+/// Whether only the leader's log start offset explains `entry`.
 fn is_followed(entry: &Entry) -> bool {
+    // A routine purge leaves no entry, so no replica knows of it after a failover.
+    if removal::is_purged_routinely(entry.partition.topic.as_str()) {
+        return false;
+    }
     match entry.reason.detail.flag {
         Some(DetailFlag::Requested) => false,
         Some(DetailFlag::UploadUnknown) => true,

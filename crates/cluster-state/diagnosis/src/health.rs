@@ -21,6 +21,7 @@ mod schema_registry;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod unagreed_removals;
 mod versions;
 
 pub use availability::{BrokerState, QuorumHealth};
@@ -45,6 +46,7 @@ pub fn diagnose(cluster: &ClusterObservation, thresholds: &Thresholds) -> Health
     partitions::check(cluster, &mut report);
     records::check(cluster, &mut report);
     log_starts::check(cluster, &mut report);
+    unagreed_removals::check(cluster, &mut report);
     addresses::check(cluster, &mut report);
     versions::check(cluster, &mut report);
     let clocks: Vec<_> = cluster.nodes.iter().map(|node| (node.id, node.clock.clone())).collect();

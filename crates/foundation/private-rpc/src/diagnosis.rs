@@ -53,6 +53,8 @@ pub mod fault_kind {
     pub const TRASH_EVICTED: i8 = 11;
     /// A trash entry that `kastle doctor` reported was erased for disk space.
     pub const REPORTED_TRASH_EVICTED: i8 = 12;
+    /// Without agreed settings, a config file may have moved records to the trash. It matters only if the files differ.
+    pub const UNAGREED_REMOVAL: i8 = 13;
 }
 
 impl MirrorPartitionStatus {

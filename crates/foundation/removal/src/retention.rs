@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use model::{AgreedTime, LeaderEpoch, Offset, Timestamp};
 
-/// A lower `retention.ms` was probably meant in another unit.
-const AGE_MIN: Duration = Duration::from_secs(1);
+/// A lower `retention.ms` or `log.trash.retention.ms` was probably meant in another unit.
+pub const PLAUSIBLE_RETENTION_MIN: Duration = Duration::from_secs(1);
 /// The same for `retention.bytes`.
 const BYTES_MIN: u64 = 1_024;
 /// The years 2001 to 2286 in seconds. In milliseconds, they are a few months of 1970.
@@ -59,7 +59,7 @@ impl RetentionLimits {
     /// Returns the limits without those under which `records` expired on arrival.
     pub(crate) fn plausible_for(&self, records: &Records) -> Self {
         let is_plausible = |age: &Duration| {
-            *age >= AGE_MIN
+            *age >= PLAUSIBLE_RETENTION_MIN
                 && !TIMESTAMPS_IN_SECONDS.contains(&records.newest.get())
                 && !records.arrived.is_some_and(|arrived| is_late(records.newest, arrived, *age))
         };
@@ -98,7 +98,7 @@ impl Arrivals {
         if self.0.is_empty() && newest.is_some_and(|it| time.stamp.get().abs_diff(it.get()) < half_ms) {
             return None;
         }
-        self.next_arrival(newest, time, age).filter(|it| it.get() > 0 && age >= AGE_MIN)
+        self.next_arrival(newest, time, age).filter(|it| it.get() > 0 && age >= PLAUSIBLE_RETENTION_MIN)
     }
 
     fn next_arrival(&self, newest: Option<Timestamp>, time: AgreedTime, age: Duration) -> Option<Timestamp> {

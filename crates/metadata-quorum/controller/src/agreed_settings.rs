@@ -8,12 +8,15 @@ mod choice;
 #[cfg(test)]
 mod tests;
 
+use std::time::Duration;
+
 use config::{Layers, Overrides, uniform};
 use metadata::{
     BrokerRegistration, ConfigResource, Image, MetadataDelta, ResourceKind, SettingsImage, Topic,
 };
 use model::{AgreedValues, TopicId};
 use record_schemas::metadata::{EarlierSettings, MetadataRecord, SettingValue};
+use removal::PLAUSIBLE_RETENTION_MIN;
 use wire::messages::BrokerHeartbeatRequest;
 
 use crate::decision::Decision;
@@ -22,8 +25,6 @@ use crate::view::ControllerView;
 
 /// The records of one run of [`expire`]. The next run continues.
 const EXPIRATIONS_MAX: usize = 1_000;
-/// A shorter retention of the trash was most likely meant in hours or days.
-const PLAUSIBLE_RETENTION_MS_MIN: i64 = 1_000;
 
 /// Returns the records that complete a decision, whose `changes` lead from the image of `view` to `after`.
 pub fn follow_up(view: &ControllerView<'_>, after: &Image, changes: &MetadataDelta) -> Vec<MetadataRecord> {
@@ -125,7 +126,7 @@ impl Transition<'_> {
     }
 
     /// Keeps the previous retention of the trash in effect for one more period, because the trash is the safeguard
-    /// against the change that shortens it. Zero and a plausible cluster-wide default are deliberate, and end that period.
+    /// against the change that shortens it. Zero and a plausible result of a command are deliberate, and end that period.
     fn earlier_trash_retention(&self, is_from_files: bool) -> Option<MetadataRecord> {
         let (key, layers) = (model::TRASH_RETENTION_KEY, self.layers_after());
         self.view.image.settings().agreed().get(key)?;
@@ -134,7 +135,9 @@ impl Transition<'_> {
         let in_effect = earlier.unwrap_or(old);
         let is_cluster_wide =
             layers.cluster.contains_key(key) && self.agreed.get(key)?.broker_override.is_none();
-        let is_deliberate = new == 0 || (is_cluster_wide && new >= PLAUSIBLE_RETENTION_MS_MIN);
+        let is_by_command = is_cluster_wide || (!is_from_files && new != old);
+        let is_plausible = Duration::from_millis(new.unsigned_abs()) >= PLAUSIBLE_RETENTION_MIN;
+        let is_deliberate = new == 0 || (is_by_command && is_plausible);
         let empty = EarlierSettings { topic_id: SettingsImage::TRASH, ..EarlierSettings::default() };
         if new >= in_effect || is_deliberate || !choice::has_user_topics(self.after) {
             return earlier.is_some().then(|| empty.into());

@@ -172,6 +172,32 @@ fn the_purge_of_a_repartition_topic_leaves_no_entry_under_any_retention() {
 }
 
 #[test]
+fn a_purge_that_the_leader_has_forgotten_is_not_reported() {
+    const NAME: &str = "app-repartition";
+    run(async {
+        let (mut cluster, client) = start(&[]).await;
+        let leader = cluster.client(2).await;
+        create_on(&client, NAME, &[2, 3], &[("retention.ms", "3600000")]).await;
+        wait_for_isr(&leader, NAME, "2 [2, 3]").await;
+        for offset in 0..2 {
+            assert_eq!(produce(&leader, NAME, -1, batch(&["a"], None)).await, Ok(offset));
+        }
+        cluster.stop(3).await;
+        wait_for_isr(&leader, NAME, "2 [2]").await;
+        assert_eq!(delete_records(&leader, NAME, 1, 15_000).await, "low 1");
+        cluster.stop(2).await;
+        restart(&mut cluster, 2).await;
+        restart(&mut cluster, 3).await;
+        wait_for_isr(&client, NAME, "2 [2, 3]").await;
+        sleep(Duration::from_secs(5)).await;
+        let facts = cluster.client(3).await.invoke(DescribeNode {}).await.expect("the facts");
+        let starts = facts.records.and_then(|it| it.log_starts).expect("it is a broker").replicas;
+        let ends: Vec<_> = starts.iter().map(|it| (it.followed_end, it.explained_end)).collect();
+        assert_eq!(ends, [(0, 1)]);
+    });
+}
+
+#[test]
 fn old_input_of_a_streams_application_goes_to_the_trash_without_a_report() {
     run(async {
         let configs = [("retention.ms", "5000")];

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use client::trash::{Estimate, Removal, TrashGroup, TrashRetention, estimate, list, retention, summarize};
+use client::trash::{
+    Estimate, PLAUSIBLE_RETENTION_MIN, Removal, TrashGroup, TrashRetention, estimate, list, retention,
+    summarize,
+};
 use client::{ClusterClient, Error};
 use model::ErrorCode;
 use private_rpc::diagnosis::{TrashListing, TrashQuery};
@@ -70,11 +73,12 @@ pub async fn print_expiry(cluster: &mut ClusterClient, retention_ms: u64, is_per
         }
         _ => "an unknown number of records".to_owned(),
     };
-    let subject = match (is_per_broker, retention_ms) {
-        (false, 1..1_000) => "With agreed settings, this waits for the previous period. It then",
-        (false, _) => "This",
-        (true, 0) => "With agreed settings, this waits until all live brokers have the value. It then",
-        (true, _) => {
+    let is_deferred = retention_ms > 0 && Duration::from_millis(retention_ms) < PLAUSIBLE_RETENTION_MIN;
+    let subject = match (is_per_broker, is_deferred) {
+        (false, true) => "With agreed settings, this waits for the previous period. It then",
+        (false, false) => "This",
+        (true, false) => "With agreed settings, this waits until all live brokers have the value. It then",
+        (true, true) => {
             "With agreed settings, this waits until all live brokers have the value, and then for the previous \
              period. It then"
         }

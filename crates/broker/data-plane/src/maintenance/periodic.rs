@@ -199,7 +199,10 @@ pub async fn apply_retention(plane: &Arc<PlaneState>) {
 
 /// Applies retention to the logs whose plan has waited, ahead of the next check.
 async fn resume_retention(plane: &Arc<PlaneState>) {
-    let mut partitions = plane.partitions();
+    let waiting = std::mem::take(&mut *plane.waiting_retention());
+    let mut partitions: Vec<_> = waiting.into_iter().filter_map(|key| plane.partition(key)).collect();
+    partitions.retain(|partition| partition.peek().retention_plan.is_some());
+    plane.waiting_retention().extend(partitions.iter().map(|partition| partition.key));
     partitions.retain(|partition| ready_plan(plane, partition.key, &partition.peek()).is_some());
     if !partitions.is_empty() {
         apply_retention_to_each(plane, partitions).await;
@@ -301,7 +304,7 @@ fn apply_untiered_retention(
     let retention = plane.retention(key, &state.settings);
     let has_limits = retention.limits != RetentionLimits::default();
     let Some(log) = state.log.as_mut().filter(|_| applies && has_limits) else { return Ok(0) };
-    let steps = plane.retention_steps(key.0, (log, &mut state.retention_plan), &retention, committed)?;
+    let steps = plane.retention_steps(key, (log, &mut state.retention_plan), &retention, committed)?;
     steps.iter().map(|(start, disposal)| log.delete_segments_below(*start, disposal)).sum()
 }
 

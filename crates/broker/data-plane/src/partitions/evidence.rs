@@ -36,7 +36,7 @@ impl PlaneState {
     /// Returns the steps of [`Log::plan_retention`] that may run now, and leaves a plan for the others in `waiting`.
     pub fn retention_steps(
         &self,
-        topic: TopicId,
+        key: PartitionKey,
         (log, waiting): (&mut Log, &mut Option<RetentionPlan>),
         retention: &Retention,
         high_watermark: Offset,
@@ -44,13 +44,14 @@ impl PlaneState {
         let earlier =
             waiting.take().filter(|(plan, limits)| *limits == retention.limits && plan.applies_to(log));
         let confirmed = earlier.filter(|(plan, _)| self.is_confirmed(plan));
-        let evidence = self.retention_evidence(topic, retention);
+        let evidence = self.retention_evidence(key.0, retention);
         let mut steps = log.plan_retention(retention, &evidence, high_watermark)?;
         // Only the first step can erase records, and only by current metadata.
         let (Some(&(due, Disposal::Erase(_))), MetadataStatus::Current) = (steps.first(), evidence.metadata)
         else {
             return Ok(steps);
         };
+        self.waiting_retention().insert(key);
         let next = Some((RemovalPlan::new(log, due), retention.limits));
         let Some((plan, _)) = confirmed else {
             *waiting = earlier.or(next);

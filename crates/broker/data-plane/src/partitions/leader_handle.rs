@@ -28,6 +28,7 @@ pub use self::mirror::{MirrorWriteError, MirroredLog};
 use crate::partitions::durability;
 use crate::partitions::partition::{self, LeaderAppendError, Partition, PartitionError, PartitionState};
 use crate::partitions::plane::PlaneState;
+use crate::partitions::removal_facts;
 use crate::partitions::verify::{self, TxnParticipant};
 use crate::partitions::waiters::{Waiter, WakeOn};
 
@@ -309,6 +310,7 @@ impl LeaderHandle {
             state.fail_if_poisoned();
             return Err(LeaderHandleError::Log(error.into()));
         }
+        removal_facts::note_purge(&self.partition, &mut state, offset);
         self.plane.schedule_deletes(&mut state);
         drop(state);
         // Complete the followers' waiting fetches, so that they learn the new log start offset.

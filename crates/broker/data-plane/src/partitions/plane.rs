@@ -4,12 +4,12 @@
 //! Partitions are keyed by topic ID and index; names are resolved through the metadata image. The map changes
 //! only when replicas are added or removed, and requests hold its read lock only for a lookup.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, PoisonError};
 use std::time::Duration;
 
 use disk::LentFiles;
-use locks::{RwLock, watch};
+use locks::{Mutex, MutexGuard, RwLock, watch};
 use metadata::Image;
 use model::{ErrorCode, LeaderEpoch, MetadataStatus, NodeId, Offset, PartitionIndex, TopicId, is_planted};
 use net::task::Tasks;
@@ -87,6 +87,7 @@ pub struct PlaneState {
     /// The background tasks.
     pub tasks: Tasks,
     partitions: RwLock<BTreeMap<PartitionKey, Arc<Partition>>>,
+    waiting_retention: Mutex<BTreeSet<PartitionKey>>,
 }
 
 /// The leader hint in a response (KIP-951).
@@ -134,7 +135,13 @@ impl PlaneState {
             lent_files: LentFiles::new(disk::descriptors::lent_files_max()),
             stop: CancellationToken::new(),
             partitions: RwLock::default(),
+            waiting_retention: Mutex::default(),
         })
+    }
+
+    /// Locks the set of the partitions that may have a retention plan. Take no partition lock while holding it.
+    pub fn waiting_retention(&self) -> MutexGuard<'_, BTreeSet<PartitionKey>> {
+        self.waiting_retention.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the partition, if this broker hosts it.

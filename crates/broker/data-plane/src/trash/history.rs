@@ -11,7 +11,7 @@
 //! unconfirmed                                                 the config file is new, and no agreement confirms it
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -117,19 +117,30 @@ impl Rules {
 }
 
 impl SettingsHistory {
-    /// Reads the first copy in the log directories. A change in it counts as new, since retention may not have run.
+    /// Reads the laxest rules of all copies, because any log directory may be new or rolled back.
+    /// A change in them counts as new, since retention may not have run.
     pub fn read(disk: &dyn Disk, dirs: &[PathBuf], clock: Arc<dyn Clock>) -> Self {
-        let bytes = dirs.iter().find_map(|dir| read_file(disk, &dir.join(FILE_NAME), FILE_BYTES_MAX).ok());
+        let files =
+            dirs.iter().map(|dir| read_file(disk, &dir.join(FILE_NAME), FILE_BYTES_MAX).unwrap_or_default());
+        let copies: BTreeSet<String> =
+            files.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).collect();
         let parse = |line: &str| {
             let [id, current, earlier, cause] = line.split(' ').collect::<Vec<_>>().try_into().ok()?;
             let (current, earlier) = (Rules::decode(current)?, Rules::decode(earlier)?);
             let change = (TrashCause::from_name(cause)?, clock.now());
-            Some((id.parse().ok()?, TopicHistory { current, earlier, change, is_from_file: true }))
+            Some((id.parse::<TopicId>().ok()?, TopicHistory { current, earlier, change, is_from_file: true }))
         };
-        let text = String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned();
-        let topics = text.lines().filter_map(parse).collect();
-        let unconfirmed = text.ends_with(UNCONFIRMED_LINE).then(|| clock.now());
-        Self { clock, state: Mutex::new(HistoryState { topics, unconfirmed, is_dirty: false }) }
+        let mut topics: BTreeMap<TopicId, TopicHistory> = BTreeMap::new();
+        for (id, other) in copies.iter().flat_map(|text| text.lines()).filter_map(parse) {
+            let merged = topics.entry(id).or_insert(other);
+            if other.earlier != other.current {
+                merged.change = other.change;
+            }
+            merged.current = merged.current.laxest(other.current);
+            merged.earlier = merged.earlier.laxest(other.earlier);
+        }
+        let unconfirmed = copies.iter().any(|text| text.ends_with(UNCONFIRMED_LINE)).then(|| clock.now());
+        Self { clock, state: Mutex::new(HistoryState { topics, unconfirmed, is_dirty: copies.len() > 1 }) }
     }
 
     /// Notes a topic that existed before this broker started. Without a history, as on a new disk, the broker cannot tell

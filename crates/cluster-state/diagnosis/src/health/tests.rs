@@ -84,7 +84,7 @@ fn healthy() -> ClusterObservation {
 
 /// `expected` has each problem as `CODE[NODES]`, and then each skipped check as `?CHECK[NODES]`.
 #[track_caller]
-fn check(change: impl FnOnce(&mut ClusterObservation), expected: &str) {
+pub(super) fn check(change: impl FnOnce(&mut ClusterObservation), expected: &str) {
     let mut cluster = healthy();
     change(&mut cluster);
     let report = diagnose(&cluster, &THRESHOLDS);
@@ -139,7 +139,7 @@ fn topic(cluster: &mut ClusterObservation) -> &mut TopicObservation {
     &mut cluster.topics.as_mut().expect("the topics are known")[0]
 }
 
-fn add_fault(node: &mut NodeObservation, kind: i8, isr: &[i32]) {
+pub(super) fn add_fault(node: &mut NodeObservation, kind: i8, isr: &[i32]) {
     let (topic, path) = ("orders".to_owned(), "/my data/orders-0".to_owned());
     let fault = ReplicaFault { kind, topic, path, isr: isr.to_vec(), ..ReplicaFault::default() };
     let records = node.facts.as_mut().ok().and_then(|facts| facts.records.as_mut());

@@ -1,20 +1,21 @@
 //! Tests for the lifecycle of a broker without a reachable controller, in virtual time.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use locks::watch;
 use model::{BrokerEpoch, NodeId, Offset, Uuid};
 use net::ConnectOptions;
 use net::pipe::PipeNetwork;
+use quorum::{Blocking, ControllerSource, Observer, ObserverOptions, QuorumTuning};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use wire::broker_health::HealthReport;
 use wire::messages::BrokerHeartbeatRequest;
 
 use super::{BrokerDescription, BrokerLifecycle, BrokerState, HeartbeatLoopExit, LifecycleTimeouts};
-use crate::{ControllerLink, ControllerLocation};
+use crate::{ControllerLink, ControllerLocation, MetadataLoader};
 
 /// Returns a broker, and the senders that keep its channels open.
 fn new_broker(shutdown_timeout: Option<Duration>) -> (BrokerLifecycle, BrokerState, impl Sized) {
@@ -72,5 +73,41 @@ async fn only_a_controller_that_cannot_demote_is_asked_to_fence() {
         broker.report_health(HealthReport::default(), accepts_fencing);
         assert_eq!(lifecycle.add_health(BrokerHeartbeatRequest::default()).want_fence, expected);
         assert_eq!(lifecycle.reporter().wants_fencing(), accepts_fencing);
+    }
+}
+
+/// Opens an observer that reaches no controller.
+async fn isolated_observer() -> Observer {
+    let options = ObserverOptions {
+        node: NodeId::new(1),
+        is_anonymous: false,
+        directory: Uuid::from_u128(9),
+        cluster: Uuid::from_u128(77).into(),
+        log_dir: "/data".into(),
+        controllers: ControllerSource::Bootstrap(vec![("n2".to_owned(), 9093)]),
+        listener: "CONTROLLER".to_owned(),
+        disk: Arc::new(disk::MemDisk::new()),
+        network: Arc::new(PipeNetwork::new().host("n1")),
+        clock: Arc::new(net::SystemClock::new()),
+        blocking: Blocking::Inline,
+        faults: net::Faults::default(),
+        tuning: QuorumTuning::default(),
+    };
+    Observer::open(options, MetadataLoader::new().0).await.expect("the disk is empty")
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_heartbeat_without_an_offset_confirms_nothing_while_the_observer_is_behind() {
+    let tasks = tokio::task::LocalSet::new();
+    let behind = Arc::new(OnceLock::from(tasks.run_until(isolated_observer()).await));
+    let of_voter = Arc::new(OnceLock::<Observer>::new());
+    for (observer, committed, is_confirmed) in
+        [(&behind, None, false), (&behind, Some(Offset::ZERO), true), (&of_voter, None, true)]
+    {
+        let (mut lifecycle, broker, _senders) = new_broker(None);
+        lifecycle.set_observer(observer);
+        let requested_at = Instant::now();
+        lifecycle.confirm_metadata(requested_at, committed);
+        assert_eq!(broker.metadata_confirmed_at(Offset::ZERO), is_confirmed.then_some(requested_at));
     }
 }

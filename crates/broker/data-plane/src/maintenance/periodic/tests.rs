@@ -6,12 +6,13 @@ use std::time::Duration;
 use disk::{Disk, MemDisk, write_atomically};
 use futures_util::FutureExt;
 use log::deletion_hold::{DeletionHold, FILE_NAME};
-use model::{Timestamp, TopicId, TrashCause};
+use model::{Offset, Timestamp, TopicId, TrashCause};
 use record_schemas::metadata::{ConfigRecord, RemoveTopicRecord};
 
 use super::{PeriodicJob, run_job};
 use crate::FaultKind;
 use crate::maintenance::retention_schedule::is_overdue;
+use crate::partitions::removal_facts::purged_end;
 use crate::tests::{Harness, TOPIC, batch, change_leader, disk, partition, run, topic};
 
 fn write_expired_record(disk: &MemDisk) {
@@ -124,6 +125,7 @@ fn a_new_broker_without_agreed_settings_does_not_erase_by_its_own_file_at_first(
             let entries = plane.trash.dirs[0].entries(|it| it.reason.cause == TrashCause::Unconfirmed);
             assert_eq!(entries.len(), usize::from(is_recent));
             assert!(!entries.iter().any(|it| plane.trash.may_be_needed(it)));
+            assert_eq!(harness.data.unagreed_removals().len(), usize::from(is_recent));
 
             let (resource_name, name) = ("t".to_owned(), "retention.ms".to_owned());
             let record = ConfigRecord { resource_type: 2, resource_name, name, value: Some("-1".to_owned()) };
@@ -154,4 +156,64 @@ fn a_changed_file_without_agreed_settings_is_unconfirmed_for_later_topics_too() 
             assert_eq!((change.is_unconfirmed, change.compaction.is_some()), expected, "{file}");
         });
     }
+}
+
+#[test]
+fn a_followed_start_without_agreed_settings_is_held_and_listed() {
+    run(async {
+        let disk = disk();
+        write_expired_record(&disk);
+        let mut harness = Harness::open(&disk, false).await;
+        let (resource_name, name) = ("t".to_owned(), "retention.ms".to_owned());
+        let config = ConfigRecord { resource_type: 2, resource_name, name, value: Some("-1".to_owned()) };
+        harness.apply_records(vec![topic(TOPIC, "t"), config.into(), partition(TOPIC, 0, &[1], 1)]).await;
+        let plane = &harness.data.plane;
+        plane.trash.history.expire(Duration::ZERO, |_| true);
+        let replica = plane.partitions().remove(0);
+        {
+            let state = &mut *replica.write();
+            let log = state.log.as_mut().expect("it is online");
+            plane
+                .follow_leader_start(&replica, (log, &state.settings), Offset::new(1), None)
+                .expect("no fault");
+        }
+        let entries = plane.trash.dirs[0].entries(|it| it.reason.cause == TrashCause::FollowedLeader);
+        assert!(entries.iter().any(|it| plane.trash.may_be_needed(it)));
+        assert_eq!(harness.data.unagreed_removals().len(), 1);
+    });
+}
+
+#[test]
+fn a_changed_file_is_noticed_whichever_log_directory_is_new_or_rolled_back() {
+    let line = |age: i32| format!("{TOPIC} {age},-1,-1,-1 {age},-1,-1,-1 retention-changed\n");
+    for copies in [[line(4_000), line(5_000)], [line(5_000), line(4_000)], [String::new(), line(5_000)]] {
+        run(async {
+            let disk = disk();
+            for (dir, text) in ["/a", "/b"].into_iter().zip(&copies) {
+                let path = Path::new(dir).join("kastle-deletion-settings");
+                write_atomically(&disk, &path, text.as_bytes()).expect("no fault");
+            }
+            let mut harness = Harness::open_configured(&disk, "log.retention.ms=4000").await;
+            harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)]).await;
+            let plane = &harness.data.plane;
+            let settings = plane.partitions()[0].peek().settings.clone();
+            let (earlier, reason) = plane.trash.observe(TOPIC, &settings).retention.expect("a change");
+            assert_eq!(
+                (earlier.age, reason.cause),
+                (Some(Duration::from_secs(5)), TrashCause::NodeConfigChanged)
+            );
+        });
+    }
+}
+
+#[test]
+fn the_pruning_of_share_group_state_is_stated_to_followers() {
+    run(async {
+        let mut harness = Harness::open(&disk(), true).await;
+        harness
+            .apply_records(vec![topic(TOPIC, model::SHARE_GROUPS_TOPIC), partition(TOPIC, 0, &[1], 1)])
+            .await;
+        assert!(harness.data.leaders(TOPIC)[0].delete_below(Offset::ZERO).await.is_ok());
+        assert_eq!(purged_end(&harness.data.plane.partitions()[0].peek()), Some(Offset::ZERO));
+    });
 }

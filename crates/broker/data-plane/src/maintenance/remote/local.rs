@@ -54,7 +54,7 @@ pub fn retain(
     retention.leaves_gap =
         leaves_gap(manifest, log.start_after_retention(&retention.limits, wall, committed)?);
     let steps =
-        plane.retention_steps(partition.key.0, (log, &mut state.retention_plan), &retention, committed)?;
+        plane.retention_steps(partition.key, (log, &mut state.retention_plan), &retention, committed)?;
     for (start, disposal) in steps {
         let removed = log.delete_segments_below(start, &disposal);
         // The start may have advanced despite an error.

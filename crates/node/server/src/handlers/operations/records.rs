@@ -42,7 +42,8 @@ pub(super) fn collect(context: &NodeContext, image: &Image) -> RecordFacts {
         return RecordFacts { faults, ..RecordFacts::default() };
     }
     let mut counts: BTreeMap<i8, usize> = BTreeMap::new();
-    let faults = broker.data.replica_faults().into_iter().map(|it| fault(image, it)).filter(|fault| {
+    let faults = broker.data.replica_faults().into_iter().chain(broker.data.unagreed_removals());
+    let faults = faults.map(|it| fault(image, it)).filter(|fault| {
         let count = counts.entry(fault.kind).or_default();
         *count += 1;
         *count <= ENTRIES_MAX
@@ -98,6 +99,7 @@ fn fault(image: &Image, fault: data_plane::ReplicaFault) -> ReplicaFault {
             FaultKind::Superseded => fault_kind::SUPERSEDED,
             FaultKind::DeletionHeld => fault_kind::DELETION_HELD,
             FaultKind::RemovalWaiting => fault_kind::REMOVAL_WAITING,
+            FaultKind::UnagreedRemoval => fault_kind::UNAGREED_REMOVAL,
             FaultKind::TrashEvicted => fault_kind::TRASH_EVICTED,
             FaultKind::ReportedTrashEvicted => fault_kind::REPORTED_TRASH_EVICTED,
         },
