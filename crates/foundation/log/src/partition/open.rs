@@ -143,6 +143,10 @@ impl Log {
         }
         if segments.is_empty() {
             log.start_at(params.start_offset);
+            // The lost first segment may have had the last records of a trash entry.
+            if log.start_offset > Offset::ZERO && !log.trash.ends_at(topic_id, log.start_offset) {
+                log.detach_entries()?;
+            }
             log.epochs.truncate_from_end(log.end_offset);
             log.epochs.truncate_from_start(log.start_offset);
             return Ok((log, None));

@@ -6,11 +6,23 @@
 use std::io;
 use std::ops::Range;
 
-use model::Offset;
+use model::{Offset, TopicId};
 
-use super::{Entry, Trash};
+use super::{Entry, LogTrash, Trash};
 use crate::log_end::LogEnd;
 use crate::segment::{LOG_SUFFIX, parse_name};
+
+impl LogTrash {
+    /// Whether the segments of the entries that precede the log are known to end at `start`.
+    pub(crate) fn ends_at(&self, topic_id: Option<TopicId>, start: Offset) -> bool {
+        let Some((trash, partition)) = &self.0 else { return false };
+        let segments = trash.segments_of(&trash.start_entries(partition, topic_id, None)).unwrap_or_default();
+        let end = segments
+            .last_key_value()
+            .and_then(|(base, dir)| LogEnd::of_segment(trash.disk(), dir, *base).ok());
+        end == Some(start)
+    }
+}
 
 impl Trash {
     /// Whether a segment with records of `entry` is missing, shortened or unreadable. Blocks on the file system.
@@ -19,9 +31,15 @@ impl Trash {
         checked.unwrap_or_else(|error| !disk::is_temporary(&error))
     }
 
-    /// Whether records were lost in the `gap` after a segment of `entry`.
-    pub(super) fn is_lost(&self, entry: &Entry, gap: Range<Offset>) -> io::Result<bool> {
-        Ok(!gap.is_empty() && (entry.next_bases.range(gap).next().is_some() || self.has_shrunk(entry)?))
+    /// Whether records were lost in the `gap` after the segment of `entries` at `base`.
+    pub(super) fn is_lost(&self, entries: &[Entry], base: Offset, gap: Range<Offset>) -> io::Result<bool> {
+        for entry in entries.iter().filter(|it| !gap.is_empty() && it.start < gap.end && gap.start <= it.end)
+        {
+            if entry.next_bases.range(gap.clone()).any(|it| *it != base) || self.has_shrunk(entry)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     fn has_gap(&self, entry: &Entry) -> io::Result<bool> {

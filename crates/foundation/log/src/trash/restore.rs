@@ -186,8 +186,7 @@ impl Trash {
                 break;
             }
             let end = LogEnd::of_segment(self.disk(), &dir, earlier)?;
-            let owner = entries.iter().find(|it| it.path == dir).expect("the segment is from an entry");
-            if end > base || self.is_lost(owner, end..base)? {
+            if end > base || self.is_lost(entries, earlier, end..base)? {
                 break;
             }
             found.push((earlier, dir));

@@ -110,11 +110,10 @@ impl LogTrash {
             let overlapping = entries.iter().filter(|it| it.start < end && segment.base_offset < it.end);
             Some((overlapping.max_by_key(|it| (it.time, it.end))?, segment, end))
         });
-        // An empty segment gets no link, so a restore must not expect it.
-        let empty: Vec<Offset> = segments.iter().filter(|it| it.size == 0).map(|it| it.base_offset).collect();
         for group in with_entry.collect::<Vec<_>>().chunk_by(|one, other| one.0.id == other.0.id) {
             let mut extended = group[0].0.clone();
-            extended.next_bases.extend(group.iter().map(|(_, _, end)| *end).filter(|it| !empty.contains(it)));
+            extended.next_bases.extend(group.iter().map(|(_, _, end)| *end));
+            // A segment that compaction has emptied is linked too, or a restore would consider it lost.
             let segments = group.iter().map(|(_, segment, _)| *segment);
             let link = |to: &Path| link_segments(trash.disk(), dir, segments, to);
             trash.extend_unless_full(group[0].0, &extended, link)?;
@@ -156,7 +155,8 @@ impl LogTrash {
             let Some((_, own)) = self.new_entry(removed, disposal) else { break };
             let uncommitted = own.uncommitted.clone().filter(|_| end == own.end);
             let own = Entry { start, end, uncommitted, ..own };
-            let link = |to: &Path| link_segments(trash.disk(), removed.dir, run.iter().map(|it| it.0), to);
+            let filled = || run.iter().map(|it| it.0).filter(|it| it.size > 0);
+            let link = |to: &Path| link_segments(trash.disk(), removed.dir, filled(), to);
             // After an error, such as a full disk, the cleaner retries.
             let is_merged = match earlier.iter().find(|it| it.end == start || it.start == end) {
                 Some(it) if it.end == start => trash.extend(it, &own, link)?,
@@ -196,7 +196,7 @@ impl LogTrash {
                         disk::copy_range(disk, &path, range, &to.join(file_name(entry.start, suffix)))?;
                 }
             }
-            let whole = segments.iter().skip(position.is_some().into());
+            let whole = segments.iter().skip(position.is_some().into()).filter(|it| it.size > 0);
             entry.bytes += link_segments(disk, removed.dir, whole, to)?;
             if entry.reason.cause == TrashCause::Recovery {
                 trash.measure_end(to, entry, Offset::new(i64::MAX));
@@ -311,7 +311,7 @@ fn link_segments<'a>(
     to: &Path,
 ) -> io::Result<u64> {
     let mut bytes = 0;
-    for segment in segments.filter(|it| it.size > 0) {
+    for segment in segments {
         if !disk.exists(&segment.path(to))? {
             bytes += u64::from(segment.size);
         }

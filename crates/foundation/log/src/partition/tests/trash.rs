@@ -1,5 +1,7 @@
 //! Tests that removed records reach the trash and return from it, even with a power loss at any step.
 
+mod gaps;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -543,49 +545,4 @@ fn an_inherited_transaction_rejects_markers_until_it_is_resolved() {
     assert!(log.append_marker(&end, LeaderEpoch::new(1), Timestamp::new(0)).is_err());
     log.continue_inherited(producer);
     log.append_marker(&end, LeaderEpoch::new(1), Timestamp::new(0)).expect("it is resolved");
-}
-
-#[test]
-fn segments_whose_last_records_were_compacted_return_in_place() {
-    let disk = write_log(|disk| {
-        disk.open(&path(2, ".log"), OpenMode::ReadWrite)
-            .and_then(|file| file.truncate(69))
-            .expect("no fault");
-    });
-    let (trash, params) = (
-        open_trash(&disk),
-        RecoveryParams { recovery_point: Offset::new(6), first_dirty: Offset::new(4), ..Default::default() },
-    );
-    let own = LogTrash::new(trash.clone(), partition("t"));
-    let (mut log, _) =
-        Log::open_with(Arc::new(disk), DIR.into(), options(150), params, own).expect("no fault");
-    let start = Offset::new(4);
-    log.advance_start_offset(start, &because(TrashCause::RetentionChanged)).expect("no fault");
-    assert_eq!(trash.contiguous_start(&partition("t"), topic_id(), start, start), Offset::ZERO);
-    log.restore_start(Offset::ZERO).expect("no fault");
-    assert_eq!(log.base_offsets().map(Offset::get).collect::<Vec<_>>(), [0, 2, 4]);
-}
-
-#[test]
-fn segments_before_lost_records_do_not_return_in_place() {
-    // The entry has the segments 0 and 2, and its last record is in the log's segment 4.
-    for (base, remaining_bytes, expected) in [(4, None, 5), (2, None, 4), (2, Some(69), 4)] {
-        let (disk, start) = (write_log(|_| ()), Offset::new(5));
-        let (mut log, trash) = open_at(&disk, 0).expect("no fault");
-        log.advance_start_offset(start, &because(TrashCause::RecordsDeleted)).expect("no fault");
-        log.close().expect("no fault");
-        let dir = if base == 4 { PathBuf::from(DIR) } else { last_entry(&trash).path };
-        let file = dir.join(file_name(Offset::new(base), ".log"));
-        let damaged = match remaining_bytes {
-            Some(len) => disk.open(&file, OpenMode::ReadWrite).and_then(|it| it.truncate(len)),
-            None => disk.remove_file(&file),
-        };
-        damaged.expect("it exists");
-        let (mut log, trash) = open_at(&disk, 5).expect("no fault");
-        append(&mut log, 1, 2).expect("no fault");
-        let first = log.base_offsets().next().expect("a segment");
-        assert_eq!(trash.contiguous_start(&partition("t"), topic_id(), first, start).get(), expected);
-        log.restore_start(Offset::ZERO).expect("no fault");
-        assert_eq!(log.start_offset().get(), expected);
-    }
 }
