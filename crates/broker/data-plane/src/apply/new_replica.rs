@@ -83,7 +83,7 @@ pub(super) fn open_partition(
     let mut state =
         PartitionState::new(plane.options.node, log, high_watermark, settings, remote, dir_and_failed);
     (state.faults.is_superseded, state.faults.unopened) = (is_superseded, unopened);
-    state.faults.lost_origin = topic.origin.as_ref().filter(|_| lacks_entry).map(|it| it.topic_id);
+    state.faults.lacks_trash_entry = lacks_entry;
     Partition::new(key, name, state)
 }
 

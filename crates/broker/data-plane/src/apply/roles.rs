@@ -37,7 +37,7 @@ impl MetadataApplier {
             }
             match transition {
                 RoleTransition::BecomeFollower { leader, epoch } => {
-                    partition.peek().faults.lost_origin = None;
+                    partition.peek().faults.lacks_trash_entry = false;
                     fetcher_changes.follow(leader, epoch, partition.clone());
                 }
                 RoleTransition::BecomeLeader { .. } | RoleTransition::Stop => fetcher_changes.stop(key),

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 
-use model::{LeaderEpoch, Offset, TopicId};
+use model::{LeaderEpoch, Offset};
 use tiering::RemoteSegment;
 
 use crate::partitions::remote::{Download, DownloadSpan};
@@ -35,9 +35,9 @@ pub struct FaultState {
     pub is_tiering_unset: bool,
     /// Whether it is the only replica, and the log that it last served is missing.
     pub is_superseded: bool,
-    /// The restored topic whose trash entry no longer existed, so that the log was created empty. Following a leader
+    /// Whether a restored log was created empty, because its trash entry no longer existed. Following a leader
     /// clears it.
-    pub lost_origin: Option<TopicId>,
+    pub lacks_trash_entry: bool,
     /// The offsets of the batches that follow a gap.
     pub gap_ends: BTreeSet<Offset>,
     /// Whether the log has more gaps than missing segments would explain.

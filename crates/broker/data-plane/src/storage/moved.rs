@@ -49,10 +49,21 @@ pub fn is_redundant(disk: &dyn Disk, dir: &Path, current: &Log) -> bool {
 }
 
 /// Moves a future log whose original is unavailable or incomplete to the trash, because it may be the only copy.
-pub fn retain_future(trash: &Trash, partition: &TopicPartition, dir: &Path) -> io::Result<()> {
+pub fn retain_future(
+    disk: &dyn Disk,
+    trash: &Trash,
+    partition: &TopicPartition,
+    dir: &Path,
+) -> io::Result<()> {
     let reason =
         Reason::new(TrashCause::Stray, "it is a partial copy of a log that is unavailable or incomplete");
-    trash.dispose_log(partition, ClosedLog::Dir(dir.to_owned()), &Disposal::Trash(reason)).map(drop)
+    let is_empty = disk.list(dir).is_ok_and(|files| files.is_empty());
+    match (Proposal::Other { is_empty, reason: &reason }).disposal() {
+        Disposal::Erase(_) => trash.remove_obsolete(dir),
+        disposal @ Disposal::Trash(_) => {
+            trash.dispose_log(partition, ClosedLog::Dir(dir.to_owned()), &disposal).map(drop)
+        }
+    }
 }
 
 /// Removes the marker from a log whose copy never replaced it.

@@ -165,7 +165,7 @@ pub fn open_all(load_options: &LoadOptions) -> Result<LoadedLogs, DataPlaneError
             Some(LoadedLog { log: Ok(log), .. }) if moved::is_redundant(disk, &path, log) => {
                 load_options.trash[to].remove_obsolete(&path)
             }
-            _ => moved::retain_future(&load_options.trash[to], &partition, &path),
+            _ => moved::retain_future(disk, &load_options.trash[to], &partition, &path),
         };
         if let Err(error) = retired {
             loaded.retain(|_, loaded| loaded.dir != to);

@@ -48,10 +48,27 @@ enum MoveError {
     Log(#[from] LogError),
     #[error(transparent)]
     Append(#[from] AppendError),
-    #[error("cannot read or rename: {0}")]
+    #[error("cannot read the current log: {0}")]
+    Read(std::io::Error),
+    #[error(transparent)]
+    Lookup(LogError),
+    #[error("cannot swap the logs: {0}")]
     Disk(#[from] std::io::Error),
     #[error("its oldest segments are missing; run `kastle doctor` for the repair")]
     Incomplete,
+}
+
+impl MoveError {
+    /// Whether the current log or its disk may be damaged.
+    fn is_source_fault(&self) -> bool {
+        match self {
+            Self::Log(_) | Self::Append(AppendError::Log(_)) => false,
+            Self::Lookup(error) => !error.is_exhausted() && !error.is_full(),
+            // The swap writes to both directories.
+            Self::Read(error) | Self::Disk(error) => !disk::is_temporary(error),
+            Self::Append(_) | Self::Incomplete => true,
+        }
+    }
 }
 
 /// The future log of a move.
@@ -87,7 +104,7 @@ async fn run_move(plane: &Arc<PlaneState>, partition: Arc<Partition>, to: usize)
     let mut copy = FutureLog { plane: plane.clone(), partition, to, path, log: None };
     loop {
         if !plane.moves.is_pending(key, to) {
-            plane.options.blocking.run(move || copy.discard()).await;
+            plane.options.blocking.run(move || copy.discard(false)).await;
             return None;
         }
         if plane.dirs.space.level(to) > SpaceLevel::Enough {
@@ -109,13 +126,14 @@ async fn run_move(plane: &Arc<PlaneState>, partition: Arc<Partition>, to: usize)
                 return Some(from);
             }
             Ok(MoveStep::Removed) => {
-                plane.options.blocking.run(move || copy.discard()).await;
+                plane.options.blocking.run(move || copy.discard(false)).await;
                 return None;
             }
             Err(error) => {
                 tracing::error!(partition = %name, path = %copy.path.display(), %error, "cannot move a replica; it stays in its current log directory");
                 copy.partition.peek().fail_incoming(error.to_string());
-                plane.options.blocking.run(move || copy.discard()).await;
+                let is_source_fault = error.is_source_fault();
+                plane.options.blocking.run(move || copy.discard(is_source_fault)).await;
                 return None;
             }
         }
@@ -176,7 +194,9 @@ impl FutureLog {
             let (start, truncate_at) = (log.start_offset(), divergence(log, &mut copy));
             let slice = match truncate_at {
                 Some(_) => None,
-                None => log.read(copy.end_offset().max(start), PIECE_BYTES, log.end_offset(), true)?,
+                None => log
+                    .read(copy.end_offset().max(start), PIECE_BYTES, log.end_offset(), true)
+                    .map_err(MoveError::Lookup)?,
             };
             (start, truncate_at, slice)
         };
@@ -190,7 +210,7 @@ impl FutureLog {
         }
         let end = start.min(copy.end_offset());
         copy.advance_start_offset(end, &Proposal::BelowStart { end, log_start: start }.disposal())?;
-        let bytes = slice.map(|slice| slice.read()).transpose()?.unwrap_or_default();
+        let bytes = slice.map(|slice| slice.read()).transpose().map_err(MoveError::Read)?.unwrap_or_default();
         if !bytes.is_empty() {
             copy.append_as_follower(&bytes, wall)?;
         }
@@ -315,12 +335,17 @@ impl FutureLog {
         }
     }
 
-    fn discard(self) {
+    /// Removes the copy. It goes to the trash if the current log may have lost records since they were copied.
+    fn discard(self, is_source_fault: bool) {
         drop(self.log);
         let (disk, trash) = (self.plane.dirs.disk.as_ref(), &self.plane.trash.dirs[self.to]);
-        let has_source_failed = self.plane.dirs.failed.contains(self.partition.peek().dir);
+        let state = self.partition.peek();
+        let is_source_suspect = is_source_fault
+            || self.plane.dirs.failed.contains(state.dir)
+            || (state.log.is_some() && !state.faults.corruptions.is_empty());
+        drop(state);
         let removed = disk.exists(&self.path).and_then(|exists| match exists {
-            true if has_source_failed => retain_future(trash, &self.partition.name, &self.path),
+            true if is_source_suspect => retain_future(disk, trash, &self.partition.name, &self.path),
             true => trash.remove_obsolete(&self.path),
             false => Ok(()),
         });

@@ -263,6 +263,20 @@ fn a_future_log_is_retained_if_its_original_has_lost_records() {
 }
 
 #[test]
+fn a_future_log_is_retained_if_its_original_becomes_unreadable() {
+    run(async {
+        let disk = disk();
+        let harness = start_throttled_move(&disk).await;
+        assert!(write(&harness, "not copied"));
+        empty_first_segment(&disk, Path::new("/a/t-0"));
+        tokio::time::sleep(Duration::from_secs(200)).await;
+        await_moves(&harness).await;
+        assert_eq!(trash_causes(&harness, 1), ["stray"]);
+        assert_eq!(harness.data.plane.trash.dirs[1].entries(|_| true)[0].end.get(), 100);
+    });
+}
+
+#[test]
 fn a_moved_log_is_retained_if_its_copy_has_lost_records() {
     run(async {
         let disk = disk();
