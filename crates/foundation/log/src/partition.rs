@@ -168,6 +168,8 @@ pub struct Log {
     restart_epoch: LeaderEpoch,
     untracked_epoch: LeaderEpoch,
     arrivals: Arrivals,
+    /// See [`Log::tombstone_end`].
+    tombstone_end: Offset,
     /// Descriptions of the corrupt files that were repaired or discarded.
     repairs: Vec<String>,
 }

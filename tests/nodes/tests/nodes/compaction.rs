@@ -2,6 +2,7 @@
 //! followers that join late and when another log is corrupt.
 
 mod restarts;
+mod rollbacks;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -78,6 +78,13 @@ fn assign(
     {
         leader.set_replicas(&plan.assignment.replicas);
     }
+    // An unclean election may choose an incomplete copy, whose next records have all their tombstones.
+    if matches!(transition, RoleTransition::BecomeLeader { .. })
+        && let Some(log) = &mut state.log
+        && let Err(error) = log.set_tombstone_end(log.tombstone_end().min(log.end_offset()))
+    {
+        tracing::warn!(%error, "cannot lower the offset of removed tombstones; followers may copy the log again");
+    }
     if matches!(transition, RoleTransition::BecomeFollower { .. }) {
         let mut log = state.log.as_mut().filter(|_| !plan.is_complete);
         log.iter_mut().for_each(|log| log.claim_first_epoch_if_emptied());

@@ -18,6 +18,8 @@ model::private_tags! {
     DELETED_END: i32 = 19321 in ["FetchResponse.PartitionData"];
     /// A tiered log starts at this offset, and its manifest does not show that yet. Eight bytes.
     PENDING_START: i32 = 19325 in ["FetchResponse.PartitionData"];
+    /// The leader has removed a tombstone or marker between the fetch offset and this offset. Eight bytes.
+    pub TOMBSTONE_END: i32 = 19326 in ["FetchResponse.PartitionData"];
 }
 
 /// Returns the tagged fields for the follower that fetches `at`, in ascending order. Most responses need none.
@@ -48,6 +50,9 @@ pub fn encode(
         && start <= state.remote.start()
     {
         fields.push((PENDING_START, start.get().to_be_bytes().to_vec()));
+    }
+    if at.offset < log.tombstone_end() {
+        fields.push((TOMBSTONE_END, log.tombstone_end().get().to_be_bytes().to_vec()));
     }
     fields
 }
@@ -83,6 +88,12 @@ pub fn arrivals(data: &PartitionData) -> Option<Vec<(Offset, Timestamp)>> {
 /// Returns the offset below which DeleteRecords has removed the leader's records, if the leader has sent it.
 pub fn deleted_end(data: &PartitionData) -> Option<Offset> {
     let field: &[u8] = data.unknown_tagged_fields.get(&DELETED_END)?;
+    Offset::from_wire(number(field)?)
+}
+
+/// Returns the leader's [`Log::tombstone_end`], if it is above the fetch offset.
+pub fn tombstone_end(data: &PartitionData) -> Option<Offset> {
+    let field: &[u8] = data.unknown_tagged_fields.get(&TOMBSTONE_END)?;
     Offset::from_wire(number(field)?)
 }
 

@@ -9,6 +9,7 @@
 //!
 //! Messages of formats 0 and 1 keep their format, which has neither delete horizons nor empty batches.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use model::{Offset, ProducerId, Timestamp, is_planted};
@@ -30,6 +31,8 @@ pub(super) struct BatchFilter<'a> {
     pub(super) rules: CompactionConfig,
     /// Tombstones of formats 0 and 1 have expired below this offset.
     pub(super) legacy_expired_below: Offset,
+    /// The end of the last batch from which an expired tombstone or marker was removed.
+    pub(super) tombstone_end: Cell<Offset>,
 }
 
 /// The result of filtering a batch.
@@ -64,7 +67,7 @@ impl BatchFilter<'_> {
         let horizon = header.has_delete_horizon().then_some(header.base_timestamp);
         let is_obsolete_marker = header.is_control() && transactions.is_obsolete_marker(batch);
         let discard = match header.is_control() {
-            true => is_obsolete_marker && self.is_expired(header, horizon),
+            true => is_obsolete_marker && self.try_expire(header, horizon),
             false => transactions.is_aborted(header),
         };
         if discard || header.count == 0 {
@@ -110,16 +113,20 @@ impl BatchFilter<'_> {
             true => offset != latest,
             false => offset >= latest,
         });
-        is_latest && (record.value.is_some() || !self.is_expired(header, horizon))
+        is_latest && (record.value.is_some() || !self.try_expire(header, horizon))
     }
 
-    /// Whether the tombstones and markers of a batch with this delete horizon can be removed.
-    fn is_expired(&self, header: &BatchHeader, horizon: Option<Timestamp>) -> bool {
+    /// Whether the tombstones and markers of a batch with this delete horizon can be removed. If so, records their removal.
+    fn try_expire(&self, header: &BatchHeader, horizon: Option<Timestamp>) -> bool {
         let is_due = match header.is_legacy() {
             true => header.last_offset() < self.legacy_expired_below,
             false => horizon.is_some_and(|horizon| horizon <= self.now),
         };
-        is_due && header.last_offset() < self.rules.replicated_offset
+        let is_expired = is_due && header.last_offset() < self.rules.replicated_offset;
+        if is_expired && !is_planted!(DeletionsForgotten) {
+            self.tombstone_end.set(header.next_offset());
+        }
+        is_expired
     }
 
     /// Drops all records of a batch. Writes the header if it is still needed.

@@ -10,6 +10,7 @@
 //! without records. A cleaned segment therefore keeps its end offset, and recovery can distinguish a gap left
 //! by compaction from lost data. For message formats 0 and 1, see `partition/compacted_end.rs`.
 
+use std::cell::Cell;
 use std::ops::Range;
 
 use model::{Offset, Timestamp};
@@ -71,6 +72,8 @@ struct SegmentGroup {
     is_changed: bool,
     /// Whether a message of format 0 or 1 was read.
     has_legacy: bool,
+    /// See [`CleanedSegment::tombstone_end`].
+    tombstone_end: Offset,
 }
 
 /// A cleaner pass in progress. If it is dropped without [`CleanerPass::abort`], its temporary files are removed
@@ -194,6 +197,7 @@ impl CleanerPass {
             bytes_written,
             is_changed,
             has_legacy: false,
+            tombstone_end: Offset::ZERO,
         };
         self.phase = Some(CleanerPhase::Writing(Box::new(group)));
         Ok(CleanerStep::Progress(0))
@@ -239,6 +243,7 @@ impl CleanerPass {
             now: self.now,
             rules: self.rules,
             legacy_expired_below: self.legacy_expired_below(reader.modified),
+            tombstone_end: Cell::new(group.tombstone_end),
         };
         let (mut out, mut headers, mut position) = (Vec::new(), Vec::new(), 0);
         for batch in Batches::new(&bytes) {
@@ -259,6 +264,7 @@ impl CleanerPass {
                 headers.push(header.map_err(|error| reader.corrupt(reader.chunk_position(), &error))?);
             }
         }
+        group.tombstone_end = filter.tombstone_end.get();
         group.writer.append(&out, &headers)?;
         group.bytes_written += out.len() as u64;
         self.report.bytes_before += bytes.len() as u64;
@@ -287,7 +293,13 @@ impl CleanerPass {
             return Ok(CleanerStep::Progress(0));
         }
         let sources = self.view.segments[group.sources].to_vec();
-        let cleaned = group.writer.finish(sources, self.view.truncations, group.has_legacy, aborted)?;
+        let cleaned = group.writer.finish(
+            sources,
+            self.view.truncations,
+            group.has_legacy,
+            group.tombstone_end,
+            aborted,
+        )?;
         Ok(CleanerStep::Swap(Box::new(cleaned)))
     }
 

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use disk::{Disk, DiskFile, OpenMode};
+use model::Offset;
 use records::batch::BatchHeader;
 
 use crate::cleaner::{CleanerError, LogView, SourceSegment};
@@ -35,6 +36,8 @@ pub struct CleanedSegment {
     pub(crate) truncations: u64,
     /// Whether the replaced segments have messages of format 0 or 1, so that this one may end before them.
     pub(crate) has_legacy: bool,
+    /// The offset after the last tombstone or marker that it omits because of its age, or 0.
+    pub tombstone_end: Offset,
 }
 
 impl SegmentWriter {
@@ -77,6 +80,7 @@ impl SegmentWriter {
         sources: Vec<SourceSegment>,
         truncations: u64,
         has_legacy: bool,
+        tombstone_end: Offset,
         aborted: Vec<AbortedTxn>,
     ) -> Result<CleanedSegment, CleanerError> {
         aborted.into_iter().for_each(|aborted| self.segment.txn_index.push(aborted));
@@ -87,7 +91,7 @@ impl SegmentWriter {
         written.map_err(CleanerError::from_write(&self.path))?;
         self.segment.unload_indexes();
         let Self { segment, dir, disk, .. } = self;
-        Ok(CleanedSegment { disk, dir, segment, sources, truncations, has_legacy })
+        Ok(CleanedSegment { disk, dir, segment, sources, truncations, has_legacy, tombstone_end })
     }
 
     /// Preserves the newest modification time of the source files. Retention uses it for records without

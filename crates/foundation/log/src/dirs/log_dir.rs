@@ -23,6 +23,8 @@ use crate::{epochs, partition_metadata, transactions};
 pub const MOVED_AWAY: &str = "moved-away";
 /// The file in which a log stores the end of its compacted range.
 pub(crate) const COMPACTED_END_FILE: &str = "kastle-compacted-end";
+/// The file in which a log stores the offset after its last removed tombstone or marker.
+pub(crate) const TOMBSTONE_END_FILE: &str = "kastle-tombstone-end";
 /// The file in which a log stores the leader epoch of its last restore in place.
 pub(crate) const RESTORED_FILE: &str = "kastle-restored";
 /// The file with the times at which late records were produced.
@@ -202,6 +204,7 @@ pub(crate) fn is_log_file(name: &str) -> bool {
         transactions::CHECKSUMS_FILE,
         MOVED_AWAY,
         COMPACTED_END_FILE,
+        TOMBSTONE_END_FILE,
         RESTORED_FILE,
         ARRIVALS_FILE,
         crate::remote_folder::FILE_NAME,

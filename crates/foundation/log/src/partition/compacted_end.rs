@@ -1,4 +1,4 @@
-//! The offset below which compaction may have removed the end of a segment.
+//! The offsets below which compaction may have removed the end of a segment, and tombstones or markers.
 //!
 //! A cleaned segment normally ends with a batch, if necessary an empty one, so recovery treats a gap after it
 //! as lost records. Message formats 0 and 1 have no empty batches. Before the cleaner leaves such a gap, it
@@ -7,6 +7,7 @@
 use disk::{DirEntry, read_file, write_atomically};
 use model::Offset;
 
+use crate::dirs::log_dir::TOMBSTONE_END_FILE;
 use crate::error::LogError;
 use crate::partition::Log;
 
@@ -16,12 +17,38 @@ pub const FILE_NAME: &str = crate::dirs::log_dir::COMPACTED_END_FILE;
 const FILE_BYTES_MAX: u64 = 64;
 
 impl Log {
-    /// Returns the stored offset, or 0 if `entries` has no such file or it is malformed.
+    /// Returns the offset after the last tombstone or marker that compaction has removed, from this log or from the one
+    /// that it was copied from. The log has none of the records that they deleted or aborted.
+    #[inline]
+    pub fn tombstone_end(&self) -> Offset {
+        self.tombstone_end
+    }
+
+    /// Durably sets [`Log::tombstone_end`].
+    pub fn set_tombstone_end(&mut self, end: Offset) -> Result<(), LogError> {
+        if end != self.tombstone_end {
+            self.prepare_write()?;
+            self.write_offset_file(TOMBSTONE_END_FILE, end)?;
+            self.tombstone_end = end;
+        }
+        Ok(())
+    }
+
+    pub(super) fn load_tombstone_end(&mut self, entries: &[DirEntry]) -> Result<(), LogError> {
+        self.tombstone_end = self.read_offset_file(TOMBSTONE_END_FILE, entries)?;
+        Ok(())
+    }
+
     pub(super) fn read_compacted_end(&self, entries: &[DirEntry]) -> Result<Offset, LogError> {
-        if !entries.iter().any(|entry| entry.name == FILE_NAME) {
+        self.read_offset_file(FILE_NAME, entries)
+    }
+
+    /// Returns the stored offset, or 0 if `entries` has no such file or it is malformed.
+    fn read_offset_file(&self, name: &str, entries: &[DirEntry]) -> Result<Offset, LogError> {
+        if !entries.iter().any(|entry| entry.name == name) {
             return Ok(Offset::ZERO);
         }
-        let path = self.dir.join(FILE_NAME);
+        let path = self.dir.join(name);
         let bytes = match read_file(self.disk.as_ref(), &path, FILE_BYTES_MAX) {
             Err(error) if error.kind() == std::io::ErrorKind::InvalidData => Vec::new(),
             read => read.map_err(LogError::io("read", &path))?,
@@ -35,7 +62,11 @@ impl Log {
         if self.read_compacted_end(&entries)? >= end {
             return Ok(());
         }
-        let (path, text) = (self.dir.join(FILE_NAME), format!("{end}\n"));
+        self.write_offset_file(FILE_NAME, end)
+    }
+
+    fn write_offset_file(&mut self, name: &str, end: Offset) -> Result<(), LogError> {
+        let (path, text) = (self.dir.join(name), format!("{end}\n"));
         self.poison_unless_temporary(
             |log| write_atomically(log.disk.as_ref(), &path, text.as_bytes()),
             "write to",

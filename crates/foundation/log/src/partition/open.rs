@@ -130,6 +130,7 @@ impl Log {
         let mut log = Self::empty(disk, dir, config, topic_id);
         log.trash = trash;
         log.load_arrivals(&entries);
+        log.load_tombstone_end(&entries)?;
         params.first_dirty = params.first_dirty.max(log.read_compacted_end(&entries)?);
         let epochs_error = log.load_epochs()?;
         // Trust the first epoch only after a clean shutdown. Before a crash, a full disk may have prevented
@@ -207,6 +208,7 @@ impl Log {
             restart_epoch: Default::default(),
             untracked_epoch: Default::default(),
             arrivals: Default::default(),
+            tombstone_end: Offset::ZERO,
             repairs: Vec::new(),
         }
     }

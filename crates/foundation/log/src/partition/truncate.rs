@@ -82,6 +82,11 @@ impl Log {
         self.untracked_epoch = self.untracked_epoch.max(untracked_epoch);
     }
 
+    /// Whether the records from `start` on, which the leader lacks, may have been committed.
+    pub fn may_be_committed(&self, start: Offset, high_watermark: Offset) -> bool {
+        self.decide_truncation(start, high_watermark, self.may_be_overlooked()).reason().is_some()
+    }
+
     /// Returns the disposal of the records from `start` on.
     pub(super) fn decide_truncation(
         &self,

@@ -2,7 +2,8 @@
 //!
 //! A replica that missed a tombstone would retain the deleted record, and serve it once it leads. So
 //! tombstones and markers stay until every replica has synced them, since a power failure loses unsynced
-//! data. Kafka removes them after `delete.retention.ms` regardless.
+//! data. Kafka removes them after `delete.retention.ms` regardless. A replica that loses synced records, as
+//! on a rolled-back disk, detects the removal by [`log::Log::tombstone_end`] and copies the log again.
 //!
 //! ```text
 //!   all replicas in the ISR, with no partition change

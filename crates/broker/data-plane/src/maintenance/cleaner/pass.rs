@@ -151,6 +151,13 @@ fn swap(
 ) -> Result<bool, LogError> {
     {
         let mut state = partition.write();
+        // A replica that began its copy during this pass would have to start again.
+        if state.log.as_ref().is_some_and(|log| log.tombstone_end() < cleaned.tombstone_end)
+            && !plane.has_full_isr(partition)
+        {
+            cleaned.discard();
+            return Ok(false);
+        }
         let is_compacted = state.settings.topic.cleanup.compact;
         let change = plane.trash.observe(partition.key.0, &state.settings).compaction;
         let change = change.or_else(|| restore_reason(plane, partition, state.log.as_ref()?, first_dirty));

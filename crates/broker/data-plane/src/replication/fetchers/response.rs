@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 use log::checkpoint::{self, CLEANER_OFFSET};
 use log::{AppendError, Log};
-use model::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex};
+use model::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TrashCause};
+use removal::{Disposal, Reason};
 use replica::{Divergence, EpochEnd, OutOfRangeAction};
 use wire::messages::fetch_response::PartitionData;
 use wire::messages::{FetchResponse, from_wire_uuid};
@@ -57,10 +58,21 @@ pub(super) fn bytes_by_partition<'a>(
     })
 }
 
-/// Whether the response requires a truncation, which blocks on disk IO.
-pub(super) fn needs_truncation(response: &FetchResponse) -> bool {
-    let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
-    partitions.any(|partition| diverging(partition).is_some())
+/// Whether the response may require a truncation, which blocks on disk IO.
+pub(super) fn needs_truncation(
+    response: &FetchResponse,
+    positions: &BTreeMap<PartitionKey, FetchPosition>,
+) -> bool {
+    response.responses.iter().any(|topic| {
+        topic.partitions.iter().any(|data| {
+            let is_later = |end: Offset| {
+                let key = (from_wire_uuid(topic.topic_id), PartitionIndex::new(data.partition_index));
+                positions.get(&key).and_then(|it| it.partition.peek().log.as_ref().map(Log::tombstone_end))
+                    < Some(end)
+            };
+            diverging(data).is_some() || removal_facts::tombstone_end(data).is_some_and(is_later)
+        })
+    })
 }
 
 /// Returns the key after the last partition with records. The next full fetch starts there.
@@ -163,16 +175,13 @@ fn process_partition(
         return PartitionOutcome::Failed;
     }
     let result = match diverging(data) {
-        Some(theirs) => {
-            let dir = &plane.dirs.all[state.dir].0;
-            let cleaned_end =
-                || checkpoint::read(plane.dirs.disk.as_ref(), dir, CLEANER_OFFSET).ok()?.remove(name);
-            truncate(&mut state, theirs, cleaned_end)
-        }
-        None => append(plane, &position.partition, &mut state, data),
+        Some(theirs) => truncate(plane, &position.partition, &mut state, theirs),
+        None if misses_tombstones(&state, data) => copy_again(plane, &position.partition, &mut state),
+        None => append(plane, &position.partition, &mut state, data).map(|()| true),
     };
     match result {
-        Ok(()) => {}
+        Ok(true) => {}
+        Ok(false) => return PartitionOutcome::Failed,
         Err(error) => {
             tracing::error!(partition = %name, %leader, %error, "cannot apply the leader's fetch response to the log");
             if error.is_full() {
@@ -224,25 +233,71 @@ fn diverging(data: &PartitionData) -> Option<EpochEnd> {
     Some(EpochEnd { epoch, end })
 }
 
+/// Whether the leader has removed tombstones or markers that this log has yet to fetch, and that its records may need.
+/// A copy does not need those that were removed before it began.
+fn misses_tombstones(state: &PartitionState, data: &PartitionData) -> bool {
+    removal_facts::tombstone_end(data)
+        .zip(state.log.as_ref())
+        .is_some_and(|(end, log)| log.tombstone_end() < end && log.start_offset() < log.end_offset())
+}
+
+/// Whether a follower may empty its log, because no clean election can choose it. It makes no progress until then, so
+/// the leader removes it from the ISR.
+fn may_copy_again(plane: &PlaneState, partition: &Partition) -> bool {
+    let is_electable = plane.is_electable(partition);
+    if is_electable {
+        tracing::warn!(
+            partition = %partition.name,
+            "a replica must copy a compacted log again, and waits until it has left the ISR and the ELR; if no \
+             other replica can join the ISR, lower min.insync.replicas until it has caught up"
+        );
+    }
+    !is_electable
+}
+
+/// Moves a log that [`misses_tombstones`] to the trash. Returns false if that has to wait.
+fn copy_again(
+    plane: &PlaneState,
+    partition: &Partition,
+    state: &mut PartitionState,
+) -> Result<bool, AppendError> {
+    let Some(log) = state.log.as_mut().filter(|_| may_copy_again(plane, partition)) else { return Ok(false) };
+    let detail = "the leader has removed tombstones or markers that the replica lacks";
+    tracing::warn!(partition = %partition.name, end = %log.end_offset(), "{detail}; copying the log again");
+    // The logs have not diverged, so there is no loss to report.
+    let reason = Reason { may_precede_purges: true, ..Reason::new(TrashCause::Replaced, detail) };
+    log.truncate_fully(Offset::ZERO, &Disposal::Trash(reason))?;
+    Ok(true)
+}
+
+/// Truncates a log that diverges from the leader's. Returns false if that has to wait.
 fn truncate(
+    plane: &PlaneState,
+    partition: &Partition,
     state: &mut PartitionState,
     theirs: EpochEnd,
-    cleaned_end: impl FnOnce() -> Option<Offset>,
-) -> Result<(), AppendError> {
+) -> Result<bool, AppendError> {
     assert!(state.replica.follower_mut().is_some(), "only a follower may truncate its log");
     let committed = state.replica.high_watermark();
-    let Some(log) = &mut state.log else { return Ok(()) };
+    let dir = &plane.dirs.all[state.dir].0;
+    let cleaned_end =
+        || checkpoint::read(plane.dirs.disk.as_ref(), dir, CLEANER_OFFSET).ok()?.remove(&partition.name);
+    let Some(log) = &mut state.log else { return Ok(true) };
     // If all local epochs are later than the leader's, no local record is shared.
     let before_all = log.latest_epoch().map(|_| EpochEnd { epoch: theirs.epoch, end: log.start_offset() });
     let ours = PartitionState::epoch_end(log, theirs.epoch).or(before_all);
     let Divergence { truncate_to } = Divergence::resolve(theirs, ours, Offset::ZERO, log.end_offset());
-    tracing::info!(dir = %log.dir().display(), from = %log.end_offset(), to = %truncate_to, leader_epoch_end = ?theirs, local_epoch_end = ?ours, "truncating the log to match the leader");
     // Compaction may have removed earlier values in favor of the records that are truncated now. It reads only committed
     // records in closed segments, but the high watermark may lag after a kill.
-    let may_lack_values = state.settings.topic.cleanup.compact
-        && log.may_be_overlooked()
-        && Some(truncate_to) < log.base_offsets().last()
-        && (truncate_to < committed || Some(truncate_to) < cleaned_end());
+    let may_lack_values = truncate_to < log.tombstone_end().min(log.end_offset())
+        || (state.settings.topic.cleanup.compact
+            && log.may_be_committed(truncate_to, committed)
+            && Some(truncate_to) < log.base_offsets().last()
+            && (truncate_to < committed || Some(truncate_to) < cleaned_end()));
+    if may_lack_values && !may_copy_again(plane, partition) {
+        return Ok(false);
+    }
+    tracing::info!(dir = %log.dir().display(), from = %log.end_offset(), to = %truncate_to, leader_epoch_end = ?theirs, local_epoch_end = ?ours, "truncating the log to match the leader");
     if truncate_to < log.start_offset() || may_lack_values {
         // After an unclean election, the leader has other records where this log has deleted its own. The next fetch
         // finds the leader's log start offset.
@@ -251,7 +306,7 @@ fn truncate(
     } else {
         log.truncate_follower(truncate_to, committed)?;
     }
-    Ok(())
+    Ok(true)
 }
 
 fn append(
@@ -263,6 +318,9 @@ fn append(
     assert!(state.replica.follower_mut().is_some(), "only a follower may append fetched batches");
     state.remote.leader_start = removal_facts::pending_start(data).or(state.remote.leader_start);
     let Some(log) = &mut state.log else { return Ok(()) };
+    if log.start_offset() == log.end_offset() {
+        log.set_tombstone_end(removal_facts::tombstone_end(data).unwrap_or_default())?;
+    }
     // A replica that catches up cannot observe when the records were produced.
     if let Some(arrivals) = removal_facts::arrivals(data)
         && (log.end_offset().get() < data.high_watermark || !plane.is_in_isr(partition))
@@ -380,6 +438,7 @@ mod tests {
     use wire::messages::{FetchResponse, to_wire_uuid};
 
     use super::{FetchPosition, process_all};
+    use crate::partitions::removal_facts::TOMBSTONE_END;
     use crate::tests::{Harness, TOPIC, batch, change_leader, disk, partition, run, topic};
 
     const LEADER: NodeId = NodeId::new(2);
@@ -417,6 +476,23 @@ mod tests {
             assert_eq!(apply_response(&harness, response.clone().with_diverging_epoch(ends)), (1, 3));
             assert_eq!(apply_response(&harness, response), (3, 3));
             assert!(harness.data.stop().await);
+        });
+    }
+
+    #[test]
+    fn a_copy_continues_until_later_tombstones_are_removed_and_an_isr_member_retains_its_log() {
+        run(async {
+            let mut harness = Harness::open(&disk(), true).await;
+            harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 2)]).await;
+            for (offset, tombstone_end, expected) in [(0, 7_i64, 1), (1, 7, 2), (2, 6, 3), (3, 8, 3)] {
+                let mut records = Vec::new();
+                let mut batch = BatchBuilder::new(Offset::new(offset), LeaderEpoch::new(0));
+                batch.push(&NewRecord { timestamp: Timestamp::new(1), ..NewRecord::default() });
+                batch.finish(&mut records).expect("no codec");
+                let mut data = PartitionData::default().with_records(Some(records.into()));
+                data.unknown_tagged_fields.insert(TOMBSTONE_END, tombstone_end.to_be_bytes().to_vec().into());
+                assert_eq!(apply_response(&harness, data), (0, expected));
+            }
         });
     }
 

@@ -233,7 +233,7 @@ impl FetcherTask {
         throttle::record_fetched(&self.plane, response::bytes_by_partition(&response, &positions));
         let bytes = response::record_bytes(&response);
         self.first = response::last_with_records(&response).or(self.first);
-        let truncates = response::needs_truncation(&response);
+        let truncates = response::needs_truncation(&response, &positions);
         let may_block = bytes > INLINE_BYTES_MAX || truncates;
         let (plane, leader) = (self.plane.clone(), self.fetcher.id.leader);
         let work = move || response::process_all(&plane, leader, &positions, response);

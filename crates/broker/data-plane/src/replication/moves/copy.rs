@@ -253,6 +253,7 @@ impl FutureLog {
         };
         copy.inherit_last_deleted_batch(log);
         copy.inherit_arrivals(log);
+        copy.set_tombstone_end(log.tombstone_end())?;
         let mut disposal = disposal_of_replaced(log.size_bytes() == 0);
         log.restored_epoch()?.map_or(Ok(()), |epoch| copy.mark_restored(epoch))?;
         drop(copy);

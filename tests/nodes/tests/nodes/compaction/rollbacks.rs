@@ -1,0 +1,98 @@
+//! The replicas of a compacted log agree after one disk is rolled back.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::{COMPACTED, FREQUENT_CLEANING};
+use crate::support::content::{RecordWriter, latest_values, read_committed};
+use crate::support::records::{create_on, leader, wait_for_isr};
+use crate::support::{Client, Cluster, run, trash};
+
+/// Starts `t` on nodes 2 and 3. Also returns a client of its leader, node 2.
+async fn start() -> (Cluster, Client) {
+    let extra = format!("{FREQUENT_CLEANING}transaction.partition.verification.enable=false\n");
+    let cluster = Cluster::start_configured(1, 3, &extra).await;
+    let client = cluster.client(2).await;
+    let mut configs = COMPACTED.to_vec();
+    configs.push(("delete.retention.ms", "4000"));
+    create_on(&client, "t", &[2, 3], &configs).await;
+    wait_for_isr(&client, "t", "2 [2, 3]").await;
+    (cluster, client)
+}
+
+/// Overwrites the key `filler` until compaction has removed `offset` from the leader, and for 20 s longer.
+async fn compact_away(writer: &mut RecordWriter<'_>, offset: i64) {
+    let (_, id) = leader(writer.client, "t").await;
+    let mut rounds_left = 5;
+    while rounds_left > 0 {
+        for _ in 0..30 {
+            writer.put(None, "filler", Some("later")).await;
+        }
+        sleep(Duration::from_secs(5)).await;
+        if !read_committed(writer.client, id, 0).await.records.contains_key(&offset) {
+            rounds_left -= 1;
+        }
+    }
+}
+
+/// Starts nodes 2 and 3 in turn, and returns the values that node 3 serves after a failover.
+async fn restart_and_fail_over(cluster: &mut Cluster) -> BTreeMap<String, (i64, String)> {
+    for (id, isr) in [(2, "2 [2]"), (3, "2 [2, 3]")] {
+        cluster.boot(id).await;
+        cluster.ready(id).await;
+        wait_for_isr(&cluster.client(1).await, "t", isr).await;
+    }
+    cluster.stop(2).await;
+    let client = cluster.client(3).await;
+    wait_for_isr(&client, "t", "3 [3]").await;
+    latest_values(&read_committed(&client, leader(&client, "t").await.1, 0).await.records)
+}
+
+#[test]
+fn only_a_follower_that_missed_removed_tombstones_and_markers_copies_the_log_again() {
+    for is_rolled_back in [true, false] {
+        run(async {
+            let (mut cluster, client) = start().await;
+            let mut writer = RecordWriter::new(&client, "t");
+            writer.put(None, "deleted", Some("old")).await;
+            writer.put(None, "key", Some("committed")).await;
+            writer.put(Some(7), "key", Some("aborted")).await;
+            let snapshot = cluster.disk(3).deep_copy();
+            writer.end(7, false).await;
+            let tombstone = writer.put(None, "deleted", None).await;
+            compact_away(&mut writer, tombstone).await;
+            cluster.stop(3).await;
+            writer.put(Some(7), "other", Some("committed")).await;
+            writer.end(7, true).await;
+            cluster.stop(2).await;
+            if is_rolled_back {
+                cluster.replace_disk(3, snapshot);
+            }
+            assert_eq!(restart_and_fail_over(&mut cluster).await, writer.latest());
+            cluster.boot(2).await;
+            cluster.ready(2).await;
+            let controller = cluster.client(1).await;
+            wait_for_isr(&controller, "t", "3 [2, 3]").await;
+            let expected = if is_rolled_back { "3 replaced 0..3" } else { "" };
+            assert_eq!(trash::describe(&controller).await.join(", "), expected);
+        });
+    }
+}
+
+#[test]
+fn a_follower_of_a_rolled_back_leader_copies_the_values_again_that_it_compacted() {
+    run(async {
+        let (mut cluster, client) = start().await;
+        let mut writer = RecordWriter::new(&client, "t");
+        let overwritten = writer.put(None, "filler", Some("surviving")).await;
+        writer.put(None, "other", Some("unchanged")).await;
+        let (expected, snapshot) = (writer.latest(), cluster.disk(2).deep_copy());
+        compact_away(&mut writer, overwritten).await;
+        cluster.stop(3).await;
+        cluster.kill(2);
+        cluster.replace_disk(2, snapshot);
+        assert_eq!(restart_and_fail_over(&mut cluster).await, expected);
+    });
+}
