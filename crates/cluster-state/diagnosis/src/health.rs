@@ -8,6 +8,7 @@ mod availability;
 mod balancer;
 mod clocks;
 mod degraded;
+mod differences;
 mod key_roles;
 mod log_starts;
 mod mirrors;

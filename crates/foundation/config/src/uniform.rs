@@ -1,4 +1,4 @@
-//! The one list of broker settings that must be equal on all brokers.
+//! The one list of settings that must be equal on the nodes that read them.
 //!
 //! `doctor` compares all of them, and a harmful difference also stops the balancer or a migration.
 //! Those that delete data are also *agreed*: brokers register
@@ -10,6 +10,7 @@ use config_types::Overrides;
 
 use crate::key::Scope;
 use crate::layers::{Layers, Source, broker_synonyms, canonical_text, first_canonical};
+use crate::roles::Roles;
 use crate::{table, topic};
 
 /// The interval of retention checks.
@@ -29,11 +30,13 @@ pub const TRASH_FREE_MAX: i64 = 4 << 30;
 /// nor erases the trash, and one stale location gets no uploads.
 const ALSO_REGISTERED: [&str; 4] = [RETENTION_CHECK_KEY, REMOTE_CHECK_KEY, RESERVE_KEY, LOCATION_KEY];
 
-/// A setting that must be equal on all brokers.
+/// A setting that must be equal on all nodes of each role that reads it.
 #[derive(Clone, Copy, Debug)]
 pub struct Setting {
     /// The broker key. It stands for its synonyms in other units too.
     pub key: &'static str,
+    /// Whether the brokers' value must also equal that of the controllers.
+    pub spans_roles: bool,
     /// Set if the setting is agreed.
     order: Option<Order>,
     /// The topic key, if a change removes existing records.
@@ -109,12 +112,37 @@ const SETTINGS: &[Setting] = &[
     Setting::compared("log.flush.interval.messages").blocks(Blocks::Balancer),
     Setting::compared("message.max.bytes").blocks(Blocks::Both),
     Setting::compared("min.insync.replicas").blocks(Blocks::Both),
-    Setting::compared("authorizer.class.name"),
+    Setting::compared("authorizer.class.name").across_roles(),
     Setting::compared("auto.create.topics.enable"),
     Setting::compared("default.replication.factor"),
     Setting::compared("offsets.topic.replication.factor"),
     Setting::compared("transaction.state.log.replication.factor"),
-    Setting::compared("unclean.leader.election.enable").blocks(Blocks::Migration),
+    Setting::compared("unclean.leader.election.enable").blocks(Blocks::Migration).across_roles(),
+    Setting::compared("delete.topic.enable"),
+    // The node that creates a topic decides its partitions and its durability.
+    Setting::compared("num.partitions"),
+    Setting::compared("offsets.topic.num.partitions"),
+    Setting::compared("transaction.state.log.num.partitions"),
+    Setting::compared("transaction.state.log.min.isr"),
+    Setting::compared("share.coordinator.state.topic.num.partitions"),
+    Setting::compared("share.coordinator.state.topic.replication.factor"),
+    Setting::compared("share.coordinator.state.topic.min.isr"),
+    // A leader's values decide which records it acknowledges, how durable they are, and whether it serves remote ones.
+    Setting::compared("log.message.timestamp.before.max.ms"),
+    Setting::compared("transaction.partition.verification.enable"),
+    Setting::compared("log.flush.interval.ms"),
+    Setting::compared("replica.lag.time.max.ms"),
+    Setting::compared("remote.log.storage.system.enable"),
+    // A leader's values decide when a share group skips a record, and whether the record reaches the DLQ.
+    Setting::compared("group.share.delivery.count.limit"),
+    Setting::compared("group.share.min.delivery.count.limit"),
+    Setting::compared("group.share.max.delivery.count.limit"),
+    Setting::compared("group.share.record.lock.duration.ms"),
+    Setting::compared("group.share.min.record.lock.duration.ms"),
+    Setting::compared("group.share.max.record.lock.duration.ms"),
+    Setting::compared("group.share.dlq.manager.class.name"),
+    Setting::compared("errors.deadletterqueue.auto.create.topics.enable"),
+    Setting::compared("errors.deadletterqueue.topic.name.prefix"),
 ];
 
 /// Returns all settings.
@@ -212,6 +240,11 @@ pub fn relax<'a>(values: &mut Overrides, others: impl IntoIterator<Item = (&'a S
 }
 
 impl Setting {
+    /// Returns the roles that read the setting.
+    pub fn roles(self) -> Roles {
+        table::find(Scope::Broker, self.key).and_then(|key| key.role).unwrap_or(Roles::Both)
+    }
+
     /// Returns the effective value, in a text that does not depend on its spelling or unit. It is empty if there is none.
     pub fn value(self, layers: &Layers<'_>) -> String {
         let found = layers.candidates(&broker_synonyms(self.key));
@@ -244,11 +277,15 @@ impl Setting {
     }
 
     const fn agreed(key: &'static str, order: Order, topic_key: Option<&'static str>) -> Self {
-        Self { key, order: Some(order), topic_key, blocks: Blocks::Nothing }
+        Self { key, spans_roles: false, order: Some(order), topic_key, blocks: Blocks::Nothing }
     }
 
     const fn compared(key: &'static str) -> Self {
-        Self { key, order: None, topic_key: None, blocks: Blocks::Nothing }
+        Self { key, spans_roles: false, order: None, topic_key: None, blocks: Blocks::Nothing }
+    }
+
+    const fn across_roles(self) -> Self {
+        Self { spans_roles: true, ..self }
     }
 
     const fn blocks(self, blocks: Blocks) -> Self {

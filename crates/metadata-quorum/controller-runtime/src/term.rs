@@ -88,6 +88,7 @@ impl ControllerTerm {
         liveness: &mut LivenessMonitor,
     ) -> BrokerPresence {
         liveness.on_activation();
+        self.working.note_voters(&self.quorum);
         self.working.begin();
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -128,7 +129,10 @@ impl ControllerTerm {
                     }
                 }
                 Some(first) = requests.recv(), if has_capacity => self.decide_requests(first, requests, liveness),
-                _ = ticks.tick(), if has_capacity => self.working.handle_event(ControllerEvent::Tick),
+                _ = ticks.tick(), if has_capacity => {
+                    self.working.note_voters(&self.quorum);
+                    self.working.handle_event(ControllerEvent::Tick);
+                }
                 () = self.working.rounds.ready(&self.working.balancer), if has_capacity => {
                     for queued in self.working.run_balancer_round() {
                         self.decide(queued);

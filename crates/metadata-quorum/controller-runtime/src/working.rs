@@ -390,6 +390,11 @@ impl WorkingImage {
         self.next_offset
     }
 
+    /// Sets the voters, whose registered settings the decisions consult.
+    pub(super) fn note_voters(&mut self, quorum: &quorum::Quorum) {
+        self.settings.voters = quorum.voters().0.into_keys().collect();
+    }
+
     /// Moves the next offset to the log end `end`. All decided records must have been appended.
     pub(super) fn note_log_end(&mut self, end: Offset) {
         self.next_offset = self.next_offset.max(end);

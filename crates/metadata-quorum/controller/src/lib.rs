@@ -36,6 +36,7 @@ mod token_index;
 pub mod topics;
 pub mod unclean_recovery;
 pub mod view;
+pub mod voter_settings;
 
 pub use authorize::config_acl_resource;
 pub use decision::{ApiError, Atomicity, Decision};

@@ -39,6 +39,8 @@ pub struct SupportedRange {
 pub struct ControllerSettings {
     /// This controller's node id.
     pub node: NodeId,
+    /// The voters of the metadata quorum, which the caller keeps current. Empty in ZooKeeper mode.
+    pub voters: Vec<NodeId>,
     /// The cluster id, as it appears in requests.
     pub cluster_id: String,
     /// `broker.session.timeout.ms`.
@@ -79,6 +81,7 @@ impl Default for ControllerSettings {
     fn default() -> Self {
         Self {
             node: NodeId::new(0),
+            voters: Vec::new(),
             cluster_id: String::new(),
             session_timeout: Duration::from_millis(9_000),
             num_partitions: 1,

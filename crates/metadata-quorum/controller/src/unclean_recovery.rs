@@ -51,6 +51,7 @@ pub fn is_affected_by(image: &Image, records: &[MetadataRecord]) -> bool {
         MetadataRecord::Config(config) => config.name == UNCLEAN_LEADER_ELECTION,
         MetadataRecord::RegisterBroker(_)
         | MetadataRecord::UnregisterBroker(_)
+        | MetadataRecord::RegisterController(_)
         | MetadataRecord::BrokerRegistrationChange(_) => true,
         _ => false,
     })

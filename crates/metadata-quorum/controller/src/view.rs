@@ -15,6 +15,7 @@ use crate::replica_logs::ReplicaLogs;
 use crate::sessions::BrokerSessions;
 use crate::settings::{ControllerSettings, ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION_ELR};
 use crate::token_index::TokenHmacIndex;
+use crate::voter_settings::VoterSetting;
 
 pub(crate) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 pub(crate) const UNCLEAN_LEADER_ELECTION: &str = "unclean.leader.election.enable";
@@ -147,23 +148,38 @@ impl<'a> ControllerView<'a> {
 
     /// Returns the effective `unclean.leader.election.enable` of a topic.
     pub fn unclean_allowed(&self, topic: &str) -> bool {
-        let value = inherited(self.image, &self.settings.static_configs, topic, UNCLEAN_LEADER_ELECTION);
-        value.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
+        dynamic(self.image, topic, UNCLEAN_LEADER_ELECTION)
+            .map_or_else(|| VoterSetting::UncleanElectionDisabled.level(self) == 0, is_true)
     }
+
+    /// Returns the effective `delete.topic.enable`.
+    pub fn may_delete_topics(&self) -> bool {
+        VoterSetting::TopicDeletionDisabled.level(self) == 0
+    }
+
+    /// Returns the effective `default.replication.factor`.
+    pub fn default_replication_factor(&self) -> i16 {
+        VoterSetting::ReplicationFactor.level(self)
+    }
+}
+
+/// Parses a boolean config.
+pub(crate) fn is_true(text: &str) -> bool {
+    text.trim().eq_ignore_ascii_case("true")
 }
 
 /// Returns the effective `min.insync.replicas` of a topic, for a controller with the static configs `file`.
 pub(crate) fn min_insync_replicas(image: &Image, file: &Overrides, topic: &str) -> usize {
-    let value = inherited(image, file, topic, MIN_INSYNC_REPLICAS);
+    let value = dynamic(image, topic, MIN_INSYNC_REPLICAS)
+        .or_else(|| file.get(MIN_INSYNC_REPLICAS).map(String::as_str));
     value.and_then(|text| text.trim().parse().ok()).unwrap_or(1)
 }
 
-/// Looks up a key that has the same name for topics and brokers: topic, then cluster default, then static
-/// config. This avoids resolving all configs, since an election may cover thousands of topics.
-fn inherited<'a>(image: &'a Image, file: &'a Overrides, topic: &str, key: &str) -> Option<&'a str> {
+/// Looks up a key that has the same name for topics and brokers: topic, then cluster default.
+/// This avoids resolving all configs, since an election may cover thousands of topics.
+fn dynamic<'a>(image: &'a Image, topic: &str, key: &str) -> Option<&'a str> {
     let lookup = |resource| image.configs(&resource).and_then(|configs| configs.get(key));
-    let dynamic = lookup(ConfigResource::topic(topic)).or_else(|| lookup(ConfigResource::all_brokers()));
-    dynamic.or_else(|| file.get(key)).map(String::as_str)
+    lookup(ConfigResource::topic(topic)).or_else(|| lookup(ConfigResource::all_brokers())).map(String::as_str)
 }
 
 /// Whether a broker is neither fenced nor in controlled shutdown.

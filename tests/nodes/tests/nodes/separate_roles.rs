@@ -60,3 +60,16 @@ fn a_node_reports_the_keys_of_its_file_and_the_dynamic_keys_that_it_reads() {
         stop_separate(cluster).await;
     });
 }
+
+#[test]
+fn a_dedicated_controller_reports_its_values_of_the_compared_settings() {
+    run(async {
+        let cluster = start_separate("delete.topic.enable=FALSE\n", "").await;
+        let facts =
+            cluster.client_at(1, 9093).await.invoke(DescribeNode {}).await.expect("the node responds");
+        for line in ["delete.topic.enable=false", "default.replication.factor=1"] {
+            assert!(facts.controller_settings.iter().any(|it| it == line), "{:?}", facts.controller_settings);
+        }
+        stop_separate(cluster).await;
+    });
+}

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use config::{Layers, uniform};
+use config::uniform;
 use private_rpc::diagnosis::SettingDifference;
 
 use crate::health::observation::{ClusterObservation, PartitionObservation, TopicObservation, TopicSettings};
@@ -40,7 +40,6 @@ pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
     let is_degraded = cluster.partitions().any(|it| !it.has_leader || it.isr < it.expected_isr());
     // Nodes with the same risk share one problem.
     let mut risks: BTreeMap<Risk, Vec<i32>> = BTreeMap::new();
-    let mut described = Vec::new();
     let mut consoles = cluster.nodes.iter().flat_map(|node| &node.facts).flat_map(|facts| &facts.console);
     let requires_login = consoles.any(|it| it.requires_authentication);
     for node in &cluster.nodes {
@@ -50,7 +49,6 @@ pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
         {
             found = broker_risks(configs, brokers);
             found.extend(internal_topic_risks(configs, brokers, topics));
-            described.push((node.id, configs));
         }
         if let Some(facts) = report.input(Check::Settings, Some(node.id), &node.facts) {
             let fix = "correct the node's configuration file, and restart the node";
@@ -77,7 +75,7 @@ pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
     for ((code, message, fix), nodes) in risks {
         report.warn((Check::Settings, code), &nodes, format!("node {}: {message}", text::list(&nodes)), &fix);
     }
-    check_differences(cluster, &described, report);
+    super::differences::check(cluster, report);
     check_racks(cluster, report);
     check_internal_topics(topics, brokers, report);
     check_topics(topics, brokers, report);
@@ -212,31 +210,6 @@ fn disagreement(SettingDifference { key, own, agreed }: &SettingDifference) -> R
     let message = format!("{key}={own} has no effect, because the cluster's agreed value is {agreed}");
     let fix = "use one value in the configuration files and dynamic configs of all brokers";
     ("settings-differ", message, format!("{fix}; {}", uniform::change_rule(key)))
-}
-
-/// Compares the values that DescribeConfigs returns, which also works without an agreement, and on Kafka.
-fn check_differences(cluster: &ClusterObservation, brokers: &[(i32, &Configs)], report: &mut HealthReport) {
-    let reported = || cluster.nodes.iter().flat_map(|node| &node.facts).flat_map(|it| &it.differing_settings);
-    for setting in uniform::settings().filter(|setting| reported().all(|it| it.key != setting.key)) {
-        let key = setting.key;
-        let mut values: BTreeMap<String, Vec<i32>> = BTreeMap::new();
-        // Kafka and earlier releases have no trash.
-        let has_key = |configs: &Configs| !key.starts_with("log.trash.") || configs.contains_key(key);
-        for (id, configs) in brokers.iter().filter(|(_, configs)| has_key(configs)) {
-            let value = setting.value(&Layers::from_file(configs));
-            values.entry(if value.is_empty() { "unset".to_owned() } else { value }).or_default().push(*id);
-        }
-        if values.len() > 1 {
-            let parts =
-                values.iter().map(|(value, nodes)| format!("{value} on broker {}", text::list(nodes)));
-            report.warn(
-                (Check::Settings, "settings-differ"),
-                &[],
-                format!("{key} differs between brokers: {}", parts.collect::<Vec<_>>().join("; ")),
-                "use one value on all brokers, or the behavior depends on which of them handles a request",
-            );
-        }
-    }
 }
 
 fn check_racks(cluster: &ClusterObservation, report: &mut HealthReport) {

@@ -39,6 +39,8 @@ pub struct NodeFacts {
     pub differing_settings: Vec<SettingDifference>,
     /// In every version, tag 7.
     pub degraded_brokers: Vec<DegradedBroker>,
+    /// In every version, tag 8.
+    pub controller_settings: Vec<String>,
 }
 
 impl Wire for NodeFacts {
@@ -80,6 +82,9 @@ impl Wire for NodeFacts {
         if !self.degraded_brokers.is_empty() {
             tags.put(7, &self.degraded_brokers, form)?;
         }
+        if !self.controller_settings.is_empty() {
+            tags.put(8, &self.controller_settings, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -103,6 +108,7 @@ impl Wire for NodeFacts {
             configured_keys: Vec::new(),
             differing_settings: Vec::new(),
             degraded_brokers: Vec::new(),
+            controller_settings: Vec::new(),
         };
         reader.tags(form, |tag, reader| {
             match tag {
@@ -114,6 +120,7 @@ impl Wire for NodeFacts {
                 5 => record.configured_keys = Wire::get(form, reader)?,
                 6 => record.differing_settings = Wire::get(form, reader)?,
                 7 => record.degraded_brokers = Wire::get(form, reader)?,
+                8 => record.controller_settings = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)

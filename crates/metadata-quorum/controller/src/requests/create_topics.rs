@@ -317,8 +317,7 @@ fn automatic_assignment(
     }
     let or_default = |given: i32, default: i32| if given == DEFAULT { default } else { given };
     let count = or_default(topic.num_partitions, view.settings.num_partitions);
-    let replicas =
-        or_default(topic.replication_factor.into(), view.settings.default_replication_factor.into());
+    let replicas = or_default(topic.replication_factor.into(), view.default_replication_factor().into());
     let count = usize::try_from(count.max(1)).unwrap_or(1);
     let replicas = usize::try_from(replicas.max(1)).unwrap_or(1);
     Ok(place_automatically(view, count, replicas, seed)?)

@@ -100,7 +100,7 @@ pub fn decide(
             .with_error_message(None)
             .with_name(state.name.clone())
             .with_topic_id(state.topic_id);
-        let resolved = if view.settings.may_delete_topics {
+        let resolved = if view.may_delete_topics() {
             resolve(view, state, &duplicates).and_then(|id| check_protection(view, id))
         } else {
             Err(DeleteTopicError::Disabled { has_code: version >= DISABLED_FROM })

@@ -347,6 +347,45 @@ fn enabling_unclean_elections_chooses_the_longest_log_across_a_controller_failov
     });
 }
 
+/// Restarts a voter with a file that enables unclean elections.
+async fn enable_in_file(cluster: &mut Cluster, voter: i32) {
+    cluster.stop(voter).await;
+    cluster.extra = "unclean.leader.election.enable=true\n";
+    start(cluster, &[voter]).await;
+    cluster.extra = "";
+}
+
+#[test]
+fn the_active_controllers_file_enables_no_unclean_election_against_the_other_voters() {
+    run(async {
+        let mut cluster = offline_partition().await;
+        enable_in_file(&mut cluster, 1).await;
+        for attempt in 0..10 {
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            let active = cluster.controller().await;
+            if active == 1 {
+                break;
+            }
+            // The third voter misses a record, so only node 1 can succeed the active controller.
+            let third = 5 - active;
+            cluster.stop(third).await;
+            configure(&cluster.client(1).await, TOPIC, "t", "retention.ms", &format!("9999999{attempt}"))
+                .await;
+            cluster.kill_for_restart(active);
+            start(&mut cluster, &[third, active]).await;
+        }
+        assert_eq!(cluster.controller().await, 1);
+        start(&mut cluster, &[4]).await;
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        let client = cluster.client(4).await;
+        assert_eq!(leader_and_isr(&client, "t").await, "-1 []");
+        for voter in [2, 3] {
+            enable_in_file(&mut cluster, voter).await;
+        }
+        check(&cluster, &client, "4 [4]", "@0 a hw=1").await;
+    });
+}
+
 #[test]
 fn first_broker_to_return_is_not_elected_over_one_that_follows_shortly() {
     run(async {

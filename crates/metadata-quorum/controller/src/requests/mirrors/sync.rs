@@ -82,7 +82,7 @@ fn creatable(view: &ControllerView<'_>, options: &MirrorOptions, source: &Source
     let brokers = i16::try_from(view.usable_brokers().len()).unwrap_or(i16::MAX);
     let factor = options
         .replication_factor
-        .unwrap_or(source.replication_factor.max(view.settings.default_replication_factor).min(brokers));
+        .unwrap_or(source.replication_factor.max(view.default_replication_factor()).min(brokers));
     let configs = source.configs.iter().map(|it| {
         CreatableTopicConfig::default().with_name(text(&it.name)).with_value(Some(text(&it.value)))
     });

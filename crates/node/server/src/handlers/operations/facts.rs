@@ -102,12 +102,20 @@ fn collect(context: &NodeContext, ctx: &RequestContext) -> NodeFacts {
         mirror_problems: Vec::new(),
         configured_keys: configured_keys(context, &versioned.image),
         differing_settings: differing_settings(context),
+        controller_settings: controller_settings(context, &versioned.image),
     }
 }
 
 fn differing_settings(context: &NodeContext) -> Vec<SettingDifference> {
     let all = context.broker.iter().flat_map(|broker| broker.data.differing_settings());
     all.map(|it| SettingDifference { key: it.key.to_owned(), own: it.own, agreed: it.agreed }).collect()
+}
+
+/// Reports the values that `doctor` compares, because it cannot send DescribeConfigs to a dedicated controller.
+fn controller_settings(context: &NodeContext, image: &Image) -> Vec<String> {
+    let layers = Layers::new(None, image.configs(&ConfigResource::all_brokers()), &context.config.file);
+    let settings = config::uniform::settings().filter(|it| it.roles().is_controller());
+    settings.map(|it| format!("{}={}", it.key, it.value(&layers))).collect()
 }
 
 fn configured_keys(context: &NodeContext, image: &Image) -> Vec<String> {

@@ -99,11 +99,14 @@ impl NodeStartup {
             return;
         }
         self.maintain_voter(context);
+        let settings = setup::settings(&self.config, &self.identity.cluster, None);
+        let mut features = setup::features();
+        features.extend(controller::voter_settings::features(&settings));
         let description = ControllerDescription {
             node: context.node,
             incarnation: setup::generate_id(&mut self.rng),
             listeners: setup::advertised(&self.config.advertised_controllers, &self.addresses),
-            features: setup::features(),
+            features,
         };
         let registration = controller_registration::run(
             description,
