@@ -202,7 +202,7 @@ pub enum LifecycleError {
     /// The initial registration timed out.
     #[error(
         "this broker was not registered within {} ms: {reason}; start a majority of the controllers, check \
-         this node's connection to them, or raise initial.broker.registration.timeout.ms. If a majority of \
+         this node's connection to them and their disks, or raise initial.broker.registration.timeout.ms. If a majority of \
          the controllers is lost for good, rebuild the quorum with `kastle quorum recover`",
         .after.as_millis()
     )]

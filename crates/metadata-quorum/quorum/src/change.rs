@@ -102,7 +102,8 @@ pub enum VoterError {
     /// The new voter set would have no live majority.
     #[error(
         "the remaining voters {voters} would have no live majority; unresponsive: {unresponsive}. Start them \
-         first, or remove the failed voters before the others. If a majority is lost for good, rebuild the quorum \
+         first, check their disks and the network, \
+         or remove the failed voters before the others. If a majority is lost for good, rebuild the quorum \
          with `kastle quorum recover`"
     )]
     NoMajority {

@@ -9,7 +9,8 @@ use net::LogLimiter;
 use tokio::time::Instant;
 
 /// The advice in every message about a quorum without a majority.
-pub const MAJORITY_LOST_ADVICE: &str = "start the controllers that are down; if a majority of them is lost for good, \
+pub const MAJORITY_LOST_ADVICE: &str = "start the controllers that are down, and check the disks and the network of the \
+                                        others; if a majority of them is lost for good, \
                                         rebuild the quorum with `kastle quorum recover`";
 
 /// The time without a leader after which a node warns. An election takes less, even between regions.

@@ -114,10 +114,7 @@ impl Endpoints {
             "/readyz" => {
                 // The inspection may wait for a hung disk until that is detected, so it comes first.
                 let problem = health::not_ready_reason(&self.inspect(), self.node.is_serving());
-                let degraded = self
-                    .node
-                    .unready_degradation()
-                    .map(|reason| format!("this broker is degraded: {reason}"));
+                let degraded = self.node.unready_degradation();
                 let expired =
                     || health::expired_certificate(&self.node.certificate_expiries(), SystemTime::now());
                 EndpointResponse::health("ready", degraded.or(problem).or_else(expired))

@@ -19,8 +19,9 @@ pub(crate) fn not_ready_reason(inspection: &NodeInspection, is_serving: bool) ->
     }
     if !inspection.quorum.has_live_leader {
         return Some(
-            "the metadata quorum has no known leader; check that a majority of the controllers is running, or \
-             rebuild the quorum with `kastle quorum recover` if they are lost"
+            "the metadata quorum has no known leader; check that a majority of the controllers is running and \
+             reachable, and that their disks respond. Only if they are lost for good, rebuild the quorum with \
+             `kastle quorum recover`"
                 .to_owned(),
         );
     }

@@ -171,6 +171,11 @@ impl NodeContext {
         self.broker.as_ref().is_some_and(|broker| broker.data.has_hung_dir())
     }
 
+    /// Describes the hang of this controller's metadata disk, if there is one.
+    pub fn metadata_disk_hang(&self) -> Option<String> {
+        self.controller.get()?.quorum.disk_hang()
+    }
+
     /// Returns the mirrors of a broker.
     pub fn mirrors(&self) -> Option<&Arc<Mirrors>> {
         self.broker.as_ref()?.mirrors.get()

@@ -182,10 +182,14 @@ impl Node {
         }
     }
 
-    /// Returns the reason why this broker is degraded, if that makes it unready.
+    /// Returns the reason why this node is degraded, if that makes it unready.
     pub fn unready_degradation(&self) -> Option<String> {
+        if let Some(reason) = self.context().metadata_disk_hang() {
+            return Some(format!("this controller is degraded: {reason}"));
+        }
         let data = &self.context().broker.as_ref()?.data;
-        data.degraded_reason().filter(|_| data.fails_readiness())
+        let reason = data.degraded_reason().filter(|_| data.fails_readiness())?;
+        Some(format!("this broker is degraded: {reason}"))
     }
 
     /// Whether a disk of this broker hangs.

@@ -164,6 +164,23 @@ fn a_thread_that_waits_for_a_disk_is_logged_and_does_not_fail_the_liveness_probe
     produce().map(drop)
 }
 
+#[test]
+#[ignore = "needs loop mounts (run as root); run with --include-ignored"]
+fn a_controller_with_a_blocked_append_is_not_ready() -> Result<()> {
+    Disk::find()?;
+    let cluster = Cluster::start(spec().with_disks().with("log.dirs={disk}"))?;
+    let (address, servers) = (http_address(&cluster.nodes[0])?, cluster.bootstrap());
+    thread::scope(|scope| {
+        let _frozen = Frozen::new(cluster.disks[0].dir())?;
+        scope.spawn(|| run(&["topics", "create", "t", "-b", &servers]));
+        eventually(TIMEOUT + LONGER_THAN_A_STALL, || {
+            let (status, reason) = get(&address, "/readyz")?;
+            ensure!(status == 503 && reason.contains("the disk of the metadata log"), "{status} {reason}");
+            Ok(())
+        })
+    })
+}
+
 /// Sends a Produce request without records, and reads the response.
 fn produce_nothing(connection: &mut TcpStream, acks: i16) -> Result<()> {
     let (request, mut frame): (RequestKind, _) =

@@ -256,6 +256,19 @@ fn a_hung_quorum_leader_stays_if_the_others_cannot_elect_a_successor() {
     }
 }
 
+#[test]
+fn the_only_controller_is_unready_while_its_disk_hangs() {
+    run(async {
+        let cluster = start().await;
+        cluster.hang_disk(1, HANG);
+        sleep(SETTLED).await;
+        let reason = cluster.node(1).unready_degradation().expect("it is not ready");
+        assert!(reason.contains("the disk of the metadata log in"), "{reason}");
+        sleep(HANG + SETTLED).await;
+        assert_eq!(cluster.node(1).unready_degradation(), None);
+    });
+}
+
 /// Returns the quorum's leader and epoch, as node `id` knows them.
 fn quorum_status(cluster: &Cluster, id: i32) -> (Option<i32>, i32) {
     let status = cluster.node(id).inspect().quorum.status;

@@ -4,7 +4,7 @@ mod eviction;
 
 use std::collections::BTreeSet;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, Weak};
 
 use disk::Disk;
@@ -61,8 +61,9 @@ pub struct LogDirs {
     /// Whether any of them is on a case-insensitive file system.
     pub ignores_case: bool,
     names: Mutex<()>,
-    /// Locked while the trash is evicted and the free space is measured.
-    file_systems: Mutex<Vec<FileSystem>>,
+    /// The directories of each file system, and its state, which is locked during eviction and measurement. Work under
+    /// one lock must not access another file system, which may hang.
+    file_systems: Vec<(Vec<usize>, Mutex<FileSystem>)>,
     guard: Weak<DirGuard>,
     offline: watch::Sender<BTreeSet<DirectoryId>>,
     cordoned: watch::Sender<BTreeSet<DirectoryId>>,
@@ -78,7 +79,7 @@ impl LogDirs {
             failed: FailedDirs::new(running),
             missing: MissingReplicas::default(),
             pending_deletes: PendingDeletes::default(),
-            file_systems: Mutex::new(FileSystem::group(disk.as_ref(), &all)),
+            file_systems: eviction::group(disk.as_ref(), &all).into_iter().map(with_state).collect(),
             checkpoints: Checkpoints::default(),
             ignores_case: all.iter().any(|(dir, _)| log_dir::ignores_case(disk.as_ref(), dir)),
             names: Mutex::default(),
@@ -105,18 +106,26 @@ impl LogDirs {
 
     /// Deletes the paths whose deletion is due.
     pub fn delete_due(&self, now: Millis) {
-        let paths: Vec<PathBuf> = self.all.iter().map(|(path, _)| path.clone()).collect();
-        self.pending_deletes.delete_due(now, self.disk.as_ref(), &paths);
+        self.delete_pending(|due, _| due <= now);
     }
 
-    /// Measures the free space, after evicting from `trash` where there is too little.
-    pub fn measure(&self, trash: &BrokerTrash, claims: &dyn RestoreClaims, now: Millis) {
-        let mut file_systems = self.file_systems.lock().unwrap_or_else(PoisonError::into_inner);
-        for file_system in &mut *file_systems {
-            file_system.evict(self, trash, claims, now);
-            file_system.has_only_claimed = false;
-        }
-        self.space.measure(self.disk.as_ref());
+    fn delete_pending(&self, is_selected: impl Fn(Millis, &Path) -> bool) {
+        let paths: Vec<PathBuf> = self.all.iter().map(|(path, _)| path.clone()).collect();
+        self.pending_deletes.delete(is_selected, self.disk.as_ref(), &paths);
+    }
+
+    /// Returns the number of file systems that the directories are on.
+    pub fn file_system_count(&self) -> usize {
+        self.file_systems.len()
+    }
+
+    /// Measures the free space of the file system with this index, after evicting from `trash` if there is too little.
+    pub fn measure(&self, index: usize, trash: &BrokerTrash, claims: &dyn RestoreClaims, now: Millis) {
+        let (dirs, file_system) = &self.file_systems[index];
+        let mut file_system = file_system.lock().unwrap_or_else(PoisonError::into_inner);
+        file_system.evict(self, trash, claims, now);
+        file_system.has_only_claimed = false;
+        self.space.measure_dirs(self.disk.as_ref(), dirs.iter().copied());
     }
 
     /// Checks that a producer may append in directory `dir`. A burst can use up the free space between two
@@ -128,14 +137,12 @@ impl LogDirs {
         claims: &dyn RestoreClaims,
         now: Millis,
     ) -> Result<(), LowDiskSpace> {
-        self.space.check_append(dir).or_else(|_| {
-            let mut file_systems = self.file_systems.lock().unwrap_or_else(PoisonError::into_inner);
-            let mut may_have_risen = false;
-            for file_system in file_systems.iter_mut().filter(|it| !it.has_only_claimed) {
-                may_have_risen |= file_system.evict(self, trash, claims, now);
-            }
-            if may_have_risen {
-                self.space.measure(self.disk.as_ref());
+        self.space.check_append(dir).or_else(|low| {
+            let (dirs, file_system) =
+                self.file_systems.iter().find(|(dirs, _)| dirs.contains(&dir)).ok_or(low)?;
+            let mut file_system = file_system.lock().unwrap_or_else(PoisonError::into_inner);
+            if !file_system.has_only_claimed && file_system.evict(self, trash, claims, now) {
+                self.space.measure_dirs(self.disk.as_ref(), dirs.iter().copied());
             }
             self.space.check_append(dir)
         })
@@ -168,6 +175,54 @@ impl LogDirs {
             let is_new = *current != cordoned;
             *current = cordoned;
             is_new
+        });
+    }
+}
+
+fn with_state(dirs: Vec<usize>) -> (Vec<usize>, Mutex<FileSystem>) {
+    (dirs.clone(), Mutex::new(FileSystem::new(dirs)))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::sync::{Arc, Weak};
+
+    use locks::watch;
+    use log::dirs::RunningMarker;
+
+    use super::{DirOptions, LogDirs, with_state};
+    use crate::storage::disk_space::SpaceLevel;
+    use crate::tests::{Harness, run};
+
+    #[test]
+    fn a_locked_file_system_does_not_block_another() {
+        run(async {
+            let disk = crate::tests::disk();
+            let harness = Harness::open(&disk, true).await;
+            let plane = &*harness.data.plane;
+            let options = DirOptions {
+                all: plane.dirs.all.clone(),
+                absent: Vec::new(),
+                guard: Weak::new(),
+                disk: Arc::new(disk.clone()),
+                running: RunningMarker::new(Arc::new(disk.clone()), Vec::new(), None),
+                offline: watch::channel(BTreeSet::new()).0,
+                cordoned: watch::channel(BTreeSet::new()).0,
+            };
+            let mut dirs = LogDirs::new(options, plane.options.node, 1_000);
+            dirs.file_systems = vec![with_state(vec![0]), with_state(vec![1])];
+            dirs.space.record_full(0);
+            dirs.space.record_full(1);
+            let now = plane.options.clock.now();
+            let _hung = dirs.file_systems[0].1.lock().expect("it is not poisoned");
+            std::thread::scope(|scope| {
+                scope.spawn(|| {
+                    assert!(dirs.check_append(1, &plane.trash, plane, now).is_err());
+                    dirs.measure(1, &plane.trash, plane, now);
+                });
+            });
+            assert_eq!([0, 1].map(|dir| dirs.space.level(dir)), [SpaceLevel::Critical, SpaceLevel::Enough]);
         });
     }
 }

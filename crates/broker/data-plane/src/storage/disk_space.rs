@@ -217,9 +217,14 @@ impl DiskSpace {
         }
     }
 
-    /// Measures the free space of every directory. On an error, the previous value stays.
+    /// Measures the free space of every directory.
     pub fn measure(&self, disk: &dyn Disk) {
-        for dir in &self.dirs {
+        self.measure_dirs(disk, 0..self.dirs.len());
+    }
+
+    /// Measures the free space of `dirs`. On an error, the previous value stays.
+    pub fn measure_dirs(&self, disk: &dyn Disk, dirs: impl Iterator<Item = usize>) {
+        for dir in dirs.map(|dir| &self.dirs[dir]) {
             if let (Ok(free), Ok(total)) = (disk.free_bytes(&dir.path), disk.total_bytes(&dir.path)) {
                 let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
                 dir.set_free(bytes(free));

@@ -37,9 +37,10 @@ impl PendingDeletes {
         self.lock().iter().any(|(due, _)| *due <= now)
     }
 
-    /// Deletes the paths that are due, which are in `log_dirs`.
-    pub fn delete_due(&self, now: Millis, disk: &dyn Disk, log_dirs: &[PathBuf]) {
-        let due: Vec<_> = self.lock().extract_if(.., |(due, _)| *due <= now).collect();
+    /// Deletes the paths that are selected by their due time and path. They are in `log_dirs`.
+    pub fn delete(&self, is_selected: impl Fn(Millis, &Path) -> bool, disk: &dyn Disk, log_dirs: &[PathBuf]) {
+        let due: Vec<_> =
+            self.lock().extract_if(.., |(due, it)| is_selected(*due, it.retired.path())).collect();
         for retired in due.iter().map(|(_, it)| &it.retired) {
             if let Err(error) = retired.remove(disk, log_dirs) {
                 tracing::warn!(path = %retired.path().display(), %error, "cannot delete a file or directory that was scheduled for deletion");

@@ -7,8 +7,9 @@ use crate::health::report::{Check, HealthReport};
 use crate::health::restart::{Outage, majority};
 use crate::text;
 
-const MAJORITY_FIX: &str = "start the controllers that are down. If all are running, read their logs and those of the \
-                            brokers. If a majority is lost for good, or was restored from a backup, see `kastle quorum recover`";
+const MAJORITY_FIX: &str = "start the controllers that are down. If all are running, check their disks and the network, \
+                            and read their logs and those of the brokers. \
+                            If a majority is lost for good, or was restored from a backup, see `kastle quorum recover`";
 
 /// The state of a broker, as the controller and the observer see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -153,11 +154,12 @@ fn check_missing_leader(cluster: &ClusterObservation, report: &mut HealthReport)
         return report.error(KIND, &[], format!("no active controller responds, {EFFECT}"), MAJORITY_FIX);
     };
     let message = format!(
-        "controller {leader} leads the quorum, but no broker follows it, {EFFECT}. This happens after the controllers \
-         were restored from a backup or formatted again"
+        "controller {leader} leads the quorum, but no broker follows it, {EFFECT}. This happens while its disk hangs, \
+         and after the controllers were restored from a backup or formatted again"
     );
     let fix = format!(
-        "if the brokers log `not following a quorum leader` or `it is behind`, they have the newer metadata: keep \
+        "check the disk and the log of controller {leader} first. \
+         Only if the brokers log `not following a quorum leader` or `it is behind` do they have the newer metadata: keep \
          their disks. Unless you can start the controllers on their current disks, stop all nodes, run \
          `kastle quorum recover --config NODE_{leader}_CONFIG OTHER_CONFIGS --log-from NODE_{}_CONFIG`, and start node \
          {leader} and then the others. docs/operations/controllers.md describes this for nodes on several machines",

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use private_rpc::diagnosis::{
-    ConsoleFacts, DirectorySpace, ListenerCertificate, LogStartFacts, NodeFacts, QuorumFacts, RecordFacts,
-    ReplicaFault, ReplicaStart, RetainedLog, SettingDifference, TrashEntry, fault_kind,
+    ConsoleFacts, DegradedBroker, DirectorySpace, ListenerCertificate, LogStartFacts, NodeFacts, QuorumFacts,
+    RecordFacts, ReplicaFault, ReplicaStart, RetainedLog, SettingDifference, TrashEntry, fault_kind,
 };
 
 use super::*;
@@ -114,10 +114,13 @@ fn facts(cluster: &mut ClusterObservation) -> &mut NodeFacts {
 
 #[test]
 fn a_broker_that_responds_decides_whether_it_is_degraded() {
-    let degraded =
-        |broker_id| vec![private_rpc::diagnosis::DegradedBroker { broker_id, reason: "hung".to_owned() }];
+    let degraded = |broker_id| vec![DegradedBroker { broker_id, reason: "hung".to_owned() }];
     check(|cluster| facts(cluster).degraded_brokers = degraded(2), "broker-degraded[2]");
     check(|cluster| facts(cluster).degraded_brokers = degraded(3), "");
+    let hang = |it: &mut ClusterObservation| {
+        (facts(it).degraded_brokers, it.nodes[1].is_broker) = (degraded(2), false);
+    };
+    assert!(fix(hang, "controller-degraded").contains("check that disk"));
 }
 
 /// Returns the fix of the first problem with this code.
@@ -394,9 +397,7 @@ fn a_corrupt_log_is_replaced_only_from_an_intact_replica_in_the_isr() {
     };
     assert!(advice(1, &[1, 2], |_| {}).contains("`mv '/my data/orders-0' '/my data/orders-0'.0-stray`"));
     let hung = advice(1, &[1, 2], |it| {
-        facts(it)
-            .degraded_brokers
-            .push(private_rpc::diagnosis::DegradedBroker { broker_id: 2, reason: "hung".to_owned() });
+        facts(it).degraded_brokers.push(DegradedBroker { broker_id: 2, reason: "hung".to_owned() });
     });
     let unresponsive = advice(1, &[1, 2], |it| it.nodes[1].facts = NodeObservation::unobserved(2, "").facts);
     for only_copy in

@@ -108,7 +108,8 @@ impl VoterCatchUp {
         }
         tracing::warn!(node = %self.options.node, unresponsive = unresponsive.join(","),
             "this controller has no metadata log and does not participate in elections until enough of the \
-             other voters have reported their logs; start the unresponsive voters. A new cluster needs \
+             other voters have reported their logs; start the unresponsive voters, or check their disks and \
+             the network. A new cluster needs \
              every voter once, unless its directories were formatted with --new-cluster. If a majority of the \
              voters is lost for good, rebuild the quorum with `kastle quorum recover`");
     }

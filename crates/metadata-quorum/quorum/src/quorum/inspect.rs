@@ -40,6 +40,12 @@ impl Quorum {
         QuorumInspection { status, has_live_leader, log: Some(log) }
     }
 
+    /// Describes the hang of the metadata log's disk, if there is one. Waits for neither the disk nor the quorum's thread.
+    pub fn disk_hang(&self) -> Option<String> {
+        let dir = self.shared.store.hung_dir()?;
+        Some(format!("the disk of the metadata log in {} does not complete IO", dir.display()))
+    }
+
     /// Returns the histogram of log sync latencies since startup.
     pub fn sync_times(&self) -> HistogramSnapshot {
         self.store().sync_times()

@@ -124,6 +124,7 @@ impl RaftLogStorage<Types> for RaftLogStore {
     {
         let now = self.shared.clock.wall();
         {
+            let _pending = self.begin_io();
             let mut state = self.lock();
             state.check_not_poisoned()?;
             // This only writes to the page cache, so it runs inline. The flusher waits for the disk.

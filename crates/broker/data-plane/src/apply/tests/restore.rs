@@ -266,7 +266,7 @@ fn rejected_appends_scan_claimed_entries_once_per_measurement() {
         let now = plane.options.clock.now();
         fill(&disk, 20_000);
         for _ in 0..2 {
-            plane.dirs.measure(&plane.trash, &claims, now);
+            plane.dirs.measure(0, &plane.trash, &claims, now);
             claims.0.set(0);
             assert!((0..10).all(|_| plane.dirs.check_append(0, &plane.trash, &claims, now).is_err()));
             assert_eq!(claims.0.get(), 1);

@@ -12,7 +12,7 @@ use disk::descriptors::is_exhausted;
 use log::ClosedLog;
 use log::checkpoint::PER_LOG_CHECKPOINTS;
 use log::{AppendError, Log, LogError, RecoveryParams};
-use model::Offset;
+use model::{Offset, TrashCause};
 use removal::Proposal;
 use replica::{Divergence, EpochEnd, EpochValidation, LeaderInput};
 
@@ -56,13 +56,15 @@ enum MoveError {
     Disk(#[from] std::io::Error),
     #[error("its oldest segments are missing; run `kastle doctor` for the repair")]
     Incomplete,
+    #[error("the target's trash has a stray copy of it, as after a failed move; run `kastle doctor`")]
+    StrayCopy,
 }
 
 impl MoveError {
     /// Whether the current log or its disk may be damaged.
     fn is_source_fault(&self) -> bool {
         match self {
-            Self::Log(_) | Self::Append(AppendError::Log(_)) => false,
+            Self::Log(_) | Self::Append(AppendError::Log(_)) | Self::StrayCopy => false,
             Self::Lookup(error) => !error.is_exhausted() && !error.is_full(),
             // The swap writes to both directories.
             Self::Read(error) | Self::Disk(error) => !disk::is_temporary(error),
@@ -163,6 +165,7 @@ impl FutureLog {
             Some(log) => log,
             None => {
                 self.plane.dirs.check(self.to)?;
+                self.check_repetition()?;
                 let options = self.partition.peek().settings.log.clone();
                 Log::create(
                     self.plane.dirs.disk.clone(),
@@ -223,6 +226,15 @@ impl FutureLog {
             return Ok(MoveStep::Copied(bytes.len()));
         }
         self.swap(copy)
+    }
+
+    /// Rejects a move of the balancer if the target has a stray copy. The balancer retries without limit, and each
+    /// attempt on a damaged log would leave another copy that never expires.
+    fn check_repetition(&self) -> Result<(), MoveError> {
+        let entries =
+            self.plane.trash.dirs[self.to].entries_of(&self.partition.name, Some(self.partition.key.0));
+        let has_stray = entries.iter().any(|it| it.reason.cause == TrashCause::Stray);
+        if has_stray && self.partition.peek().incoming.is_some() { Err(MoveError::StrayCopy) } else { Ok(()) }
     }
 
     /// Replaces the current log with the copy, if the copy is still caught up.

@@ -277,6 +277,25 @@ fn a_future_log_is_retained_if_its_original_becomes_unreadable() {
 }
 
 #[test]
+fn the_balancers_retries_of_a_failed_move_add_no_stray_copies() {
+    run(async {
+        let disk = disk();
+        let harness = start_throttled_move(&disk).await;
+        assert!(write(&harness, "not copied"));
+        empty_first_segment(&disk, Path::new("/a/t-0"));
+        tokio::time::sleep(Duration::from_secs(200)).await;
+        await_moves(&harness).await;
+        let partition = only_partition(&harness);
+        partition.write().incoming = Some(Box::default());
+        harness.data.plane.moves.request(partition.key, partition.name.clone(), 1);
+        await_moves(&harness).await;
+        assert_eq!(trash_causes(&harness, 1), ["stray"]);
+        let error = partition.peek().incoming.as_ref().and_then(|it| it.error.clone());
+        assert!(error.is_some_and(|it| it.contains("stray copy")));
+    });
+}
+
+#[test]
 fn a_moved_log_is_retained_if_its_copy_has_lost_records() {
     run(async {
         let disk = disk();

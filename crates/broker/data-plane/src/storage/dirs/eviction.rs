@@ -26,32 +26,33 @@ pub struct FileSystem {
     pub has_only_claimed: bool,
 }
 
-impl FileSystem {
-    /// Groups the log directories. Those with their own quotas are on one device, but report different sizes.
-    pub fn group(disk: &dyn Disk, dirs: &[(PathBuf, DirectoryId)]) -> Vec<Self> {
-        let measured: Vec<_> = dirs
-            .iter()
-            .map(|(path, _)| {
-                Some((disk.device_id(path), disk.total_bytes(path).ok()?, disk.free_bytes(path).ok()?))
-            })
-            .collect();
-        let is_shared = |one: usize, other: usize| {
-            measured[one].zip(measured[other]).is_some_and(|((device, total, free), other)| {
-                (device, total) == (other.0, other.1) && free.abs_diff(other.2) <= total / TOLERANCE_DIVISOR
-            })
-        };
-        let mut all: Vec<Self> = Vec::new();
-        for dir in 0..dirs.len() {
-            match all.iter_mut().find(|it| is_shared(it.dirs[0], dir)) {
-                Some(shared) => shared.dirs.push(dir),
-                None => all.push(Self {
-                    dirs: vec![dir],
-                    pending: PendingSpace::default(),
-                    has_only_claimed: false,
-                }),
-            }
+/// Groups the log directories by file system. Those with their own quotas are on one device, but report different sizes.
+pub fn group(disk: &dyn Disk, dirs: &[(PathBuf, DirectoryId)]) -> Vec<Vec<usize>> {
+    let measured: Vec<_> = dirs
+        .iter()
+        .map(|(path, _)| {
+            Some((disk.device_id(path), disk.total_bytes(path).ok()?, disk.free_bytes(path).ok()?))
+        })
+        .collect();
+    let is_shared = |one: usize, other: usize| {
+        measured[one].zip(measured[other]).is_some_and(|((device, total, free), other)| {
+            (device, total) == (other.0, other.1) && free.abs_diff(other.2) <= total / TOLERANCE_DIVISOR
+        })
+    };
+    let mut all: Vec<Vec<usize>> = Vec::new();
+    for dir in 0..dirs.len() {
+        match all.iter_mut().find(|it| is_shared(it[0], dir)) {
+            Some(shared) => shared.push(dir),
+            None => all.push(vec![dir]),
         }
-        all
+    }
+    all
+}
+
+impl FileSystem {
+    /// Creates the state of the file system with these directories.
+    pub fn new(dirs: Vec<usize>) -> Self {
+        Self { dirs, pending: PendingSpace::default(), has_only_claimed: false }
     }
 
     /// Erases as many entries as the shortage needs. Returns whether there were evictable entries or pending space.
@@ -79,7 +80,7 @@ impl FileSystem {
         let reclaimable =
             |dir: usize| dirs.pending_deletes.reclaimable_bytes_in(dirs.disk.as_ref(), &dirs.all[dir].0);
         let mut deleted: u64 = self.online(dirs).map(reclaimable).sum();
-        dirs.delete_due(Millis::new(u64::MAX));
+        dirs.delete_pending(|_, path| self.dirs.iter().any(|dir| path.starts_with(&dirs.all[*dir].0)));
         let mut is_short = false;
         // An entry frees nothing while a restored topic has hard links of its segments.
         let rounds = std::iter::repeat_with(|| {

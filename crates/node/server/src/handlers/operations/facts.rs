@@ -116,9 +116,10 @@ fn configured_keys(context: &NodeContext, image: &Image) -> Vec<String> {
     context.config.configured_keys(&dynamic).into_iter().map(str::to_owned).collect()
 }
 
-/// Lists this broker by its own state, and the others by the metadata.
+/// Lists this broker or controller by its own state, and the other brokers by the metadata.
 fn degraded_brokers(context: &NodeContext, image: &Image) -> Vec<DegradedBroker> {
     let own = context.broker.as_ref().and_then(|broker| broker.data.degraded_reason());
+    let own = context.metadata_disk_hang().or(own);
     let others = image.brokers().filter(|it| it.id != context.node && it.is_degraded());
     let all =
         others.map(|it| (it.id, it.degraded_reason.clone())).chain(own.map(|reason| (context.node, reason)));
@@ -160,6 +161,10 @@ pub(super) fn endpoints(context: &NodeContext, image: &Image) -> Vec<AdvertisedE
 }
 
 fn directories(context: &NodeContext, image: &Image) -> Vec<DirectorySpace> {
+    // The measurement may hang too.
+    if context.metadata_disk_hang().is_some() {
+        return Vec::new();
+    }
     let (config, disk) = (&context.config, &context.diagnosis.disk);
     let (own, shared) = (ConfigResource::broker(context.node), ConfigResource::all_brokers());
     let layers = Layers::new(image.configs(&own), image.configs(&shared), &config.file);
