@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use disk::Disk;
 use log::checkpoint::{self, CLEANER_OFFSET, RECOVERY_POINT};
 use log::dirs::identity::{MetaProperties, check_properties};
-use log::dirs::log_dir::DirName;
+use log::dirs::log_dir::{DirName, is_foreign};
 use log::epochs::LeaderEpochCache;
 use log::remote_folder::RemoteFolder;
 use log::{LogEnd, partition_metadata};
@@ -160,6 +160,9 @@ impl Survivor {
             let DirName::Current(partition) = DirName::parse(&entry.name) else { continue };
             let synced = checkpoints.iter().filter_map(|offsets| offsets.get(&partition).copied()).max();
             let path = dir.join(&entry.name);
+            if synced.is_none() && is_foreign(disk, &path) {
+                continue;
+            }
             match read_log(disk, &path, synced.unwrap_or_default()) {
                 Ok((topic_id, end)) => {
                     let epochs = LeaderEpochCache::load(disk, &path).unwrap_or_default().iter().collect();

@@ -35,7 +35,7 @@ pub(super) struct Subdirectories {
     pub strays: Vec<PathBuf>,
     /// Unfinished copies for a move between log directories.
     pub futures: Vec<PathBuf>,
-    /// Directories with a name that Kafka cannot parse.
+    /// Directories with a name that Kafka cannot parse, or would mistake for that of a deleted log.
     pub foreign: Vec<PathBuf>,
 }
 
@@ -50,8 +50,8 @@ impl Subdirectories {
             for entry in disk.list(dir)?.into_iter().filter(|entry| entry.is_dir) {
                 let path = dir.join(&entry.name);
                 match (parse(&entry.name), split_suffix(&entry.name).map(|(_, suffix)| suffix)) {
-                    _ if DirName::parse(&entry.name) == DirName::Trash => {}
-                    (Some((METADATA_TOPIC, _)), _) | (_, Some("delete")) => {}
+                    _ if matches!(DirName::parse(&entry.name), DirName::Trash | DirName::Delete) => {}
+                    (Some((METADATA_TOPIC, _)), _) => {}
                     (_, Some("stray")) => found.strays.push(path),
                     (_, Some("future")) => found.futures.push(path),
                     (Some((topic, partition)), _) => {

@@ -351,7 +351,9 @@ impl ReturningNode {
         let subject = format!("node {}", self.id);
         let is_read = |path: &&PathBuf| path.parent().is_some_and(|dir| contains(&self.kafka.log_dirs, dir));
         let foreign = found.foreign.iter().filter(is_read).map(|path| {
-            let description = format!("Kafka does not start with {} in a log directory", path.display());
+            let is_erased = path.to_string_lossy().ends_with("-delete");
+            let effect = if is_erased { "may erase" } else { "does not start with" };
+            let description = format!("Kafka {effect} {} in a log directory", path.display());
             Finding::blocker(&subject, description, "move it elsewhere")
         });
         let duplicates = found.duplicates.iter().map(|[one, other]| {

@@ -244,6 +244,9 @@ fn directories_that_stop_kafka_are_set_aside_even_if_the_rollback_is_interrupted
 
     disk.remove_dir_all(Path::new("/d1/lost+found")).expect("it exists");
     put(&disk, "/e/1.properties", "zookeeper.connect=z\nlog.dirs=/added,/d1");
+    put(&disk, "/d1/t-0.do-not-delete/file", "");
+    check_node(&disk, KafkaRelease::OLDEST, &["error node 1: Kafka may erase", warning, warning, warning]);
+    disk.remove_dir_all(Path::new("/d1/t-0.do-not-delete")).expect("it exists");
     check_node(&disk, KafkaRelease::OLDEST, &[warning; 3]);
     let restore =
         |disk: &MemDisk| ReturningNode::open(disk, &file(1))?.restore(disk, &|_| Some(TOPIC), &mut |_| {});

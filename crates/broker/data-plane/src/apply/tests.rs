@@ -1,5 +1,6 @@
 //! Requests and leader changes while a large topic is created or deleted. The clock is paused, so a wait is exact.
 
+mod foreign;
 mod ignored_case;
 mod restore;
 

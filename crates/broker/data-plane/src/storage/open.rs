@@ -294,6 +294,13 @@ fn collect(
     for entry in entries.into_iter().filter(|entry| entry.is_dir || entry.is_link) {
         let path = dir.join(&entry.name);
         let partition = match DirName::parse(&entry.name) {
+            // A checkpointed log that has lost its files must be reported when it is opened.
+            DirName::Current(it)
+                if !high_watermarks.contains_key(&it) && log_dir::is_foreign(disk, &path) =>
+            {
+                tracing::warn!(path = %path.display(), "ignoring a directory that has other data and no log; check log.dirs");
+                continue;
+            }
             DirName::Current(partition) => partition,
             DirName::Delete => {
                 load_options.trash[index].remove_obsolete(&path).map_err(failed)?;

@@ -29,6 +29,8 @@ pub(crate) const TOMBSTONE_END_FILE: &str = "kastle-tombstone-end";
 pub(crate) const RESTORED_FILE: &str = "kastle-restored";
 /// The file with the times at which late records were produced.
 pub(crate) const ARRIVALS_FILE: &str = "kastle-arrivals";
+/// The file that identifies the last batch that a log deleted.
+pub(crate) const LAST_DELETED_BATCH_FILE: &str = "last-deleted-batch";
 /// The file that describes a trash entry.
 pub(crate) const TRASH_ENTRY_FILE: &str = "kastle-trash-entry";
 /// The topic in the name of a trash directory.
@@ -41,7 +43,7 @@ pub const SET_ASIDE_TOPIC: &str = "__kastle_set_aside";
 const NAME_BYTES_MAX: usize = 255;
 /// The number of digits of the offset that starts the name of a segment or snapshot file.
 const OFFSET_DIGITS: usize = 20;
-/// The number of hexadecimal digits in the name of a future log.
+/// The number of hexadecimal digits in the name of a future or deleted log. Kafka truncates only the topic.
 const UNIQUE_ID_DIGITS: usize = 32;
 
 /// The meaning of a directory's name in a log directory.
@@ -53,7 +55,7 @@ pub enum DirName {
     Future(TopicPartition),
     /// `TOPIC-PARTITION.ID-delete`: a log that is scheduled for deletion.
     Delete,
-    /// `TOPIC-PARTITION.ID-stray`: a log that is not assigned to the broker.
+    /// `TOPIC-PARTITION.ID-stray`: a log that is not assigned to the broker. An operator may choose any ID.
     Stray,
     /// A [trash](crate::trash) directory, which Kafka may have renamed to a stray log.
     Trash,
@@ -70,9 +72,14 @@ impl DirName {
             TRASH_TOPIC => it.partition.get().unsigned_abs() >= TRASH_PARTITION_MIN,
             topic => topic == SET_ASIDE_TOPIC,
         };
-        if partition_of(name).is_some_and(is_trash) {
-            return Self::Trash;
+        match Self::parse_as_log(name) {
+            Self::Other => Self::Other,
+            _ if partition_of(name).is_some_and(is_trash) => Self::Trash,
+            log => log,
         }
+    }
+
+    fn parse_as_log(name: &str) -> Self {
         if let Some(partition) = parse_partition(name) {
             let is_metadata = partition.topic.as_str() == METADATA_TOPIC;
             return if is_metadata { Self::Metadata } else { Self::Current(partition) };
@@ -83,7 +90,7 @@ impl DirName {
         let is_unique_id =
             |id: &str| id.len() == UNIQUE_ID_DIGITS && id.bytes().all(|it| it.is_ascii_hexdigit());
         match renamed {
-            Some((_, (_, "delete"))) => Self::Delete,
+            Some((_, (id, "delete"))) if is_unique_id(id) => Self::Delete,
             Some((_, (_, "stray"))) => Self::Stray,
             Some((partition, (id, "future"))) if is_unique_id(id) => Self::Future(partition),
             _ => Self::Other,
@@ -195,7 +202,16 @@ pub(crate) fn is_in_use(disk: &dyn Disk, target: &Path, log_dirs: &[PathBuf]) ->
     })
 }
 
-/// Whether a log creates a file with this name.
+/// Whether `dir` has other data and no file of a log, as a nested log directory or a remote storage location does. It is
+/// then no log, whatever its name. A directory that is empty or unreadable may be one.
+pub fn is_foreign(disk: &dyn Disk, dir: &Path) -> bool {
+    let mut entries = disk.list(dir).unwrap_or_default();
+    // Release 0.4 wrote the file of a trash entry into foreign directories too.
+    entries.retain(|it| !it.name.starts_with('.') && it.name != "lost+found" && it.name != TRASH_ENTRY_FILE);
+    !entries.is_empty() && !entries.iter().any(|it| is_log_file(&it.name))
+}
+
+/// Whether a log creates a file with this name, which may have a temporary suffix. No other file is erased with a log.
 pub(crate) fn is_log_file(name: &str) -> bool {
     let stem = name.split('.').next().unwrap_or_default();
     let fixed = [
@@ -207,11 +223,12 @@ pub(crate) fn is_log_file(name: &str) -> bool {
         TOMBSTONE_END_FILE,
         RESTORED_FILE,
         ARRIVALS_FILE,
+        LAST_DELETED_BATCH_FILE,
         crate::remote_folder::FILE_NAME,
         TRASH_ENTRY_FILE,
     ];
     (stem.len() == OFFSET_DIGITS && stem.bytes().all(|byte| byte.is_ascii_digit()))
-        || fixed.contains(&name.strip_suffix(".tmp").unwrap_or(name))
+        || fixed.iter().any(|it| name.starts_with(*it))
 }
 
 #[cfg(test)]
@@ -259,6 +276,12 @@ mod tests {
             check(name, name);
         }
         check("__cluster_metadata-0", "Metadata");
+        check("a-0.do-not-delete", "Other");
+        check("a-0.old-stray", "Stray");
+        check(&format!("{}-0.{ID}-delete", "n".repeat(213)), "Delete");
+        check("__kastle_trash-1073741824", "Trash");
+        check(&format!("__kastle_trash-1073741824.{ID}-delete"), "Trash");
+        check("__kastle_trash-1073741824.bak", "Other");
         check(&format!("a.b-0.{ID}-delete"), "Delete");
         check(&format!("a.b-0.{ID}-stray"), "Stray");
         check(&format!("a.b-0.{ID}-future"), "future a.b-0");

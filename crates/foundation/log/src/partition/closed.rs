@@ -18,7 +18,7 @@ use crate::segment::{BatchCursor, FileBatch, SNAPSHOT_SUFFIX, file_name};
 use crate::transactions::AbortedTxn;
 
 /// A file with the log start offset and the CRC of the batch before it. It is only a hint, so it is not synced.
-const LAST_DELETED_BATCH: &str = "last-deleted-batch";
+const LAST_DELETED_BATCH: &str = crate::dirs::log_dir::LAST_DELETED_BATCH_FILE;
 /// The size of that file's one line.
 const LAST_DELETED_BATCH_BYTES: u64 = 30;
 

@@ -21,12 +21,17 @@ pub enum ClosedLog {
 
 impl Trash {
     /// Frees the name of a log in this directory. Unless it goes to the trash, the caller removes it later.
+    /// A directory that has other data and no log stays in place.
     pub fn dispose_log(
         &self,
         partition: &TopicPartition,
         mut log: ClosedLog,
         disposal: &Disposal,
     ) -> io::Result<Option<Retired>> {
+        if matches!(&log, ClosedLog::Dir(dir) if crate::dirs::log_dir::is_foreign(self.context.disk.as_ref(), dir))
+        {
+            return Ok(None);
+        }
         // Only a deleted topic's log can return to its entries.
         if let ClosedLog::Open(log, _) = &mut log
             && disposal.reason().is_none_or(|it| it.cause != TrashCause::TopicDeleted)

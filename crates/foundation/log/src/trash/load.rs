@@ -71,7 +71,13 @@ impl Trash {
         if name.ends_with(TEMPORARY_SUFFIX) {
             return remove::entry(self.disk(), dir, &[]);
         }
-        let entry = match Entry::read(self.disk(), dir)? {
+        let stored = Entry::read(self.disk(), dir)?;
+        if stored.as_ref().is_none_or(|it| it.reason.cause == TrashCause::Stray)
+            && log_dir::is_foreign(self.disk(), dir)
+        {
+            return Err(io::Error::other("the directory has other data and no log"));
+        }
+        let entry = match stored {
             Some(mut entry) => {
                 if !entry.is_synced {
                     let synced = entry.recovery_point;

@@ -6,7 +6,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use disk::Disk;
+use disk::{DirEntry, Disk};
 
 use super::{TEMPORARY_SUFFIX, temporary};
 use crate::dirs::log_dir::{self, DirName};
@@ -90,26 +90,45 @@ pub(crate) fn leftover(disk: &dyn Disk, path: &Path, _: &Clearance) -> io::Resul
 /// Removes the directory of an entry. It is renamed first, so that a crash leaves no partial entry.
 pub(super) fn entry(disk: &dyn Disk, dir: &Path, log_dirs: &[PathBuf]) -> io::Result<()> {
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
-    let renamed = match name.rsplit_once('-') {
+    let renamed = match log_dir::partition_of(&name) {
         _ if name.ends_with(TEMPORARY_SUFFIX) => return ignore_missing(log(disk, dir, log_dirs)),
-        Some((stem, _)) if DirName::parse(&name) == DirName::Stray => {
-            dir.with_file_name(format!("{stem}{DELETE_SUFFIX}"))
+        Some(partition) if DirName::parse(&name) == DirName::Stray => {
+            // A stray log that an operator has named lacks the unique ID.
+            let path = |id: u128| dir.with_file_name(log_dir::unique_name(&partition, id, DELETE_SUFFIX));
+            let mut id = u128::from(crc32c::crc32c(name.as_bytes()));
+            while disk.exists(&path(id))? {
+                id += 1;
+            }
+            path(id)
         }
         _ => temporary(dir),
     };
     ignore_missing(disk.rename(dir, &renamed).and_then(|()| log(disk, &renamed, log_dirs)))
 }
 
-/// Removes the log in `dir`. Of a symbolic link's target, only the log's files are removed, and only if it is accessible
-/// and is not also the directory of a log that stays.
+/// Removes the files of the log in `dir`, and `dir` itself if it is a symbolic link or has nothing else. A link's target
+/// is left alone if it is inaccessible, or is also the directory of a log that stays.
 pub(super) fn log(disk: &dyn Disk, dir: &Path, log_dirs: &[PathBuf]) -> io::Result<()> {
-    if let Some(target) = log_dir::link_target(disk, dir).filter(|it| !log_dir::is_in_use(disk, it, log_dirs))
-    {
-        for entry in disk.list(&target)?.iter().filter(|it| !it.is_dir && log_dir::is_log_file(&it.name)) {
-            disk.remove_file(&target.join(&entry.name))?;
+    let target = log_dir::link_target(disk, dir);
+    match disk.resolve(dir) {
+        // A link with an inaccessible target. Unlike `remove_dir_all`, this fails for a directory.
+        Err(_) => return disk.remove_file(dir),
+        Ok(it) if target.is_some() && log_dir::is_in_use(disk, &it, log_dirs) => {
+            return disk.remove_file(dir);
         }
+        Ok(_) => {}
     }
-    disk.remove_dir_all(dir)
+    let (own, other): (Vec<DirEntry>, Vec<DirEntry>) =
+        disk.list(dir)?.into_iter().partition(|it| !it.is_dir && log_dir::is_log_file(&it.name));
+    if target.is_none() && other.is_empty() {
+        return disk.remove_dir_all(dir);
+    }
+    own.iter().try_for_each(|it| disk.remove_file(&dir.join(&it.name)))?;
+    if target.is_some() {
+        return disk.remove_file(dir);
+    }
+    tracing::warn!(path = %dir.display(), "the directory of an erased log has other data, which stays; move or remove it");
+    Ok(())
 }
 
 fn ignore_missing(result: io::Result<()>) -> io::Result<()> {

@@ -1,5 +1,6 @@
 //! Tests that removed records reach the trash and return from it, even with a power loss at any step.
 
+mod foreign;
 mod gaps;
 
 use std::path::{Path, PathBuf};
