@@ -238,6 +238,11 @@ impl DataPlane {
         self.plane.stalled()
     }
 
+    /// The warning that half of the brokers use another remote storage.
+    pub fn location_warning(&self) -> Option<String> {
+        self.plane.stalls.location_warning()
+    }
+
     /// Takes the trace events recorded since the last call.
     pub fn take_trace_events(&self) -> Vec<BatchTraceEvent> {
         self.plane.tracer.take_events()

@@ -49,6 +49,7 @@ pub enum StallCause {
 pub struct Stalls {
     partitions: Mutex<BTreeMap<PartitionKey, Stall>>,
     location: Mutex<Option<String>>,
+    location_warning: Mutex<Option<String>>,
     /// Failed attempts to upload, delete or check the location.
     pub errors: Counter,
 }
@@ -83,6 +84,16 @@ impl Stalls {
     /// The error of the last location check.
     pub fn location_error(&self) -> Option<String> {
         lock(&self.location).clone()
+    }
+
+    /// Records a finding of a location check that does not stop uploads, and returns the previous one.
+    pub fn set_location_warning(&self, warning: Option<String>) -> Option<String> {
+        std::mem::replace(&mut lock(&self.location_warning), warning)
+    }
+
+    /// The warning of the last location check.
+    pub fn location_warning(&self) -> Option<String> {
+        lock(&self.location_warning).clone()
     }
 
     /// Whether the last attempt for the partition, or the last location check, found the remote storage unusable.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use config::alter::LOCATION_ID;
 use disk::{Disk, read_file, write_atomically};
+use private_rpc::operations::DescribeNode;
 use tokio::time::sleep;
 use wire::messages::create_acls_request::AclCreation;
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -259,28 +260,87 @@ fn a_cluster_from_before_markers_binds_only_the_location_that_has_its_manifests(
     }));
 }
 
+/// Starts three brokers, and fills a partition that only broker 2 has.
+async fn start_with_one_replica() -> (Cluster, Client, WireUuid) {
+    let cluster = Cluster::start_configured(1, 3, TIERED).await;
+    let client = cluster.client(2).await;
+    create_on(&client, "t", &[2], &CONFIGS).await;
+    wait_for_isr(&client, "t", "2 [2]").await;
+    let (_, id) = crate::support::records::leader(&client, "t").await;
+    let second = fill(&cluster).await;
+    (cluster, second, id)
+}
+
+/// Copies all objects of `/store` to `/store/new`.
+fn copy_location(cluster: &Cluster) {
+    for path in objects(cluster, "").into_iter().filter(|path| !path.starts_with("/store/new")) {
+        let copy =
+            Path::new("/store/new").join(path.strip_prefix(MOUNT).expect("it is under the mount point"));
+        cluster.shared.create_dir_all(copy.parent().expect("a folder")).expect("no fault");
+        let content = read_file(&cluster.shared, &path, 1 << 20).expect("the path exists");
+        write_atomically(&cluster.shared, &copy, &content).expect("writable");
+    }
+}
+
+async fn config_warnings(client: &Client) -> String {
+    client.invoke(DescribeNode {}).await.expect("the facts").config_warnings.join("\n")
+}
+
+#[test]
+fn a_broker_on_a_copy_of_the_location_reports_it_and_uploads_nothing() {
+    run(async {
+        let (mut cluster, _, id) = start_with_one_replica().await;
+        copy_location(&cluster);
+        cluster.extra = TIERED.replace("=/store", "=/store/new").leak();
+        restart(&mut cluster, 2).await;
+        sleep(Duration::from_secs(30)).await;
+        let second = cluster.client(2).await;
+        let reported = stalls(&second).await;
+        assert!(reported.contains("broker 1 uses /store, broker 3 uses /store"), "{reported}");
+        // Neither a refreshed copy nor a stopped broker changes the result.
+        copy_location(&cluster);
+        cluster.stop(3).await;
+        let before = objects(&cluster, ".segment");
+        write(&second, 40..60).await;
+        check_stalled(&cluster, 2, "is not shared by a majority").await;
+        assert_eq!(objects(&cluster, ".segment"), before);
+        assert_eq!(stalls(&cluster.client(1).await).await, "");
+        cluster.extra = TIERED;
+        restart(&mut cluster, 2).await;
+        check_resumed(&cluster.client(2).await, id, 60).await;
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn the_path_to_a_location_may_change_while_a_broker_is_down() {
+    run(async {
+        let (mut cluster, _, id) = start_with_one_replica().await;
+        cluster.stop(3).await;
+        cluster.extra = TIERED.replace("=/store", "=/store/").leak();
+        restart(&mut cluster, 2).await;
+        let second = cluster.client(2).await;
+        check_resumed(&second, id, 40).await;
+        // Only the broker that is down shares the storage now.
+        cluster.extra = TIERED.replace("=/store", "=/store/typo").leak();
+        restart(&mut cluster, 1).await;
+        check_resumed(&second, id, 60).await;
+        assert_eq!(config_warnings(&second).await, "");
+        cluster.stop_all().await;
+    });
+}
+
 #[test]
 fn a_broker_that_keeps_the_old_location_after_a_move_reports_it_and_uploads_nothing() {
     run(async {
-        let mut cluster = Cluster::start_configured(1, 3, TIERED).await;
-        let client = cluster.client(2).await;
-        create_on(&client, "t", &[2], &CONFIGS).await;
-        wait_for_isr(&client, "t", "2 [2]").await;
-        let (_, id) = crate::support::records::leader(&client, "t").await;
-        let second = fill(&cluster).await;
-        for path in objects(&cluster, "") {
-            let copy =
-                Path::new("/store/new").join(path.strip_prefix(MOUNT).expect("it is under the mount point"));
-            cluster.shared.create_dir_all(copy.parent().expect("a folder")).expect("no fault");
-            let content = read_file(&cluster.shared, &path, 1 << 20).expect("the path exists");
-            write_atomically(&cluster.shared, &copy, &content).expect("writable");
-        }
+        let (mut cluster, second, id) = start_with_one_replica().await;
+        copy_location(&cluster);
         cluster.extra = TIERED.replace("=/store", "=/store/new").leak();
         restart(&mut cluster, 3).await;
         restart(&mut cluster, 1).await;
         // A broker that is down still counts.
         cluster.stop(3).await;
-        sleep(Duration::from_secs(15)).await;
+        sleep(Duration::from_secs(30)).await;
         assert_eq!(stalls(&cluster.client(1).await).await, "");
         let (reported, before) = (stalls(&second).await, objects(&cluster, ".segment"));
         assert!(reported.contains("broker 1 uses /store/new"), "{reported}");
@@ -300,12 +360,18 @@ fn one_wrong_location_of_two_does_not_stop_the_uploads_of_the_other_broker() {
         let second = fill(&cluster).await;
         cluster.extra = TIERED.replace("=/store", "=/store/typo").leak();
         restart(&mut cluster, 1).await;
-        sleep(Duration::from_secs(15)).await;
+        sleep(Duration::from_secs(30)).await;
         write(&second, 40..60).await;
         wait_for_local_start(&second, 50).await;
         read(&second, id, 0, 60).await;
-        let reported = stalls(&second).await;
+        let reported = config_warnings(&second).await;
         assert!(reported.contains("broker 1 uses /store/typo"), "{reported}");
+        assert_eq!(stalls(&second).await, "");
+        assert!(!cluster.node(2).log_work().remote.expect("tiered storage is enabled").is_location_failing);
+        cluster.extra = TIERED;
+        restart(&mut cluster, 1).await;
+        sleep(Duration::from_secs(30)).await;
+        assert_eq!(config_warnings(&second).await, "");
         cluster.stop_all().await;
     });
 }
@@ -317,7 +383,10 @@ fn brokers_may_have_different_paths_to_one_location() {
         cluster.extra = TIERED.replace("=/store", "=/store/").leak();
         restart(&mut cluster, 2).await;
         check_resumed(&cluster.client(2).await, id, 0).await;
-        assert_eq!(objects(&cluster, ".alias").len(), 2);
+        assert_eq!(objects(&cluster, ".alias").len(), 4);
+        for node in [1, 2] {
+            assert_eq!(config_warnings(&cluster.client(node).await).await, "");
+        }
         cluster.stop_all().await;
     });
 }

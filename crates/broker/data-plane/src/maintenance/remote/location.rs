@@ -5,8 +5,9 @@
 //! all lack that marker.
 //!
 //! A copy of the location has the marker too, so brokers also register the location's text. Different texts may be mount
-//! points of one storage. So each broker writes an alias, `CLUSTER/broker-ID-HASH.alias`, for its text, and looks for the others.
-//! A copy inherits the aliases of the old texts, so after a move only a broker in the old location misses any.
+//! points of one storage. So each broker writes an alias for its own text, and acknowledges each other text whose alias
+//! it finds with a further alias. An acknowledgment shows that writes are visible in both directions, which is not true
+//! of a copy, even of one that is refreshed.
 //!
 //! Invariant: in a bound cluster, nothing is committed to or deleted from a location without the marker.
 
@@ -32,6 +33,8 @@ use crate::partitions::remote::RemoteLogManager;
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Interval between checks of a failing location, and between checks for a changed binding.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// Retries before a missing alias is reported. A broker registers before it writes its aliases.
+const ALIAS_RETRIES: usize = 5;
 /// Time for the controller to commit the binding.
 const BIND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Partitions whose folders are listed to recognize the location of a cluster that has no marker yet.
@@ -78,6 +81,15 @@ pub enum LocationError {
     NotBound(String),
 }
 
+/// The locations that the brokers have registered, fenced or not.
+#[derive(PartialEq, Eq)]
+struct Locations {
+    own: String,
+    broker_count: usize,
+    /// The brokers of each other text, and whether they are live.
+    others: BTreeMap<String, Vec<(NodeId, bool)>>,
+}
+
 /// Checks the location and the credentials at startup, and the marker from then on. It only reports: a broker must
 /// serve its local records without the remote storage.
 pub async fn watch(plane: &PlaneState, remote_logs: &RemoteLogManager) {
@@ -93,14 +105,22 @@ pub async fn watch(plane: &PlaneState, remote_logs: &RemoteLogManager) {
         if checked.is_ok() {
             checked = announce_and_compare(plane, remote_logs).await;
         }
-        let error = checked.err().map(|error| error.to_string());
+        let has_passed = checked.is_ok();
+        let (warning, error) = match checked {
+            Ok(()) => (None, None),
+            Err(tie @ LocationError::NotShared { is_tie: true, .. }) => (Some(tie.to_string()), None),
+            Err(error) => (None, Some(error.to_string())),
+        };
+        if let (None, Some(warning)) = (plane.stalls.set_location_warning(warning.clone()), warning) {
+            tracing::warn!(%node, %warning, "half of the brokers use another remote storage");
+        }
         match (plane.stalls.set_location_error(error.clone()), &error) {
             (None, Some(error)) => tracing::error!(%node, %error, "the remote storage cannot be used"),
             (Some(_), None) => tracing::info!(%node, "the remote storage passes its check again"),
             _ => {}
         }
         sleep(RETRY_INTERVAL).await;
-        while error.is_none()
+        while has_passed
             && Instant::now() < due
             && bound_id(plane) == checked_id
             && registered_locations(plane) == locations
@@ -134,7 +154,7 @@ pub async fn require(
     verify(plane, remote_logs).await
 }
 
-/// Fails if a majority of the brokers use another storage. A tie is only reported, by [`watch`]: the other half may have
+/// Fails if a majority of the brokers use another storage. A tie is only a warning of [`watch`]: the other half may have
 /// a mistyped location, which must not stop this broker's uploads.
 pub async fn verify_shared(plane: &PlaneState, remote_logs: &RemoteLogManager) -> Result<(), LocationError> {
     match compare(plane, remote_logs).await {
@@ -143,61 +163,94 @@ pub async fn verify_shared(plane: &PlaneState, remote_logs: &RemoteLogManager) -
     }
 }
 
-/// Writes this broker's alias, once the location is in use or the texts differ, and looks for those of the others.
+/// Exchanges aliases with the other brokers, and then compares the locations.
 async fn announce_and_compare(
     plane: &PlaneState,
     remote_logs: &RemoteLogManager,
 ) -> Result<(), LocationError> {
-    let locations = registered_locations(plane);
-    let Some(own) = locations.get(&plane.options.node) else { return Ok(()) };
-    if bound_id(plane).is_none() && locations.values().all(|it| it == own) {
-        return Ok(());
+    for _ in 0..ALIAS_RETRIES {
+        if announce(plane, remote_logs).await? && compare(plane, remote_logs).await.is_ok() {
+            return Ok(());
+        }
+        sleep(RETRY_INTERVAL).await;
     }
-    let path = alias(remote_logs, plane.options.node, own);
-    if !exists(remote_logs, &path).await? {
-        remote_logs.store.put(&path, vec![Chunk::Bytes(Bytes::from(format!("{own}\n")))]).await?;
-    }
-    if compare(plane, remote_logs).await.is_ok() {
-        return Ok(());
-    }
-    // A broker registers before it writes its alias.
-    sleep(2 * RETRY_INTERVAL).await;
     compare(plane, remote_logs).await
 }
 
-async fn exists(remote_logs: &RemoteLogManager, path: &str) -> io::Result<bool> {
-    match remote_logs.store.read_all(path).await {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-        read => read.map(|_| true),
-    }
-}
-
-/// Checks that a majority of the brokers use this broker's storage. Sends no request if all have the same text.
-async fn compare(plane: &PlaneState, remote_logs: &RemoteLogManager) -> Result<(), LocationError> {
-    let locations = registered_locations(plane);
-    let Some(own) = locations.get(&plane.options.node) else { return Ok(()) };
-    let mut others = Vec::new();
-    for (broker, location) in &locations {
-        if location != own && !exists(remote_logs, &alias(remote_logs, *broker, location)).await? {
-            others.push(format!("broker {broker} uses {location}"));
+/// Writes this broker's aliases, once the location is in use or the texts differ. Returns whether it found all texts.
+async fn announce(plane: &PlaneState, remote_logs: &RemoteLogManager) -> io::Result<bool> {
+    let locations =
+        registered_locations(plane).filter(|it| bound_id(plane).is_some() || !it.others.is_empty());
+    let Some(Locations { own, others, .. }) = locations else { return Ok(true) };
+    let mut found = vec![&own];
+    for (location, brokers) in &others {
+        let paths = brokers.iter().map(|it| alias(remote_logs, it.0, location, location)).collect();
+        if any_exists(remote_logs, paths).await? {
+            found.push(location);
         }
     }
-    if others.len() * 2 < locations.len() {
+    for location in &found {
+        let path = alias(remote_logs, plane.options.node, &own, location);
+        if !any_exists(remote_logs, vec![path.clone()]).await? {
+            let content = Bytes::from(format!("{own}\n{location}\n"));
+            remote_logs.store.put(&path, vec![Chunk::Bytes(content)]).await?;
+        }
+    }
+    Ok(found.len() > others.len())
+}
+
+async fn any_exists(remote_logs: &RemoteLogManager, paths: Vec<String>) -> io::Result<bool> {
+    for path in paths {
+        match remote_logs.store.read_all(&path).await {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            read => return read.map(|_| true),
+        }
+    }
+    Ok(false)
+}
+
+/// Checks that a majority of the brokers use this broker's storage. Sends no request if a majority have its text.
+async fn compare(plane: &PlaneState, remote_logs: &RemoteLogManager) -> Result<(), LocationError> {
+    let Some(Locations { own, broker_count, others }) = registered_locations(plane) else { return Ok(()) };
+    if others.values().map(Vec::len).sum::<usize>() * 2 < broker_count {
         return Ok(());
     }
-    let is_tie = others.len() * 2 == locations.len();
-    Err(LocationError::NotShared { own: own.clone(), others: others.join(", "), is_tie })
+    let mut unshared = Vec::new();
+    for (location, brokers) in &others {
+        // Brokers that are all down cannot acknowledge a new text, so their own alias is sufficient.
+        let found = if brokers.iter().any(|(_, is_live)| *is_live) { &own } else { location };
+        let paths = brokers.iter().map(|it| alias(remote_logs, it.0, location, found)).collect();
+        if !any_exists(remote_logs, paths).await? {
+            unshared.extend(brokers.iter().map(|(broker, _)| format!("broker {broker} uses {location}")));
+        }
+    }
+    if unshared.len() * 2 < broker_count {
+        return Ok(());
+    }
+    let is_tie = unshared.len() * 2 == broker_count;
+    Err(LocationError::NotShared { own, others: unshared.join(", "), is_tie })
 }
 
-/// Returns the locations of all brokers that have registered one, fenced or not.
-fn registered_locations(plane: &PlaneState) -> BTreeMap<NodeId, String> {
+/// Returns `None` until this broker has registered a location.
+fn registered_locations(plane: &PlaneState) -> Option<Locations> {
     let metadata = plane.options.published.get();
-    metadata.image.brokers().filter_map(|it| Some((it.id, it.settings.get(LOCATION_KEY)?.clone()))).collect()
+    let own = metadata.image.broker(plane.options.node)?.settings.get(LOCATION_KEY)?.clone();
+    let mut locations = Locations { own, broker_count: 0, others: BTreeMap::new() };
+    for broker in metadata.image.brokers() {
+        let Some(location) = broker.settings.get(LOCATION_KEY) else { continue };
+        locations.broker_count += 1;
+        if *location != locations.own {
+            locations.others.entry(location.clone()).or_default().push((broker.id, !broker.fenced));
+        }
+    }
+    Some(locations)
 }
 
-/// Returns the path of the object that shows that `broker` has reached this storage as `location`.
-fn alias(remote_logs: &RemoteLogManager, broker: NodeId, location: &str) -> String {
-    format!("{}/broker-{broker}-{:08x}.alias", remote_logs.cluster_folder(), java_hash(location))
+/// Returns the path of the object that shows that `broker` has reached this storage as `location`, and has found the
+/// alias of the text `found` in it. In a broker's own alias, the two are equal.
+fn alias(remote_logs: &RemoteLogManager, broker: NodeId, location: &str, found: &str) -> String {
+    let folder = remote_logs.cluster_folder();
+    format!("{folder}/broker-{broker}-{:08x}-{:08x}.alias", java_hash(location), java_hash(found))
 }
 
 fn bound_id(plane: &PlaneState) -> Option<String> {

@@ -78,6 +78,8 @@ fn collect(context: &NodeContext, ctx: &RequestContext) -> NodeFacts {
         ListenerCertificate { listener, expires_at: seconds.saturating_mul(1_000) }
     });
     let warnings = config.warnings.iter().filter(|it| MISTAKES.iter().any(|part| it.contains(part)));
+    let location_warning = context.broker.as_ref().and_then(|broker| broker.data.location_warning());
+    let warnings = warnings.chain(&location_warning);
     let is_hidden = |name: &str| !ctx.authorize_silently(Operation::Describe, Resource::topic(name));
     let hidden_topics = versioned.image.topics().filter(|topic| is_hidden(topic.name.as_str())).count();
     NodeFacts {
