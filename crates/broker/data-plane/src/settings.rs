@@ -15,7 +15,7 @@ use log::deletion_hold::DeletionKind;
 use log::{LeaderAppendRules, LogConfig, RetentionLimits};
 use metadata::{ConfigResource, Image, SettingsImage};
 use model::{Millis, NodeId, Offset, Timestamp, TrashCause, is_planted};
-use record_schemas::metadata::{EarlierSettings, MirrorState, SettingValue};
+use record_schemas::metadata::{EarlierSettings, Mirror, MirrorState, SettingValue};
 use records::batch::ValidationRules;
 use records::codec::Codec;
 use replica::LeaderOptions;
@@ -26,6 +26,8 @@ use crate::throttle::{ThrottledReplicas, Throttles};
 
 /// Lower limit of a mirrored topic's `min.compaction.lag.ms`. Its source may have ended the compaction since the last sync.
 const MIRROR_COMPACTION_LAG: Duration = Duration::from_secs(600);
+/// The time that a mirror's source may need to delete an expired segment.
+const SOURCE_RETENTION_DELAY: Duration = Duration::from_secs(3_600);
 /// Upper limit of [`TopicSettings::sync_grace`], however large `delete.retention.ms` is.
 const SYNC_GRACE_MAX: Duration = Duration::from_secs(600);
 
@@ -52,6 +54,8 @@ pub struct TopicSettings {
     pub is_compaction_dynamic: bool,
     /// The laxer retention and compaction that the metadata has recorded, and the cause for what they would keep.
     pub earlier: Option<(TopicConfig, TrashCause)>,
+    /// See [`removal::Retention::overdue`].
+    pub overdue: RetentionLimits,
     /// The mirror that writes the topic instead of clients.
     pub mirror: Option<TopicMirror>,
 }
@@ -96,6 +100,7 @@ impl TopicSettings {
             has_unagreed_rule: false,
             is_compaction_dynamic: false,
             earlier: None,
+            overdue: RetentionLimits::default(),
             mirror: None,
         }
     }
@@ -207,6 +212,17 @@ fn segment_age(topic: &TopicConfig) -> Duration {
         topic.segment_age_max.min(topic.compaction_lag_max)
     } else {
         topic.segment_age_max
+    }
+}
+
+/// Returns limits that a mirror's source with the same configs stays within, although its segments end at other offsets.
+fn overdue_limits(topic: &TopicConfig) -> RetentionLimits {
+    let delay = topic.segment_age_max.saturating_add(SOURCE_RETENTION_DELAY);
+    RetentionLimits {
+        age: topic.retention.map(|it| it.saturating_add(delay)),
+        bytes: topic
+            .retention_bytes
+            .map(|it| it.saturating_add(u64::from(topic.segment_bytes)).saturating_mul(2)),
     }
 }
 
@@ -399,6 +415,9 @@ impl SettingsResolver {
             image.settings().agreed().is_empty() && rules.iter().any(|it| !it.is_dynamic());
         settings.is_compaction_dynamic = rules.iter().any(|it| !it.kind.is_retention() && it.is_dynamic());
         settings.earlier = self.earlier(image, overrides, change);
+        if change.is_some_and(|it| it.values.iter().any(|it| it.name == Mirror::OWN_RETENTION)) {
+            settings.overdue = overdue_limits(&settings.topic);
+        }
         settings.throttled_leaders = throttled("leader.replication.throttled.replicas");
         settings.throttled_followers = throttled("follower.replication.throttled.replicas");
         let expiration = self.limit(image, "producer.id.expiration.ms").and_then(|ms| u64::try_from(ms).ok());

@@ -34,10 +34,11 @@ pub(crate) async fn create(
     if request.takes_over {
         check_promoted(node, &mut source, &topics).await?;
     }
-    let config_notes = source.add_configs(&mut topics).await.map_err(invalid)?;
+    let local = node.published.get();
+    let config_notes = source.add_configs(&mut topics, &metadata, &local.image).await.map_err(invalid)?;
     config_notes.failures.into_iter().next().map_or(Ok(()), |failure| Err(invalid(failure)))?;
     let mut response = MirrorResponse {
-        notes: config_notes.dropped,
+        notes: config_notes.warnings,
         topics: summaries(&mut source, &topics, &options).await.map_err(invalid)?,
         ..MirrorResponse::default()
     };

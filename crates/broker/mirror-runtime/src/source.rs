@@ -1,11 +1,16 @@
 //! Reads the metadata, configs and groups of a mirror's source. A mirror never writes there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
+use client::configs::{Configs, TOPIC_SOURCE};
 use client::groups::{committed, observe, share_offsets};
 use client::offsets::NamedPartition;
 use client::{Address, ClusterClient, Destination, FanOut};
+use futures_util::future::join_all;
+use metadata::{ConfigResource, Image};
+use mirror::defaults::{self, SourceDefaults, Values};
 use mirror::offsets::{GroupOffsets, Offsets, Partition};
 use mirror::{MirrorOptions, SYNCED_CONFIGS, SourceSettings, iam};
 use model::{ErrorCode, TopicId};
@@ -13,6 +18,7 @@ use net::SaslNetwork;
 use private_rpc::diagnosis::{MirrorEntry, SourceTopic};
 use record_schemas::metadata::Mirror;
 use remote_storage::MskTokens;
+use tokio::time::{Instant, timeout};
 use wire::messages::metadata_request::MetadataRequestTopic;
 use wire::messages::{MetadataRequest, from_wire_uuid, topic};
 
@@ -22,12 +28,18 @@ use crate::context::MirrorDependencies;
 const OPERATIONS_VERSION: i16 = 8;
 /// The bit of Read among them.
 const READ: i32 = 1 << 3;
+/// The longest wait for the defaults of the brokers.
+const DEFAULTS_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time after which a broker that the metadata no longer names counts as decommissioned.
+const BROKER_EXPIRY: Duration = Duration::from_secs(3_600);
 
 /// A client of the source.
 pub(crate) struct Source {
     pub(crate) brokers: FanOut,
     /// The ID that the source must have, or empty while the mirror is being created.
     cluster_id: String,
+    /// The last time at which the metadata named each broker, if only as a replica.
+    seen_brokers: BTreeMap<i32, Instant>,
 }
 
 /// The source's brokers and topics at one time.
@@ -77,12 +89,17 @@ impl Source {
         Ok(Self {
             brokers: FanOut::sequential(client.map_err(text)?),
             cluster_id: mirror.source_cluster_id.clone(),
+            seen_brokers: BTreeMap::new(),
         })
     }
 
     /// Returns a client with connections of its own.
     pub(crate) fn fork(&self) -> Self {
-        Self { brokers: FanOut::sequential(self.brokers.client.fork()), cluster_id: self.cluster_id.clone() }
+        Self {
+            brokers: FanOut::sequential(self.brokers.client.fork()),
+            cluster_id: self.cluster_id.clone(),
+            seen_brokers: BTreeMap::new(),
+        }
     }
 
     /// Returns a client with connections of its own, which starts at one broker.
@@ -90,6 +107,7 @@ impl Source {
         Self {
             brokers: FanOut::sequential(self.brokers.client.for_node(address.clone())),
             cluster_id: self.cluster_id.clone(),
+            seen_brokers: BTreeMap::new(),
         }
     }
 
@@ -124,6 +142,10 @@ impl Source {
                 self.cluster_id
             ));
         }
+        let replicas = response.topics.iter().flat_map(|it| &it.partitions).flat_map(|it| &it.replica_nodes);
+        let (now, live) = (Instant::now(), response.brokers.iter().map(|it| &it.node_id));
+        self.seen_brokers.retain(|_, seen_at| now.duration_since(*seen_at) < BROKER_EXPIRY);
+        self.seen_brokers.extend(live.chain(replicas).map(|id| (id.0, now)));
         let brokers = response
             .brokers
             .iter()
@@ -149,13 +171,27 @@ impl Source {
     }
 
     /// Adds the effective values of the synced configs. Removes the topics whose configs cannot be read, because local
-    /// defaults could delete their records. Returns those failures, and the values that this cluster does not accept.
-    pub(crate) async fn add_configs(&mut self, topics: &mut Vec<SourceTopic>) -> Result<ConfigNotes, String> {
+    /// defaults could delete their records.
+    pub(crate) async fn add_configs(
+        &mut self,
+        topics: &mut Vec<SourceTopic>,
+        metadata: &SourceMetadata,
+        image: &Image,
+    ) -> Result<ConfigNotes, String> {
         let names = Vec::from_iter(topics.iter().map(|it| it.name.clone()));
         let described =
             client::configs::describe_topics(&mut self.brokers.client, &names, &SYNCED_CONFIGS).await;
         let (mut described, mut notes) =
             (BTreeMap::from_iter(described.map_err(text)?.0), ConfigNotes::default());
+        // One topic that inherits a key shows a broker's default for all topics.
+        let (keys, mut samples) = (defaults::keys(), BTreeMap::new());
+        for (name, configs) in &described {
+            if let Ok(configs) = configs {
+                samples.extend(inherited_values(configs, &keys).into_keys().map(|key| (key, name.clone())));
+            }
+        }
+        let defaults = self.defaults(metadata, samples).await;
+        notes.warnings = defaults.notes();
         topics.retain_mut(|topic| {
             let configs = match described
                 .remove(&topic.name)
@@ -167,16 +203,19 @@ impl Source {
                     return false;
                 }
             };
+            let mut inherited = inherited_values(&configs, &keys);
+            defaults.relax(&mut inherited, image.configs(&ConfigResource::topic(&topic.name)));
             let value = |key: &&str| {
+                let own = client::configs::value(&configs, key)?;
                 Some(MirrorEntry {
                     name: (*key).to_owned(),
-                    value: client::configs::value(&configs, key)?.to_owned(),
+                    value: inherited.get(*key).map_or(own, String::as_str).to_owned(),
                 })
             };
             let dropped: Vec<_>;
             (topic.configs, dropped) =
                 SYNCED_CONFIGS.iter().filter_map(value).partition(mirror::topics::is_valid_config);
-            notes.dropped.extend(dropped.iter().map(|it| {
+            notes.warnings.extend(dropped.iter().map(|it| {
                 format!(
                     "topic '{}' has {}={} at the source, which is invalid here",
                     topic.name, it.name, it.value
@@ -185,6 +224,35 @@ impl Source {
             true
         });
         Ok(notes)
+    }
+
+    /// Reads the defaults of all brokers concurrently. `samples` has a topic for each key.
+    async fn defaults(
+        &mut self,
+        metadata: &SourceMetadata,
+        samples: BTreeMap<String, String>,
+    ) -> SourceDefaults {
+        if samples.is_empty() {
+            return SourceDefaults { reported: BTreeSet::new(), is_complete: true };
+        }
+        let (keys, topics): (Vec<_>, BTreeSet<_>) = samples.into_iter().unzip();
+        let topics = Vec::from_iter(topics);
+        let requests: Vec<_> =
+            metadata.brokers.values().map(|it| self.at(it).broker_defaults(&topics, &keys)).collect();
+        let responses = join_all(requests).await;
+        let complete = responses.iter().flatten().filter(|it| it.len() == keys.len()).count();
+        SourceDefaults {
+            reported: responses.into_iter().flatten().collect(),
+            is_complete: complete >= self.seen_brokers.len(),
+        }
+    }
+
+    /// Returns the values of `keys` that `topics` inherit on this client's broker, if it responds in time.
+    async fn broker_defaults(mut self, topics: &[String], keys: &[String]) -> Option<Values> {
+        let request = client::configs::describe_topics(&mut self.brokers.client, topics, &SYNCED_CONFIGS);
+        let described = timeout(DEFAULTS_TIMEOUT, request).await.ok()?.ok()?;
+        let configs = described.0.into_iter().filter_map(|(_, it)| it.ok());
+        Some(configs.flat_map(|it| inherited_values(&it, keys)).collect())
     }
 
     /// Returns the first offsets or the high watermarks.
@@ -244,11 +312,23 @@ impl Source {
     }
 }
 
-/// The topics and configs that [`Source::add_configs`] has left out.
+/// Returns the values of those `keys` that a topic does not set itself.
+fn inherited_values(configs: &Configs, keys: &[String]) -> Values {
+    let inherited = |key: &String| {
+        let config =
+            configs.iter().find(|it| it.name.as_str() == key.as_str() && it.config_source > TOPIC_SOURCE)?;
+        Some((key.clone(), config.value.as_deref()?.replace(' ', "")))
+    };
+    keys.iter().filter_map(inherited).collect()
+}
+
+/// The notes of [`Source::add_configs`].
 #[derive(Default)]
 pub(crate) struct ConfigNotes {
+    /// The topics that are left out.
     pub(crate) failures: Vec<String>,
-    pub(crate) dropped: Vec<String>,
+    /// The values that this cluster does not accept, or in which the source's brokers differ.
+    pub(crate) warnings: Vec<String>,
 }
 
 impl SourceMetadata {

@@ -177,8 +177,8 @@ impl Syncer {
             }
             other => is_behind(topic) || (reads_configs && matches!(other, TopicRelation::Mirrored(..))),
         });
-        let config_notes = self.source()?.add_configs(&mut topics).await?;
-        notes.extend(config_notes.failures.into_iter().chain(config_notes.dropped));
+        let config_notes = self.source()?.add_configs(&mut topics, metadata, &versioned.image).await?;
+        notes.extend(config_notes.failures.into_iter().chain(config_notes.warnings));
         topics.retain(|topic| {
             is_behind(topic) || changed_configs(&versioned.image, &context.options, topic).next().is_some()
         });

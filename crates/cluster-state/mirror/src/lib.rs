@@ -7,6 +7,7 @@
 
 pub mod acls;
 pub mod compare;
+pub mod defaults;
 pub mod iam;
 pub mod offsets;
 mod options;

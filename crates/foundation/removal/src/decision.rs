@@ -177,6 +177,11 @@ fn by_retention(records: &Records, retention: &Retention, evidence: &Evidence) -
         if !reason.cause.is_unrequested() && !limits.remove(records, time.confirmed) {
             return clock_in_doubt();
         }
+        if retention.overdue.remove(records, time.confirmed) {
+            let overdue =
+                Reason::new(TrashCause::RetentionChanged, "the mirror's source kept them much longer");
+            return Decision::Trash(overdue.with_limits(limits).with_flag(DetailFlag::Overdue));
+        }
         return Decision::Trash(reason.clone());
     }
     let exceeded = |cause, text: &str| Decision::Trash(Reason::new(cause, text).with_limits(limits));

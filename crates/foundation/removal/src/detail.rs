@@ -32,11 +32,19 @@ pub enum DetailFlag {
     UploadIncomplete,
     /// A leader found remote segments that no manifest listed, at offsets that the remote log does not serve.
     Unlisted,
+    /// A mirror's source had kept the records far beyond the retention of the copy.
+    Overdue,
 }
 
 impl DetailFlag {
-    pub(crate) const ALL: [Self; 5] =
-        [Self::ConfigFile, Self::Requested, Self::UploadUnknown, Self::UploadIncomplete, Self::Unlisted];
+    pub(crate) const ALL: [Self; 6] = [
+        Self::ConfigFile,
+        Self::Requested,
+        Self::UploadUnknown,
+        Self::UploadIncomplete,
+        Self::Unlisted,
+        Self::Overdue,
+    ];
 
     fn stored_suffix(self) -> &'static str {
         match self {
@@ -45,6 +53,7 @@ impl DetailFlag {
             Self::UploadUnknown => " [upload-unknown]",
             Self::UploadIncomplete => " [upload-incomplete]",
             Self::Unlisted => " [unlisted]",
+            Self::Overdue => " [overdue]",
         }
     }
 }

@@ -73,6 +73,8 @@ pub struct Retention {
     pub limits: RetentionLimits,
     /// After a recent change, the laxer earlier limits, and the reason for the records that only the current ones remove.
     pub change: Option<(RetentionLimits, Reason)>,
+    /// If that change started retention on a mirror's copy, the limits beyond which records are reported.
+    pub overdue: RetentionLimits,
     /// Whether a limit is from a new or changed config file that no agreed settings confirm.
     pub is_unconfirmed: bool,
     /// The first leader epoch after the partition's last restore. Earlier records may have come from the trash.

@@ -15,7 +15,7 @@ use metadata::{
     BrokerRegistration, ConfigResource, Image, MetadataDelta, ResourceKind, SettingsImage, Topic,
 };
 use model::{AgreedValues, TopicId};
-use record_schemas::metadata::{EarlierSettings, MetadataRecord, SettingValue};
+use record_schemas::metadata::{EarlierSettings, MetadataRecord, Mirror, MirrorState, SettingValue};
 use removal::PLAUSIBLE_RETENTION_MIN;
 use wire::messages::BrokerHeartbeatRequest;
 
@@ -51,6 +51,10 @@ pub fn follow_up(view: &ControllerView<'_>, after: &Image, changes: &MetadataDel
     records.extend(configured.filter_map(|it| transition.earlier_configs(after.topic(&it.name)?)));
     records
         .extend(changes.topics_created.keys().filter_map(|id| transition.inherited(after.topic_by_id(*id)?)));
+    if changes.mirrors || !changes.configs.is_empty() {
+        let copies = after.mirrors().topics().filter_map(|it| after.topic_by_id(it.topic_id));
+        records.extend(copies.filter_map(|it| transition.earlier_mirroring(it)));
+    }
     records
 }
 
@@ -161,6 +165,27 @@ impl Transition<'_> {
             [SettingsImage::DEFAULTS, topic.id].map(|id| before.settings().earlier_values(id));
         let earlier = uniform::routine_values(old, &self.view.layers(), defaults.as_ref(), own.as_ref());
         self.record(topic.id, &earlier, &current, false)
+    }
+
+    /// Records that no cleanup policy applied to a mirror's copy, if its own retention starts. A promotion counts from
+    /// its first step, so that followers learn of it before a leader deletes.
+    fn earlier_mirroring(&self, topic: &Topic) -> Option<MetadataRecord> {
+        let follows_source = |image: &Image| {
+            let copy = image.mirrors().topic(topic.id).filter(|it| it.state() < MirrorState::Promoting);
+            copy.and_then(|it| image.mirrors().get(&it.mirror)).is_some_and(|it| !it.has_own_retention())
+                && !image.is_tiered(topic.name.as_str())
+        };
+        (follows_source(self.view.image) && !follows_source(self.after)).then(|| {
+            let values = [("cleanup.policy", ""), (Mirror::OWN_RETENTION, "false")]
+                .map(|(name, value)| SettingValue { name: name.to_owned(), value: value.to_owned() });
+            EarlierSettings {
+                topic_id: topic.id,
+                time: self.time(),
+                is_from_files: false,
+                values: values.into(),
+            }
+            .into()
+        })
     }
 
     /// Gives a restored topic the earlier values of the deleted one.

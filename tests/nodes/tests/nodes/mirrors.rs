@@ -4,6 +4,7 @@ mod access;
 mod compaction;
 mod copying;
 mod offsets;
+mod retention;
 mod source_changes;
 
 use std::sync::Arc;

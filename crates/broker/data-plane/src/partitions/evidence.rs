@@ -70,6 +70,7 @@ impl PlaneState {
         Retention {
             limits: settings.retention().unwrap_or_default(),
             change: change.retention,
+            overdue: settings.overdue,
             is_unconfirmed: change.is_unconfirmed,
             restore_epoch: self.restore_epoch(key),
             ..Retention::default()

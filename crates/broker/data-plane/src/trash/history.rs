@@ -46,6 +46,8 @@ struct TopicHistory {
     change: (TrashCause, Millis),
     /// Whether `current` is from before the startup.
     is_from_file: bool,
+    /// Whether the log start offset of a mirror's source replaces retention.
+    follows_source: bool,
 }
 
 /// The recent changes of a topic's settings that make it delete more.
@@ -128,7 +130,10 @@ impl SettingsHistory {
             let [id, current, earlier, cause] = line.split(' ').collect::<Vec<_>>().try_into().ok()?;
             let (current, earlier) = (Rules::decode(current)?, Rules::decode(earlier)?);
             let change = (TrashCause::from_name(cause)?, clock.now());
-            Some((id.parse::<TopicId>().ok()?, TopicHistory { current, earlier, change, is_from_file: true }))
+            Some((
+                id.parse::<TopicId>().ok()?,
+                TopicHistory { current, earlier, change, is_from_file: true, follows_source: false },
+            ))
         };
         let mut topics: BTreeMap<TopicId, TopicHistory> = BTreeMap::new();
         for (id, other) in copies.iter().flat_map(|text| text.lines()).filter_map(parse) {
@@ -156,8 +161,19 @@ impl SettingsHistory {
         let (current, now, mut state) = (Rules::of(settings), self.clock.now(), self.lock());
         let known = state.topics.get(&topic).copied();
         let change = (TrashCause::RetentionChanged, now);
-        let mut history =
-            known.unwrap_or(TopicHistory { current, earlier: current, change, is_from_file: false });
+        let follows_source = settings.follows_source_start();
+        let mut history = known.unwrap_or(TopicHistory {
+            current,
+            earlier: current,
+            change,
+            is_from_file: false,
+            follows_source,
+        });
+        if history.follows_source && !follows_source {
+            history.earlier.0[..2].fill(None);
+            (history.change, state.is_dirty) = (change, true);
+        }
+        history.follows_source = follows_source;
         if history.current.laxest(current) != current {
             let is_static = history.is_from_file && !settings.is_retention_dynamic;
             history.change = if is_static { (TrashCause::NodeConfigChanged, now) } else { change };

@@ -19,6 +19,7 @@ pub fn is_reported(
         // Kafka Streams sets the retention and copies the timestamps of its input, so an operator has nothing to fix.
         TrashCause::ExpiredOnArrival => !STREAMS_SUFFIXES.into_iter().any(|it| topic.ends_with(it)),
         TrashCause::FollowedLeader => detail.flag == Some(DetailFlag::UploadIncomplete),
+        TrashCause::RetentionChanged if detail.flag == Some(DetailFlag::Overdue) => true,
         TrashCause::CompactionChanged => detail.flag == Some(DetailFlag::ConfigFile),
         // The entry's limits were not confirmed, or not agreed.
         _ if cause == TrashCause::Unconfirmed || detail.flag == Some(DetailFlag::ConfigFile) => {

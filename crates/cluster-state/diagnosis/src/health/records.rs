@@ -296,7 +296,11 @@ fn trash_problem(cause: &str) -> (&'static str, &'static str) {
         Some(TrashCause::ClockInDoubt) => {
             ("clock-removed-records", "records that expired while its clock was in doubt")
         }
-        // A broker reports only such entries of the next four causes.
+        // A broker reports only such entries of the next five causes.
+        Some(TrashCause::RetentionChanged) => (
+            "mirrored-records-expired",
+            "records that a mirror's source kept far beyond this topic's retention",
+        ),
         Some(TrashCause::Unconfirmed) => (
             "unconfirmed-retention",
             "records that expired under an earlier limit that no controller confirmed",
@@ -334,6 +338,10 @@ fn report_trash(id: i32, cause: &str, entries: &[&TrashEntry], report: &mut Heal
         "remote-copy-incomplete" => format!(
             "Check that remote.log.storage.location names the same storage on all brokers, and keep every location \
              that one has used. If the topic lacks them, run `kastle trash restore {topic} --cause {cause} --as NEW_TOPIC`"
+        ),
+        "mirrored-records-expired" => format!(
+            "Compare retention.ms and retention.bytes with those of each source broker. To get the records back, raise \
+             the retention, and run `kastle trash restore {topic}`"
         ),
         "unconfirmed-retention" => {
             format!("If you need them, run `kastle trash restore {topic} --cause {cause}`")
