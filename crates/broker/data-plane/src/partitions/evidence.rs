@@ -88,25 +88,6 @@ impl PlaneState {
         metadata.image.partition(topic, index).is_some_and(|it| it.isr.contains(&self.options.node))
     }
 
-    /// Whether this broker is in the ISR or the ELR of `partition`, according to the published metadata.
-    pub fn is_electable(&self, partition: &Partition) -> bool {
-        let (metadata, (topic, index), node) =
-            (self.options.published.get(), partition.key, self.options.node);
-        metadata
-            .image
-            .partition(topic, index)
-            .is_some_and(|it| it.isr.contains(&node) || it.elr.contains(&node))
-    }
-
-    /// Whether all replicas of `partition` are in its ISR, according to the published metadata.
-    pub fn has_full_isr(&self, partition: &Partition) -> bool {
-        let (metadata, (topic, index)) = (self.options.published.get(), partition.key);
-        metadata
-            .image
-            .partition(topic, index)
-            .is_some_and(|it| it.replicas.iter().all(|replica| it.isr.contains(replica)))
-    }
-
     /// Advances the start of a log to that of its leader, of its mirror's source or of its manifest.
     pub fn follow_start(
         &self,

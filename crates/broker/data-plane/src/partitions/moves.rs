@@ -76,6 +76,11 @@ impl DirMoves {
         self.lock().pending.get(&key).is_some_and(|pending| pending.to == to)
     }
 
+    /// Whether a move to any directory is pending.
+    pub fn contains(&self, key: PartitionKey) -> bool {
+        self.lock().pending.contains_key(&key)
+    }
+
     /// Records the progress of a move.
     pub fn record_progress(&self, key: PartitionKey, end: Offset, bytes: u64) {
         if let Some(pending) = self.lock().pending.get_mut(&key) {

@@ -11,12 +11,12 @@ use crate::support::records::{create_on, leader, wait_for_isr};
 use crate::support::{Client, Cluster, run, trash};
 
 /// Starts `t` on nodes 2 and 3. Also returns a client of its leader, node 2.
-async fn start() -> (Cluster, Client) {
+async fn start(min_isr: &'static str) -> (Cluster, Client) {
     let extra = format!("{FREQUENT_CLEANING}transaction.partition.verification.enable=false\n");
     let cluster = Cluster::start_configured(1, 3, &extra).await;
     let client = cluster.client(2).await;
     let mut configs = COMPACTED.to_vec();
-    configs.push(("delete.retention.ms", "4000"));
+    configs.extend([("delete.retention.ms", "4000"), ("min.insync.replicas", min_isr)]);
     create_on(&client, "t", &[2, 3], &configs).await;
     wait_for_isr(&client, "t", "2 [2, 3]").await;
     (cluster, client)
@@ -54,7 +54,7 @@ async fn restart_and_fail_over(cluster: &mut Cluster) -> BTreeMap<String, (i64, 
 fn only_a_follower_that_missed_removed_tombstones_and_markers_copies_the_log_again() {
     for is_rolled_back in [true, false] {
         run(async {
-            let (mut cluster, client) = start().await;
+            let (mut cluster, client) = start("1").await;
             let mut writer = RecordWriter::new(&client, "t");
             writer.put(None, "deleted", Some("old")).await;
             writer.put(None, "key", Some("committed")).await;
@@ -84,7 +84,7 @@ fn only_a_follower_that_missed_removed_tombstones_and_markers_copies_the_log_aga
 #[test]
 fn a_follower_of_a_rolled_back_leader_copies_the_values_again_that_it_compacted() {
     run(async {
-        let (mut cluster, client) = start().await;
+        let (mut cluster, client) = start("1").await;
         let mut writer = RecordWriter::new(&client, "t");
         let overwritten = writer.put(None, "filler", Some("surviving")).await;
         writer.put(None, "other", Some("unchanged")).await;
@@ -94,5 +94,26 @@ fn a_follower_of_a_rolled_back_leader_copies_the_values_again_that_it_compacted(
         cluster.kill(2);
         cluster.replace_disk(2, snapshot);
         assert_eq!(restart_and_fail_over(&mut cluster).await, expected);
+    });
+}
+
+#[test]
+fn a_follower_in_the_elr_copies_the_log_again_and_writes_resume() {
+    run(async {
+        let (mut cluster, client) = start("2").await;
+        let mut writer = RecordWriter::new(&client, "t");
+        writer.put(None, "deleted", Some("old")).await;
+        let snapshot = cluster.disk(3).deep_copy();
+        let tombstone = writer.put(None, "deleted", None).await;
+        compact_away(&mut writer, tombstone).await;
+        cluster.stop(3).await;
+        wait_for_isr(&client, "t", "2 [2]").await;
+        cluster.replace_disk(3, snapshot);
+        cluster.boot(3).await;
+        cluster.ready(3).await;
+        wait_for_isr(&client, "t", "2 [2, 3]").await;
+        sleep(Duration::from_secs(1)).await;
+        writer.put(None, "key", Some("new")).await;
+        assert_eq!(trash::describe(&cluster.client(1).await).await, ["3 replaced 0..1"]);
     });
 }

@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use metadata::PartitionRegistration;
 use model::{Millis, Offset, PartitionEpoch, is_planted};
 
 use crate::partitions::partition::{Partition, PartitionKey};
@@ -73,7 +74,7 @@ impl TombstoneHorizons {
         for partition in partitions {
             let (topic, index) = partition.key;
             let Some(registration) = image.partition(topic, index) else { continue };
-            if !registration.replicas.iter().all(|replica| registration.isr.contains(replica)) {
+            if has_incomplete_copy(plane, registration, partition.key) {
                 continue;
             }
             let (committed, grace) = {
@@ -102,9 +103,34 @@ impl TombstoneHorizons {
     }
 }
 
+/// Whether a replica outside the ISR, or the future log of a move between log directories, may lack tombstones.
+pub(super) fn has_incomplete_copy(
+    plane: &PlaneState,
+    registration: &PartitionRegistration,
+    key: PartitionKey,
+) -> bool {
+    registration.replicas.iter().any(|replica| !registration.isr.contains(replica))
+        || plane.moves.contains(key)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tests::{Harness, TOPIC, disk, partition, run, topic};
+
+    #[test]
+    fn tombstones_stay_during_a_move_between_log_directories() {
+        run(async {
+            let mut harness = Harness::open(&disk(), true).await;
+            harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)]).await;
+            let plane = &harness.data.plane;
+            let (replica, published) = (plane.partitions().remove(0), plane.options.published.get());
+            let registration = published.image.partition(TOPIC, replica.key.1).expect("it exists");
+            assert!(!has_incomplete_copy(plane, registration, replica.key));
+            plane.moves.request(replica.key, replica.name.clone(), 1);
+            assert!(has_incomplete_copy(plane, registration, replica.key));
+        });
+    }
 
     fn observed(epoch: i32, committed: i64, at: u64) -> TombstoneHorizon {
         let sample = (Offset::new(committed), Millis::new(at));

@@ -16,6 +16,7 @@ use model::{AgreedTime, Offset, TrashCause};
 use removal::{Proposal, Reason, decide};
 use tokio::time::Instant;
 
+use crate::maintenance::cleaner::horizon::has_incomplete_copy;
 use crate::maintenance::cleaner::throttle::CleanerThrottle;
 use crate::maintenance::cleaner::{PassPlan, find_cleanable, has_current_metadata};
 use crate::partitions::partition::Partition;
@@ -151,9 +152,10 @@ fn swap(
 ) -> Result<bool, LogError> {
     {
         let mut state = partition.write();
-        // A replica that began its copy during this pass would have to start again.
+        // A copy that began during this pass may need the tombstones.
+        let (published, key) = (plane.options.published.get(), partition.key);
         if state.log.as_ref().is_some_and(|log| log.tombstone_end() < cleaned.tombstone_end)
-            && !plane.has_full_isr(partition)
+            && published.image.partition(key.0, key.1).is_none_or(|it| has_incomplete_copy(plane, it, key))
         {
             cleaned.discard();
             return Ok(false);

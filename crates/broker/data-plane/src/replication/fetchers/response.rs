@@ -241,18 +241,17 @@ fn misses_tombstones(state: &PartitionState, data: &PartitionData) -> bool {
         .is_some_and(|(end, log)| log.tombstone_end() < end && log.start_offset() < log.end_offset())
 }
 
-/// Whether a follower may empty its log, because no clean election can choose it. It makes no progress until then, so
-/// the leader removes it from the ISR.
+/// Whether a follower may empty its log, because it has left the ISR. It makes no progress until then, so the leader
+/// removes it.
+///
+/// It cannot wait to leave the ELR, since the ISR may need it to reach `min.insync.replicas`. An election from the ELR
+/// sets the restart epoch, so the other replicas would move the records that it lacks to the trash.
 fn may_copy_again(plane: &PlaneState, partition: &Partition) -> bool {
-    let is_electable = plane.is_electable(partition);
-    if is_electable {
-        tracing::warn!(
-            partition = %partition.name,
-            "a replica must copy a compacted log again, and waits until it has left the ISR and the ELR; if no \
-             other replica can join the ISR, lower min.insync.replicas until it has caught up"
-        );
+    let is_in_isr = plane.is_in_isr(partition);
+    if is_in_isr {
+        tracing::warn!(partition = %partition.name, "a replica must copy a compacted log again; waiting until it has left the ISR");
     }
-    !is_electable
+    !is_in_isr
 }
 
 /// Moves a log that [`misses_tombstones`] to the trash. Returns false if that has to wait.
@@ -288,12 +287,15 @@ fn truncate(
     let ours = PartitionState::epoch_end(log, theirs.epoch).or(before_all);
     let Divergence { truncate_to } = Divergence::resolve(theirs, ours, Offset::ZERO, log.end_offset());
     // Compaction may have removed earlier values in favor of the records that are truncated now. It reads only committed
-    // records in closed segments, but the high watermark may lag after a kill.
+    // records in closed segments, but the high watermark may lag after a kill. A checkpoint beyond those segments is that
+    // of an earlier log with this name.
+    let closed_end = log.base_offsets().last();
     let may_lack_values = truncate_to < log.tombstone_end().min(log.end_offset())
         || (state.settings.topic.cleanup.compact
             && log.may_be_committed(truncate_to, committed)
-            && Some(truncate_to) < log.base_offsets().last()
-            && (truncate_to < committed || Some(truncate_to) < cleaned_end()));
+            && Some(truncate_to) < closed_end
+            && (truncate_to < committed
+                || Some(truncate_to) < cleaned_end().filter(|end| Some(*end) <= closed_end)));
     if may_lack_values && !may_copy_again(plane, partition) {
         return Ok(false);
     }
@@ -318,9 +320,9 @@ fn append(
     assert!(state.replica.follower_mut().is_some(), "only a follower may append fetched batches");
     state.remote.leader_start = removal_facts::pending_start(data).or(state.remote.leader_start);
     let Some(log) = &mut state.log else { return Ok(()) };
-    if log.start_offset() == log.end_offset() {
-        log.set_tombstone_end(removal_facts::tombstone_end(data).unwrap_or_default())?;
-    }
+    // The next records may need every tombstone that this leader still has, even if an earlier leader had removed it.
+    let own_end = log.tombstone_end().min(log.end_offset());
+    log.set_tombstone_end(removal_facts::tombstone_end(data).unwrap_or(own_end))?;
     // A replica that catches up cannot observe when the records were produced.
     if let Some(arrivals) = removal_facts::arrivals(data)
         && (log.end_offset().get() < data.high_watermark || !plane.is_in_isr(partition))
@@ -484,7 +486,7 @@ mod tests {
         run(async {
             let mut harness = Harness::open(&disk(), true).await;
             harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 2)]).await;
-            for (offset, tombstone_end, expected) in [(0, 7_i64, 1), (1, 7, 2), (2, 6, 3), (3, 8, 3)] {
+            for (offset, tombstone_end, expected) in [(0, 7_i64, 1), (1, 7, 2), (2, 6, 3), (3, 7, 3)] {
                 let mut records = Vec::new();
                 let mut batch = BatchBuilder::new(Offset::new(offset), LeaderEpoch::new(0));
                 batch.push(&NewRecord { timestamp: Timestamp::new(1), ..NewRecord::default() });
