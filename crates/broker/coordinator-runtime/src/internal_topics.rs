@@ -78,6 +78,7 @@ impl InternalTopic {
                 vec![
                     ("compression.type", "producer".to_owned()),
                     ("min.insync.replicas", config.share_coordinator.min_isr.to_string()),
+                    ("retention.bytes", "-1".to_owned()),
                     ("retention.ms", "-1".to_owned()),
                 ],
             ),

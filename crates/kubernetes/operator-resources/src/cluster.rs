@@ -43,6 +43,7 @@ pub struct KastleSpec {
     /// Stops all nodes. Their volumes, Services and addresses are kept.
     pub stopped: bool,
     /// Deletes the volumes when the cluster is deleted. Otherwise a new cluster with the same name adopts them.
+    /// Also applies to removed nodes.
     pub delete_volumes: bool,
     /// Moves partitions to new brokers after a pool has grown. With an `Automatic` balancer, that does it instead.
     pub rebalance: bool,

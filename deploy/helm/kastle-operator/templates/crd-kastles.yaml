@@ -132,7 +132,7 @@ spec:
                 default: false
                 description: >-
                   Deletes the volumes when the cluster is deleted. Otherwise a new cluster with
-                  the same name adopts them.
+                  the same name adopts them. Also applies to removed nodes.
                 type: boolean
               image:
                 description: >-

@@ -202,3 +202,26 @@ fn pruned_state_topic_still_restores_the_state() {
         cluster.stop_all().await;
     });
 }
+
+#[test]
+fn the_default_size_limit_deletes_no_share_state() {
+    run(async {
+        let extra = "share.coordinator.state.topic.num.partitions=1\n\
+                     share.coordinator.state.topic.replication.factor=1\n\
+                     share.coordinator.state.topic.min.isr=1\n\
+                     log.retention.bytes=0\n\
+                     log.retention.check.interval.ms=1000\n";
+        let mut cluster = Cluster::start_configured(1, 1, extra).await;
+        create(&cluster.client(1).await, "t", 1, 1, &[]).await;
+        let (_, topic) = leader(&cluster.client(1).await, "t").await;
+        let state = ShareStateClient { topic, bootstrap_node: 1 };
+        assert_eq!(state.initialize(&cluster, 1, 10).await, "begun");
+        tokio::time::sleep(Duration::from_secs(90)).await;
+        assert_eq!(log_start(&cluster).await, 0);
+        cluster.kill_for_restart(1);
+        cluster.boot(1).await;
+        cluster.ready(1).await;
+        assert_eq!(state.read(&cluster, 0).await, "from 10");
+        cluster.stop_all().await;
+    });
+}
