@@ -36,7 +36,7 @@ pub async fn await_serving(cluster: &mut ClusterClient, plan: &mut RestorePlan) 
         tokio::time::sleep(RETRY_BACKOFF).await;
     }
     plan.warnings.push(format!(
-        "Some partitions of '{}' do not serve all restored records. They may still be starting, or their trash entries were erased meanwhile. Check the topic's offsets, and run `kastle doctor`.",
+        "Some partitions of '{}' do not serve all restored records. They may still be starting, or their trash entries were erased meanwhile. Check the topic's offsets.",
         plan.target
     ));
     false
