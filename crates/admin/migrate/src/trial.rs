@@ -14,7 +14,7 @@ use node_setup::format::random_id;
 use crate::migration::{OfflineMigrationError, io as at, read_nodes, remove};
 use crate::node::KafkaNode;
 use crate::rewrite::{self, PropertyChange, rewrite};
-use crate::trial_copy::copy_log_dir;
+use crate::trial_copy::{SHARED_SEGMENTS, copy_log_dir};
 
 /// The suffix of trial directories.
 const SUFFIX: &str = ".trial";
@@ -54,7 +54,7 @@ fn read_configs(files: &[PathBuf]) -> Result<Vec<KafkaNode>, OfflineMigrationErr
     Ok(files.iter().map(|file| KafkaNode::read(&RealDisk, file)).collect::<Result<_, _>>()?)
 }
 
-/// Deletes a trial directory, unless the trial is running or the directory has files that `nodes` use.
+/// Deletes a trial directory, unless no trial created it, the trial is running, or it has files that `nodes` use.
 fn remove_trial_dir(dir: &Path, nodes: &[KafkaNode]) -> io::Result<()> {
     let resolved = fs::canonicalize(dir)?;
     for used in nodes.iter().flat_map(KafkaNode::all_dirs) {
@@ -69,6 +69,11 @@ fn remove_trial_dir(dir: &Path, nodes: &[KafkaNode]) -> io::Result<()> {
             );
             return Err(io::Error::other(message));
         }
+    }
+    if !dir.join(SHARED_SEGMENTS).try_exists()? && fs::read_dir(dir)?.next().is_some() {
+        let message =
+            format!("it is not a trial directory, because it has no {SHARED_SEGMENTS}; rename or remove it");
+        return Err(io::Error::other(message));
     }
     let _lock = RealDisk.lock(&dir.join(LOCK)).map_err(|error| match error.kind() {
         io::ErrorKind::WouldBlock => io::Error::other("the trial is running; stop its nodes first"),
@@ -184,6 +189,26 @@ mod tests {
             fs::read_dir(temp_dir.path()).expect("readable").map(|it| it.expect("one").file_name()).collect();
         assert_eq!(left.len(), 2, "{left:?}");
         assert_eq!(links(&log.join("00000000000000000000.log")), 1);
+    }
+
+    #[test]
+    fn trial_removes_only_a_directory_that_a_trial_created() {
+        let temp_dir = tempfile::tempdir().expect("a directory");
+        let path = |name: &str| temp_dir.path().join(name);
+        let files = [path("s.properties")];
+        for dir in ["data", "data.trial/backup"] {
+            fs::create_dir_all(path(dir)).expect("a directory");
+        }
+        fs::write(&files[0], format!("broker.id=1\nlog.dirs={}\n", path("data").display())).expect("a file");
+        fs::write(path("data/meta.properties"), "version=0\nbroker.id=1\ncluster.id=abc\n").expect("a file");
+        for result in [prepare_trial(&files, &mut |_| {}).map(drop), end_trial(&files, &mut |_| {})] {
+            let error = result.expect_err("no trial created it").to_string();
+            assert!(error.contains("not a trial directory") && path("data.trial/backup").exists(), "{error}");
+        }
+        // Release 0.4 writes this file too.
+        fs::write(path("data.trial/kastle-trial.shared"), "").expect("a file");
+        prepare_trial(&files, &mut |_| {}).expect("it is a trial copy");
+        assert!(!path("data.trial/backup").exists());
     }
 
     #[test]

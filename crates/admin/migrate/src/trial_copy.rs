@@ -17,8 +17,9 @@ use model::Offset;
 use crate::inventory::{INVENTORY_FILE, Inventory, segment_base};
 use crate::journal::JOURNAL;
 
-/// The list of hard links in a trial directory, with the lines `INODE SIZE MTIME PATH`.
-const SHARED_SEGMENTS: &str = "kastle-trial.shared";
+/// The list of hard links in a trial directory, with the lines `INODE SIZE MTIME PATH`. It also identifies the
+/// directory as a trial copy.
+pub const SHARED_SEGMENTS: &str = "kastle-trial.shared";
 /// Files that are not copied: the lock and the migration's own state.
 const EXCLUDED_FILES: [&str; 4] = [LOCK, JOURNAL, INVENTORY_FILE, SHARED_SEGMENTS];
 
@@ -37,6 +38,8 @@ pub fn copy_log_dir(from: &Path, inventory: &Inventory, to: &Path) -> io::Result
         return Err(io::Error::other(cause.clone()));
     }
     fs::create_dir_all(to)?;
+    // The next trial must recognize an interrupted copy too.
+    fs::write(to.join(SHARED_SEGMENTS), "")?;
     let mut files = list_files(from, Path::new(""), Offset::ZERO)?;
     for entry in RealDisk.list(from)? {
         let committed = match DirName::parse(&entry.name) {

@@ -56,6 +56,9 @@ const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time for which a duplicate registration is expected. Kafka's controller keeps the session of a stopped
 /// broker for `broker.session.timeout.ms`, 9 s by default.
 const PREVIOUS_SESSION_WAIT: Duration = Duration::from_secs(20);
+/// The reason for a registration that is still a duplicate after that time.
+const DUPLICATE_REASON: &str =
+    "another process with this node.id is registered and alive; waiting for its session to end";
 
 /// The broker's own view of its registration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -199,6 +202,15 @@ pub enum LifecycleError {
     /// The controller rejected the registration with a non-retriable error.
     #[error("the controller rejected this broker's registration: {0}")]
     Rejected(ErrorCode),
+    /// The initial registration timed out while another process had the node ID.
+    #[error(
+        "this broker was not registered within {} ms: another process with this node.id is registered and alive. If this \
+         node's disk is a copy, do not restart it, because it could replace that broker with stale data; give it a new \
+         node.id and empty log directories. If that process has stopped, raise initial.broker.registration.timeout.ms \
+         above the controllers' broker.session.timeout.ms",
+        .0.as_millis()
+    )]
+    DuplicateNodeId(Duration),
     /// The initial registration timed out.
     #[error(
         "this broker was not registered within {} ms: {reason}; start a majority of the controllers, check \
@@ -333,16 +345,21 @@ impl BrokerLifecycle {
                 None => tokio::time::sleep(backoff).await,
             }
             if until.is_some_and(|until| Instant::now() >= until) {
-                if last_reason.is_empty() {
-                    "the controllers did not accept the registration".clone_into(&mut last_reason);
-                }
-                return Err(LifecycleError::TimedOut {
-                    after: self.timeouts.registration_timeout,
-                    reason: last_reason,
-                });
+                return Err(self.timeout_error(last_reason));
             }
             backoff = (backoff * 2).min(FAST_HEARTBEAT_INTERVAL_MAX);
         }
+    }
+
+    fn timeout_error(&self, mut reason: String) -> LifecycleError {
+        let after = self.timeouts.registration_timeout;
+        if reason == DUPLICATE_REASON {
+            return LifecycleError::DuplicateNodeId(after);
+        }
+        if reason.is_empty() {
+            "the controllers did not accept the registration".clone_into(&mut reason);
+        }
+        LifecycleError::TimedOut { after, reason }
     }
 
     /// Handles a registration response. Returns `None` to retry. `last_reason` suppresses repeated log lines.
@@ -370,10 +387,9 @@ impl BrokerLifecycle {
                 Err(LifecycleError::WrongCluster(self.description.cluster.clone()))
             }
             ErrorCode::DuplicateBrokerRegistration => {
-                const REASON: &str = "another process with this node.id is registered and alive; waiting for its session to end";
                 const AT_FIRST: &str = "the previous registration of this node.id is still valid; waiting for its session to end";
                 let is_overdue = started.elapsed() >= PREVIOUS_SESSION_WAIT;
-                let reason = if is_overdue { REASON } else { AT_FIRST };
+                let reason = if is_overdue { DUPLICATE_REASON } else { AT_FIRST };
                 if last_reason != reason {
                     match is_overdue {
                         true => tracing::warn!(node = %self.description.node, "{reason}"),

@@ -5,14 +5,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use locks::watch;
-use model::{BrokerEpoch, NodeId, Offset, Uuid};
+use model::{BrokerEpoch, ErrorCode, NodeId, Offset, Uuid};
 use net::ConnectOptions;
 use net::pipe::PipeNetwork;
 use quorum::{Blocking, ControllerSource, Observer, ObserverOptions, QuorumTuning};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use wire::broker_health::HealthReport;
-use wire::messages::BrokerHeartbeatRequest;
+use wire::messages::{BrokerHeartbeatRequest, BrokerRegistrationResponse};
 
 use super::{BrokerDescription, BrokerLifecycle, BrokerState, HeartbeatLoopExit, LifecycleTimeouts};
 use crate::{ControllerLink, ControllerLocation, MetadataLoader};
@@ -61,6 +61,19 @@ async fn shutdown_duration(shutdown_timeout: Option<Duration>) -> Duration {
 async fn shutdown_waits_for_the_controller_only_if_controlled() {
     assert_eq!(shutdown_duration(None).await, Duration::ZERO);
     assert!(shutdown_duration(Some(Duration::from_secs(60))).await >= Duration::from_secs(3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lasting_duplicate_registration_is_not_blamed_on_the_controllers() {
+    let (lifecycle, _broker, _senders) = new_broker(None);
+    let (started, mut reason) = (Instant::now(), String::new());
+    tokio::time::sleep(super::PREVIOUS_SESSION_WAIT).await;
+    let code = ErrorCode::DuplicateBrokerRegistration.code();
+    let response =
+        super::ResponseKind::BrokerRegistration(BrokerRegistrationResponse::default().with_error_code(code));
+    assert!(matches!(lifecycle.handle_registration_response(Ok(response), started, &mut reason), Ok(None)));
+    let message = lifecycle.timeout_error(reason).to_string();
+    assert!(message.contains("disk is a copy") && !message.contains("quorum recover"), "{message}");
 }
 
 #[tokio::test(start_paused = true)]

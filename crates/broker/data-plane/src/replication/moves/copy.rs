@@ -58,13 +58,17 @@ enum MoveError {
     Incomplete,
     #[error("the target's trash has a stray copy of it, as after a failed move; run `kastle doctor`")]
     StrayCopy,
+    #[error("{} has other data and no log; move it out of the log directory", .0.display())]
+    ForeignTarget(PathBuf),
 }
 
 impl MoveError {
     /// Whether the current log or its disk may be damaged.
     fn is_source_fault(&self) -> bool {
         match self {
-            Self::Log(_) | Self::Append(AppendError::Log(_)) | Self::StrayCopy => false,
+            Self::Log(_) | Self::Append(AppendError::Log(_)) | Self::StrayCopy | Self::ForeignTarget(_) => {
+                false
+            }
             Self::Lookup(error) => !error.is_exhausted() && !error.is_full(),
             // The swap writes to both directories.
             Self::Read(error) | Self::Disk(error) => !disk::is_temporary(error),
@@ -165,7 +169,7 @@ impl FutureLog {
             Some(log) => log,
             None => {
                 self.plane.dirs.check(self.to)?;
-                self.check_repetition()?;
+                self.check_target()?;
                 let options = self.partition.peek().settings.log.clone();
                 Log::create(
                     self.plane.dirs.disk.clone(),
@@ -228,9 +232,15 @@ impl FutureLog {
         self.swap(copy)
     }
 
-    /// Rejects a move of the balancer if the target has a stray copy. The balancer retries without limit, and each
+    /// Rejects a move if other data has the partition's name in the target, because the swap would fail.
+    ///
+    /// Also rejects a move of the balancer if the target has a stray copy. The balancer retries without limit, and each
     /// attempt on a damaged log would leave another copy that never expires.
-    fn check_repetition(&self) -> Result<(), MoveError> {
+    fn check_target(&self) -> Result<(), MoveError> {
+        let target = self.path.with_file_name(self.partition.name.to_string());
+        if log::dirs::log_dir::is_foreign(self.plane.dirs.disk.as_ref(), &target) {
+            return Err(MoveError::ForeignTarget(target));
+        }
         let entries =
             self.plane.trash.dirs[self.to].entries_of(&self.partition.name, Some(self.partition.key.0));
         let has_stray = entries.iter().any(|it| it.reason.cause == TrashCause::Stray);

@@ -189,6 +189,26 @@ fn a_move_ends_on_cancellation_or_topic_deletion() {
 }
 
 #[test]
+fn a_move_onto_other_data_changes_nothing() {
+    run(async {
+        let disk = disk();
+        let harness = open_with_partition(&disk).await;
+        disk.create_dir_all(Path::new("/b/t-0/backup")).expect("the disk works");
+        assert!(write(&harness, "before"));
+        assert_eq!(request_move(&harness, "/b", "t", 0).await, ErrorCode::None);
+        await_moves(&harness).await;
+        assert!(write(&harness, "after"));
+        assert_eq!(read(&harness), ["before", "after"]);
+        assert_eq!(describe_log_dirs(&harness).await, ["/a t-0"]);
+        assert_eq!(names(&disk, "/b"), ["t-0"]);
+        assert!(disk.exists(Path::new("/b/t-0/backup")).expect("the disk works"));
+        assert!(!disk.exists(Path::new("/a/t-0/moved-away")).expect("the disk works"));
+        assert!(!harness.data.plane.dirs.failed.contains(1));
+        assert!(harness.data.stop().await);
+    });
+}
+
+#[test]
 fn an_interrupted_move_restarts() {
     run(async {
         let disk = disk();
