@@ -225,9 +225,9 @@ fn by_remote_retention(records: &Records, retention: &Retention, evidence: &Evid
 
 /// A follower never waits: DeleteRecords needs its confirmation, and a fetch session sends each start offset only once.
 fn by_follower(records: Records, rules: &FollowerRules<'_>, evidence: &Evidence) -> Decision {
-    let FollowerRules { topic, retention, local, remote_copy, is_requested, may_precede_purges } = rules;
-    // Not every leader states a request. Kafka Streams sets no age limit, so no clock can have moved the start.
-    if is_purged_routinely(topic) && (*is_requested || retention.limits.age.is_none()) {
+    let FollowerRules { topic, retention, local, remote_copy, is_requested, may_precede_purges, .. } = rules;
+    // Not every leader states a request. Kafka Streams disables the age limit, so no clock has moved the start.
+    if is_purged_routinely(topic) && (*is_requested || rules.disables_age_limit) {
         return ERASE;
     }
     let exceeds_local = local.remove(&records.on_leader(local), evidence.time.presumed);

@@ -152,6 +152,7 @@ fn a_clock_that_was_set_back_does_not_date_records_without_timestamps() {
 fn a_follower_erases_only_what_its_own_evaluation_explains() {
     let rules = |age, bytes| FollowerRules { retention: retention(age, bytes), ..FollowerRules::default() };
     let tiered = FollowerRules { local: retention(Some(HOUR), None).limits, ..rules(None, None) };
+    let unlimited = FollowerRules { topic: "app-repartition", ..rules(None, None) };
     let expiring = FollowerRules { topic: "app-repartition", ..rules(Some(HOUR), None) };
     let uploaded = FollowerRules { remote_copy: RemoteCopy::Complete, ..tiered.clone() };
     for (records, rules, expected) in [
@@ -167,7 +168,8 @@ fn a_follower_erases_only_what_its_own_evaluation_explains() {
         (aged(HOUR), tiered, "unconfirmed"),
         (aged(HOUR), uploaded.clone(), "erase erase erase unconfirmed"),
         (aged(0), uploaded, "followed-leader"),
-        (aged(0), FollowerRules { topic: "app-repartition", ..rules(None, None) }, "erase"),
+        (aged(0), FollowerRules { disables_age_limit: true, ..unlimited.clone() }, "erase"),
+        (aged(0), unlimited, "followed-leader"),
         (aged(0), FollowerRules { is_requested: true, ..expiring.clone() }, "erase"),
         (aged(0), expiring, "followed-leader"),
     ] {

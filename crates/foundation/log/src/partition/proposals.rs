@@ -109,14 +109,16 @@ impl Log {
             Err(error) => return Err(error),
         };
         let bytes = (u64::from(last.position) + last.header.size_bytes as u64).min(whole.1);
-        if last.header.max_timestamp.get() < 0 {
-            return Ok((self.arrivals.before(end).unwrap_or(whole.0), bytes));
-        }
+        let last_time = if last.header.max_timestamp.get() < 0 {
+            self.arrivals.before(end).unwrap_or(whole.0)
+        } else {
+            last.header.max_timestamp
+        };
         // Timestamps need not ascend.
         let newest = match retained_from.map(|time| self.find_timestamp(time)) {
-            Some(Ok(Some(found))) if found.offset < end => found.timestamp.max(last.header.max_timestamp),
+            Some(Ok(Some(found))) if found.offset < end => found.timestamp.max(last_time),
             Some(Err(_)) => whole.0,
-            _ => last.header.max_timestamp,
+            _ => last_time,
         };
         Ok((newest, bytes))
     }

@@ -223,6 +223,23 @@ fn a_follower_keeps_only_what_its_retention_does_not_explain() {
 }
 
 #[test]
+fn a_batch_without_a_timestamp_does_not_expire_the_records_before_it() {
+    let (mut log, trash) = log_with_trash(&MemDisk::new(), 1 << 20);
+    let (age, arrival) = (Some(Duration::from_secs(1)), Timestamp::new(1_000));
+    for timestamp in [-1, 9_000, -1, 9_000] {
+        let (mut builder, mut bytes) = (BatchBuilder::new(log.end_offset(), LeaderEpoch::new(0)), Vec::new());
+        builder.push(&NewRecord { timestamp: Timestamp::new(timestamp), ..NewRecord::default() });
+        builder.finish(&mut bytes).expect("no codec");
+        log.append_as_follower(&bytes, arrival).expect("no fault");
+    }
+    log.adopt_arrivals(&[(Offset::ZERO, arrival)]);
+    let retention = Retention { limits: RetentionLimits { age, bytes: None }, ..Retention::default() };
+    let rules = FollowerRules { retention, ..Default::default() };
+    log.follow_start_offset(Offset::new(3), &rules, &evidence_at(9_000)).expect("no fault");
+    assert_eq!(describe(&trash), ["followed-leader 0..3 0"]);
+}
+
+#[test]
 fn records_that_were_produced_late_are_recognized_after_a_restart() {
     let (disk, age, evidence) = (write_log(|_| ()), Duration::from_secs(1), evidence_at(9_000));
     open_at(&disk, 0).expect("no fault").0.note_arrival(evidence.time, Some(age), || Some(Offset::new(2)));
