@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use config::legacy::LOG_TIMESTAMP_DIFFERENCE;
 use config::uniform::{self, Setting};
 use config::{Layers, Scope};
 
@@ -11,6 +12,8 @@ use crate::text;
 
 /// The key prefixes of features that some releases of Kafka or Kastle lack.
 const OPTIONAL_FEATURES: [&str; 4] = ["log.trash.", "errors.deadletterqueue.", "group.share.", "share."];
+/// While this limit is unbounded, [`LOG_TIMESTAMP_DIFFERENCE`] of Kafka 2 and 3 applies. A migration converts that key.
+const TIMESTAMP_BEFORE: &str = "log.message.timestamp.before.max.ms";
 
 pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
     let reported = || cluster.nodes.iter().flat_map(|node| &node.facts).flat_map(|it| &it.differing_settings);
@@ -68,12 +71,14 @@ fn value_on(node: &NodeObservation, setting: Setting) -> Option<String> {
     let has_setting = configs.contains_key(key)
         || !OPTIONAL_FEATURES.iter().any(|prefix| key.starts_with(prefix))
         || config::find(Scope::Broker, key).is_some_and(|it| it.internal);
-    has_setting.then(|| setting.value(&Layers::from_file(configs)))
+    let value = has_setting.then(|| setting.value(&Layers::from_file(configs)))?;
+    let falls_back = key == TIMESTAMP_BEFORE && value.parse::<i64>() == Ok(i64::MAX);
+    Some(configs.get(LOG_TIMESTAMP_DIFFERENCE).filter(|_| falls_back).cloned().unwrap_or(value))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{ClusterObservation, NodeObservation};
+    use super::{ClusterObservation, LOG_TIMESTAMP_DIFFERENCE, NodeObservation, TIMESTAMP_BEFORE};
     use crate::health::tests::check;
 
     /// Checks three brokers and then two dedicated controllers with these values. `-` is a node that reports none.
@@ -108,6 +113,23 @@ mod tests {
         check_values("group.share.dlq.manager.class.name", "Other - - - -", "settings-differ");
         check_values("delete.topic.enable", "true false false false false", "");
         check_values("num.partitions", "1 1 1 6 6", "");
+    }
+
+    #[test]
+    fn the_timestamp_limit_of_kafka_3_is_compared_with_its_successor() {
+        for (difference, expected) in [("7", ""), ("8", "settings-differ")] {
+            let plant = |cluster: &mut ClusterObservation| {
+                let own = [
+                    (LOG_TIMESTAMP_DIFFERENCE, difference),
+                    (TIMESTAMP_BEFORE, "7"),
+                    (TIMESTAMP_BEFORE, "7"),
+                ];
+                for (node, (key, value)) in cluster.nodes.iter_mut().zip(own) {
+                    node.configs.as_mut().expect("described").insert(key.to_owned(), value.to_owned());
+                }
+            };
+            check(plant, expected);
+        }
     }
 
     #[test]

@@ -30,7 +30,7 @@ type Configs = BTreeMap<String, String>;
 
 /// Returns the broker configs that the checks read.
 pub fn broker_keys() -> Vec<&'static str> {
-    uniform::keys().chain(PER_BROKER_KEYS).collect()
+    uniform::keys().chain(PER_BROKER_KEYS).chain([config::legacy::LOG_TIMESTAMP_DIFFERENCE]).collect()
 }
 
 pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
