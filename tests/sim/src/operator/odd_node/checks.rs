@@ -266,6 +266,8 @@ impl OddNodeRun<'_> {
 }
 
 fn is_reported(entry: &TrashEntry) -> bool {
-    UNREPORTED.iter().all(|cause| cause.name() != entry.cause)
+    // A leader that stops between an upload and its manifest leaves a segment, which the next leader may adopt.
+    let is_adopted = entry.is_remote && entry.cause == TrashCause::Obsolete.name();
+    (!is_adopted && UNREPORTED.iter().all(|cause| cause.name() != entry.cause))
         || entry.detail == RemoteCopy::INCOMPLETE_DETAIL
 }
