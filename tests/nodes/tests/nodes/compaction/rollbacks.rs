@@ -13,7 +13,7 @@ use crate::support::{Client, Cluster, run, trash};
 /// Starts `t` on nodes 2 and 3. Also returns a client of its leader, node 2.
 async fn start(min_isr: &'static str) -> (Cluster, Client) {
     let extra = format!("{FREQUENT_CLEANING}transaction.partition.verification.enable=false\n");
-    let cluster = Cluster::start_configured(1, 3, &extra).await;
+    let cluster = Cluster::start_configured(1, 3, extra.leak()).await;
     let client = cluster.client(2).await;
     let mut configs = COMPACTED.to_vec();
     configs.extend([("delete.retention.ms", "4000"), ("min.insync.replicas", min_isr)]);
