@@ -65,7 +65,8 @@ impl RemovalKind {
         }
     }
 
-    /// Classifies a log that was loaded at startup and never claimed. `log` is `None` if it is unreadable or has no topic ID.
+    /// Classifies a log that was loaded at startup and never claimed. `log` is `None` if it is unreadable, has no topic ID,
+    /// or may have been renamed or copied.
     pub fn of_unclaimed(view: BrokerView<'_>, log: Option<(PartitionKey, UnassignedLog)>) -> Self {
         let Some((key, log)) = log else { return Self::Unassigned };
         // A later epoch shows that the metadata is older than the log, as after the restore of a backup.

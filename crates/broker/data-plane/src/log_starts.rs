@@ -112,10 +112,6 @@ fn describe(plane: &PlaneState, partition: &Partition) -> Option<ReplicaStart> {
 
 /// Whether only the leader's log start offset explains `entry`.
 fn is_followed(entry: &Entry) -> bool {
-    // A routine purge leaves no entry, so no replica knows of it after a failover.
-    if removal::is_purged_routinely(entry.partition.topic.as_str()) {
-        return false;
-    }
     match entry.reason.detail.flag {
         Some(DetailFlag::Requested) => false,
         Some(DetailFlag::UploadUnknown) => true,

@@ -48,8 +48,6 @@ pub struct TopicSettings {
     pub hold: Option<TopicHold>,
     /// Whether any dynamic config sets its retention.
     pub is_retention_dynamic: bool,
-    /// See [`removal::FollowerRules::disables_age_limit`].
-    pub disables_age_limit: bool,
     /// Whether a rule that deletes records is from this broker's file or the defaults, because the cluster has no agreed settings.
     pub has_unagreed_rule: bool,
     /// Whether a dynamic config enables its compaction.
@@ -99,7 +97,6 @@ impl TopicSettings {
             throttled_followers,
             hold: None,
             is_retention_dynamic: false,
-            disables_age_limit: false,
             has_unagreed_rule: false,
             is_compaction_dynamic: false,
             earlier: None,
@@ -414,8 +411,6 @@ impl SettingsResolver {
         let mut settings = TopicSettings::new(topic, &self.config);
         let rules = settings.topic.deletion_rules(overrides, &self.layers(image));
         settings.is_retention_dynamic = rules.iter().any(|it| it.kind.is_retention() && it.is_dynamic());
-        settings.disables_age_limit =
-            settings.topic.retention.is_none() && overrides.contains_key("retention.ms");
         settings.has_unagreed_rule =
             image.settings().agreed().is_empty() && rules.iter().any(|it| !it.is_dynamic());
         settings.is_compaction_dynamic = rules.iter().any(|it| !it.kind.is_retention() && it.is_dynamic());

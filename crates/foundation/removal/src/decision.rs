@@ -225,18 +225,22 @@ fn by_remote_retention(records: &Records, retention: &Retention, evidence: &Evid
 
 /// A follower never waits: DeleteRecords needs its confirmation, and a fetch session sends each start offset only once.
 fn by_follower(records: Records, rules: &FollowerRules<'_>, evidence: &Evidence) -> Decision {
-    let FollowerRules { topic, retention, local, remote_copy, is_requested, may_precede_purges, .. } = rules;
-    // Not every leader states a request. Kafka Streams disables the age limit, so no clock has moved the start.
-    if is_purged_routinely(topic) && (*is_requested || rules.disables_age_limit) {
+    let FollowerRules { topic, retention, local, remote_copy, is_requested, may_precede_purges } = rules;
+    if is_purged_routinely(topic) && *is_requested {
         return ERASE;
     }
     let exceeds_local = local.remove(&records.on_leader(local), evidence.time.presumed);
+    let is_uploaded = exceeds_local && *remote_copy == RemoteCopy::Complete;
     let reason = match by_retention(&records.on_leader(&retention.limits), retention, evidence) {
         Decision::Erase(_) => return ERASE,
         Decision::Trash(reason) => reason,
         Decision::Wait(WaitReason::Retained) if *remote_copy == RemoteCopy::Incomplete => {
             Reason::new(TrashCause::FollowedLeader, RemoteCopy::INCOMPLETE_DETAIL)
                 .with_flag(DetailFlag::UploadIncomplete)
+        }
+        // Most likely a purge: Kafka and release 0.4 state none, and a new leader knows of no earlier one.
+        Decision::Wait(WaitReason::Retained) if is_purged_routinely(topic) && !is_uploaded => {
+            Reason::new(TrashCause::Unconfirmed, "the leader has not confirmed a DeleteRecords request")
         }
         Decision::Wait(WaitReason::Retained) if exceeds_local && *remote_copy == RemoteCopy::Unknown => {
             Reason::new(TrashCause::Unconfirmed, "their upload is not confirmed")

@@ -92,8 +92,6 @@ pub struct FollowerRules<'a> {
     pub topic: &'a str,
     /// Its retention.
     pub retention: Retention,
-    /// Whether the topic's own config has `retention.ms=-1`. A default or a deletion hold may not apply to the leader.
-    pub disables_age_limit: bool,
     /// This broker's local retention, if the topic is tiered.
     pub local: RetentionLimits,
     /// The result of this replica's own check of the remote storage.

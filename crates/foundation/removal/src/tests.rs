@@ -167,11 +167,16 @@ fn a_follower_erases_only_what_its_own_evaluation_explains() {
         ),
         (aged(HOUR), tiered, "unconfirmed"),
         (aged(HOUR), uploaded.clone(), "erase erase erase unconfirmed"),
+        (
+            aged(HOUR),
+            FollowerRules { topic: "app-repartition", ..uploaded.clone() },
+            "erase erase erase unconfirmed",
+        ),
         (aged(0), uploaded, "followed-leader"),
-        (aged(0), FollowerRules { disables_age_limit: true, ..unlimited.clone() }, "erase"),
-        (aged(0), unlimited, "followed-leader"),
+        (aged(0), FollowerRules { is_requested: true, ..unlimited.clone() }, "erase"),
+        (aged(0), unlimited, "unconfirmed"),
         (aged(0), FollowerRules { is_requested: true, ..expiring.clone() }, "erase"),
-        (aged(0), expiring, "followed-leader"),
+        (aged(0), expiring, "unconfirmed"),
     ] {
         check(Proposal::FollowedStart { records, rules: &rules }, expected);
     }

@@ -96,6 +96,34 @@ fn compaction_is_reported_only_if_a_file_enabled_it() {
 }
 
 #[test]
+fn the_first_compaction_after_a_change_uses_the_trash_however_late_it_runs() {
+    const BRIEF: &str = "log.trash.retention.ms=60000";
+    for (policy, is_changed) in [("delete", true), ("compact", false)] {
+        run(async {
+            let mut cluster = Cluster::start_configured(1, 1, file(BRIEF)).await;
+            let client = cluster.client(1).await;
+            create_on(&client, "t", &[1], &[("cleanup.policy", policy)]).await;
+            wait_for_isr(&client, "t", "1 [1]").await;
+            for _ in 0..3 {
+                write(&cluster, 1).await;
+            }
+            sleep(Duration::from_secs(5)).await;
+            configure(&client, TOPIC, "t", "cleanup.policy", "compact").await;
+            configure(&client, TOPIC, "t", "internal.segment.bytes", "100").await;
+            sleep(Duration::from_secs(200)).await;
+            restart(&mut cluster, 1, BRIEF).await;
+            let client = cluster.client(1).await;
+            wait_for_isr(&client, "t", "1 [1]").await;
+            // This write rolls the segment.
+            write(&cluster, 1).await;
+            sleep(Duration::from_secs(50)).await;
+            let entries = trash::describe(&client).await.join(", ");
+            assert_eq!(entries.contains("1 compaction-changed 0.."), is_changed, "{entries}");
+        });
+    }
+}
+
+#[test]
 fn one_file_that_keeps_everything_does_not_stop_retention() {
     run(async {
         let mut cluster = start(2, MINUTE).await;

@@ -1,7 +1,9 @@
 //! Doubtful removals reach the trash, and ordinary ones leave no entry.
 
+use std::path::Path;
 use std::time::Duration;
 
+use disk::Disk;
 use private_rpc::operations::DescribeNode;
 use tokio::time::sleep;
 use wire::list_offsets::{EARLIEST, LATEST};
@@ -53,6 +55,31 @@ fn records_that_a_rolled_back_leader_lacks_go_to_the_trash() {
         wait_for_isr(&client, "t", "2 [2, 3]").await;
         assert_eq!(entries(&client).await, ["3 truncated 1..2"]);
     });
+}
+
+#[test]
+fn an_unassigned_log_is_a_stray_unless_the_broker_has_hosted_it_under_that_name() {
+    for (from, to, expected) in [
+        ("t-0", "old-t-0", "2 stray 0..1"),
+        // Like a log that was renamed to another partition, this one has no line in the checkpoint.
+        ("replication-offset-checkpoint", "saved", "2 stray 0..1"),
+        ("t-0", "t-0", "2 replaced 0..1"),
+    ] {
+        run(async {
+            let (mut cluster, client) = start(&[]).await;
+            write(&cluster, -1).await;
+            cluster.stop(2).await;
+            wait_for_isr(&client, "t", "3 [3]").await;
+            reassign(&client, "t", &[3]).await;
+            if from != to {
+                let dir = Path::new("/data");
+                cluster.disk(2).rename(&dir.join(from), &dir.join(to)).expect("it exists");
+            }
+            restart(&mut cluster, 2).await;
+            sleep(Duration::from_secs(5)).await;
+            assert_eq!(entries(&client).await, [expected], "{to}");
+        });
+    }
 }
 
 #[test]
@@ -172,12 +199,12 @@ fn the_purge_of_a_repartition_topic_leaves_no_entry_under_any_retention() {
 }
 
 #[test]
-fn a_purge_that_the_leader_has_forgotten_is_not_reported() {
+fn a_purge_that_the_leader_has_forgotten_goes_to_the_trash_without_a_report() {
     const NAME: &str = "app-repartition";
     run(async {
         let (mut cluster, client) = start(&[]).await;
         let leader = cluster.client(2).await;
-        create_on(&client, NAME, &[2, 3], &[("retention.ms", "3600000")]).await;
+        create_on(&client, NAME, &[2, 3], &[("retention.ms", "-1")]).await;
         wait_for_isr(&leader, NAME, "2 [2, 3]").await;
         for offset in 0..2 {
             assert_eq!(produce(&leader, NAME, -1, batch(&["a"], None)).await, Ok(offset));
@@ -194,7 +221,32 @@ fn a_purge_that_the_leader_has_forgotten_is_not_reported() {
         let starts = facts.records.and_then(|it| it.log_starts).expect("it is a broker").replicas;
         let ends: Vec<_> = starts.iter().map(|it| (it.followed_end, it.explained_end)).collect();
         assert_eq!(ends, [(0, 1)]);
+        assert_eq!(entries(&client).await, ["3 unconfirmed 0..1"]);
     });
+}
+
+#[test]
+fn a_purge_leaves_no_entry_on_a_follower_that_was_down() {
+    const NAME: &str = "app-repartition";
+    // The second offset is beyond the end of the follower's log.
+    for end in [1, 2] {
+        run(async {
+            let (mut cluster, client) = start(&[]).await;
+            let leader = cluster.client(2).await;
+            create_on(&client, NAME, &[2, 3], &[("retention.ms", "-1")]).await;
+            wait_for_isr(&leader, NAME, "2 [2, 3]").await;
+            assert_eq!(produce(&leader, NAME, -1, batch(&["a"], None)).await, Ok(0));
+            cluster.stop(3).await;
+            wait_for_isr(&leader, NAME, "2 [2]").await;
+            for offset in 1..3 {
+                assert_eq!(produce(&leader, NAME, -1, batch(&["a"], None)).await, Ok(offset));
+            }
+            assert_eq!(delete_records(&leader, NAME, end, 15_000).await, format!("low {end}"));
+            restart(&mut cluster, 3).await;
+            wait_for_isr(&leader, NAME, "2 [2, 3]").await;
+            assert_eq!(entries(&client).await, [""; 0]);
+        });
+    }
 }
 
 #[test]

@@ -33,7 +33,7 @@ const CAUSES = new Map([
   ["obsolete", ["Kept for a rollback"]],
   ["expired", ["Expired"]],
   ["reassigned", ["Replica moved"]],
-  ["unconfirmed", ["Expired without a controller"]],
+  ["unconfirmed", ["Removed without confirmation"]],
   ["clock-in-doubt", ["Clock in doubt", "warn"]],
   ["expired-on-arrival", ["Expired on arrival", "warn"]],
 ]);

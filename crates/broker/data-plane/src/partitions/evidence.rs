@@ -136,7 +136,6 @@ impl PlaneState {
         FollowerRules {
             topic: partition.name.topic.as_str(),
             retention: self.retention(partition.key, settings),
-            disables_age_limit: settings.disables_age_limit,
             local: own_local_retention(settings),
             remote_copy,
             is_requested: false,

@@ -43,6 +43,8 @@ pub struct LoadedLog {
     pub retained_offsets: Option<[Offset; PER_LOG_CHECKPOINTS.len()]>,
     /// Whether all of its records are lost.
     pub is_emptied: bool,
+    /// Whether the checkpoint shows committed records under its name.
+    pub is_checkpointed: bool,
 }
 
 impl LoadedLog {
@@ -437,6 +439,7 @@ fn open(load_options: &LoadOptions, job: &LoadJob) -> LoadedLog {
         has_lost_records,
         retained_offsets: is_unreachable.then_some(checkpointed),
         is_emptied,
+        is_checkpointed: job.high_watermark > Offset::ZERO,
     }
 }
 

@@ -8,6 +8,7 @@
 //!
 //! ```text
 //! TOPIC_ID 7,-1,-1,-1 604800000,-1,-1,-1 retention-changed    the current rules, and any earlier ones with the cause
+//! TOPIC_ID 0 500 false                                        a partition and its `CompactionChange`
 //! unconfirmed                                                 the config file is new, and no agreement confirms it
 //! ```
 
@@ -22,10 +23,11 @@ use locks::{Mutex, MutexGuard};
 use log::RetentionLimits;
 use log::deletion_hold::DeletionKind;
 use log::trash::Reason;
-use model::{Millis, TopicId, TrashCause, is_planted};
+use model::{Millis, Offset, PartitionIndex, TopicId, TrashCause, is_planted};
 use net::Clock;
 use removal::{Detail, DetailFlag};
 
+use crate::partitions::partition::PartitionKey;
 use crate::settings::TopicSettings;
 
 const FILE_NAME: &str = "kastle-deletion-settings";
@@ -50,6 +52,15 @@ struct TopicHistory {
     follows_source: bool,
 }
 
+/// The last change that made the compaction of one log stricter. It does not expire, because the first pass may wait
+/// indefinitely for a segment roll, the dirty ratio or `min.compaction.lag.ms`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct CompactionChange {
+    /// The last log end offset that was noted while the change was recent.
+    end: Offset,
+    is_by_file: bool,
+}
+
 /// The recent changes of a topic's settings that make it delete more.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SettingsChange {
@@ -69,6 +80,7 @@ pub struct SettingsHistory {
 
 struct HistoryState {
     topics: BTreeMap<TopicId, TopicHistory>,
+    compactions: BTreeMap<PartitionKey, CompactionChange>,
     /// The time at which the config file was found to be new or changed, without agreed settings. That concerns all
     /// topics that use its values, including later ones.
     unconfirmed: Option<Millis>,
@@ -118,6 +130,14 @@ impl Rules {
     }
 }
 
+impl CompactionChange {
+    fn decode(line: &str) -> Option<(PartitionKey, Self)> {
+        let [id, index, end, is_by_file]: [&str; 4] = line.split(' ').collect::<Vec<_>>().try_into().ok()?;
+        let key = (id.parse().ok()?, PartitionIndex::new(index.parse::<i32>().ok().filter(|it| *it >= 0)?));
+        Some((key, Self { end: Offset::from_wire(end.parse().ok()?)?, is_by_file: is_by_file.parse().ok()? }))
+    }
+}
+
 impl SettingsHistory {
     /// Reads the laxest rules of all copies, because any log directory may be new or rolled back.
     /// A change in them counts as new, since retention may not have run.
@@ -144,8 +164,15 @@ impl SettingsHistory {
             merged.current = merged.current.laxest(other.current);
             merged.earlier = merged.earlier.laxest(other.earlier);
         }
+        let mut compactions: BTreeMap<PartitionKey, CompactionChange> = BTreeMap::new();
+        for (key, other) in copies.iter().flat_map(|text| text.lines()).filter_map(CompactionChange::decode) {
+            compactions.entry(key).and_modify(|it| *it = other.max(*it)).or_insert(other);
+        }
         let unconfirmed = copies.iter().any(|text| text.ends_with(UNCONFIRMED_LINE)).then(|| clock.now());
-        Self { clock, state: Mutex::new(HistoryState { topics, unconfirmed, is_dirty: copies.len() > 1 }) }
+        Self {
+            clock,
+            state: Mutex::new(HistoryState { topics, compactions, unconfirmed, is_dirty: copies.len() > 1 }),
+        }
     }
 
     /// Notes a topic that existed before this broker started. Without a history, as on a new disk, the broker cannot tell
@@ -202,15 +229,31 @@ impl SettingsHistory {
         let reason = || Reason::new(cause, format!("before: {limits}")).with_limits(current.retention());
         let is_unconfirmed = settings.has_unagreed_rule && state.unconfirmed.is_some();
         let compacts_by_file = settings.topic.cleanup.compact && !settings.is_compaction_dynamic;
-        let unconfirmed_compaction = (is_unconfirmed && compacts_by_file).then(|| {
-            Reason::new(TrashCause::CompactionChanged, "by a new config file without agreed settings")
-        });
+        let unconfirmed_compaction = (is_unconfirmed && compacts_by_file).then(unconfirmed_reason);
         SettingsChange {
             retention: (earlier.0[..2] != current.0[..2] && !is_planted!(ChangedRetentionIsRoutine))
                 .then(|| (limits, reason())),
             compaction: (earlier.0[2..] != current.0[2..]).then(compaction).or(unconfirmed_compaction),
             is_unconfirmed,
         }
+    }
+
+    /// Notes the `end` of a log if its compaction has just changed, for [`Self::late_compaction`].
+    pub fn note_log_end(&self, key: PartitionKey, settings: &TopicSettings, end: Offset) {
+        // A new file is no evidence of a change.
+        let change = self.observe(key.0, settings).compaction.filter(|it| *it != unconfirmed_reason());
+        let Some(reason) = change else { return };
+        let is_by_file = reason.detail.flag == Some(DetailFlag::ConfigFile);
+        let state = &mut *self.lock();
+        // The last offset is written when the change expires.
+        state.is_dirty |= state.compactions.insert(key, CompactionChange { end, is_by_file }).is_none();
+    }
+
+    /// Returns the reason for the trash if a pass from `first_dirty` is the first over records from before a change.
+    pub fn late_compaction(&self, key: PartitionKey, first_dirty: Offset) -> Option<Reason> {
+        let change = self.lock().compactions.get(&key).copied().filter(|it| first_dirty < it.end)?;
+        let reason = Reason::new(TrashCause::CompactionChanged, "the first compaction after a config change");
+        Some(if change.is_by_file { reason.with_flag(DetailFlag::ConfigFile) } else { reason })
     }
 
     /// Returns the last observed retention limits of a topic. Takes no partition lock.
@@ -237,6 +280,7 @@ impl SettingsHistory {
     pub fn expire(&self, window: Duration, exists: impl Fn(TopicId) -> bool) {
         let (now, state) = (self.clock.now(), &mut *self.lock());
         state.is_dirty |= state.unconfirmed.take_if(|found_at| now.since(*found_at) >= window).is_some();
+        state.compactions.retain(|key, _| exists(key.0));
         state.topics.retain(|id, history| {
             let is_settled = history.earlier != history.current && now.since(history.change.1) >= window;
             if is_settled {
@@ -254,16 +298,19 @@ impl SettingsHistory {
 
     /// Updates the files in `dirs`. After an error, they stay out of date.
     pub fn write<'a>(&self, disk: &dyn Disk, dirs: impl Iterator<Item = &'a PathBuf>) {
-        let (topics, unconfirmed) = {
+        let (topics, compactions, unconfirmed) = {
             let mut state = self.lock();
             state.is_dirty = false;
-            (state.topics.clone(), state.unconfirmed)
+            (state.topics.clone(), state.compactions.clone(), state.unconfirmed)
         };
         let line = |(id, it): (&TopicId, &TopicHistory)| {
             format!("{id} {} {} {}\n", it.current.encode(), it.earlier.encode(), it.change.0)
         };
+        let compactions = compactions
+            .iter()
+            .map(|((id, index), it)| format!("{id} {} {} {}\n", index.get(), it.end.get(), it.is_by_file));
         let unconfirmed = unconfirmed.map(|_| UNCONFIRMED_LINE.to_owned());
-        let text: String = topics.iter().map(line).chain(unconfirmed).collect();
+        let text: String = topics.iter().map(line).chain(compactions).chain(unconfirmed).collect();
         for dir in dirs {
             if let Err(error) = write_atomically(disk, &dir.join(FILE_NAME), text.as_bytes()) {
                 tracing::debug!(dir = %dir.display(), %error, "cannot write {FILE_NAME}");
@@ -275,4 +322,8 @@ impl SettingsHistory {
     fn lock(&self) -> MutexGuard<'_, HistoryState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn unconfirmed_reason() -> Reason {
+    Reason::new(TrashCause::CompactionChanged, "by a new config file without agreed settings")
 }

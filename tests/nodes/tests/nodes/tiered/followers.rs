@@ -12,7 +12,7 @@ use wire::messages::{BrokerId, FetchRequest, ResponseKind};
 
 use super::faulty::{check_stalled, restart};
 use super::{CONFIGS, TIERED, start_tiered, wait_for_local_start, write};
-use crate::support::records::{batch, configure, delete_records, wait_for_isr};
+use crate::support::records::{batch, configure, create_on, delete_records, produce, wait_for_isr};
 use crate::support::{Cluster, run, trash};
 
 /// Time for a follower's checks, with their retries.
@@ -54,6 +54,26 @@ fn a_follower_keeps_and_reports_the_records_that_an_upload_lacks() {
         let cluster = tier_with_gap(false).await;
         let reported = facts(&cluster, 3).await.trash;
         assert!(matches!(&reported[..], [it] if it.start_offset <= 3 && it.end_offset == 6), "{reported:?}");
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn purges_of_a_tiered_repartition_topic_leave_no_entry() {
+    const NAME: &str = "app-repartition";
+    run(async {
+        let (cluster, client, leader, _) = start_tiered(3, TIERED, &[]).await;
+        create_on(&client, NAME, &[2, 3], &CONFIGS).await;
+        wait_for_isr(&leader, NAME, "2 [2, 3]").await;
+        for offset in 0..20 {
+            assert_eq!(produce(&leader, NAME, -1, batch(&["a"], None)).await, Ok(offset));
+        }
+        sleep(SETTLE).await;
+        for end in [4, 19] {
+            assert_eq!(delete_records(&leader, NAME, end, 15_000).await, format!("low {end}"));
+            sleep(SETTLE).await;
+            assert_eq!(trash::describe(&client).await, [""; 0]);
+        }
         cluster.stop_all().await;
     });
 }

@@ -162,6 +162,7 @@ fn swap(
         }
         let is_compacted = state.settings.topic.cleanup.compact;
         let change = plane.trash.observe(partition.key.0, &state.settings).compaction;
+        let change = change.or_else(|| plane.trash.history.late_compaction(key, first_dirty));
         let change = change.or_else(|| restore_reason(plane, partition, state.log.as_ref()?, first_dirty));
         let evidence = plane.evidence(Some(partition.key.0));
         let Ok(disposal) = decide(Proposal::Compaction { change: change.as_ref() }, &evidence).disposal()
