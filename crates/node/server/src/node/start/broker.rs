@@ -175,7 +175,7 @@ impl NodeStartup {
         let mut settings = config::uniform::registered_values(&config.file);
         let location =
             settings.remove_entry(config::uniform::LOCATION_KEY).filter(|_| config.remote.is_some());
-        settings.extend(location.map(|(key, text)| (key, without_credentials(&text))));
+        settings.extend(location.map(|(key, text)| (key, storage_address(&text, &config.file))));
         BrokerDescription {
             node: config.node_id,
             cluster: self.identity.cluster.clone(),
@@ -370,6 +370,14 @@ async fn apply_metadata(
     }
 }
 
+/// Returns `location` with its account and endpoint, because two stores can have buckets of the same name.
+fn storage_address(location: &str, file: &config::Overrides) -> String {
+    let names = ["azure.account.name", "azure.endpoint", "gcs.endpoint", "s3.endpoint"];
+    let stores = names.iter().filter_map(|name| file.get(&format!("remote.log.storage.{name}")));
+    let parts = std::iter::once(location).chain(stores.map(String::as_str));
+    parts.map(without_credentials).collect::<Vec<_>>().join(" at ")
+}
+
 /// Removes the user information and the query from a URL. They have no effect in a location, but may have been pasted.
 fn without_credentials(location: &str) -> String {
     let Some((scheme, rest)) = location.split_once("://") else { return location.to_owned() };
@@ -379,7 +387,14 @@ fn without_credentials(location: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::without_credentials;
+    use super::{storage_address, without_credentials};
+
+    #[test]
+    fn a_registered_location_includes_its_endpoint() {
+        let endpoint = ("remote.log.storage.s3.endpoint".to_owned(), "https://user:secret@old".to_owned());
+        assert_eq!(storage_address("s3://bucket", &[endpoint].into()), "s3://bucket at https://old");
+        assert_eq!(storage_address("s3://bucket", &[].into()), "s3://bucket");
+    }
 
     #[test]
     fn a_registered_location_has_no_credentials() {
