@@ -130,7 +130,8 @@ impl Transition<'_> {
     }
 
     /// Keeps the previous retention of the trash in effect for one more period, because the trash is the safeguard
-    /// against the change that shortens it. Zero and a plausible result of a command are deliberate, and end that period.
+    /// against the change that shortens it. Zero and a plausible cluster-wide default are deliberate, and end that period.
+    /// The removal of a value is not, because AlterConfigs removes every key that it omits.
     fn earlier_trash_retention(&self, is_from_files: bool) -> Option<MetadataRecord> {
         let (key, layers) = (model::TRASH_RETENTION_KEY, self.layers_after());
         self.view.image.settings().agreed().get(key)?;
@@ -139,9 +140,8 @@ impl Transition<'_> {
         let in_effect = earlier.unwrap_or(old);
         let is_cluster_wide =
             layers.cluster.contains_key(key) && self.agreed.get(key)?.broker_override.is_none();
-        let is_by_command = is_cluster_wide || (!is_from_files && new != old);
         let is_plausible = Duration::from_millis(new.unsigned_abs()) >= PLAUSIBLE_RETENTION_MIN;
-        let is_deliberate = new == 0 || (is_by_command && is_plausible);
+        let is_deliberate = new == 0 || (is_cluster_wide && is_plausible);
         let empty = EarlierSettings { topic_id: SettingsImage::TRASH, ..EarlierSettings::default() };
         if new >= in_effect || is_deliberate || !choice::has_user_topics(self.after) {
             return earlier.is_some().then(|| empty.into());

@@ -73,7 +73,8 @@ pub async fn print_expiry(cluster: &mut ClusterClient, retention_ms: u64, is_per
         }
         _ => "an unknown number of records".to_owned(),
     };
-    let is_deferred = retention_ms > 0 && Duration::from_millis(retention_ms) < PLAUSIBLE_RETENTION_MIN;
+    let is_deferred =
+        retention_ms > 0 && (is_per_broker || Duration::from_millis(retention_ms) < PLAUSIBLE_RETENTION_MIN);
     let subject = match (is_per_broker, is_deferred) {
         (false, true) => "With agreed settings, this waits for the previous period. It then",
         (false, false) => "This",

@@ -214,8 +214,8 @@ fn a_shorter_trash_retention_from_files_or_in_a_wrong_unit_waits_for_the_previou
         ("topic 1=7 :7000", 7_000),
         ("topic :5000 1:7", 5_000),
         ("topic :5000 1=7 :", 5_000),
-        ("topic :9223372036854775807 :", LONG),
-        ("topic 1:9223372036854775807 1:", LONG),
+        ("topic :9223372036854775807 :", i64::MAX),
+        ("topic :9223372036854775807 : :7000", 7_000),
         ("topic 1=7000 day", LONG),
         ("topic 1=7000 1:7000", LONG),
     ] {
