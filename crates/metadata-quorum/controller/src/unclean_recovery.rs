@@ -28,7 +28,8 @@ use crate::elect::ElectionType;
 use crate::fence::TopicElectionConfig;
 use crate::partition_change::PartitionChangeBuilder;
 use crate::replica_logs::{LogQuery, ReportedLogEnd, most_advanced};
-use crate::view::{ControllerView, UNCLEAN_LEADER_ELECTION};
+use crate::view::ControllerView;
+use crate::voter_settings::UNCLEAN_LEADER_ELECTION;
 
 /// The time after a broker's return for which an election waits for the other replicas, as in KIP-966.
 const RETURN_WAIT: Duration = Duration::from_secs(5);

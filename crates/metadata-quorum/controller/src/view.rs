@@ -15,10 +15,9 @@ use crate::replica_logs::ReplicaLogs;
 use crate::sessions::BrokerSessions;
 use crate::settings::{ControllerSettings, ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION_ELR};
 use crate::token_index::TokenHmacIndex;
-use crate::voter_settings::VoterSetting;
+use crate::voter_settings::{UNCLEAN_LEADER_ELECTION, VoterSetting, is_true};
 
 pub(crate) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
-pub(crate) const UNCLEAN_LEADER_ELECTION: &str = "unclean.leader.election.enable";
 
 /// The inputs of a decision.
 #[derive(Clone, Copy, Debug)]
@@ -148,24 +147,21 @@ impl<'a> ControllerView<'a> {
 
     /// Returns the effective `unclean.leader.election.enable` of a topic.
     pub fn unclean_allowed(&self, topic: &str) -> bool {
-        dynamic(self.image, topic, UNCLEAN_LEADER_ELECTION)
-            .map_or_else(|| VoterSetting::UncleanElectionDisabled.level(self) == 0, is_true)
+        dynamic(self.image, topic, UNCLEAN_LEADER_ELECTION).map_or_else(
+            || VoterSetting::UncleanElectionDisabled.level(self.image, self.settings) == 0,
+            is_true,
+        )
     }
 
     /// Returns the effective `delete.topic.enable`.
     pub fn may_delete_topics(&self) -> bool {
-        VoterSetting::TopicDeletionDisabled.level(self) == 0
+        VoterSetting::TopicDeletionDisabled.level(self.image, self.settings) == 0
     }
 
     /// Returns the effective `default.replication.factor`.
     pub fn default_replication_factor(&self) -> i16 {
-        VoterSetting::ReplicationFactor.level(self)
+        VoterSetting::ReplicationFactor.level(self.image, self.settings)
     }
-}
-
-/// Parses a boolean config.
-pub(crate) fn is_true(text: &str) -> bool {
-    text.trim().eq_ignore_ascii_case("true")
 }
 
 /// Returns the effective `min.insync.replicas` of a topic, for a controller with the static configs `file`.

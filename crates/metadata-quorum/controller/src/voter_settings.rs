@@ -5,8 +5,11 @@
 //!
 //! The result is never less safe than the controller's own file, so an outdated registration risks no records.
 
+use metadata::Image;
+
 use crate::settings::ControllerSettings;
-use crate::view::{ControllerView, UNCLEAN_LEADER_ELECTION, is_true};
+
+pub(crate) const UNCLEAN_LEADER_ELECTION: &str = "unclean.leader.election.enable";
 
 /// A setting, as a level of which the higher is the safer.
 #[derive(Clone, Copy, Debug)]
@@ -29,12 +32,17 @@ pub fn features(settings: &ControllerSettings) -> [(String, (i16, i16)); 3] {
     .map(|it| (it.feature().to_owned(), (0, it.own_level(settings))))
 }
 
+/// Parses a boolean config.
+pub(crate) fn is_true(text: &str) -> bool {
+    text.trim().eq_ignore_ascii_case("true")
+}
+
 impl VoterSetting {
     /// Returns this controller's level, or a higher one that at least half of the voters reach.
-    pub(crate) fn level(self, view: &ControllerView<'_>) -> i16 {
-        let own = self.own_level(view.settings);
-        let others = view.settings.voters.iter().filter(|id| **id != view.settings.node);
-        let registered = others.filter_map(|id| view.image.controller(*id)?.features.get(self.feature()));
+    pub(crate) fn level(self, image: &Image, settings: &ControllerSettings) -> i16 {
+        let own = self.own_level(settings);
+        let others = settings.voters.iter().filter(|id| **id != settings.node);
+        let registered = others.filter_map(|id| image.controller(*id)?.features.get(self.feature()));
         let mut levels: Vec<i16> = registered.map(|range| range.max).chain([own]).collect();
         levels.sort_unstable();
         own.max(levels[levels.len() / 2])

@@ -17,6 +17,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use apply_plan::PartitionKey;
 use config::TopicConfig;
 use disk::{Disk, read_file, write_atomically};
 use locks::{Mutex, MutexGuard};
@@ -27,7 +28,6 @@ use model::{Millis, Offset, PartitionIndex, TopicId, TrashCause, is_planted};
 use net::Clock;
 use removal::{Detail, DetailFlag};
 
-use crate::partitions::partition::PartitionKey;
 use crate::settings::TopicSettings;
 
 const FILE_NAME: &str = "kastle-deletion-settings";
