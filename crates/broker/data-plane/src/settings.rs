@@ -14,10 +14,11 @@ use log::cleaner::CompactionConfig;
 use log::deletion_hold::DeletionKind;
 use log::{LeaderAppendRules, LogConfig, RetentionLimits};
 use metadata::{ConfigResource, Image, SettingsImage};
-use model::{Millis, NodeId, Offset, Timestamp, TrashCause, is_planted};
+use model::{LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, Timestamp, TrashCause, is_planted};
 use record_schemas::metadata::{EarlierSettings, Mirror, MirrorState, SettingValue};
 use records::batch::ValidationRules;
 use records::codec::Codec;
+use removal::Protection;
 use replica::LeaderOptions;
 
 use crate::deletion_gate::{DeletionGate, TopicHold};
@@ -28,6 +29,9 @@ use crate::throttle::{ThrottledReplicas, Throttles};
 const MIRROR_COMPACTION_LAG: Duration = Duration::from_secs(600);
 /// The time that a mirror's source may need to delete an expired segment.
 const SOURCE_RETENTION_DELAY: Duration = Duration::from_secs(3_600);
+/// The time after a change of the config files in which `doctor` reports its late removals. It is the default
+/// `segment.ms` plus the default `retention.ms`.
+const FILE_CHANGE_REPORT_MS: i64 = 14 * 24 * 3_600_000;
 /// Upper limit of [`TopicSettings::sync_grace`], however large `delete.retention.ms` is.
 const SYNC_GRACE_MAX: Duration = Duration::from_secs(600);
 
@@ -54,6 +58,8 @@ pub struct TopicSettings {
     pub is_compaction_dynamic: bool,
     /// The laxer retention and compaction that the metadata has recorded, and the cause for what they would keep.
     pub earlier: Option<(TopicConfig, TrashCause)>,
+    /// The stricter changes that are no longer recent.
+    pub past: Option<PastChange>,
     /// See [`removal::Retention::overdue`].
     pub overdue: RetentionLimits,
     /// The mirror that writes the topic instead of clients.
@@ -69,6 +75,47 @@ pub struct TopicMirror {
     pub state: MirrorState,
     /// Whether the source's log start offset replaces retention. Remote segments always expire by retention.
     pub follows_start: bool,
+}
+
+/// The [`Protection`] of each partition of a topic by its past changes.
+#[derive(Clone, Debug)]
+pub struct PastChange {
+    end_epochs: Vec<i32>,
+    limits: RetentionLimits,
+    covers_compaction: bool,
+    reported_until: Option<Timestamp>,
+}
+
+impl PastChange {
+    /// Resolves `past` on top of the `routine` values, because a recent change also applies to the older records.
+    fn new(
+        past: &EarlierSettings,
+        mut routine: Overrides,
+        current: &TopicConfig,
+        layers: &Layers<'_>,
+    ) -> Self {
+        uniform::relax(&mut routine, &SettingValue::by_key(&past.values));
+        let [age, bytes, compaction @ ..] = TopicConfig::resolve(&routine, layers).deletion_limits();
+        Self {
+            end_epochs: past.end_epochs.clone(),
+            limits: RetentionLimits { age: age.map(Duration::from_millis), bytes },
+            covers_compaction: !current.deletion_limits().ends_with(&compaction),
+            reported_until: past
+                .is_from_files
+                .then(|| Timestamp::new(past.time.saturating_add(FILE_CHANGE_REPORT_MS))),
+        }
+    }
+
+    /// Returns the protection of a partition, unless it was added later.
+    pub fn protection(&self, index: PartitionIndex, now: Timestamp) -> Option<Protection> {
+        Some(Protection {
+            end_epoch: LeaderEpoch::new(*self.end_epochs.get(usize::try_from(index.get()).ok()?)?),
+            limits: self.limits,
+            covers_compaction: self.covers_compaction,
+            is_reported: self.reported_until.is_some_and(|until| now < until),
+            event: "a config change",
+        })
+    }
 }
 
 impl TopicSettings {
@@ -100,6 +147,7 @@ impl TopicSettings {
             has_unagreed_rule: false,
             is_compaction_dynamic: false,
             earlier: None,
+            past: None,
             overdue: RetentionLimits::default(),
             mirror: None,
         }
@@ -289,19 +337,22 @@ impl SettingsResolver {
     fn for_configs(&mut self, image: &Image, topic: &str) -> Arc<TopicSettings> {
         let overrides = image.configs(&ConfigResource::topic(topic));
         let change = image.topic(topic).and_then(|it| image.settings().earlier(it.id));
+        let past = image.topic(topic).and_then(|it| image.settings().past(it.id));
         if let Some(gate) = self.gate.as_ref().filter(|gate| gate.is_closed()) {
             let overrides = overrides.cloned().unwrap_or_default();
-            let settings = self.resolve(image, &overrides, change);
+            let settings = self.resolve(image, &overrides, change, past);
             let rules = settings.topic.deletion_rules(&overrides, &self.layers(image));
             return Arc::new(TopicSettings { hold: Some(gate.for_topic(topic, &rules)), ..settings });
         }
         match overrides {
-            Some(overrides) => Arc::new(self.resolve(image, overrides, change)),
-            None if change.is_some() => Arc::new(self.resolve(image, &Overrides::new(), change)),
+            Some(overrides) => Arc::new(self.resolve(image, overrides, change, past)),
+            None if change.or(past).is_some() => {
+                Arc::new(self.resolve(image, &Overrides::new(), change, past))
+            }
             None => match &self.defaults {
                 Some(defaults) => defaults.clone(),
                 None => {
-                    let defaults = Arc::new(self.resolve(image, &Overrides::new(), None));
+                    let defaults = Arc::new(self.resolve(image, &Overrides::new(), None, None));
                     self.defaults = Some(defaults.clone());
                     defaults
                 }
@@ -405,6 +456,7 @@ impl SettingsResolver {
         image: &Image,
         overrides: &Overrides,
         change: Option<&EarlierSettings>,
+        past: Option<&EarlierSettings>,
     ) -> TopicSettings {
         let topic = TopicConfig::resolve(overrides, &self.layers(image));
         let throttled = |key| ThrottledReplicas::parse(overrides, key, self.node);
@@ -414,7 +466,10 @@ impl SettingsResolver {
         settings.has_unagreed_rule =
             image.settings().agreed().is_empty() && rules.iter().any(|it| !it.is_dynamic());
         settings.is_compaction_dynamic = rules.iter().any(|it| !it.kind.is_retention() && it.is_dynamic());
-        settings.earlier = self.earlier(image, overrides, change);
+        let (layers, (routine, cause)) = (self.layers(image), self.routine_values(image, overrides, change));
+        settings.earlier = (routine != uniform::topic_values(overrides, &layers))
+            .then(|| (TopicConfig::resolve(&routine, &layers), cause));
+        settings.past = past.map(|it| PastChange::new(it, routine, &settings.topic, &layers));
         if change.is_some_and(|it| it.values.iter().any(|it| it.name == Mirror::OWN_RETENTION)) {
             settings.overdue = overdue_limits(&settings.topic);
         }
@@ -426,13 +481,13 @@ impl SettingsResolver {
         settings
     }
 
-    /// Returns [`TopicSettings::earlier`] for a topic whose own configs had this recent `change`.
-    fn earlier(
+    /// Returns the values and the cause of [`TopicSettings::earlier`] for a topic whose own configs had this recent `change`.
+    fn routine_values(
         &self,
         image: &Image,
         overrides: &Overrides,
         change: Option<&EarlierSettings>,
-    ) -> Option<(TopicConfig, TrashCause)> {
+    ) -> (Overrides, TrashCause) {
         let (layers, of_defaults) = (self.layers(image), image.settings().earlier(SettingsImage::DEFAULTS));
         let [defaults, own] = [of_defaults, change].map(|it| it.map(|it| SettingValue::by_key(&it.values)));
         let values = uniform::routine_values(overrides, &layers, defaults.as_ref(), own.as_ref());
@@ -440,8 +495,7 @@ impl SettingsResolver {
             true => TrashCause::NodeConfigChanged,
             false => TrashCause::RetentionChanged,
         };
-        (values != uniform::topic_values(overrides, &layers))
-            .then(|| (TopicConfig::resolve(&values, &layers), cause))
+        (values, cause)
     }
 
     fn layers<'a>(&'a self, image: &'a Image) -> Layers<'a> {

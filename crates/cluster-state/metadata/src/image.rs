@@ -106,6 +106,7 @@ impl Image {
                 }
                 self.configs.remove_topic(topic.name.as_str(), changes);
                 self.mirrors.remove_topic(topic.id, changes);
+                self.settings.remove_topic(topic.id);
             }
             R::Config(record) => self.configs.set(record, changes),
             R::ClientQuota(record) => self.quotas.set(record, changes),

@@ -1,4 +1,4 @@
-//! The agreed settings, and the values that recent changes have replaced.
+//! The agreed settings, and the values that stricter changes have replaced.
 //!
 //! A delta lists a change here as one of the configs of all brokers, or of the topic, so listeners need no further case.
 //! Replay never fails: a snapshot by Kafka or by an earlier release omits this state, so nodes may lack parts of it.
@@ -19,6 +19,7 @@ use crate::topics::TopicsImage;
 pub struct SettingsImage {
     agreed: Arc<AgreedValues>,
     earlier: OrdMap<TopicId, EarlierSettings>,
+    past: OrdMap<TopicId, EarlierSettings>,
 }
 
 impl SettingsImage {
@@ -52,6 +53,16 @@ impl SettingsImage {
         self.earlier.values()
     }
 
+    /// Returns the changes of a topic that are no longer recent, merged into one.
+    pub fn past(&self, topic: TopicId) -> Option<&EarlierSettings> {
+        self.past.get(&topic)
+    }
+
+    /// Forgets the past changes of a deleted topic. A restore protects all of its records.
+    pub(crate) fn remove_topic(&mut self, topic: TopicId) {
+        self.past.remove(&topic);
+    }
+
     pub(crate) fn apply(&mut self, record: &NoOpRecord, topics: &TopicsImage, changes: &mut MetadataDelta) {
         let entry = |setting: &AgreedSetting| {
             let AgreedSetting { name, value, broker_override, majority_value, is_tentative } =
@@ -64,9 +75,10 @@ impl SettingsImage {
             changes.configs.insert(ConfigResource::all_brokers());
         }
         for earlier in &record.earlier_settings {
+            let stored = if earlier.end_epochs.is_empty() { &mut self.earlier } else { &mut self.past };
             match earlier.values.is_empty() {
-                true => self.earlier.remove(&earlier.topic_id),
-                false => self.earlier.insert(earlier.topic_id, earlier.clone()),
+                true => stored.remove(&earlier.topic_id),
+                false => stored.insert(earlier.topic_id, earlier.clone()),
             };
             changes.configs.extend(resource(earlier.topic_id, topics));
         }
@@ -79,15 +91,16 @@ impl SettingsImage {
 
     pub(crate) fn diff(&self, new: &Self, topics: &TopicsImage, changes: &mut MetadataDelta) {
         changes.configs.extend((self.agreed != new.agreed).then(ConfigResource::all_brokers));
-        let changed = changed_keys(&self.earlier, &new.earlier);
-        changes.configs.extend(changed.into_iter().filter_map(|id| resource(id, topics)));
+        let changed =
+            changed_keys(&self.earlier, &new.earlier).into_iter().chain(changed_keys(&self.past, &new.past));
+        changes.configs.extend(changed.filter_map(|id| resource(id, topics)));
     }
 
     pub(crate) fn records(&self, emit: &mut dyn FnMut(MetadataRecord)) {
         if !self.agreed.is_empty() {
             emit(self.agreed().into());
         }
-        self.earlier.values().for_each(|earlier| emit(earlier.clone().into()));
+        self.earlier.values().chain(self.past.values()).for_each(|earlier| emit(earlier.clone().into()));
     }
 }
 

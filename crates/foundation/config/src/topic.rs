@@ -147,6 +147,18 @@ impl TopicConfig {
         }
     }
 
+    /// Returns `retention.ms`, `retention.bytes`, `min.compaction.lag.ms` and `delete.retention.ms`, each if it deletes
+    /// records under the cleanup policy.
+    pub fn deletion_limits(&self) -> [Option<u64>; 4] {
+        let as_millis = |it: Duration| u64::try_from(it.as_millis()).unwrap_or(u64::MAX);
+        [
+            self.retention.filter(|_| self.cleanup.delete).map(as_millis),
+            self.retention_bytes.filter(|_| self.cleanup.delete),
+            self.cleanup.compact.then(|| as_millis(self.compaction_lag_min)),
+            self.cleanup.compact.then(|| as_millis(self.tombstone_retention)),
+        ]
+    }
+
     /// Returns the ways in which the topic deletes records. `self` is the result of `overrides` and `broker`.
     pub fn deletion_rules(&self, overrides: &Overrides, broker: &Layers<'_>) -> Vec<DeletionRule> {
         let is_dynamic = |prefix: &str, key: &str| {

@@ -192,9 +192,10 @@ fn by_retention(records: &Records, retention: &Retention, evidence: &Evidence) -
     if !plausible.remove(records, time.confirmed) {
         return clock_in_doubt();
     }
-    // No retention applied to them in the trash. An unknown epoch sorts first, and so counts as restored.
-    if records.epoch < retention.restore_epoch {
-        return exceeded(TrashCause::RetentionChanged, "exceeded after a restore");
+    if let Some(reason) =
+        retention.protections.iter().find_map(|it| it.retention_reason(records, time.confirmed))
+    {
+        return Decision::Trash(reason.with_limits(limits));
     }
     if evidence.metadata == MetadataStatus::Unconfirmed {
         return exceeded(TrashCause::Unconfirmed, "exceeded without a controller");

@@ -14,5 +14,7 @@ mod tests;
 
 pub use decision::{Decision, Disposal, Permit, WaitReason, decide, is_purged_routinely};
 pub use detail::{Detail, DetailFlag};
-pub use proposal::{Evidence, FollowerRules, Proposal, Reason, RemoteCopy, Retention, Truncation};
+pub use proposal::{
+    Evidence, FollowerRules, Proposal, Protection, Reason, RemoteCopy, Retention, Truncation,
+};
 pub use retention::{Arrivals, PLAUSIBLE_RETENTION_MIN, Records, RetentionLimits, is_older};

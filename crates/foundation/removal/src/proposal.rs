@@ -25,7 +25,7 @@ pub enum Proposal<'a> {
     FollowedStart { records: Records, rules: &'a FollowerRules<'a> },
     /// Local retention removes the records below `end`. The remote copy is known to be equal below `verified_end`.
     Uploaded { end: Offset, verified_end: Offset },
-    /// Compaction replaces segments. `change` is a recent change of its settings, or a restore.
+    /// Compaction replaces segments. `change` is a recent change of its settings, or a [`Protection`].
     Compaction { change: Option<&'a Reason> },
     /// A client or a coordinator advances the log start offset.
     DeleteRecords { topic: &'a str, reason: &'a Reason },
@@ -77,12 +77,28 @@ pub struct Retention {
     pub overdue: RetentionLimits,
     /// Whether a limit is from a new or changed config file that no agreed settings confirm.
     pub is_unconfirmed: bool,
-    /// The first leader epoch after the partition's last restore. Earlier records may have come from the trash.
-    pub restore_epoch: Option<LeaderEpoch>,
+    /// The protections of older records, by past changes and by the last restore.
+    pub protections: Vec<Protection>,
     /// Whether erasing the expired local records would separate the log from remote segments that can still return.
     pub leaves_gap: bool,
     /// Whether this broker uploads inactive segments at once, and has the disk space to wait for that.
     pub uploads_promptly: bool,
+}
+
+/// The laxer settings under which the older records of a partition were written. If only the current settings remove
+/// such records, they go to the trash, however late that happens.
+#[derive(Clone, Copy, Debug)]
+pub struct Protection {
+    /// The first leader epoch that is not protected.
+    pub end_epoch: LeaderEpoch,
+    /// The earlier retention limits.
+    pub limits: RetentionLimits,
+    /// Whether compaction was off or laxer.
+    pub covers_compaction: bool,
+    /// Whether `doctor` reports the removals as those of a config file.
+    pub is_reported: bool,
+    /// The event that ended those settings, for the description of a trash entry.
+    pub event: &'static str,
 }
 
 /// The settings by which a replica evaluates a log start offset that it did not choose.
@@ -167,6 +183,42 @@ impl Retention {
     /// Returns the reason for records of a tiered topic that have expired in the ordinary way.
     pub fn expiry_reason(&self) -> Reason {
         Reason::new(TrashCause::Expired, "exceeded").with_limits(self.limits)
+    }
+}
+
+impl Protection {
+    /// Returns the protection of records that may have come from the trash, where no cleanup policy applied.
+    pub fn of_restore(end_epoch: LeaderEpoch) -> Self {
+        Self {
+            end_epoch,
+            limits: RetentionLimits::default(),
+            covers_compaction: true,
+            is_reported: false,
+            event: "a restore",
+        }
+    }
+
+    /// Returns the reason for the trash, if the first compaction of records of `epoch` needs it.
+    pub fn compaction_reason(&self, epoch: Option<LeaderEpoch>) -> Option<Reason> {
+        (self.covers_compaction && self.covers(epoch)).then(|| {
+            let reason = Reason::new(
+                TrashCause::CompactionChanged,
+                format!("the first compaction after {}", self.event),
+            );
+            if self.is_reported { reason.with_flag(DetailFlag::ConfigFile) } else { reason }
+        })
+    }
+
+    /// Returns the reason for the trash, if the earlier limits keep `records` at `now`.
+    pub(crate) fn retention_reason(&self, records: &Records, now: Timestamp) -> Option<Reason> {
+        let cause =
+            if self.is_reported { TrashCause::NodeConfigChanged } else { TrashCause::RetentionChanged };
+        (self.covers(records.epoch) && !self.limits.remove(records, now))
+            .then(|| Reason::new(cause, format!("exceeded after {}", self.event)))
+    }
+
+    fn covers(&self, epoch: Option<LeaderEpoch>) -> bool {
+        epoch.is_none_or(|it| it < self.end_epoch)
     }
 }
 

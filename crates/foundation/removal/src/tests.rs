@@ -86,7 +86,8 @@ fn a_changed_limit_erases_only_what_the_earlier_one_did() {
 fn retention_erases_only_the_records_that_were_written_after_a_restore() {
     let restored = "retention-changed retention-changed retention-changed wait";
     for limits in [retention(Some(HOUR), None), retention(None, Some(5_000))] {
-        let retention = &Retention { restore_epoch: Some(LeaderEpoch::new(3)), ..limits };
+        let retention =
+            &Retention { protections: vec![Protection::of_restore(LeaderEpoch::new(3))], ..limits };
         for (epoch, expected) in
             [(None, restored), (Some(2), restored), (Some(3), "erase erase unconfirmed wait")]
         {
@@ -94,6 +95,17 @@ fn retention_erases_only_the_records_that_were_written_after_a_restore() {
             check(Proposal::Retention { records, retention }, expected);
         }
     }
+}
+
+#[test]
+fn a_past_change_protects_only_what_its_limits_kept() {
+    let limits = retention(Some(50 * HOUR), None).limits;
+    let protections =
+        vec![Protection { limits, is_reported: true, ..Protection::of_restore(LeaderEpoch::new(3)) }];
+    let retention = &Retention { protections, ..retention(Some(HOUR), None) };
+    let changed = "node-config-changed node-config-changed node-config-changed wait";
+    check(Proposal::Retention { records: aged(20 * HOUR), retention }, changed);
+    check(Proposal::Retention { records: aged(99 * HOUR), retention }, "erase erase unconfirmed wait");
 }
 
 #[test]

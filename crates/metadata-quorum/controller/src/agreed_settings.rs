@@ -5,6 +5,7 @@
 //! outdated agreement, or a stricter config without its predecessor.
 
 mod choice;
+mod expiry;
 #[cfg(test)]
 mod tests;
 
@@ -23,8 +24,7 @@ use crate::decision::Decision;
 use crate::fence::registration_change;
 use crate::view::ControllerView;
 
-/// The records of one run of [`expire`]. The next run continues.
-const EXPIRATIONS_MAX: usize = 1_000;
+pub use expiry::expire;
 
 /// Returns the records that complete a decision, whose `changes` lead from the image of `view` to `after`.
 pub fn follow_up(view: &ControllerView<'_>, after: &Image, changes: &MetadataDelta) -> Vec<MetadataRecord> {
@@ -62,15 +62,6 @@ pub fn follow_up(view: &ControllerView<'_>, after: &Image, changes: &MetadataDel
 pub fn resume(view: &ControllerView<'_>) -> Decision<()> {
     let brokers = view.image.brokers().map(|it| it.id).collect();
     Decision::new(follow_up(view, view.image, &MetadataDelta { brokers, ..MetadataDelta::default() }), ())
-}
-
-/// Forgets the changes that are older than the retention of the trash. A deferred retention then takes effect.
-pub fn expire(view: &ControllerView<'_>) -> Decision<()> {
-    let window = view.image.agreed_number(model::TRASH_RETENTION_KEY).unwrap_or(i64::MAX);
-    let limit = view.confirmed_time.get().saturating_sub(window);
-    let expired = view.image.settings().all_earlier().filter(|it| it.time <= limit).take(EXPIRATIONS_MAX);
-    let removals = expired.map(|it| EarlierSettings { topic_id: it.topic_id, ..EarlierSettings::default() });
-    Decision::new(removals.map(MetadataRecord::from).collect(), ()).divisible()
 }
 
 /// Returns the known and valid ones of the settings that a broker reports.
@@ -130,24 +121,40 @@ impl Transition<'_> {
     }
 
     /// Keeps the previous retention of the trash in effect for one more period, because the trash is the safeguard
-    /// against the change that shortens it. Zero and a plausible cluster-wide default are deliberate, and end that period.
-    /// The removal of a value is not, because AlterConfigs removes every key that it omits.
+    /// against the change that shortens it. A deliberate value ends that period.
     fn earlier_trash_retention(&self, is_from_files: bool) -> Option<MetadataRecord> {
         let (key, layers) = (model::TRASH_RETENTION_KEY, self.layers_after());
         self.view.image.settings().agreed().get(key)?;
         let (old, new) = (self.view.layers().number(key)?, layers.number(key)?);
         let earlier = self.after.settings().still_in_effect(key);
         let in_effect = earlier.unwrap_or(old);
-        let is_cluster_wide =
-            layers.cluster.contains_key(key) && self.agreed.get(key)?.broker_override.is_none();
-        let is_plausible = Duration::from_millis(new.unsigned_abs()) >= PLAUSIBLE_RETENTION_MIN;
-        let is_deliberate = new == 0 || (is_cluster_wide && is_plausible);
         let empty = EarlierSettings { topic_id: SettingsImage::TRASH, ..EarlierSettings::default() };
-        if new >= in_effect || is_deliberate || !choice::has_user_topics(self.after) {
+        if new >= in_effect || self.sets_trash_retention(new) || !choice::has_user_topics(self.after) {
             return earlier.is_some().then(|| empty.into());
         }
         let values = vec![SettingValue { name: key.to_owned(), value: in_effect.to_string() }];
         (new < old).then(|| EarlierSettings { time: self.time(), is_from_files, values, ..empty }.into())
+    }
+
+    /// Whether this decision deliberately sets the retention of the trash to `new`: as a plausible cluster-wide default, or
+    /// to zero anywhere. A value that a removal uncovers does not count, because AlterConfigs removes every key that it omits.
+    fn sets_trash_retention(&self, new: i64) -> bool {
+        let (before, after) = (self.view.image, self.after);
+        let has_value = |configs: &Overrides| {
+            configs.get(model::TRASH_RETENTION_KEY).is_some_and(|it| it.trim().parse::<i64>() == Ok(new))
+        };
+        let sets = |resource: ConfigResource| {
+            after.configs(&resource).is_some_and(has_value)
+                && !before.configs(&resource).is_some_and(has_value)
+        };
+        if sets(ConfigResource::all_brokers()) {
+            return new == 0 || Duration::from_millis(new.unsigned_abs()) >= PLAUSIBLE_RETENTION_MIN;
+        }
+        new == 0
+            && after.brokers().any(|broker| {
+                let had_other_file = before.broker(broker.id).is_some_and(|it| !has_value(&it.settings));
+                sets(ConfigResource::broker(broker.id)) || (had_other_file && has_value(&broker.settings))
+            })
     }
 
     /// Records the previous values of an existing topic, if its new configs delete more.
@@ -183,6 +190,7 @@ impl Transition<'_> {
                 time: self.time(),
                 is_from_files: false,
                 values: values.into(),
+                end_epochs: Vec::new(),
             }
             .into()
         })
@@ -207,8 +215,10 @@ impl Transition<'_> {
         uniform::relax(&mut laxer, earlier);
         laxer.retain(|key, value| current[key] != *value);
         let values = SettingValue::list(&laxer);
-        (!values.is_empty())
-            .then(|| EarlierSettings { topic_id, time: self.time(), is_from_files, values }.into())
+        (!values.is_empty()).then(|| {
+            EarlierSettings { topic_id, time: self.time(), is_from_files, values, end_epochs: Vec::new() }
+                .into()
+        })
     }
 
     fn layers_after(&self) -> Layers<'_> {

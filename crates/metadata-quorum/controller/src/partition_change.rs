@@ -267,7 +267,7 @@ impl<'a> PartitionChangeBuilder<'a> {
     }
 }
 
-fn is_recovering(partition: &PartitionRegistration) -> bool {
+pub(crate) fn is_recovering(partition: &PartitionRegistration) -> bool {
     partition.leader_recovery_state == LeaderRecoveryState::Recovering
 }
 

@@ -15,6 +15,7 @@ const TOPIC: i8 = 2;
 const EARLIEST: i64 = -2;
 const MINUTE: &str = "log.retention.minutes=1";
 const UNLIMITED: &str = "log.retention.ms=-1";
+const BRIEF: &str = "log.trash.retention.ms=60000";
 
 fn file(lines: &str) -> &'static str {
     format!("log.retention.check.interval.ms=1000\n{lines}\n").leak()
@@ -45,7 +46,9 @@ async fn restart(cluster: &mut Cluster, id: i32, lines: &str) {
 async fn outcome(cluster: &Cluster, leader: i32) -> (i64, String) {
     sleep(Duration::from_secs(70)).await;
     let client = cluster.client(leader).await;
-    (offset_at(&client, "t", EARLIEST).await, trash::describe(&client).await.join(", "))
+    let mut entries = trash::describe(&client).await;
+    entries.sort();
+    (offset_at(&client, "t", EARLIEST).await, entries.join(", "))
 }
 
 #[test]
@@ -97,7 +100,6 @@ fn compaction_is_reported_only_if_a_file_enabled_it() {
 
 #[test]
 fn the_first_compaction_after_a_change_uses_the_trash_however_late_it_runs() {
-    const BRIEF: &str = "log.trash.retention.ms=60000";
     for (policy, is_changed) in [("delete", true), ("compact", false)] {
         run(async {
             let mut cluster = Cluster::start_configured(1, 1, file(BRIEF)).await;
@@ -109,16 +111,65 @@ fn the_first_compaction_after_a_change_uses_the_trash_however_late_it_runs() {
             }
             sleep(Duration::from_secs(5)).await;
             configure(&client, TOPIC, "t", "cleanup.policy", "compact").await;
-            configure(&client, TOPIC, "t", "internal.segment.bytes", "100").await;
             sleep(Duration::from_secs(200)).await;
-            restart(&mut cluster, 1, BRIEF).await;
-            let client = cluster.client(1).await;
-            wait_for_isr(&client, "t", "1 [1]").await;
-            // This write rolls the segment.
+            cluster.replace_disk(2, formatted(2));
+            boot(&mut cluster, 2, BRIEF).await;
+            reassign(&client, "t", &[2]).await;
+            wait_for_isr(&cluster.client(2).await, "t", "2 [2]").await;
+            configure(&client, TOPIC, "t", "internal.segment.bytes", "100").await;
+            sleep(Duration::from_secs(2)).await;
+            // This write rolls the segment, on a broker that has not seen the change.
+            write(&cluster, 2).await;
+            sleep(Duration::from_secs(50)).await;
+            let entries = trash::describe(&client).await.join(", ");
+            assert_eq!(entries.contains("2 compaction-changed 0.."), is_changed, "{entries}");
+        });
+    }
+}
+
+#[test]
+fn a_segment_is_protected_until_compaction_first_removes_a_record_from_it() {
+    run(async {
+        let cluster = Cluster::start_configured(1, 1, file(BRIEF)).await;
+        let client = cluster.client(1).await;
+        create_on(
+            &client,
+            "t",
+            &[1],
+            &[("internal.segment.bytes", "100"), ("min.cleanable.dirty.ratio", "0.01")],
+        )
+        .await;
+        wait_for_isr(&client, "t", "1 [1]").await;
+        write(&cluster, 1).await;
+        configure(&client, TOPIC, "t", "cleanup.policy", "compact").await;
+        sleep(Duration::from_secs(100)).await;
+        // Each write causes a pass. The first removes nothing, the second the old record, and the third a later one.
+        for is_protected in [false, true, false] {
             write(&cluster, 1).await;
             sleep(Duration::from_secs(50)).await;
             let entries = trash::describe(&client).await.join(", ");
-            assert_eq!(entries.contains("1 compaction-changed 0.."), is_changed, "{entries}");
+            assert_eq!(entries.contains("compaction-changed"), is_protected, "{entries}");
+            sleep(Duration::from_secs(60)).await;
+        }
+    });
+}
+
+#[test]
+fn late_retention_uses_the_trash_only_for_records_from_before_the_change() {
+    for (kind, name, key) in [(TOPIC, "t", "retention.ms"), (4, "", "log.retention.ms")] {
+        run(async {
+            let cluster = Cluster::start_configured(1, 2, file(BRIEF)).await;
+            let client = cluster.client(1).await;
+            create_on(&client, "t", &[1, 2], &[("message.timestamp.type", "LogAppendTime")]).await;
+            wait_for_isr(&client, "t", "1 [1, 2]").await;
+            write(&cluster, 1).await;
+            configure(&client, kind, name, key, "120000").await;
+            assert_eq!(outcome(&cluster, 1).await, (0, String::new()), "{key}");
+            let expected = "1 retention-changed 0..1, 2 retention-changed 0..1".to_owned();
+            assert_eq!(outcome(&cluster, 1).await, (1, expected), "{key}");
+            write(&cluster, 1).await;
+            sleep(Duration::from_secs(70)).await;
+            assert_eq!(outcome(&cluster, 1).await, (2, String::new()), "{key}");
         });
     }
 }

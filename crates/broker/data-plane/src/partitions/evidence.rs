@@ -2,7 +2,7 @@
 
 use log::{Log, LogError, RetentionLimits};
 use model::{LeaderEpoch, MetadataStatus, Offset, TopicId, is_planted};
-use removal::{Disposal, Evidence, FollowerRules, RemoteCopy, Retention};
+use removal::{Disposal, Evidence, FollowerRules, Protection, RemoteCopy, Retention};
 
 use crate::partitions::partition::{Partition, PartitionKey};
 use crate::partitions::plane::PlaneState;
@@ -72,15 +72,19 @@ impl PlaneState {
             change: change.retention,
             overdue: settings.overdue,
             is_unconfirmed: change.is_unconfirmed,
-            restore_epoch: self.restore_epoch(key),
+            protections: self.protections(key, settings),
             ..Retention::default()
         }
     }
 
-    /// Returns the first leader epoch after a partition's last restore, according to the published metadata.
-    pub fn restore_epoch(&self, (topic, index): PartitionKey) -> Option<LeaderEpoch> {
+    /// Returns the protections of a partition's older records: by the topic's past changes, and by the last restore.
+    pub fn protections(&self, (topic, index): PartitionKey, settings: &TopicSettings) -> Vec<Protection> {
         let metadata = self.options.published.get();
-        metadata.image.partition(topic, index)?.restore().map(|it| LeaderEpoch::new(it.leader_epoch))
+        let restore = metadata.image.partition(topic, index).and_then(|it| it.restore());
+        let of_restore = restore.map(|it| Protection::of_restore(LeaderEpoch::new(it.leader_epoch)));
+        let of_change =
+            settings.past.as_ref().and_then(|it| it.protection(index, self.options.clock.agreed().confirmed));
+        of_change.into_iter().chain(of_restore).collect()
     }
 
     /// Whether this broker is in the ISR of `partition`, according to the published metadata.

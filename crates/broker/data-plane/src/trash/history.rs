@@ -8,7 +8,6 @@
 //!
 //! ```text
 //! TOPIC_ID 7,-1,-1,-1 604800000,-1,-1,-1 retention-changed    the current rules, and any earlier ones with the cause
-//! TOPIC_ID 0 500 false                                        a partition and its `CompactionChange`
 //! unconfirmed                                                 the config file is new, and no agreement confirms it
 //! ```
 
@@ -17,14 +16,12 @@ use std::path::PathBuf;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use apply_plan::PartitionKey;
-use config::TopicConfig;
 use disk::{Disk, read_file, write_atomically};
 use locks::{Mutex, MutexGuard};
 use log::RetentionLimits;
 use log::deletion_hold::DeletionKind;
 use log::trash::Reason;
-use model::{Millis, Offset, PartitionIndex, TopicId, TrashCause, is_planted};
+use model::{Millis, TopicId, TrashCause, is_planted};
 use net::Clock;
 use removal::{Detail, DetailFlag};
 
@@ -52,15 +49,6 @@ struct TopicHistory {
     follows_source: bool,
 }
 
-/// The last change that made the compaction of one log stricter. It does not expire, because the first pass may wait
-/// indefinitely for a segment roll, the dirty ratio or `min.compaction.lag.ms`.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct CompactionChange {
-    /// The last log end offset that was noted while the change was recent.
-    end: Offset,
-    is_by_file: bool,
-}
-
 /// The recent changes of a topic's settings that make it delete more.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SettingsChange {
@@ -80,7 +68,6 @@ pub struct SettingsHistory {
 
 struct HistoryState {
     topics: BTreeMap<TopicId, TopicHistory>,
-    compactions: BTreeMap<PartitionKey, CompactionChange>,
     /// The time at which the config file was found to be new or changed, without agreed settings. That concerns all
     /// topics that use its values, including later ones.
     unconfirmed: Option<Millis>,
@@ -91,18 +78,8 @@ impl Rules {
     /// Returns the rules in effect, without those that a deletion hold suspends.
     fn of(settings: &TopicSettings) -> Self {
         use DeletionKind::{Age, Compaction, Size};
-        let (limits, held_by) = (Self::configured(&settings.topic).0, [Age, Size, Compaction, Compaction]);
+        let (limits, held_by) = (settings.topic.deletion_limits(), [Age, Size, Compaction, Compaction]);
         Self(std::array::from_fn(|kind| limits[kind].filter(|_| !settings.holds(held_by[kind]))))
-    }
-
-    fn configured(topic: &TopicConfig) -> Self {
-        let millis = |it: Duration| u64::try_from(it.as_millis()).unwrap_or(u64::MAX);
-        Self([
-            topic.retention.filter(|_| topic.cleanup.delete).map(millis),
-            topic.retention_bytes.filter(|_| topic.cleanup.delete),
-            topic.cleanup.compact.then(|| millis(topic.compaction_lag_min)),
-            topic.cleanup.compact.then(|| millis(topic.tombstone_retention)),
-        ])
     }
 
     fn laxest(self, other: Self) -> Self {
@@ -127,14 +104,6 @@ impl Rules {
 
     fn decode(text: &str) -> Option<Self> {
         text.split(',').map(|it| it.parse().ok()).collect::<Vec<_>>().try_into().ok().map(Self)
-    }
-}
-
-impl CompactionChange {
-    fn decode(line: &str) -> Option<(PartitionKey, Self)> {
-        let [id, index, end, is_by_file]: [&str; 4] = line.split(' ').collect::<Vec<_>>().try_into().ok()?;
-        let key = (id.parse().ok()?, PartitionIndex::new(index.parse::<i32>().ok().filter(|it| *it >= 0)?));
-        Some((key, Self { end: Offset::from_wire(end.parse().ok()?)?, is_by_file: is_by_file.parse().ok()? }))
     }
 }
 
@@ -164,15 +133,8 @@ impl SettingsHistory {
             merged.current = merged.current.laxest(other.current);
             merged.earlier = merged.earlier.laxest(other.earlier);
         }
-        let mut compactions: BTreeMap<PartitionKey, CompactionChange> = BTreeMap::new();
-        for (key, other) in copies.iter().flat_map(|text| text.lines()).filter_map(CompactionChange::decode) {
-            compactions.entry(key).and_modify(|it| *it = other.max(*it)).or_insert(other);
-        }
         let unconfirmed = copies.iter().any(|text| text.ends_with(UNCONFIRMED_LINE)).then(|| clock.now());
-        Self {
-            clock,
-            state: Mutex::new(HistoryState { topics, compactions, unconfirmed, is_dirty: copies.len() > 1 }),
-        }
+        Self { clock, state: Mutex::new(HistoryState { topics, unconfirmed, is_dirty: copies.len() > 1 }) }
     }
 
     /// Notes a topic that existed before this broker started. Without a history, as on a new disk, the broker cannot tell
@@ -213,7 +175,7 @@ impl SettingsHistory {
         state.is_dirty |= known.is_none_or(|it| it.current != current);
         state.topics.insert(topic, history);
         let (earlier, cause) = match &settings.earlier {
-            Some((recorded, cause)) => (history.earlier.laxest(Rules::configured(recorded)), *cause),
+            Some((recorded, cause)) => (history.earlier.laxest(Rules(recorded.deletion_limits())), *cause),
             None => (history.earlier, history.change.0),
         };
         // Without a record in the metadata, a command may have changed the topic while this broker was down.
@@ -236,24 +198,6 @@ impl SettingsHistory {
             compaction: (earlier.0[2..] != current.0[2..]).then(compaction).or(unconfirmed_compaction),
             is_unconfirmed,
         }
-    }
-
-    /// Notes the `end` of a log if its compaction has just changed, for [`Self::late_compaction`].
-    pub fn note_log_end(&self, key: PartitionKey, settings: &TopicSettings, end: Offset) {
-        // A new file is no evidence of a change.
-        let change = self.observe(key.0, settings).compaction.filter(|it| *it != unconfirmed_reason());
-        let Some(reason) = change else { return };
-        let is_by_file = reason.detail.flag == Some(DetailFlag::ConfigFile);
-        let state = &mut *self.lock();
-        // The last offset is written when the change expires.
-        state.is_dirty |= state.compactions.insert(key, CompactionChange { end, is_by_file }).is_none();
-    }
-
-    /// Returns the reason for the trash if a pass from `first_dirty` is the first over records from before a change.
-    pub fn late_compaction(&self, key: PartitionKey, first_dirty: Offset) -> Option<Reason> {
-        let change = self.lock().compactions.get(&key).copied().filter(|it| first_dirty < it.end)?;
-        let reason = Reason::new(TrashCause::CompactionChanged, "the first compaction after a config change");
-        Some(if change.is_by_file { reason.with_flag(DetailFlag::ConfigFile) } else { reason })
     }
 
     /// Returns the last observed retention limits of a topic. Takes no partition lock.
@@ -280,7 +224,6 @@ impl SettingsHistory {
     pub fn expire(&self, window: Duration, exists: impl Fn(TopicId) -> bool) {
         let (now, state) = (self.clock.now(), &mut *self.lock());
         state.is_dirty |= state.unconfirmed.take_if(|found_at| now.since(*found_at) >= window).is_some();
-        state.compactions.retain(|key, _| exists(key.0));
         state.topics.retain(|id, history| {
             let is_settled = history.earlier != history.current && now.since(history.change.1) >= window;
             if is_settled {
@@ -298,19 +241,16 @@ impl SettingsHistory {
 
     /// Updates the files in `dirs`. After an error, they stay out of date.
     pub fn write<'a>(&self, disk: &dyn Disk, dirs: impl Iterator<Item = &'a PathBuf>) {
-        let (topics, compactions, unconfirmed) = {
+        let (topics, unconfirmed) = {
             let mut state = self.lock();
             state.is_dirty = false;
-            (state.topics.clone(), state.compactions.clone(), state.unconfirmed)
+            (state.topics.clone(), state.unconfirmed)
         };
         let line = |(id, it): (&TopicId, &TopicHistory)| {
             format!("{id} {} {} {}\n", it.current.encode(), it.earlier.encode(), it.change.0)
         };
-        let compactions = compactions
-            .iter()
-            .map(|((id, index), it)| format!("{id} {} {} {}\n", index.get(), it.end.get(), it.is_by_file));
         let unconfirmed = unconfirmed.map(|_| UNCONFIRMED_LINE.to_owned());
-        let text: String = topics.iter().map(line).chain(compactions).chain(unconfirmed).collect();
+        let text: String = topics.iter().map(line).chain(unconfirmed).collect();
         for dir in dirs {
             if let Err(error) = write_atomically(disk, &dir.join(FILE_NAME), text.as_bytes()) {
                 tracing::debug!(dir = %dir.display(), %error, "cannot write {FILE_NAME}");

@@ -74,6 +74,11 @@ struct SegmentGroup {
     has_legacy: bool,
     /// See [`CleanedSegment::tombstone_end`].
     tombstone_end: Offset,
+    /// The number of records that were read from the current segment.
+    records_read: i64,
+    records_removed: i64,
+    /// See [`CleanedSegment::first_complete`].
+    first_complete: Option<Offset>,
 }
 
 /// A cleaner pass in progress. If it is dropped without [`CleanerPass::abort`], its temporary files are removed
@@ -198,6 +203,9 @@ impl CleanerPass {
             is_changed,
             has_legacy: false,
             tombstone_end: Offset::ZERO,
+            records_read: 0,
+            records_removed: 0,
+            first_complete: None,
         };
         self.phase = Some(CleanerPhase::Writing(Box::new(group)));
         Ok(CleanerStep::Progress(0))
@@ -225,6 +233,10 @@ impl CleanerPass {
         let result = self.filter_step(&mut group);
         let is_at_end = group.reader.as_ref().is_none_or(SegmentReader::is_at_end);
         if is_at_end {
+            let base = self.view.segments[group.segment].base_offset;
+            if std::mem::take(&mut group.records_read) == self.segment_end(group.segment).since(base) {
+                group.first_complete = group.first_complete.or(Some(base));
+            }
             group.reader = None;
             group.segment += 1;
         }
@@ -250,6 +262,8 @@ impl CleanerPass {
             let batch = batch.map_err(|error| reader.corrupt(reader.chunk_position(), &error))?;
             position += batch.bytes().len();
             group.has_legacy |= batch.header.is_legacy();
+            group.records_read += i64::from(batch.header.count);
+            group.records_removed += i64::from(batch.header.count);
             let starts_epoch = self.view.epoch_starts.binary_search(&batch.header.base_offset).is_ok();
             let (start, is_boundary) = (out.len(), starts_epoch || ends_group && position == bytes.len());
             let result = filter.filter(&batch, &mut self.transactions, is_boundary, &mut out);
@@ -266,6 +280,7 @@ impl CleanerPass {
         }
         group.tombstone_end = filter.tombstone_end.get();
         group.writer.append(&out, &headers)?;
+        group.records_removed -= headers.iter().map(|it: &BatchHeader| i64::from(it.count)).sum::<i64>();
         group.bytes_written += out.len() as u64;
         self.report.bytes_before += bytes.len() as u64;
         Ok((bytes.len() + out.len()) as u64)
@@ -293,13 +308,14 @@ impl CleanerPass {
             return Ok(CleanerStep::Progress(0));
         }
         let sources = self.view.segments[group.sources].to_vec();
-        let cleaned = group.writer.finish(
+        let mut cleaned = group.writer.finish(
             sources,
             self.view.truncations,
             group.has_legacy,
             group.tombstone_end,
             aborted,
         )?;
+        cleaned.first_complete = group.first_complete.filter(|_| group.records_removed > 0);
         Ok(CleanerStep::Swap(Box::new(cleaned)))
     }
 

@@ -38,6 +38,8 @@ pub struct CleanedSegment {
     pub(crate) has_legacy: bool,
     /// The offset after the last tombstone or marker that it omits because of its age, or 0.
     pub tombstone_end: Offset,
+    /// If it omits records, the base offset of the first replaced segment that still had all of its records.
+    pub first_complete: Option<Offset>,
 }
 
 impl SegmentWriter {
@@ -91,7 +93,16 @@ impl SegmentWriter {
         written.map_err(CleanerError::from_write(&self.path))?;
         self.segment.unload_indexes();
         let Self { segment, dir, disk, .. } = self;
-        Ok(CleanedSegment { disk, dir, segment, sources, truncations, has_legacy, tombstone_end })
+        Ok(CleanedSegment {
+            disk,
+            dir,
+            segment,
+            sources,
+            truncations,
+            has_legacy,
+            tombstone_end,
+            first_complete: None,
+        })
     }
 
     /// Preserves the newest modification time of the source files. Retention uses it for records without

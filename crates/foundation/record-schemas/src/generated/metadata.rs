@@ -2254,16 +2254,19 @@ pub struct EarlierSettings {
     pub is_from_files: bool,
     /// In every version.
     pub values: Vec<SettingValue>,
+    /// In every version.
+    pub end_epochs: Vec<i32>,
 }
 
 impl Wire for EarlierSettings {
-    const SIZE_MIN: usize = <Uuid as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <Vec<SettingValue> as Wire>::SIZE_MIN;
+    const SIZE_MIN: usize = <Uuid as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <Vec<SettingValue> as Wire>::SIZE_MIN + <Vec<i32> as Wire>::SIZE_MIN;
 
     fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         self.topic_id.put(form, out)?;
         self.time.put(form, out)?;
         self.is_from_files.put(form, out)?;
         self.values.put(form, out)?;
+        self.end_epochs.put(form, out)?;
         Tags::default().finish(form, out)
     }
 
@@ -2273,6 +2276,7 @@ impl Wire for EarlierSettings {
             time: Wire::get(form, reader)?,
             is_from_files: Wire::get(form, reader)?,
             values: Wire::get(form, reader)?,
+            end_epochs: Wire::get(form, reader)?,
         };
         reader.tags(form, |_, _| Ok(false))?;
         Ok(record)
@@ -2288,6 +2292,7 @@ impl Arbitrary for EarlierSettings {
             time: Arbitrary::arbitrary(form, random),
             is_from_files: Arbitrary::arbitrary(form, random),
             values: Arbitrary::arbitrary(form, random),
+            end_epochs: Arbitrary::arbitrary(form, random),
         }
     }
 }

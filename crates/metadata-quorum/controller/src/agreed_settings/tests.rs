@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use model::NodeId;
 use record_schemas::metadata::{
-    ConfigRecord, FenceBrokerRecord, RegisterBrokerRecord, RemoveTopicRecord, TopicOrigin, TopicRecord,
+    ConfigRecord, FenceBrokerRecord, PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord, TopicOrigin,
+    TopicRecord,
 };
 
 use super::*;
@@ -51,7 +52,19 @@ fn records(cluster: &mut TestCluster, setting: &str, event: &str) -> Vec<Metadat
         ];
     }
     match event {
-        "topic" => vec![topic("t", None).into()],
+        "topic" => {
+            let partition = PartitionRecord {
+                topic_id: topic_id("t"),
+                partition_id: 0,
+                replicas: vec![1],
+                isr: vec![1],
+                leader: 1,
+                leader_epoch: 0,
+                partition_epoch: 0,
+                ..Default::default()
+            };
+            vec![topic("t", None).into(), partition.into()]
+        }
         "restore" => {
             let origin =
                 TopicOrigin { topic_id: topic_id("t"), is_deleted_topic: true, ..Default::default() };
@@ -60,6 +73,9 @@ fn records(cluster: &mut TestCluster, setting: &str, event: &str) -> Vec<Metadat
         }
         "day" => {
             cluster.now = cluster.now.after(Duration::from_secs(86_400));
+            // A change of the defaults needs two runs.
+            let first = expire(&cluster.view()).records;
+            cluster.replay(&first);
             expire(&cluster.view()).records
         }
         fenced => vec![FenceBrokerRecord { id: -id(fenced), epoch: 0 }.into()],
@@ -192,6 +208,29 @@ fn the_laxest_predecessor_is_remembered_for_the_retention_of_the_trash() {
 }
 
 #[test]
+fn a_past_change_protects_the_leader_epochs_up_to_its_end() {
+    for (events, expected) in [
+        ("t:7", None),
+        ("t:7 t: day", None),
+        ("t:50 :7 day", None),
+        ("t:7 day restore", None),
+        ("t:7 day day", Some(("50", 1))),
+        (":7 day day", Some(("50", 1))),
+        ("1=7 2=7 3=7 day", Some(("50", 1))),
+        ("t:90 t: :7 day", Some(("90", 1))),
+        (":20 day t:7 day", Some(("50", 2))),
+    ] {
+        let cluster = run("log.retention.ms", SETTLED, events);
+        let image = replayed(Image::default(), &cluster.image.to_records()).0;
+        let past = image.settings().past(topic_id("t"));
+        assert_eq!(past.map(|it| (it.values[0].value.as_str(), it.end_epochs[0])), expected, "{events}");
+        for (_, partition) in image.topic("t").expect("created").partitions() {
+            assert_eq!(partition.leader_epoch.get(), expected.map_or(0, |it| it.1), "{events}");
+        }
+    }
+}
+
+#[test]
 fn unknown_and_invalid_reports_are_ignored() {
     let reported = [("log.retention.ms", "soon"), ("later.key", "1")];
     assert!(accepted(&reported.map(|(key, value)| (key.to_owned(), value.to_owned())).into()).is_empty());
@@ -209,6 +248,12 @@ fn a_shorter_trash_retention_from_files_or_in_a_wrong_unit_waits_for_the_previou
         ("topic 1=50 day 1=7 day", LONG),
         ("topic 1=7 1=200000000", 2 * LONG),
         ("topic 1=7 1=0", 0),
+        ("topic 1:0", 0),
+        ("topic :0", 0),
+        ("topic :5000 1=0 :", 5_000),
+        ("topic :5000 1=0 : 1=0", 5_000),
+        ("topic 1:200000000 1=0 1:", 2 * LONG),
+        ("topic :5000 1:9000 1:", 9_000),
         ("topic :7 day", LONG),
         ("topic :7 day day", 7),
         ("topic 1=7 :7000", 7_000),

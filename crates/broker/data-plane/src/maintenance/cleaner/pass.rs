@@ -7,13 +7,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use log::LogError;
 use log::cleaner::{
     CleanedSegment, CleanerError, CleanerLimits, CleanerPass, CleanerStats, CleanerStep, CompactionConfig,
 };
 use log::deletion_hold::DeletionKind;
-use log::{Log, LogError};
-use model::{AgreedTime, Offset, TrashCause};
-use removal::{Proposal, Reason, decide};
+use model::{AgreedTime, Offset};
+use removal::{Proposal, decide};
 use tokio::time::Instant;
 
 use crate::maintenance::cleaner::horizon::has_incomplete_copy;
@@ -162,8 +162,13 @@ fn swap(
         }
         let is_compacted = state.settings.topic.cleanup.compact;
         let change = plane.trash.observe(partition.key.0, &state.settings).compaction;
-        let change = change.or_else(|| plane.trash.history.late_compaction(key, first_dirty));
-        let change = change.or_else(|| restore_reason(plane, partition, state.log.as_ref()?, first_dirty));
+        let change = change.or_else(|| {
+            // A segment from which earlier passes removed nothing has its first compaction now.
+            let first = cleaned.first_complete.map_or(first_dirty, |it| it.min(first_dirty));
+            let log = state.log.as_ref()?;
+            let epoch = log.epoch_at(first.max(log.start_offset()));
+            plane.protections(key, &state.settings).iter().find_map(|it| it.compaction_reason(epoch))
+        });
         let evidence = plane.evidence(Some(partition.key.0));
         let Ok(disposal) = decide(Proposal::Compaction { change: change.as_ref() }, &evidence).disposal()
         else {
@@ -188,17 +193,6 @@ fn swap(
     plane.schedule_deletes(&mut state);
     state.fail_if_poisoned();
     swapped.map(|_| true)
-}
-
-/// Returns the reason for the trash if a pass from `first_dirty` is the first over restored records.
-fn restore_reason(
-    plane: &PlaneState,
-    partition: &Partition,
-    log: &Log,
-    first_dirty: Offset,
-) -> Option<Reason> {
-    (log.epoch_at(first_dirty.max(log.start_offset())) < plane.restore_epoch(partition.key))
-        .then(|| Reason::new(TrashCause::CompactionChanged, "the first compaction after a restore"))
 }
 
 fn end(partition: &Partition, cleaning: &CleanerPass, report: CleanerStats) -> PassOutcome {
