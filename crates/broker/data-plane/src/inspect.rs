@@ -238,7 +238,7 @@ impl DataPlane {
         self.plane.stalled()
     }
 
-    /// The warning that half of the brokers use another remote storage.
+    /// The warning that some brokers use another remote storage.
     pub fn location_warning(&self) -> Option<String> {
         self.plane.stalls.location_warning()
     }

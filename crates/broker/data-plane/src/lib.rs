@@ -135,6 +135,7 @@ impl DataPlane {
         let trash = options.blocking.run(move || BrokerTrash::open(disk, &all, clock, seed)).await;
         let plan = LoadOptions {
             trash: trash.dirs.clone(),
+            remote_dir: options.config.remote.as_ref().and_then(config::RemoteConfig::directory),
             disk: dirs.disk.clone(),
             dirs: dirs.all.iter().map(|(dir, _)| dir.clone()).collect(),
             options: SettingsResolver::before_metadata(&options.config).log,

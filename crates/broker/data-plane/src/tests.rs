@@ -565,7 +565,16 @@ fn load_options(disk: &MemDisk, was_clean: bool) -> crate::LoadOptions {
     let context = log::trash::TrashContext::new(disk.clone(), dirs.clone(), Timestamp::default, 0);
     let trash = dirs.iter().map(|dir| log::trash::Trash::open(context.clone(), dir, TOPIC)).collect();
     let options = log::LogConfig::default();
-    crate::LoadOptions { disk, dirs, trash, options, was_clean, lost_power: false, threads: 1 }
+    crate::LoadOptions {
+        disk,
+        dirs,
+        trash,
+        remote_dir: None,
+        options,
+        was_clean,
+        lost_power: false,
+        threads: 1,
+    }
 }
 
 #[test]

@@ -34,6 +34,16 @@ pub struct RemoteConfig {
     pub list_offsets_timeout: Duration,
 }
 
+impl RemoteConfig {
+    /// Returns the location, if it is a directory.
+    pub fn directory(&self) -> Option<PathBuf> {
+        match &self.location {
+            StoreLocation::Directory(path) => Some(path.clone()),
+            StoreLocation::Bucket(_) => None,
+        }
+    }
+}
+
 /// The tiered storage settings of a topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RemoteTopicConfig {

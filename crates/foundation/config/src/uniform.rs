@@ -19,8 +19,8 @@ pub const RETENTION_CHECK_KEY: &str = "log.retention.check.interval.ms";
 pub const REMOTE_CHECK_KEY: &str = "remote.log.manager.task.interval.ms";
 /// The disk space reserve, which may differ between brokers.
 pub const RESERVE_KEY: &str = "log.dir.reserve.bytes";
-/// The remote storage location, whose text may differ between brokers.
-pub const LOCATION_KEY: &str = "remote.log.storage.location";
+/// Enables tiered storage. A broker that registers it confirms the remote storage of its peers.
+pub const TIERING_KEY: &str = "remote.log.storage.system.enable";
 /// The free space below which trash entries are erased.
 pub const TRASH_MIN_FREE_KEY: &str = "log.trash.min.free.bytes";
 /// Upper limit of the default of [`TRASH_MIN_FREE_KEY`], which depends on the disk size.
@@ -28,7 +28,7 @@ pub const TRASH_FREE_MAX: i64 = 4 << 30;
 
 /// Brokers register these settings too, although they are not agreed, so that one high value neither delays retention
 /// nor erases the trash, and one stale location gets no uploads.
-const ALSO_REGISTERED: [&str; 4] = [RETENTION_CHECK_KEY, REMOTE_CHECK_KEY, RESERVE_KEY, LOCATION_KEY];
+const ALSO_REGISTERED: [&str; 4] = [RETENTION_CHECK_KEY, REMOTE_CHECK_KEY, RESERVE_KEY, TIERING_KEY];
 
 /// A setting that must be equal on all nodes of each role that reads it.
 #[derive(Clone, Copy, Debug)]
@@ -132,7 +132,7 @@ const SETTINGS: &[Setting] = &[
     Setting::compared("transaction.partition.verification.enable"),
     Setting::compared("log.flush.interval.ms"),
     Setting::compared("replica.lag.time.max.ms"),
-    Setting::compared("remote.log.storage.system.enable"),
+    Setting::compared(TIERING_KEY),
     // A leader's values decide when a share group skips a record, and whether the record reaches the DLQ.
     Setting::compared("group.share.delivery.count.limit"),
     Setting::compared("group.share.min.delivery.count.limit"),
@@ -175,7 +175,7 @@ pub fn migration_keys() -> impl Iterator<Item = &'static str> {
 pub fn registered_values(file: &Overrides) -> Overrides {
     let layers = Layers::from_file(file);
     let registered = agreed_settings().chain(ALSO_REGISTERED.map(Setting::compared));
-    let present = registered.filter(|setting| setting.key != LOCATION_KEY || file.contains_key(LOCATION_KEY));
+    let present = registered.filter(|setting| setting.key != TIERING_KEY || file.contains_key(TIERING_KEY));
     present.map(|setting| (setting.key.to_owned(), setting.value(&layers))).collect()
 }
 

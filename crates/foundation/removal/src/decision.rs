@@ -64,7 +64,8 @@ pub fn decide(proposal: Proposal<'_>, evidence: &Evidence) -> Decision {
             by_remote_retention(&records, retention, evidence)
         }
         Proposal::FollowedStart { records, rules } => by_follower(records, rules, evidence),
-        Proposal::Uploaded { end, verified_end } => erase_or_retain(end <= verified_end),
+        Proposal::Uploaded { end, verified_end, .. } if end > verified_end => RETAIN,
+        Proposal::Uploaded { is_shared, .. } => erase_or_trash(is_shared, &unconfirmed_upload()),
         // Unlike retention it waits, because the trash would get every record that is written.
         Proposal::Compaction { .. } if evidence.metadata == MetadataStatus::Unconfirmed => {
             Decision::Wait(WaitReason::NoController)
@@ -243,8 +244,7 @@ fn by_follower(records: Records, rules: &FollowerRules<'_>, evidence: &Evidence)
             Reason::new(TrashCause::Unconfirmed, "the leader has not confirmed a DeleteRecords request")
         }
         Decision::Wait(WaitReason::Retained) if exceeds_local && *remote_copy == RemoteCopy::Unknown => {
-            Reason::new(TrashCause::Unconfirmed, "their upload is not confirmed")
-                .with_flag(DetailFlag::UploadUnknown)
+            unconfirmed_upload()
         }
         Decision::Wait(WaitReason::Retained) if exceeds_local => match evidence.metadata {
             MetadataStatus::Stale => unconfirmed(WaitReason::StaleMetadata),
@@ -305,6 +305,10 @@ fn trash(cause: TrashCause, detail: &str) -> Decision {
 
 fn clock_in_doubt() -> Decision {
     trash(TrashCause::ClockInDoubt, "the broker's clock jumped or differs from the cluster's time")
+}
+
+fn unconfirmed_upload() -> Reason {
+    Reason::new(TrashCause::Unconfirmed, "their upload is not confirmed").with_flag(DetailFlag::UploadUnknown)
 }
 
 fn unconfirmed(wait: WaitReason) -> Reason {

@@ -26,7 +26,7 @@ pub enum DetailFlag {
     ConfigFile,
     /// A follower adopted a log start offset that DeleteRecords had requested.
     Requested,
-    /// A follower could not check the remote copy.
+    /// A follower could not check the remote copy, or a leader could not confirm its remote storage.
     UploadUnknown,
     /// A follower found that the remote copy lacks records.
     UploadIncomplete,

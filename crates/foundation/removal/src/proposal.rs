@@ -24,7 +24,8 @@ pub enum Proposal<'a> {
     /// A replica adopts the log start offset of its leader, of a mirror's source or of a manifest.
     FollowedStart { records: Records, rules: &'a FollowerRules<'a> },
     /// Local retention removes the records below `end`. The remote copy is known to be equal below `verified_end`.
-    Uploaded { end: Offset, verified_end: Offset },
+    /// `is_shared` is false if the other brokers may use another remote storage.
+    Uploaded { end: Offset, verified_end: Offset, is_shared: bool },
     /// Compaction replaces segments. `change` is a recent change of its settings, or a restore.
     Compaction { change: Option<&'a Reason> },
     /// A client or a coordinator advances the log start offset.

@@ -204,8 +204,8 @@ fn only_an_uncommitted_tail_after_the_last_restarted_leader_is_erased() {
 fn compaction_waits_without_a_controller_and_local_retention_continues() {
     let end = Offset::new(5);
     check(Proposal::Compaction { change: None }, "erase erase wait wait");
-    check(Proposal::Uploaded { end, verified_end: end }, "erase erase erase wait");
-    check(Proposal::Uploaded { end: end.next(), verified_end: end }, "wait");
+    check(Proposal::Uploaded { end, verified_end: end, is_shared: true }, "erase erase erase wait");
+    check(Proposal::Uploaded { end: end.next(), verified_end: end, is_shared: true }, "wait");
 }
 
 #[test]

@@ -61,8 +61,10 @@ fn records_that_a_rolled_back_leader_lacks_go_to_the_trash() {
 fn an_unassigned_log_is_a_stray_unless_the_broker_has_hosted_it_under_that_name() {
     for (from, to, expected) in [
         ("t-0", "old-t-0", "2 stray 0..1"),
-        // Like a log that was renamed to another partition, this one has no line in the checkpoint.
-        ("replication-offset-checkpoint", "saved", "2 stray 0..1"),
+        // A broker that is killed before its next checkpoint has no line for a new log.
+        ("replication-offset-checkpoint", "saved", "2 replaced 0..1"),
+        // The checkpoint of a broker on which `t-1` was renamed to `t-0`.
+        ("renamed", "replication-offset-checkpoint", "2 stray 0..1"),
         ("t-0", "t-0", "2 replaced 0..1"),
     ] {
         run(async {
@@ -73,6 +75,8 @@ fn an_unassigned_log_is_a_stray_unless_the_broker_has_hosted_it_under_that_name(
             reassign(&client, "t", &[3]).await;
             if from != to {
                 let dir = Path::new("/data");
+                disk::write_atomically(cluster.disk(2), &dir.join("renamed"), b"0\n1\nt 1 1\n")
+                    .expect("writable");
                 cluster.disk(2).rename(&dir.join(from), &dir.join(to)).expect("it exists");
             }
             restart(&mut cluster, 2).await;

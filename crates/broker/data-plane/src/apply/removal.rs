@@ -72,9 +72,8 @@ impl MetadataApplier {
             let observed = loaded.log.as_mut().ok().and_then(|log| {
                 let key = (log.topic_id()?, name.partition);
                 let observed = observe(self.view(), key, log);
-                // A log does not store its partition index, so only the checkpoint confirms that part of the name.
                 let has_own_name = self.view().image.topic_by_id(key.0)?.name == name.topic
-                    && (loaded.is_checkpointed || observed.is_empty);
+                    && (!loaded.may_be_renamed || observed.is_empty);
                 has_own_name.then_some((key, observed))
             });
             let kind = RemovalKind::of_unclaimed(self.view(), observed);

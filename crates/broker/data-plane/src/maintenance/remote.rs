@@ -21,6 +21,7 @@ mod follower;
 pub mod local;
 mod location;
 mod manifest_writer;
+mod presence;
 mod step;
 pub mod trash;
 pub mod trash_listing;

@@ -29,7 +29,9 @@ use disk::DiskFile;
 use locks::{Mutex, MutexGuard};
 use log::FileSlice;
 use log::transactions::AbortedTxn;
-use model::{ClusterId, LeaderEpoch, Millis, Offset, PartitionIndex, TopicId, TrashCause, is_planted};
+use model::{
+    ClusterId, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, TopicId, TrashCause, is_planted,
+};
 use record_schemas::metadata::PartitionRestore;
 use records::batch::Batches;
 use remote_storage::RemoteStorage;
@@ -73,6 +75,7 @@ pub struct RemoteLogManager {
     pub is_retention_paused: AtomicBool,
     /// Held while this broker binds the cluster to its location.
     pub binding_lock: tokio::sync::Mutex<()>,
+    shared_with: Mutex<BTreeMap<NodeId, bool>>,
 }
 
 /// The folder of a deleted topic.
@@ -164,7 +167,13 @@ impl RemoteLogManager {
             readers: AtomicUsize::new(1),
             is_retention_paused: AtomicBool::new(false),
             binding_lock: tokio::sync::Mutex::default(),
+            shared_with: Mutex::default(),
         }
+    }
+
+    /// Locks the last result for each peer: whether it uses the same storage as this process.
+    pub fn shared_with(&self) -> MutexGuard<'_, BTreeMap<NodeId, bool>> {
+        self.shared_with.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the accessor for a partition's remote objects. `folder` is [`metadata::Topic::remote_folder`].
@@ -178,6 +187,11 @@ impl RemoteLogManager {
     /// Deletes all objects of a deleted topic.
     pub async fn clear_folder(&self, folder: &str, _: Permit) -> io::Result<()> {
         self.store.clear(&format!("{}/{folder}", self.cluster_folder())).await
+    }
+
+    /// Deletes a presence object. It holds no records, and so needs no permit.
+    pub async fn remove_presence(&self, stem: &str) -> io::Result<()> {
+        self.store.remove(&format!("{}/{stem}.presence", self.cluster_folder())).await
     }
 
     /// The folder that holds all objects of this cluster.

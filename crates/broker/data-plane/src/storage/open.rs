@@ -43,8 +43,8 @@ pub struct LoadedLog {
     pub retained_offsets: Option<[Offset; PER_LOG_CHECKPOINTS.len()]>,
     /// Whether all of its records are lost.
     pub is_emptied: bool,
-    /// Whether the checkpoint shows committed records under its name.
-    pub is_checkpointed: bool,
+    /// Whether the checkpoint lacks it, and names a missing log of its topic. A log does not store its partition index.
+    pub may_be_renamed: bool,
 }
 
 impl LoadedLog {
@@ -67,6 +67,8 @@ pub struct LoadOptions {
     pub dirs: Vec<PathBuf>,
     /// The trash of each.
     pub trash: Vec<Arc<Trash>>,
+    /// The remote storage location, if it is a directory.
+    pub remote_dir: Option<PathBuf>,
     /// The log options to use until the metadata arrives.
     pub options: LogConfig,
     /// Whether the last shutdown was clean.
@@ -76,6 +78,19 @@ pub struct LoadOptions {
     pub lost_power: bool,
     /// The number of logs opened in parallel.
     pub threads: usize,
+}
+
+impl LoadOptions {
+    /// Whether `path` has no log, and either has other data or is the remote storage location, which may be empty.
+    fn is_foreign(&self, path: &Path) -> bool {
+        let disk = self.disk.as_ref();
+        // Only a location with this name is resolved, because a remote mount may hang.
+        let is_location = self.remote_dir.as_ref().is_some_and(|dir| {
+            dir.file_name() == path.file_name() && disk.resolve(dir).ok() == disk.resolve(path).ok()
+        });
+        log_dir::is_foreign(disk, path)
+            || (is_location && disk.list(path).is_ok_and(|entries| entries.iter().all(|it| it.is_dir)))
+    }
 }
 
 /// One log to open.
@@ -194,10 +209,23 @@ pub fn open_all(load_options: &LoadOptions) -> Result<LoadedLogs, DataPlaneError
     {
         return Err(error);
     }
+    let vanished = find_vanished(&checkpointed, &mut loaded);
+    Ok(LoadedLogs { logs: loaded, failed, vanished, is_new })
+}
+
+/// Returns the missing logs that had records, and clears `may_be_renamed` in the topics that have none.
+fn find_vanished(
+    checkpointed: &[CheckpointEntries],
+    loaded: &mut BTreeMap<TopicPartition, LoadedLog>,
+) -> BTreeSet<TopicPartition> {
     let committed = checkpointed.iter().flat_map(|[_, committed, _]| committed);
     let vanished = committed.filter(|(it, end)| **end > Offset::ZERO && !loaded.contains_key(it));
-    let vanished = vanished.map(|(partition, _)| partition.clone()).collect();
-    Ok(LoadedLogs { logs: loaded, failed, vanished, is_new })
+    let vanished: BTreeSet<_> = vanished.map(|(partition, _)| partition.clone()).collect();
+    let topics: BTreeSet<_> = vanished.iter().map(|it| it.topic.clone()).collect();
+    for (name, log) in loaded {
+        log.may_be_renamed &= topics.contains(&name.topic);
+    }
+    vanished
 }
 
 fn open_in_parallel(load_options: &LoadOptions, jobs: &[LoadJob]) -> BTreeMap<TopicPartition, LoadedLog> {
@@ -297,9 +325,7 @@ fn collect(
         let path = dir.join(&entry.name);
         let partition = match DirName::parse(&entry.name) {
             // A checkpointed log that has lost its files must be reported when it is opened.
-            DirName::Current(it)
-                if !high_watermarks.contains_key(&it) && log_dir::is_foreign(disk, &path) =>
-            {
+            DirName::Current(it) if !high_watermarks.contains_key(&it) && load_options.is_foreign(&path) => {
                 tracing::warn!(path = %path.display(), "ignoring a directory that has other data and no log; check log.dirs");
                 continue;
             }
@@ -439,7 +465,7 @@ fn open(load_options: &LoadOptions, job: &LoadJob) -> LoadedLog {
         has_lost_records,
         retained_offsets: is_unreachable.then_some(checkpointed),
         is_emptied,
-        is_checkpointed: job.high_watermark > Offset::ZERO,
+        may_be_renamed: job.high_watermark == Offset::ZERO,
     }
 }
 

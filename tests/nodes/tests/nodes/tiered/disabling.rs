@@ -160,7 +160,7 @@ fn deleted_or_disabled_topic_leaves_no_remote_objects() {
         assert!(
             remote_paths(&cluster)
                 .iter()
-                .filter(|it| !it.ends_with(".alias"))
+                .filter(|it| !it.ends_with(".presence"))
                 .map(|it| it.ends_with(".location"))
                 .eq([true]),
             "{:?}",

@@ -1,6 +1,7 @@
 //! Missing manifests, wrong listings and wrong locations: nothing is deleted or hidden, and the stall is reported.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use config::alter::LOCATION_ID;
@@ -20,7 +21,7 @@ use super::{
 };
 use crate::support::mounted::MOUNT;
 use crate::support::records::{configure, create_on, delete_records, fetch, offset_at, wait_for_isr};
-use crate::support::{Client, Cluster, run};
+use crate::support::{Client, Cluster, run, trash};
 
 /// A size limit that nothing reaches.
 const SIZED: [(&str, &str); 4] = [CONFIGS[0], CONFIGS[1], CONFIGS[2], ("retention.bytes", "1000000000")];
@@ -296,7 +297,7 @@ fn a_broker_on_a_copy_of_the_location_reports_it_and_uploads_nothing() {
         sleep(Duration::from_secs(30)).await;
         let second = cluster.client(2).await;
         let reported = stalls(&second).await;
-        assert!(reported.contains("broker 1 uses /store, broker 3 uses /store"), "{reported}");
+        assert!(reported.contains("not seen by broker 1, broker 3"), "{reported}");
         // Neither a refreshed copy nor a stopped broker changes the result.
         copy_location(&cluster);
         cluster.stop(3).await;
@@ -312,6 +313,69 @@ fn a_broker_on_a_copy_of_the_location_reports_it_and_uploads_nothing() {
     });
 }
 
+/// Restarts broker 2 with an unchanged file, on a copy of the location.
+async fn restart_on_a_stale_mount(cluster: &mut Cluster) -> Client {
+    copy_location(cluster);
+    let disk = Arc::new(cluster.shared.clone());
+    cluster.store =
+        Some(Arc::new(remote_storage::Directory::new(disk, net::Blocking::Inline, "/store/new".into())));
+    restart(cluster, 2).await;
+    cluster.store = None;
+    let second = cluster.client(2).await;
+    wait_for_isr(&second, "t", "2 [2]").await;
+    second
+}
+
+#[test]
+fn a_copy_behind_the_same_path_gets_no_segment() {
+    run(async {
+        let (mut cluster, _, id) = start_with_one_replica().await;
+        let before = segments(&cluster);
+        write(&restart_on_a_stale_mount(&mut cluster).await, 40..60).await;
+        check_stalled(&cluster, 2, "not seen by broker 1, broker 3").await;
+        assert_eq!(segments(&cluster), 2 * before);
+        restart(&mut cluster, 2).await;
+        check_resumed(&cluster.client(2).await, id, 60).await;
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_broker_that_starts_before_its_peers_moves_uploaded_segments_to_the_trash() {
+    run(async {
+        let (mut cluster, _, _) = start_with_one_replica().await;
+        // The controller's node must run, so it stops being a peer.
+        cluster.extra = "";
+        restart(&mut cluster, 1).await;
+        cluster.extra = TIERED;
+        cluster.stop(3).await;
+        sleep(Duration::from_secs(30)).await;
+        let second = restart_on_a_stale_mount(&mut cluster).await;
+        write(&second, 40..60).await;
+        wait_for_local_start(&second, 50).await;
+        let entries = trash::describe(&second).await.join(", ");
+        assert!(entries.contains("2 unconfirmed"), "{entries}");
+        assert_eq!(stalls(&second).await, "");
+        assert_eq!(config_warnings(&second).await, "");
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn an_empty_location_in_a_log_directory_is_not_taken_for_a_partition() {
+    run(async {
+        let mut cluster = Cluster::start_configured(1, 1, "").await;
+        let location = Path::new("/data/tier-1");
+        cluster.disk(1).create_dir_all(location).expect("no fault");
+        cluster.extra = TIERED.replace("=/store", "=/data/tier-1").leak();
+        restart(&mut cluster, 1).await;
+        sleep(Duration::from_secs(10)).await;
+        assert!(cluster.disk(1).exists(location).expect("no fault"));
+        assert_eq!(stalls(&cluster.client(1).await).await, "");
+        cluster.stop_all().await;
+    });
+}
+
 #[test]
 fn the_path_to_a_location_may_change_while_a_broker_is_down() {
     run(async {
@@ -321,11 +385,13 @@ fn the_path_to_a_location_may_change_while_a_broker_is_down() {
         restart(&mut cluster, 2).await;
         let second = cluster.client(2).await;
         check_resumed(&second, id, 40).await;
+        assert_eq!(config_warnings(&second).await, "");
+        assert_eq!(trash::describe(&second).await, [""; 0]);
         // Only the broker that is down shares the storage now.
         cluster.extra = TIERED.replace("=/store", "=/store/typo").leak();
         restart(&mut cluster, 1).await;
         check_resumed(&second, id, 60).await;
-        assert_eq!(config_warnings(&second).await, "");
+        assert!(config_warnings(&second).await.contains("not seen by broker 1)"));
         cluster.stop_all().await;
     });
 }
@@ -338,12 +404,13 @@ fn a_broker_that_keeps_the_old_location_after_a_move_reports_it_and_uploads_noth
         cluster.extra = TIERED.replace("=/store", "=/store/new").leak();
         restart(&mut cluster, 3).await;
         restart(&mut cluster, 1).await;
+        sleep(Duration::from_secs(30)).await;
         // A broker that is down still counts.
         cluster.stop(3).await;
         sleep(Duration::from_secs(30)).await;
         assert_eq!(stalls(&cluster.client(1).await).await, "");
         let (reported, before) = (stalls(&second).await, objects(&cluster, ".segment"));
-        assert!(reported.contains("broker 1 uses /store/new"), "{reported}");
+        assert!(reported.contains("not seen by broker 1, broker 3"), "{reported}");
         write(&second, 40..60).await;
         check_stalled(&cluster, 2, "is not shared by a majority").await;
         assert_eq!(objects(&cluster, ".segment"), before);
@@ -365,7 +432,7 @@ fn one_wrong_location_of_two_does_not_stop_the_uploads_of_the_other_broker() {
         wait_for_local_start(&second, 50).await;
         read(&second, id, 0, 60).await;
         let reported = config_warnings(&second).await;
-        assert!(reported.contains("broker 1 uses /store/typo"), "{reported}");
+        assert!(reported.contains("not seen by broker 1)"), "{reported}");
         assert_eq!(stalls(&second).await, "");
         assert!(!cluster.node(2).log_work().remote.expect("tiered storage is enabled").is_location_failing);
         cluster.extra = TIERED;
@@ -383,7 +450,7 @@ fn brokers_may_have_different_paths_to_one_location() {
         cluster.extra = TIERED.replace("=/store", "=/store/").leak();
         restart(&mut cluster, 2).await;
         check_resumed(&cluster.client(2).await, id, 0).await;
-        assert_eq!(objects(&cluster, ".alias").len(), 4);
+        assert_eq!(objects(&cluster, ".presence").len(), 2);
         for node in [1, 2] {
             assert_eq!(config_warnings(&cluster.client(node).await).await, "");
         }

@@ -11,6 +11,7 @@ use model::{Offset, Timestamp, is_planted};
 use removal::{Disposal, Proposal, decide};
 use tiering::{InactiveSegment, Manifest, RemoteRetention, UploadBacklog};
 
+use crate::maintenance::remote::presence::{self, Sharing};
 use crate::maintenance::remote::trash::{TrashRules, local_reason};
 use crate::partitions::partition::{Partition, PartitionState};
 use crate::partitions::plane::PlaneState;
@@ -43,7 +44,12 @@ pub fn retain(
         return Ok(0);
     }
     let (end, mut count) = (log.start_after_retention(&local, wall, uploaded)?, 0);
-    if let Ok(disposal) = decide(Proposal::Uploaded { end, verified_end: uploaded }, &evidence).disposal() {
+    let sharing = presence::sharing(plane);
+    let proposal =
+        Proposal::Uploaded { end, verified_end: uploaded, is_shared: sharing == Sharing::Confirmed };
+    if sharing != Sharing::Pending
+        && let Ok(disposal) = decide(proposal, &evidence).disposal()
+    {
         log.record_last_deleted_batch(end);
         count += log.delete_segments_below(end, &disposal)?;
     }

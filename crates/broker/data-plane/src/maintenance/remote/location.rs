@@ -4,37 +4,34 @@
 //! metadata. A mistyped folder, an unmounted directory and the location of another cluster with the same cluster id
 //! all lack that marker.
 //!
-//! A copy of the location has the marker too, so brokers also register the location's text. Different texts may be mount
-//! points of one storage. So each broker writes an alias for its own text, and acknowledges each other text whose alias
-//! it finds with a further alias. An acknowledgment shows that writes are visible in both directions, which is not true
-//! of a copy, even of one that is refreshed.
+//! A copy of the location has the marker too. [`presence`] detects it.
 //!
 //! Invariant: in a bound cluster, nothing is committed to or deleted from a location without the marker.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
 use config::alter::LOCATION_ID;
-use config::uniform::LOCATION_KEY;
 use metadata::{ConfigResource, Image, ResourceKind};
-use model::{NodeId, Offset, is_planted, java_hash};
+use model::{NodeId, Offset, is_planted};
 use net::Chunk;
 use tokio::time::{Instant, sleep, timeout_at};
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use wire::messages::{IncrementalAlterConfigsRequest, ResponseKind, text};
 
+use crate::maintenance::remote::presence::{self, PresenceExchange, Sharing};
 use crate::partitions::partition::Partition;
 use crate::partitions::plane::PlaneState;
 use crate::partitions::remote::RemoteLogManager;
 
 /// Interval between checks of a location that works.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
-/// Interval between checks of a failing location, and between checks for a changed binding.
+/// Interval between checks of a failing location.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
-/// Retries before a missing alias is reported. A broker registers before it writes its aliases.
-const ALIAS_RETRIES: usize = 5;
+/// Backoff between checks while the presence objects differ.
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(8);
 /// Time for the controller to commit the binding.
 const BIND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Partitions whose folders are listed to recognize the location of a cluster that has no marker yet.
@@ -63,70 +60,73 @@ pub enum LocationError {
          and that the storage is mounted"
     )]
     NoManifests(String),
-    /// At least half of the brokers use another storage.
+    /// These brokers do not see this broker's writes.
     #[error(
-        "{own} is not shared by a majority of the brokers ({others}); set remote.log.storage.location to the same \
-         storage on all brokers"
+        "this broker's remote storage is not shared by a majority of the brokers (its writes are not seen by {}); \
+         check remote.log.storage.location, the endpoint and the mount on all brokers, and keep every storage that \
+         has received uploads",
+        broker_list(.0)
     )]
-    NotShared {
-        /// This broker's location.
-        own: String,
-        /// The brokers that use another storage, with their locations.
-        others: String,
-        /// Whether they are exactly half.
-        is_tie: bool,
-    },
+    NotShared(Vec<NodeId>),
     /// The controller did not store the binding.
     #[error("cannot set {LOCATION_ID}: {0}")]
     NotBound(String),
 }
 
-/// The locations that the brokers have registered, fenced or not.
-#[derive(PartialEq, Eq)]
-struct Locations {
-    own: String,
-    broker_count: usize,
-    /// The brokers of each other text, and whether they are live.
-    others: BTreeMap<String, Vec<(NodeId, bool)>>,
+fn broker_list(brokers: &[NodeId]) -> String {
+    brokers.iter().map(|id| format!("broker {id}")).collect::<Vec<_>>().join(", ")
 }
 
-/// Checks the location and the credentials at startup, and the marker from then on. It only reports: a broker must
-/// serve its local records without the remote storage.
+/// Checks the credentials at startup, and the marker and the presence objects from then on. A failure does not stop the
+/// broker, which must serve its local records without the remote storage.
 pub async fn watch(plane: &PlaneState, remote_logs: &RemoteLogManager) {
-    let (node, mut is_probed) = (plane.options.node, false);
+    let (node, mut published) = (plane.options.node, plane.options.published.clone());
+    let (mut exchange, mut backoff, mut is_probed) = (PresenceExchange::default(), BACKOFF_MIN, false);
     loop {
-        let (checked_id, due) = (bound_id(plane), Instant::now() + CHECK_INTERVAL);
-        let locations = registered_locations(plane);
-        let mut checked = verify(plane, remote_logs).await;
-        if checked.is_ok() && !is_probed {
-            checked = probe(plane, remote_logs).await.map_err(LocationError::from);
+        let checked_id = bound_id(plane);
+        let brokers = presence::participants(&published.get().image, node);
+        let mut checked = match verify(plane, remote_logs).await {
+            Ok(()) => exchange.run(remote_logs, node, &brokers).await.map_err(LocationError::from),
+            Err(error) => Err(error),
+        };
+        if checked.is_err() {
+            exchange.reset_deadlines();
+        } else if !is_probed && let Err(error) = probe(plane, remote_logs).await {
+            checked = Err(error.into());
         }
         is_probed = checked.is_ok();
-        if checked.is_ok() {
-            checked = announce_and_compare(plane, remote_logs).await;
-        }
-        let has_passed = checked.is_ok();
-        let (warning, error) = match checked {
-            Ok(()) => (None, None),
-            Err(tie @ LocationError::NotShared { is_tie: true, .. }) => (Some(tie.to_string()), None),
-            Err(error) => (None, Some(error.to_string())),
+        let (delay, next_backoff) = match checked {
+            Ok(true) => (CHECK_INTERVAL, BACKOFF_MIN),
+            Ok(false) => (backoff, (backoff * 2).min(BACKOFF_MAX)),
+            Err(_) => (RETRY_INTERVAL, BACKOFF_MIN),
         };
-        if let (None, Some(warning)) = (plane.stalls.set_location_warning(warning.clone()), warning) {
-            tracing::warn!(%node, %warning, "half of the brokers use another remote storage");
-        }
-        match (plane.stalls.set_location_error(error.clone()), &error) {
-            (None, Some(error)) => tracing::error!(%node, %error, "the remote storage cannot be used"),
-            (Some(_), None) => tracing::info!(%node, "the remote storage passes its check again"),
-            _ => {}
-        }
-        sleep(RETRY_INTERVAL).await;
-        while has_passed
-            && Instant::now() < due
-            && bound_id(plane) == checked_id
-            && registered_locations(plane) == locations
-        {
-            sleep(RETRY_INTERVAL).await;
-        }
+        report(plane, checked.err());
+        let due = Instant::now() + delay;
+        sleep(BACKOFF_MIN).await;
+        let changed = published.wait_for(|it| {
+            id_in(&it.image) != checked_id.as_ref() || presence::participants(&it.image, node) != brokers
+        });
+        backoff = if timeout_at(due, changed).await.is_ok() { BACKOFF_MIN } else { next_backoff };
+    }
+}
+
+/// Publishes the result of a check, and logs changes.
+fn report(plane: &PlaneState, failure: Option<LocationError>) {
+    let node = plane.options.node;
+    let describe = |brokers| LocationError::NotShared(brokers).to_string();
+    let (warning, error) = match (failure, presence::sharing(plane)) {
+        (Some(error), _) => (None, Some(error.to_string())),
+        (None, Sharing::Contradicted(brokers)) => (None, Some(describe(brokers))),
+        (None, Sharing::Unconfirmed(brokers)) if !brokers.is_empty() => (Some(describe(brokers)), None),
+        (None, _) => (None, None),
+    };
+    if let (None, Some(warning)) = (plane.stalls.set_location_warning(warning.clone()), warning) {
+        tracing::warn!(%node, %warning, "some brokers use another remote storage");
+    }
+    match (plane.stalls.set_location_error(error.clone()), &error) {
+        (None, Some(error)) => tracing::error!(%node, %error, "the remote storage cannot be used"),
+        (Some(_), None) => tracing::info!(%node, "the remote storage passes its check again"),
+        _ => {}
     }
 }
 
@@ -154,103 +154,13 @@ pub async fn require(
     verify(plane, remote_logs).await
 }
 
-/// Fails if a majority of the brokers use another storage. A tie is only a warning of [`watch`]: the other half may have
-/// a mistyped location, which must not stop this broker's uploads.
-pub async fn verify_shared(plane: &PlaneState, remote_logs: &RemoteLogManager) -> Result<(), LocationError> {
-    match compare(plane, remote_logs).await {
-        Err(LocationError::NotShared { is_tie: true, .. }) => Ok(()),
-        compared => compared,
+/// Whether segments may be uploaded now. Fails if a majority of the brokers use another storage. Fewer may have a
+/// mistyped location, which must not stop this broker's uploads.
+pub fn may_upload(plane: &PlaneState) -> Result<bool, LocationError> {
+    match presence::sharing(plane) {
+        Sharing::Contradicted(brokers) => Err(LocationError::NotShared(brokers)),
+        sharing => Ok(sharing != Sharing::Pending),
     }
-}
-
-/// Exchanges aliases with the other brokers, and then compares the locations.
-async fn announce_and_compare(
-    plane: &PlaneState,
-    remote_logs: &RemoteLogManager,
-) -> Result<(), LocationError> {
-    for _ in 0..ALIAS_RETRIES {
-        if announce(plane, remote_logs).await? && compare(plane, remote_logs).await.is_ok() {
-            return Ok(());
-        }
-        sleep(RETRY_INTERVAL).await;
-    }
-    compare(plane, remote_logs).await
-}
-
-/// Writes this broker's aliases, once the location is in use or the texts differ. Returns whether it found all texts.
-async fn announce(plane: &PlaneState, remote_logs: &RemoteLogManager) -> io::Result<bool> {
-    let locations =
-        registered_locations(plane).filter(|it| bound_id(plane).is_some() || !it.others.is_empty());
-    let Some(Locations { own, others, .. }) = locations else { return Ok(true) };
-    let mut found = vec![&own];
-    for (location, brokers) in &others {
-        let paths = brokers.iter().map(|it| alias(remote_logs, it.0, location, location)).collect();
-        if any_exists(remote_logs, paths).await? {
-            found.push(location);
-        }
-    }
-    for location in &found {
-        let path = alias(remote_logs, plane.options.node, &own, location);
-        if !any_exists(remote_logs, vec![path.clone()]).await? {
-            let content = Bytes::from(format!("{own}\n{location}\n"));
-            remote_logs.store.put(&path, vec![Chunk::Bytes(content)]).await?;
-        }
-    }
-    Ok(found.len() > others.len())
-}
-
-async fn any_exists(remote_logs: &RemoteLogManager, paths: Vec<String>) -> io::Result<bool> {
-    for path in paths {
-        match remote_logs.store.read_all(&path).await {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            read => return read.map(|_| true),
-        }
-    }
-    Ok(false)
-}
-
-/// Checks that a majority of the brokers use this broker's storage. Sends no request if a majority have its text.
-async fn compare(plane: &PlaneState, remote_logs: &RemoteLogManager) -> Result<(), LocationError> {
-    let Some(Locations { own, broker_count, others }) = registered_locations(plane) else { return Ok(()) };
-    if others.values().map(Vec::len).sum::<usize>() * 2 < broker_count {
-        return Ok(());
-    }
-    let mut unshared = Vec::new();
-    for (location, brokers) in &others {
-        // Brokers that are all down cannot acknowledge a new text, so their own alias is sufficient.
-        let found = if brokers.iter().any(|(_, is_live)| *is_live) { &own } else { location };
-        let paths = brokers.iter().map(|it| alias(remote_logs, it.0, location, found)).collect();
-        if !any_exists(remote_logs, paths).await? {
-            unshared.extend(brokers.iter().map(|(broker, _)| format!("broker {broker} uses {location}")));
-        }
-    }
-    if unshared.len() * 2 < broker_count {
-        return Ok(());
-    }
-    let is_tie = unshared.len() * 2 == broker_count;
-    Err(LocationError::NotShared { own, others: unshared.join(", "), is_tie })
-}
-
-/// Returns `None` until this broker has registered a location.
-fn registered_locations(plane: &PlaneState) -> Option<Locations> {
-    let metadata = plane.options.published.get();
-    let own = metadata.image.broker(plane.options.node)?.settings.get(LOCATION_KEY)?.clone();
-    let mut locations = Locations { own, broker_count: 0, others: BTreeMap::new() };
-    for broker in metadata.image.brokers() {
-        let Some(location) = broker.settings.get(LOCATION_KEY) else { continue };
-        locations.broker_count += 1;
-        if *location != locations.own {
-            locations.others.entry(location.clone()).or_default().push((broker.id, !broker.fenced));
-        }
-    }
-    Some(locations)
-}
-
-/// Returns the path of the object that shows that `broker` has reached this storage as `location`, and has found the
-/// alias of the text `found` in it. In a broker's own alias, the two are equal.
-fn alias(remote_logs: &RemoteLogManager, broker: NodeId, location: &str, found: &str) -> String {
-    let folder = remote_logs.cluster_folder();
-    format!("{folder}/broker-{broker}-{:08x}-{:08x}.alias", java_hash(location), java_hash(found))
 }
 
 fn bound_id(plane: &PlaneState) -> Option<String> {

@@ -116,7 +116,6 @@ async fn upload(
     let ManifestWriter { plane, remote_logs, partition, objects, epoch } = *writer;
     let mut manifest = Manifest::clone(&current(partition, epoch)?.manifest);
     writer.discard_failed_uploads().await?;
-    location::verify_shared(plane, remote_logs).await?;
     partition.peek().remote.writes.start_upload(segment_upload.id);
     let segment = upload_segment(&plane.options.blocking, objects, segment_upload).await?;
     plane.throttles.uploads.record(plane.options.clock.now(), segment.bytes as usize);
@@ -195,6 +194,9 @@ fn decide(
     else {
         return Ok(TieringAction::Idle);
     };
+    if !location::may_upload(plane)? {
+        return Ok(TieringAction::Idle);
+    }
     if let Some(end) = repairable_gap(plane, partition, &state, &range) {
         return Err(TieringError::SegmentMissing(end));
     }

@@ -172,10 +172,7 @@ impl NodeStartup {
     fn self_description(&mut self, previous_epoch: Option<BrokerEpoch>) -> BrokerDescription {
         let config = &self.config;
         let log_dirs = self.log_dirs();
-        let mut settings = config::uniform::registered_values(&config.file);
-        let location =
-            settings.remove_entry(config::uniform::LOCATION_KEY).filter(|_| config.remote.is_some());
-        settings.extend(location.map(|(key, text)| (key, storage_address(&text, &config.file))));
+        let settings = config::uniform::registered_values(&config.file);
         BrokerDescription {
             node: config.node_id,
             cluster: self.identity.cluster.clone(),
@@ -367,39 +364,5 @@ async fn apply_metadata(
             // A round may complete without awaiting anything, and requests share this thread.
             tokio::task::yield_now().await;
         }
-    }
-}
-
-/// Returns `location` with its account and endpoint, because two stores can have buckets of the same name.
-fn storage_address(location: &str, file: &config::Overrides) -> String {
-    let names = ["azure.account.name", "azure.endpoint", "gcs.endpoint", "s3.endpoint"];
-    let stores = names.iter().filter_map(|name| file.get(&format!("remote.log.storage.{name}")));
-    let parts = std::iter::once(location).chain(stores.map(String::as_str));
-    parts.map(without_credentials).collect::<Vec<_>>().join(" at ")
-}
-
-/// Removes the user information and the query from a URL. They have no effect in a location, but may have been pasted.
-fn without_credentials(location: &str) -> String {
-    let Some((scheme, rest)) = location.split_once("://") else { return location.to_owned() };
-    let rest = rest.split_once('?').map_or(rest, |(path, _)| path);
-    format!("{scheme}://{}", rest.rsplit_once('@').map_or(rest, |(_, path)| path))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{storage_address, without_credentials};
-
-    #[test]
-    fn a_registered_location_includes_its_endpoint() {
-        let endpoint = ("remote.log.storage.s3.endpoint".to_owned(), "https://user:secret@old".to_owned());
-        assert_eq!(storage_address("s3://bucket", &[endpoint].into()), "s3://bucket at https://old");
-        assert_eq!(storage_address("s3://bucket", &[].into()), "s3://bucket");
-    }
-
-    #[test]
-    fn a_registered_location_has_no_credentials() {
-        assert_eq!(without_credentials("az://container/folder?sig=secret"), "az://container/folder");
-        assert_eq!(without_credentials("s3://key:sec/ret@bucket/folder"), "s3://bucket/folder");
-        assert_eq!(without_credentials("/mnt/a@b"), "/mnt/a@b");
     }
 }
