@@ -29,9 +29,6 @@ use crate::throttle::{ThrottledReplicas, Throttles};
 const MIRROR_COMPACTION_LAG: Duration = Duration::from_secs(600);
 /// The time that a mirror's source may need to delete an expired segment.
 const SOURCE_RETENTION_DELAY: Duration = Duration::from_secs(3_600);
-/// The time after a change of the config files in which `doctor` reports its late removals. It is the default
-/// `segment.ms` plus the default `retention.ms`.
-const FILE_CHANGE_REPORT_MS: i64 = 14 * 24 * 3_600_000;
 /// Upper limit of [`TopicSettings::sync_grace`], however large `delete.retention.ms` is.
 const SYNC_GRACE_MAX: Duration = Duration::from_secs(600);
 
@@ -83,7 +80,6 @@ pub struct PastChange {
     end_epochs: Vec<i32>,
     limits: RetentionLimits,
     covers_compaction: bool,
-    reported_until: Option<Timestamp>,
 }
 
 impl PastChange {
@@ -100,21 +96,13 @@ impl PastChange {
             end_epochs: past.end_epochs.clone(),
             limits: RetentionLimits { age: age.map(Duration::from_millis), bytes },
             covers_compaction: !current.deletion_limits().ends_with(&compaction),
-            reported_until: past
-                .is_from_files
-                .then(|| Timestamp::new(past.time.saturating_add(FILE_CHANGE_REPORT_MS))),
         }
     }
 
     /// Returns the protection of a partition, unless it was added later.
-    pub fn protection(&self, index: PartitionIndex, now: Timestamp) -> Option<Protection> {
-        Some(Protection {
-            end_epoch: LeaderEpoch::new(*self.end_epochs.get(usize::try_from(index.get()).ok()?)?),
-            limits: self.limits,
-            covers_compaction: self.covers_compaction,
-            is_reported: self.reported_until.is_some_and(|until| now < until),
-            event: "a config change",
-        })
+    pub fn protection(&self, index: PartitionIndex) -> Option<Protection> {
+        let end_epoch = LeaderEpoch::new(*self.end_epochs.get(usize::try_from(index.get()).ok()?)?);
+        Some(Protection::of_change(end_epoch, self.limits, self.covers_compaction))
     }
 }
 

@@ -32,7 +32,9 @@ const NO_SIZES: &str = "The size is unknown: a leader is unavailable, or Describ
 const NO_CONFIGS: &str = "Some topics are not counted: their configs cannot be described.";
 const DESCRIBABLE: &str = "Only the topics that this principal may describe are counted.";
 const COMPACTED: &str = "A compacted topic has fewer records than offsets.";
-const COMPACTS: &str = "Compaction keeps the latest record of each key, so the exact number is unknown.";
+const COMPACTS: &str = "Compaction keeps the latest record of each key, so the exact number is unknown. \
+                        These are the records that the first compaction of each segment removes; \
+                        later ones can bypass the trash.";
 const TIERED: &str = "The size excludes remote storage.";
 
 /// A change that removes records.

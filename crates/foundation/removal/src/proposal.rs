@@ -92,6 +92,8 @@ pub struct Retention {
 pub struct Protection {
     /// The first leader epoch that is not protected.
     pub end_epoch: LeaderEpoch,
+    /// The first offset that is not protected, if the last protected epoch has later records too.
+    pub end_offset: Option<Offset>,
     /// The earlier retention limits.
     pub limits: RetentionLimits,
     /// Whether compaction was off or laxer.
@@ -192,6 +194,7 @@ impl Protection {
     pub fn of_restore(end_epoch: LeaderEpoch) -> Self {
         Self {
             end_epoch,
+            end_offset: None,
             limits: RetentionLimits::default(),
             covers_compaction: true,
             is_reported: false,
@@ -199,9 +202,14 @@ impl Protection {
         }
     }
 
-    /// Returns the reason for the trash, if the first compaction of records of `epoch` needs it.
-    pub fn compaction_reason(&self, epoch: Option<LeaderEpoch>) -> Option<Reason> {
-        (self.covers_compaction && self.covers(epoch)).then(|| {
+    /// Returns the protection of records from before a stricter setting.
+    pub fn of_change(end_epoch: LeaderEpoch, limits: RetentionLimits, covers_compaction: bool) -> Self {
+        Self { limits, covers_compaction, event: "a config change", ..Self::of_restore(end_epoch) }
+    }
+
+    /// Returns the reason for the trash, if the first compaction of the record at `offset` needs it.
+    pub fn compaction_reason(&self, offset: Offset, epoch: Option<LeaderEpoch>) -> Option<Reason> {
+        (self.covers_compaction && self.covers(offset, epoch)).then(|| {
             let reason = Reason::new(
                 TrashCause::CompactionChanged,
                 format!("the first compaction after {}", self.event),
@@ -214,12 +222,12 @@ impl Protection {
     pub(crate) fn retention_reason(&self, records: &Records, now: Timestamp) -> Option<Reason> {
         let cause =
             if self.is_reported { TrashCause::NodeConfigChanged } else { TrashCause::RetentionChanged };
-        (self.covers(records.epoch) && !self.limits.remove(records, now))
+        (self.covers(records.offset, records.epoch) && !self.limits.remove(records, now))
             .then(|| Reason::new(cause, format!("exceeded after {}", self.event)))
     }
 
-    fn covers(&self, epoch: Option<LeaderEpoch>) -> bool {
-        epoch.is_none_or(|it| it < self.end_epoch)
+    fn covers(&self, offset: Offset, epoch: Option<LeaderEpoch>) -> bool {
+        epoch.is_none_or(|it| it < self.end_epoch) && self.end_offset.is_none_or(|end| offset < end)
     }
 }
 
@@ -232,9 +240,8 @@ impl Records {
         Self {
             newest: earlier(self.newest),
             arrived: self.arrived.map(earlier),
-            epoch: self.epoch,
-            bytes: self.bytes,
             bytes_after: self.bytes_after + unfetched,
+            ..self
         }
     }
 }

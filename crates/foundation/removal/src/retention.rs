@@ -35,6 +35,8 @@ pub struct Records {
     pub newest: Timestamp,
     /// A time before which the last one was not produced. See [`Arrivals`].
     pub arrived: Option<Timestamp>,
+    /// The offset of the first one.
+    pub offset: Offset,
     /// The leader epoch of the first one, if it is known.
     pub epoch: Option<LeaderEpoch>,
     /// Their size.

@@ -20,7 +20,14 @@ const fn ago(millis: i64) -> Timestamp {
 }
 
 fn aged(millis: i64) -> Records {
-    Records { newest: ago(millis), arrived: None, epoch: None, bytes: 1_000, bytes_after: 5_000 }
+    Records {
+        newest: ago(millis),
+        arrived: None,
+        offset: Offset::ZERO,
+        epoch: None,
+        bytes: 1_000,
+        bytes_after: 5_000,
+    }
 }
 
 fn retention(age_ms: Option<i64>, bytes: Option<u64>) -> Retention {

@@ -273,3 +273,21 @@ fn a_single_node_does_not_empty_the_trash_for_free_space_that_it_cannot_reach() 
         }
     }
 }
+
+#[test]
+fn only_the_first_late_removal_by_a_changed_file_is_reported() {
+    run(async {
+        let mut cluster = Cluster::start_configured(1, 1, file(BRIEF)).await;
+        let client = cluster.client(1).await;
+        let configs = [("message.timestamp.type", "LogAppendTime"), ("internal.segment.bytes", "100")];
+        create_on(&client, "t", &[1], &configs).await;
+        wait_for_isr(&client, "t", "1 [1]").await;
+        write(&cluster, 1).await;
+        sleep(Duration::from_secs(20)).await;
+        write(&cluster, 1).await;
+        restart(&mut cluster, 1, &format!("{BRIEF}\nlog.retention.ms=150000")).await;
+        sleep(Duration::from_secs(90)).await;
+        let expected = "1 node-config-changed 0..1, 1 retention-changed 1..2".to_owned();
+        assert_eq!(outcome(&cluster, 1).await, (2, expected));
+    });
+}

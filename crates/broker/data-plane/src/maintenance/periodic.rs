@@ -240,6 +240,9 @@ fn apply_retention_to(plane: &PlaneState, partition: &Partition, time: model::Ag
     let metadata = plane.options.published.get();
     let mut state = partition.write();
     report_held_retention(&mut state, time.presumed);
+    if let Some(log) = state.log.as_ref().filter(|_| plane.is_in_isr(partition)) {
+        plane.trash.history.note_log_end(partition.key, log.end_offset());
+    }
     let ready = ready_plan(plane, partition.key, &state);
     let retained = if state.settings.topic.remote.is_enabled {
         local::retain(plane, partition, &mut state)

@@ -11,6 +11,7 @@ use removal::{Proposal, decide};
 
 use crate::maintenance::expiry_hold::{self, ExpiryHold};
 use crate::partitions::plane::PlaneState;
+use crate::trash::SettingsHistory;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The logs that are synced between two checks for purges and for the shutdown.
@@ -29,9 +30,7 @@ pub async fn run(plane: Arc<PlaneState>) {
     while plane.stop.run_until_cancelled(tokio::time::sleep(delay)).await.is_some() {
         let versioned = plane.progress.borrow().applied.clone();
         let trash = &plane.trash;
-        let image = &versioned.image;
-        let exists = |id| image.topic_by_id(id).is_some() || image.deleted_topic(id).is_some();
-        trash.history.expire(trash.change_window(&plane.options), exists);
+        trash.history.expire(trash.change_window(&plane.options), &versioned.image);
         let period = expiry_hold::period(&versioned, trash.retention());
         let may_expire = hold.allows_expiry(&versioned, plane.options.clock.now(), period);
         trash.set_hold(&plane.options, hold.remaining(plane.options.clock.now(), period));
@@ -40,6 +39,7 @@ pub async fn run(plane: Arc<PlaneState>) {
             let shared = plane.clone();
             let work = move || {
                 stamp_startup_entries(&shared, started);
+                note_reported_changes(&shared);
                 sweep(&shared, &versioned.image, may_expire, ignored)
             };
             if plane.options.blocking.run(work).await {
@@ -54,6 +54,15 @@ pub fn write_history(plane: &PlaneState) {
     if plane.trash.history.is_dirty() {
         let dirs = plane.dirs.all.iter().enumerate().filter(|(dir, _)| !plane.dirs.failed.contains(*dir));
         plane.trash.history.write(plane.dirs.disk.as_ref(), dirs.map(|(_, (path, _))| path));
+    }
+}
+
+fn note_reported_changes(plane: &PlaneState) {
+    for dir in &plane.trash.dirs {
+        for entry in dir.entries(|it| SettingsHistory::blames_file(it.reason.cause, &it.reason.detail)) {
+            let Some(topic) = entry.topic_id else { continue };
+            plane.trash.history.note_entry(topic, entry.reason.cause, &entry.reason.detail);
+        }
     }
 }
 

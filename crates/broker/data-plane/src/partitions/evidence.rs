@@ -79,12 +79,16 @@ impl PlaneState {
 
     /// Returns the protections of a partition's older records: by the topic's past changes, and by the last restore.
     pub fn protections(&self, (topic, index): PartitionKey, settings: &TopicSettings) -> Vec<Protection> {
+        // Without a trash, a protection would only skip the confirmation that an erasure needs.
+        if self.trash.retention().is_zero() {
+            return Vec::new();
+        }
         let metadata = self.options.published.get();
         let restore = metadata.image.partition(topic, index).and_then(|it| it.restore());
         let of_restore = restore.map(|it| Protection::of_restore(LeaderEpoch::new(it.leader_epoch)));
-        let of_change =
-            settings.past.as_ref().and_then(|it| it.protection(index, self.options.clock.agreed().confirmed));
-        of_change.into_iter().chain(of_restore).collect()
+        let recorded = settings.past.as_ref().and_then(|it| it.protection(index));
+        // The broker's own comes first, because only it can be reported.
+        self.trash.history.protection(topic, index).into_iter().chain(recorded).chain(of_restore).collect()
     }
 
     /// Whether this broker is in the ISR of `partition`, according to the published metadata.

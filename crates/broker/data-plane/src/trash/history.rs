@@ -3,11 +3,16 @@
 //! The metadata has the changes that a controller has recorded. This broker's own observations add the rest: changes
 //! without an agreement, as under Kafka's controllers, and those that expired there before this broker applied them.
 //!
+//! A change that is no longer recent becomes a [`Protection`]. A broker cannot start a leader epoch, so it protects the
+//! current one, up to the log end that it next sees as a member of the ISR.
+//!
 //! Each log directory has a copy in a file that Kafka ignores, so that a change in the node's config file is noticed too.
 //! The file may lag: the next start then finds the same change again.
 //!
 //! ```text
 //! TOPIC_ID 7,-1,-1,-1 604800000,-1,-1,-1 retention-changed    the current rules, and any earlier ones with the cause
+//! TOPIC_ID 604800000,-1,-1,-1 3:500,1:-                       the past rules, and each partition's end epoch and offset
+//! TOPIC_ID unreported                                         a config file made the last change, and no entry shows it yet
 //! unconfirmed                                                 the config file is new, and no agreement confirms it
 //! ```
 
@@ -21,14 +26,16 @@ use locks::{Mutex, MutexGuard};
 use log::RetentionLimits;
 use log::deletion_hold::DeletionKind;
 use log::trash::Reason;
-use model::{Millis, TopicId, TrashCause, is_planted};
+use metadata::Image;
+use model::{LeaderEpoch, Millis, Offset, PartitionIndex, TopicId, TrashCause, is_planted};
 use net::Clock;
-use removal::{Detail, DetailFlag};
+use removal::{Detail, DetailFlag, Protection};
 
 use crate::settings::TopicSettings;
 
 const FILE_NAME: &str = "kastle-deletion-settings";
 const UNCONFIRMED_LINE: &str = "unconfirmed\n";
+const UNREPORTED_SUFFIX: &str = " unreported";
 const FILE_BYTES_MAX: u64 = 256 << 20;
 
 /// The limit of each [`DeletionKind`], or `None` if that kind deletes nothing. A higher limit deletes less.
@@ -49,6 +56,14 @@ struct TopicHistory {
     follows_source: bool,
 }
 
+/// The changes of one topic that are no longer recent, merged into one.
+#[derive(Clone, Debug)]
+struct PastRules {
+    rules: Rules,
+    /// The [`Protection::end_epoch`] and the [`Protection::end_offset`] of each partition.
+    ends: Vec<(LeaderEpoch, Option<Offset>)>,
+}
+
 /// The recent changes of a topic's settings that make it delete more.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SettingsChange {
@@ -66,8 +81,12 @@ pub struct SettingsHistory {
     state: Mutex<HistoryState>,
 }
 
+#[derive(Clone)]
 struct HistoryState {
     topics: BTreeMap<TopicId, TopicHistory>,
+    past: BTreeMap<TopicId, PastRules>,
+    /// The topics whose last change is from a config file and has no trash entry yet. `doctor` reports the first one.
+    unreported: BTreeSet<TopicId>,
     /// The time at which the config file was found to be new or changed, without agreed settings. That concerns all
     /// topics that use its values, including later ones.
     unconfirmed: Option<Millis>,
@@ -107,6 +126,36 @@ impl Rules {
     }
 }
 
+impl PastRules {
+    /// Adds these rules to the `past` of a topic, which then protects the records of both.
+    fn merge_into(mut self, past: &mut BTreeMap<TopicId, Self>, topic: TopicId) {
+        if let Some(other) = past.get(&topic) {
+            self.rules = self.rules.laxest(other.rules);
+            for (end, (epoch, offset)) in self.ends.iter_mut().zip(&other.ends) {
+                *end = (end.0.max(*epoch), end.1.zip(*offset).map(|(one, two)| one.max(two)));
+            }
+            self.ends.extend_from_slice(other.ends.get(self.ends.len()..).unwrap_or_default());
+        }
+        past.insert(topic, self);
+    }
+
+    fn encode(&self, topic: TopicId) -> String {
+        let ends = self.ends.iter().map(|(epoch, offset)| {
+            format!("{}:{}", epoch.get(), offset.map_or_else(|| "-".to_owned(), |it| it.get().to_string()))
+        });
+        format!("{topic} {} {}\n", self.rules.encode(), ends.collect::<Vec<_>>().join(","))
+    }
+
+    fn decode(line: &str) -> Option<(TopicId, Self)> {
+        let [id, rules, ends]: [&str; 3] = line.split(' ').collect::<Vec<_>>().try_into().ok()?;
+        let ends = ends.split(',').map(|end| {
+            let (epoch, offset) = end.split_once(':')?;
+            Some((LeaderEpoch::new(epoch.parse().ok()?), offset.parse().ok().map(Offset::new)))
+        });
+        Some((id.parse().ok()?, Self { rules: Rules::decode(rules)?, ends: ends.collect::<Option<_>>()? }))
+    }
+}
+
 impl SettingsHistory {
     /// Reads the laxest rules of all copies, because any log directory may be new or rolled back.
     /// A change in them counts as new, since retention may not have run.
@@ -134,7 +183,15 @@ impl SettingsHistory {
             merged.earlier = merged.earlier.laxest(other.earlier);
         }
         let unconfirmed = copies.iter().any(|text| text.ends_with(UNCONFIRMED_LINE)).then(|| clock.now());
-        Self { clock, state: Mutex::new(HistoryState { topics, unconfirmed, is_dirty: copies.len() > 1 }) }
+        let (mut past, mut unreported) = (BTreeMap::new(), BTreeSet::<TopicId>::new());
+        for line in copies.iter().flat_map(|text| text.lines()) {
+            unreported.extend(line.strip_suffix(UNREPORTED_SUFFIX).and_then(|id| id.parse::<TopicId>().ok()));
+            if let Some((id, rules)) = PastRules::decode(line) {
+                rules.merge_into(&mut past, id);
+            }
+        }
+        let state = HistoryState { topics, past, unreported, unconfirmed, is_dirty: copies.len() > 1 };
+        Self { clock, state: Mutex::new(state) }
     }
 
     /// Notes a topic that existed before this broker started. Without a history, as on a new disk, the broker cannot tell
@@ -163,7 +220,8 @@ impl SettingsHistory {
             (history.change, state.is_dirty) = (change, true);
         }
         history.follows_source = follows_source;
-        if history.current.laxest(current) != current {
+        let is_stricter = history.current.laxest(current) != current;
+        if is_stricter {
             let is_static = history.is_from_file && !settings.is_retention_dynamic;
             history.change = if is_static { (TrashCause::NodeConfigChanged, now) } else { change };
             if is_static && settings.has_unagreed_rule {
@@ -181,6 +239,11 @@ impl SettingsHistory {
         // Without a record in the metadata, a command may have changed the topic while this broker was down.
         let is_by_file = cause == TrashCause::NodeConfigChanged
             && (settings.earlier.is_some() || !settings.is_compaction_dynamic);
+        if is_stricter && is_by_file {
+            state.unreported.insert(topic);
+        } else if is_stricter {
+            state.unreported.remove(&topic);
+        }
         let compaction = || {
             let (new, old) = (current.describe_compaction(), earlier.describe_compaction());
             let origin = if is_by_file { ", set by a config file" } else { "" };
@@ -197,6 +260,43 @@ impl SettingsHistory {
                 .then(|| (limits, reason())),
             compaction: (earlier.0[2..] != current.0[2..]).then(compaction).or(unconfirmed_compaction),
             is_unconfirmed,
+        }
+    }
+
+    /// Returns the protection of a partition by the past changes that this broker has seen.
+    pub fn protection(&self, topic: TopicId, index: PartitionIndex) -> Option<Protection> {
+        let state = self.lock();
+        let (past, current) = (state.past.get(&topic)?, state.topics.get(&topic)?.current);
+        let (end_epoch, end_offset) = *past.ends.get(usize::try_from(index.get()).ok()?)?;
+        let rules = past.rules.laxest(current);
+        let protection = Protection::of_change(end_epoch, rules.retention(), rules.0[2..] != current.0[2..]);
+        Some(Protection { end_offset, is_reported: state.unreported.contains(&topic), ..protection })
+    }
+
+    /// Ends the protection of a partition at the `end` of an in-sync log, unless it has an end offset.
+    pub fn note_log_end(&self, (topic, index): (TopicId, PartitionIndex), end: Offset) {
+        let state = &mut *self.lock();
+        if let Some(past) = state.past.get_mut(&topic)
+            && let Ok(index) = usize::try_from(index.get())
+            && let Some((_, offset)) = past.ends.get_mut(index)
+            && offset.is_none()
+        {
+            *offset = Some(end);
+            state.is_dirty = true;
+        }
+    }
+
+    /// Whether `doctor` reports a trash entry as the result of a changed config file.
+    pub fn blames_file(cause: TrashCause, detail: &Detail) -> bool {
+        cause == TrashCause::NodeConfigChanged
+            || (cause == TrashCause::CompactionChanged && detail.flag == Some(DetailFlag::ConfigFile))
+    }
+
+    /// Notes a trash entry of `topic`. If it reports the last change, later removals by a protection are not reported.
+    pub fn note_entry(&self, topic: TopicId, cause: TrashCause, detail: &Detail) {
+        if Self::blames_file(cause, detail) && detail.limits.is_none_or(|it| Some(it) == self.limits(topic)) {
+            let state = &mut *self.lock();
+            state.is_dirty |= state.unreported.remove(&topic);
         }
     }
 
@@ -220,18 +320,26 @@ impl SettingsHistory {
         detail.limits == Some(Rules::of(settings).retention())
     }
 
-    /// Forgets the changes that are older than `window`, and the topics that neither exist nor were deleted recently.
-    pub fn expire(&self, window: Duration, exists: impl Fn(TopicId) -> bool) {
+    /// Turns the changes that are older than `window` into past ones. Forgets the topics that neither exist nor were
+    /// deleted recently.
+    pub fn expire(&self, window: Duration, image: &Image) {
         let (now, state) = (self.clock.now(), &mut *self.lock());
         state.is_dirty |= state.unconfirmed.take_if(|found_at| now.since(*found_at) >= window).is_some();
         state.topics.retain(|id, history| {
             let is_settled = history.earlier != history.current && now.since(history.change.1) >= window;
+            let topic = image.topic_by_id(*id);
             if is_settled {
+                if let Some(topic) = topic {
+                    let ends = topic.partitions().map(|(_, it)| (it.leader_epoch.next(), None)).collect();
+                    PastRules { rules: history.earlier, ends }.merge_into(&mut state.past, *id);
+                }
                 history.earlier = history.current;
             }
             state.is_dirty |= is_settled;
-            exists(*id)
+            topic.is_some() || image.deleted_topic(*id).is_some()
         });
+        state.past.retain(|id, _| state.topics.contains_key(id));
+        state.unreported.retain(|id| state.topics.contains_key(id));
     }
 
     /// Whether the files are out of date.
@@ -241,16 +349,18 @@ impl SettingsHistory {
 
     /// Updates the files in `dirs`. After an error, they stay out of date.
     pub fn write<'a>(&self, disk: &dyn Disk, dirs: impl Iterator<Item = &'a PathBuf>) {
-        let (topics, unconfirmed) = {
+        let HistoryState { topics, past, unreported, unconfirmed, .. } = {
             let mut state = self.lock();
             state.is_dirty = false;
-            (state.topics.clone(), state.unconfirmed)
+            HistoryState::clone(&state)
         };
         let line = |(id, it): (&TopicId, &TopicHistory)| {
             format!("{id} {} {} {}\n", it.current.encode(), it.earlier.encode(), it.change.0)
         };
         let unconfirmed = unconfirmed.map(|_| UNCONFIRMED_LINE.to_owned());
-        let text: String = topics.iter().map(line).chain(unconfirmed).collect();
+        let past = past.iter().map(|(id, it)| it.encode(*id));
+        let unreported = unreported.iter().map(|id| format!("{id}{UNREPORTED_SUFFIX}\n"));
+        let text: String = topics.iter().map(line).chain(past).chain(unreported).chain(unconfirmed).collect();
         for dir in dirs {
             if let Err(error) = write_atomically(disk, &dir.join(FILE_NAME), text.as_bytes()) {
                 tracing::debug!(dir = %dir.display(), %error, "cannot write {FILE_NAME}");

@@ -76,9 +76,9 @@ impl Log {
             } else {
                 let (newest, bytes) = self.measure_below(index, end, retained_from)?;
                 bytes_after -= bytes;
-                let epoch = self.epoch_at(self.segments[index].base_offset.max(self.start_offset));
-                let records =
-                    Records { newest, arrived: self.arrivals.before(end), epoch, bytes, bytes_after };
+                let offset = self.segments[index].base_offset.max(self.start_offset);
+                let (arrived, epoch) = (self.arrivals.before(end), self.epoch_at(offset));
+                let records = Records { newest, arrived, offset, epoch, bytes, bytes_after };
                 let Ok(disposal) = decide_on(records).disposal() else { break };
                 disposal
             };

@@ -5,6 +5,8 @@
 //!
 //! Invariant: a recent change is removed only after the records that replace it, so every prefix of a decision is safe.
 
+use std::collections::BTreeMap;
+
 use config::{Overrides, TopicConfig, uniform};
 use metadata::{ConfigResource, SettingsImage, Topic};
 use record_schemas::metadata::{EarlierSettings, MetadataRecord, PartitionChangeRecord, SettingValue};
@@ -24,7 +26,7 @@ pub fn expire(view: &ControllerView<'_>) -> Decision<()> {
     for change in view.image.settings().all_earlier().filter(|it| it.time <= limit) {
         let is_of_defaults = change.topic_id == SettingsImage::DEFAULTS;
         if window > 0 && is_of_defaults {
-            records.extend(view.image.topics().filter_map(|topic| inherit_defaults(view, topic, change)));
+            records.extend(inherit_defaults(view, change));
         } else if window > 0
             && let Some(topic) = view.image.topic_by_id(change.topic_id)
         {
@@ -43,19 +45,24 @@ pub fn expire(view: &ControllerView<'_>) -> Decision<()> {
     Decision::new(records, ()).divisible()
 }
 
-/// Merges a change of the `defaults` into the recent change of a topic that it affects.
-fn inherit_defaults(
-    view: &ControllerView<'_>,
-    topic: &Topic,
-    defaults: &EarlierSettings,
-) -> Option<MetadataRecord> {
-    let overrides = topic_configs(view, topic);
-    let mut inherited = SettingValue::by_key(&defaults.values);
-    inherited.retain(|key, _| !overrides.contains_key(key));
-    let own = view.image.settings().earlier(topic.id);
-    let values = merged_values(view, &overrides, &inherited, own)?;
-    let last = own.filter(|it| it.time >= defaults.time).unwrap_or(defaults);
-    Some(EarlierSettings { topic_id: topic.id, values, ..last.clone() }.into())
+/// Merges a change of the `defaults` into the recent change of each topic that it affects.
+fn inherit_defaults(view: &ControllerView<'_>, defaults: &EarlierSettings) -> Vec<MetadataRecord> {
+    // Most topics have equal configs. Resolving them for each would stall the controller of a large cluster.
+    let mut resolved: BTreeMap<(Overrides, Option<Overrides>), Option<Vec<SettingValue>>> = BTreeMap::new();
+    let mut records: Vec<MetadataRecord> = Vec::new();
+    for topic in view.image.topics() {
+        let own = view.image.settings().earlier(topic.id);
+        let configs = (topic_configs(view, topic), view.image.settings().earlier_values(topic.id));
+        let values = resolved.entry(configs).or_insert_with_key(|(overrides, _)| {
+            let mut inherited = SettingValue::by_key(&defaults.values);
+            inherited.retain(|key, _| !overrides.contains_key(key));
+            merged_values(view, overrides, &inherited, own)
+        });
+        let Some(values) = values.clone() else { continue };
+        let last = own.filter(|it| it.time >= defaults.time).unwrap_or(defaults);
+        records.push(EarlierSettings { topic_id: topic.id, values, ..last.clone() }.into());
+    }
+    records
 }
 
 /// Starts a new leader epoch in each partition, and merges `change` into the past change of its topic.

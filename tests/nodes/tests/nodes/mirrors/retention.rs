@@ -81,3 +81,20 @@ fn a_shorter_default_needs_all_source_brokers_and_nothing_else_waits_for_them() 
         sites.stop().await;
     });
 }
+
+#[test]
+fn mirrored_records_that_expire_long_after_a_promotion_go_to_the_trash() {
+    run(async {
+        let sites = mirror_expired(6 * MINUTE_MS).await;
+        let client = sites.local.client(1).await;
+        configure(&client, 4, "", "log.trash.retention.ms", "30000").await;
+        make_writable(&sites.local, MirrorAction::Promote).await;
+        sleep(Duration::from_secs(50)).await;
+        while trash::describe(&client).await.is_empty() {
+            sleep(Duration::from_secs(5)).await;
+        }
+        let entries = eventually(async || trash::describe(&client).await, |it| it.len() == 3).await;
+        assert!(entries.iter().all(|it| it.ends_with(" retention-changed 0..1")), "{entries:?}");
+        sites.stop().await;
+    });
+}

@@ -391,3 +391,23 @@ fn an_incomplete_listing_postpones_the_clearing_of_a_folder() {
         cluster.stop_all().await;
     });
 }
+
+#[test]
+fn a_late_removal_of_remote_segments_names_the_change_of_retention() {
+    run(async {
+        let (cluster, _, client, _) = start_tiered(2, TIERED, &CONFIGS).await;
+        configure(&client, 4, "", "log.trash.retention.ms", "30000").await;
+        configure(&client, 2, "t", "message.timestamp.type", "LogAppendTime").await;
+        sleep(SETTLE).await;
+        write(&client, 0..30).await;
+        configure(&client, 2, "t", "retention.ms", "60000").await;
+        wait_for_local_start(&client, 20).await;
+        while offset_at(&client, "t", EARLIEST).await < 20 {
+            sleep(Duration::from_secs(14)).await;
+        }
+        sleep(SETTLE).await;
+        let entries = trash::describe(&client).await.join(", ");
+        assert!(entries.contains("retention-changed 0..") && !entries.contains("expired"), "{entries}");
+        cluster.stop_all().await;
+    });
+}

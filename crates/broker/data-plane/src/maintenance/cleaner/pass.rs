@@ -166,8 +166,9 @@ fn swap(
             // A segment from which earlier passes removed nothing has its first compaction now.
             let first = cleaned.first_complete.map_or(first_dirty, |it| it.min(first_dirty));
             let log = state.log.as_ref()?;
-            let epoch = log.epoch_at(first.max(log.start_offset()));
-            plane.protections(key, &state.settings).iter().find_map(|it| it.compaction_reason(epoch))
+            let first = first.max(log.start_offset());
+            let epoch = log.epoch_at(first);
+            plane.protections(key, &state.settings).iter().find_map(|it| it.compaction_reason(first, epoch))
         });
         let evidence = plane.evidence(Some(partition.key.0));
         let Ok(disposal) = decide(Proposal::Compaction { change: change.as_ref() }, &evidence).disposal()

@@ -6,7 +6,7 @@ use std::time::Duration;
 use disk::{Disk, MemDisk, write_atomically};
 use futures_util::FutureExt;
 use log::deletion_hold::{DeletionHold, FILE_NAME};
-use model::{Offset, Timestamp, TopicId, TrashCause};
+use model::{LeaderEpoch, Offset, Timestamp, TopicId, TrashCause};
 use record_schemas::metadata::{ConfigRecord, RemoveTopicRecord};
 
 use super::{PeriodicJob, run_job};
@@ -14,6 +14,7 @@ use crate::FaultKind;
 use crate::maintenance::retention_schedule::is_overdue;
 use crate::partitions::removal_facts::purged_end;
 use crate::tests::{Harness, TOPIC, batch, change_leader, disk, partition, run, topic};
+use crate::trash::SettingsHistory;
 
 fn write_expired_record(disk: &MemDisk) {
     let dir = Path::new("/a/t-0");
@@ -118,7 +119,7 @@ fn a_new_broker_without_agreed_settings_does_not_erase_by_its_own_file_at_first(
             harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)]).await;
             plane.progress.send_modify(|progress| progress.has_caught_up = true);
             let window = if is_recent { Duration::MAX } else { Duration::ZERO };
-            plane.trash.history.expire(window, |_| true);
+            plane.trash.history.expire(window, &plane.options.published.get().image);
             // The harness confirms the metadata every second.
             tokio::time::sleep(Duration::from_millis(1_100)).await;
             assert_eq!(after_retention(&harness).await.0, 1);
@@ -168,7 +169,7 @@ fn a_followed_start_without_agreed_settings_is_held_and_listed() {
         let config = ConfigRecord { resource_type: 2, resource_name, name, value: Some("-1".to_owned()) };
         harness.apply_records(vec![topic(TOPIC, "t"), config.into(), partition(TOPIC, 0, &[1], 1)]).await;
         let plane = &harness.data.plane;
-        plane.trash.history.expire(Duration::ZERO, |_| true);
+        plane.trash.history.expire(Duration::ZERO, &plane.options.published.get().image);
         let replica = plane.partitions().remove(0);
         {
             let state = &mut *replica.write();
@@ -215,5 +216,30 @@ fn the_pruning_of_share_group_state_is_stated_to_followers() {
             .await;
         assert!(harness.data.leaders(TOPIC)[0].delete_below(Offset::ZERO).await.is_ok());
         assert_eq!(purged_end(&harness.data.plane.partitions()[0].peek()), Some(Offset::ZERO));
+    });
+}
+
+#[test]
+fn a_past_change_without_agreed_settings_protects_the_existing_records_across_a_restart() {
+    run(async {
+        let disk = disk();
+        write_expired_record(&disk);
+        let line = format!("{TOPIC} -1,-1,-1,-1 -1,-1,-1,-1 retention-changed\n");
+        write_atomically(&disk, Path::new("/a/kastle-deletion-settings"), line.as_bytes()).expect("no fault");
+        let mut harness = Harness::open_configured(&disk, "log.cleanup.policy=compact,delete").await;
+        harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)]).await;
+        let plane = &harness.data.plane;
+        plane.trash.history.expire(Duration::ZERO, &plane.options.published.get().image);
+        tokio::time::sleep(Duration::from_millis(1_100)).await;
+        assert_eq!(after_retention(&harness).await.0, 1);
+        assert!(plane.trash.dirs[0].has(|it| it.reason.cause == TrashCause::NodeConfigChanged));
+
+        let dirs = [Path::new("/a").to_owned()];
+        plane.trash.history.write(&disk, dirs.iter());
+        let history = SettingsHistory::read(&disk, &dirs, plane.options.clock.clone());
+        let protection = history.protection(TOPIC, plane.partitions()[0].key.1).expect("it is stored");
+        let covers =
+            |offset| protection.compaction_reason(Offset::new(offset), Some(LeaderEpoch::new(0))).is_some();
+        assert_eq!([0, 1].map(covers), [true, false]);
     });
 }

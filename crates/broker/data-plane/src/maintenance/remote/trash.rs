@@ -1,7 +1,7 @@
 //! Applies the decisions of [`removal::decide`] to the segments and trash entries of a manifest.
 
 use metadata::{ConfigResource, Image};
-use model::{LeaderEpoch, Offset, TopicName, TrashCause};
+use model::{LeaderEpoch, Offset, TopicId, TopicName, TrashCause};
 use removal::{DetailFlag, Disposal, Evidence, Proposal, Reason, Records, Retention, decide};
 use tiering::{Manifest, RemoteRetention, RemoteSegment, Removal, TrashExpiry, TrashNote};
 
@@ -19,6 +19,7 @@ pub struct TrashRules {
     /// The broker's evidence.
     pub evidence: Evidence,
     topic: TopicName,
+    topic_id: TopicId,
     is_by_own_file: bool,
     is_copy_source: bool,
     purge_stamp: i64,
@@ -50,7 +51,17 @@ impl TrashRules {
         let epoch = state.replica.leader_epoch().unwrap_or_default();
         let is_by_own_file =
             metadata.image.settings().agreed().is_empty() && uses_files(&metadata.image, &topic);
-        Self { expiry, retention, evidence, topic, is_by_own_file, is_copy_source: false, purge_stamp, epoch }
+        Self {
+            expiry,
+            retention,
+            evidence,
+            topic,
+            topic_id,
+            is_by_own_file,
+            is_copy_source: false,
+            purge_stamp,
+            epoch,
+        }
     }
 
     /// Lets no removal bypass the trash while one of `copies` may read a live segment of `manifest`.
@@ -108,15 +119,18 @@ impl TrashRules {
     }
 
     /// Holds the entries that `doctor` reports, and those before them, while the cluster cannot restore them. No eviction
-    /// limits the remote storage, so the others expire.
+    /// limits the remote storage, so the others expire. The settings history learns of all entries.
     pub fn hold_reported(&mut self, plane: &PlaneState, manifest: &Manifest) {
-        for entry in manifest.trash().iter().filter(|_| plane.trash.is_expiry_held()) {
-            if is_reported(
-                self.topic.as_str(),
-                entry.note.cause,
-                &entry.note.detail,
-                Some(self.retention.limits),
-            ) {
+        for entry in manifest.trash() {
+            plane.trash.history.note_entry(self.topic_id, entry.note.cause, &entry.note.detail);
+            if plane.trash.is_expiry_held()
+                && is_reported(
+                    self.topic.as_str(),
+                    entry.note.cause,
+                    &entry.note.detail,
+                    Some(self.retention.limits),
+                )
+            {
                 self.expiry.held_below = self.expiry.held_below.max(entry.offsets.end);
             }
         }
@@ -146,8 +160,10 @@ impl TrashRules {
         for segment in manifest.segments().iter().take_while(|it| it.end <= start) {
             let (bytes, arrived) = (u64::from(segment.bytes), log.arrivals().before(segment.end));
             bytes_after -= bytes;
-            let epoch = manifest.epochs().epoch_at(segment.id.base.max(manifest.start()));
-            let records = Records { newest: segment.max_timestamp, arrived, epoch, bytes, bytes_after };
+            let offset = segment.id.base.max(manifest.start());
+            let epoch = manifest.epochs().epoch_at(offset);
+            let records =
+                Records { newest: segment.max_timestamp, arrived, offset, epoch, bytes, bytes_after };
             let proposal = Proposal::RemoteRetention { records, retention: &self.retention };
             let Ok(disposal) = decide(proposal, &self.evidence).disposal() else { break };
             match plan.last_mut() {
