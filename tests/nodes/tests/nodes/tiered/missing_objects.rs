@@ -357,6 +357,14 @@ fn a_broker_that_starts_before_its_peers_moves_uploaded_segments_to_the_trash() 
         assert!(entries.contains("2 unconfirmed"), "{entries}");
         assert_eq!(stalls(&second).await, "");
         assert_eq!(config_warnings(&second).await, "");
+        cluster.boot(3).await;
+        cluster.ready(3).await;
+        sleep(Duration::from_secs(40)).await;
+        let reported = config_warnings(&second).await;
+        assert!(
+            reported.contains("copy its segments") && reported.contains("segments of t-0;"),
+            "{reported}"
+        );
         cluster.stop_all().await;
     });
 }
@@ -450,7 +458,7 @@ fn brokers_may_have_different_paths_to_one_location() {
         cluster.extra = TIERED.replace("=/store", "=/store/").leak();
         restart(&mut cluster, 2).await;
         check_resumed(&cluster.client(2).await, id, 0).await;
-        assert_eq!(objects(&cluster, ".presence").len(), 2);
+        assert_eq!(remote_paths(&cluster).iter().filter(|path| path.contains("/brokers/")).count(), 2);
         for node in [1, 2] {
             assert_eq!(config_warnings(&cluster.client(node).await).await, "");
         }

@@ -8,6 +8,7 @@
 //!
 //! Invariant: in a bound cluster, nothing is committed to or deleted from a location without the marker.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use config::alter::LOCATION_ID;
 use metadata::{ConfigResource, Image, ResourceKind};
 use model::{NodeId, Offset, is_planted};
 use net::Chunk;
+use removal::DetailFlag;
 use tokio::time::{Instant, sleep, timeout_at};
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use wire::messages::{IncrementalAlterConfigsRequest, ResponseKind, text};
@@ -24,6 +26,7 @@ use crate::maintenance::remote::presence::{self, PresenceExchange, Sharing};
 use crate::partitions::partition::Partition;
 use crate::partitions::plane::PlaneState;
 use crate::partitions::remote::RemoteLogManager;
+use crate::partitions::stalls::REPORTED_MAX;
 
 /// Interval between checks of a location that works.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
@@ -63,8 +66,8 @@ pub enum LocationError {
     /// These brokers do not see this broker's writes.
     #[error(
         "this broker's remote storage is not shared by a majority of the brokers (its writes are not seen by {}); \
-         check remote.log.storage.location, the endpoint and the mount on all brokers, and keep every storage that \
-         has received uploads",
+         check remote.log.storage.location, the endpoint, the mount and the credentials on all brokers, and \
+         unregister brokers that no longer exist. Before you retire a wrong storage, copy its segments to the right one",
         broker_list(.0)
     )]
     NotShared(Vec<NodeId>),
@@ -90,7 +93,7 @@ pub async fn watch(plane: &PlaneState, remote_logs: &RemoteLogManager) {
             Err(error) => Err(error),
         };
         if checked.is_err() {
-            exchange.reset_deadlines();
+            exchange.record_failure();
         } else if !is_probed && let Err(error) = probe(plane, remote_logs).await {
             checked = Err(error.into());
         }
@@ -113,7 +116,7 @@ pub async fn watch(plane: &PlaneState, remote_logs: &RemoteLogManager) {
 /// Publishes the result of a check, and logs changes.
 fn report(plane: &PlaneState, failure: Option<LocationError>) {
     let node = plane.options.node;
-    let describe = |brokers| LocationError::NotShared(brokers).to_string();
+    let describe = |brokers| describe_unshared(plane, brokers);
     let (warning, error) = match (failure, presence::sharing(plane)) {
         (Some(error), _) => (None, Some(error.to_string())),
         (None, Sharing::Contradicted(brokers)) => (None, Some(describe(brokers))),
@@ -128,6 +131,24 @@ fn report(plane: &PlaneState, failure: Option<LocationError>) {
         (Some(_), None) => tracing::info!(%node, "the remote storage passes its check again"),
         _ => {}
     }
+}
+
+/// Describes a storage that `brokers` do not share, and names the partitions whose segments it alone may have received.
+fn describe_unshared(plane: &PlaneState, brokers: Vec<NodeId>) -> String {
+    let error = LocationError::NotShared(brokers);
+    let dirs = plane.trash.dirs.iter();
+    let entries =
+        dirs.flat_map(|dir| dir.entries(|it| it.reason.detail.flag == Some(DetailFlag::UploadUnknown)));
+    let partitions: BTreeSet<_> = entries.map(|it| it.partition.to_string()).collect();
+    if partitions.is_empty() {
+        return error.to_string();
+    }
+    let more = if partitions.len() > REPORTED_MAX { " and more" } else { "" };
+    let names = partitions.into_iter().take(REPORTED_MAX).collect::<Vec<_>>().join(", ");
+    format!(
+        "{error}. The right storage may lack segments of {names}{more}; their local copies are `unconfirmed` entries in \
+         this broker's trash, and expire as `kastle trash list` shows"
+    )
 }
 
 /// Checks that the location has the marker, if the cluster is bound.

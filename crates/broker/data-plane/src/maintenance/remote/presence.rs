@@ -1,10 +1,11 @@
 //! Checks that this broker shares its remote storage with the other brokers, and does not use a copy of it.
 //!
-//! Each broker has one empty object, `CLUSTER/broker-ID-INCARNATION-VIEW.presence`. The view is a hash of the registered
+//! Each broker has one empty object, `CLUSTER/brokers/ID-INCARNATION-VIEW.presence`. The view is a hash of the registered
 //! incarnations whose objects the broker finds. A peer with the same view has seen a write of this process, and this
 //! process has seen the response. A copy cannot show that, even if it is refreshed.
 //!
-//! The values are in the name, so a check needs one listing for any number of brokers, and no content is replaced.
+//! The values are in the name, so a check needs one listing for any number of brokers, and no content is replaced. The
+//! objects have their own folder, so the cost of a listing does not depend on the number of topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -22,6 +23,8 @@ use crate::partitions::remote::RemoteLogManager;
 
 /// Time after which a live peer without this broker's view counts as using another storage.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(20);
+/// Time that peers get after an outage of the storage. Their requests may first have to time out.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The evidence that this broker's storage is that of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,6 +53,7 @@ pub struct PresenceExchange {
     own: Option<IncarnationId>,
     confirmed: BTreeSet<IncarnationId>,
     deadlines: BTreeMap<IncarnationId, Instant>,
+    failed_at: Option<Instant>,
 }
 
 /// Returns the brokers that take part, or none if `node` does not. Kafka and release 0.4 register no settings.
@@ -86,11 +90,24 @@ pub fn sharing(plane: &PlaneState) -> Sharing {
 
 impl Participant {
     fn prefix(&self) -> String {
-        format!("broker-{}-{}-", self.id, self.incarnation)
+        format!("{}-{}-", self.id, self.incarnation)
     }
 
     fn object(&self, view: &str) -> String {
         format!("{}{view}.presence", self.prefix())
+    }
+
+    /// Returns the views of this incarnation's objects in a listing.
+    fn views<'a>(&self, names: &'a [String]) -> Vec<&'a str> {
+        let prefix = self.prefix();
+        names.iter().filter_map(|it| it.strip_prefix(prefix.as_str())?.strip_suffix(".presence")).collect()
+    }
+
+    /// Whether this peer has the new `view` of `own`, or one that it replaces. A peer stops polling once all views are
+    /// equal, so it may not notice a later change.
+    fn confirms(&self, own: &Self, view: &str, names: &[String]) -> bool {
+        let earlier = own.views(names);
+        self.views(names).iter().any(|it| *it == view || earlier.contains(it))
     }
 }
 
@@ -102,13 +119,14 @@ impl PresenceExchange {
         node: NodeId,
         brokers: &[Participant],
     ) -> io::Result<bool> {
+        remote_logs.shared_with().retain(|id, _| brokers.iter().any(|it| it.id == *id));
         let Some(own) = brokers.iter().find(|it| it.id == node && brokers.len() > 1) else { return Ok(true) };
         let is_first = self.own != Some(own.incarnation);
         if is_first {
-            *self = Self::default();
+            *self = Self { failed_at: self.failed_at, ..Self::default() };
             remote_logs.shared_with().clear();
         }
-        let (folder, listed_at) = (remote_logs.cluster_folder(), Instant::now());
+        let (folder, listed_at) = (remote_logs.presence_folder(), Instant::now());
         let names = remote_logs.store.list(&folder).await?;
         let own_prefix = own.prefix();
         let found: String = brokers
@@ -123,29 +141,26 @@ impl PresenceExchange {
         }
         self.own = Some(own.incarnation);
         for peer in brokers.iter().filter(|it| it.id != node) {
-            if let Some(is_shared) = self.observe(peer, names.contains(&peer.object(&view)), listed_at) {
+            if let Some(is_shared) = self.observe(peer, peer.confirms(own, &view, &names), listed_at) {
                 remote_logs.shared_with().insert(peer.id, is_shared);
             }
         }
         self.confirmed.retain(|id| brokers.iter().any(|it| it.incarnation == *id));
         self.deadlines.retain(|id, _| brokers.iter().any(|it| it.incarnation == *id && it.is_live));
         // Other incarnations are removed only once, because a cluster with the same ID may use the folder too.
-        let outdated = if is_first { format!("broker-{node}-") } else { own_prefix };
+        let outdated = if is_first { format!("{node}-") } else { own_prefix };
         for name in &names {
-            if name.starts_with(&outdated)
-                && *name != current
-                && let Some(stem) = name.strip_suffix(".presence")
-            {
+            if name.starts_with(&outdated) && *name != current {
                 // A leftover is harmless, and the probe reports a missing permission.
-                let _ = remote_logs.remove_presence(stem).await;
+                let _ = remote_logs.remove_presence(name).await;
             }
         }
         Ok(brokers.iter().all(|it| !it.is_live || names.contains(&it.object(&view))))
     }
 
-    /// Restarts the timeouts, because peers cannot respond during an outage of the storage.
-    pub fn reset_deadlines(&mut self) {
-        self.deadlines.clear();
+    /// Extends the timeouts, because peers cannot respond during an outage of the storage.
+    pub fn record_failure(&mut self) {
+        self.failed_at = Some(Instant::now());
     }
 
     /// Returns whether `peer` shares the storage, or `None` if its previous result still applies.
@@ -156,6 +171,40 @@ impl PresenceExchange {
         }
         let deadline =
             self.deadlines.entry(peer.incarnation).or_insert_with(|| Instant::now() + CONFIRMATION_TIMEOUT);
-        (peer.is_live && *deadline <= listed_at).then_some(false)
+        let has_recovered = self.failed_at.is_none_or(|at| at + RECOVERY_TIMEOUT <= listed_at);
+        (peer.is_live && has_recovered && *deadline <= listed_at).then_some(false)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use model::NodeId;
+    use tokio::time::Instant;
+
+    use super::{Participant, PresenceExchange};
+    use crate::tests::TOPIC;
+
+    fn broker(id: i32) -> Participant {
+        Participant { id: NodeId::new(id), incarnation: TOPIC, is_live: true }
+    }
+
+    #[test]
+    fn a_response_to_the_previous_view_confirms_the_storage() {
+        let (own, peer) = (broker(1), broker(2));
+        for (view, expected) in [("new", true), ("previous", true), ("other", false)] {
+            assert_eq!(peer.confirms(&own, "new", &[own.object("previous"), peer.object(view)]), expected);
+        }
+    }
+
+    #[test]
+    fn a_peer_may_recover_from_an_outage_one_request_timeout_later() {
+        let mut exchange = PresenceExchange::default();
+        exchange.record_failure();
+        for (seconds, expected) in [(0, None), (35, None), (61, Some(false))] {
+            let listed_at = Instant::now() + Duration::from_secs(seconds);
+            assert_eq!(exchange.observe(&broker(2), false, listed_at), expected);
+        }
     }
 }
