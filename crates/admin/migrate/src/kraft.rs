@@ -137,7 +137,8 @@ pub fn check_import(import: &ClusterImport) -> Vec<Finding> {
         findings.push(Finding::blocker(
             format!("topic {name}"),
             "it has records in the remote storage of a Kafka plugin, which Kastle cannot read",
-            "set remote.storage.enable=false and remote.log.delete.on.disable=true on it, or delete it",
+            "copy its records to a topic without tiering; only then set remote.storage.enable=false and \
+             remote.log.delete.on.disable=true on it, which erases the remote ones",
         ));
     }
     findings

@@ -167,7 +167,7 @@ fn check_directories(node: &MigratingNode, subject: &str) -> Vec<Finding> {
 /// Reports the logs that cannot be read or written.
 fn check_access(node: &MigratingNode, subject: &str) -> Vec<Finding> {
     let unreadable = node.directories.all.iter().flat_map(|dir| &dir.inventory.unreadable);
-    let remedy = "mount its disk, repair the link, or correct the permissions; remove it only if the log is not needed";
+    let remedy = "mount its disk, repair the link, or correct the permissions; move it out of the log directory only if the log is not needed";
     let mut findings: Vec<Finding> = unreadable
         .map(|(partition, cause)| {
             Finding::blocker(format!("partition {partition}"), format!("on {subject}, {cause}"), remedy)

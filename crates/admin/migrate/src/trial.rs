@@ -72,7 +72,7 @@ fn remove_trial_dir(dir: &Path, nodes: &[KafkaNode]) -> io::Result<()> {
     }
     if !dir.join(SHARED_SEGMENTS).try_exists()? && fs::read_dir(dir)?.next().is_some() {
         let message =
-            format!("it is not a trial directory, because it has no {SHARED_SEGMENTS}; rename or remove it");
+            format!("it is not a trial directory, because it has no {SHARED_SEGMENTS}; move it elsewhere");
         return Err(io::Error::other(message));
     }
     let _lock = RealDisk.lock(&dir.join(LOCK)).map_err(|error| match error.kind() {

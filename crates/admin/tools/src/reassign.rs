@@ -102,9 +102,7 @@ fn check_goal_met(goal: &ReassignmentGoal, action: &str, layout: &ClusterLayout)
         return Ok(());
     }
     let reason = match unmet.iter().all(|name| layout.partitions[*name].leader.is_none()) {
-        true => {
-            "cannot be reassigned without a leader; start a broker that has a replica, or delete the topic"
-        }
+        true => "cannot be reassigned without a leader; start a broker that has a replica",
         false => "changed during the reassignment; run the command again",
     };
     Err(Failure::rejected(format!("cannot {action} completely: {} {reason}", summary(unmet))))

@@ -10,6 +10,7 @@ use config_types::Overrides;
 
 use crate::key::Scope;
 use crate::layers::{Layers, Source, broker_synonyms, canonical_text, first_canonical};
+use crate::legacy::LOG_TIMESTAMP_DIFFERENCE;
 use crate::roles::Roles;
 use crate::{table, topic};
 
@@ -26,6 +27,8 @@ pub const TRASH_MIN_FREE_KEY: &str = "log.trash.min.free.bytes";
 /// Upper limit of the default of [`TRASH_MIN_FREE_KEY`], which depends on the disk size.
 pub const TRASH_FREE_MAX: i64 = 4 << 30;
 
+/// While this limit is unbounded, [`LOG_TIMESTAMP_DIFFERENCE`] of Kafka 2 and 3 applies. A migration converts that key.
+const TIMESTAMP_BEFORE_KEY: &str = "log.message.timestamp.before.max.ms";
 /// Brokers register these settings too, although they are not agreed, so that one high value neither delays retention
 /// nor erases the trash, and one stale location gets no uploads.
 const ALSO_REGISTERED: [&str; 4] = [RETENTION_CHECK_KEY, REMOTE_CHECK_KEY, RESERVE_KEY, TIERING_KEY];
@@ -128,7 +131,7 @@ const SETTINGS: &[Setting] = &[
     Setting::compared("share.coordinator.state.topic.replication.factor"),
     Setting::compared("share.coordinator.state.topic.min.isr"),
     // A leader's values decide which records it acknowledges, how durable they are, and whether it serves remote ones.
-    Setting::compared("log.message.timestamp.before.max.ms"),
+    Setting::compared(TIMESTAMP_BEFORE_KEY),
     Setting::compared("transaction.partition.verification.enable"),
     Setting::compared("log.flush.interval.ms"),
     Setting::compared("replica.lag.time.max.ms"),
@@ -255,7 +258,12 @@ impl Setting {
         let text = |first: &(Source, &str, &str)| {
             first_canonical(std::slice::from_ref(first)).unwrap_or_else(|| first.2.to_owned())
         };
-        found.first().map(text).unwrap_or_default()
+        let value = found.first().map(text).unwrap_or_default();
+        if self.key != TIMESTAMP_BEFORE_KEY || value.parse::<i64>() != Ok(i64::MAX) {
+            return value;
+        }
+        let sources = [layers.broker, layers.cluster, layers.file];
+        sources.into_iter().find_map(|it| it.get(LOG_TIMESTAMP_DIFFERENCE)).cloned().unwrap_or(value)
     }
 
     /// Returns the strictest value of an agreed setting that keeps everything that either value keeps.

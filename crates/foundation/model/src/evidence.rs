@@ -16,6 +16,9 @@ pub struct AgreedTime {
 }
 
 impl AgreedTime {
+    /// The difference up to which two clocks agree. It never makes anything expire earlier, but a stamp may be off by it.
+    pub const TOLERANCE_MS: i64 = 5_000;
+
     /// Returns the time of a clock that is not in doubt.
     pub const fn exact(time: Timestamp) -> Self {
         Self { confirmed: time, presumed: time, stamp: time }

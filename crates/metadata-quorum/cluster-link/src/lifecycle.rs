@@ -56,9 +56,19 @@ const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time for which a duplicate registration is expected. Kafka's controller keeps the session of a stopped
 /// broker for `broker.session.timeout.ms`, 9 s by default.
 const PREVIOUS_SESSION_WAIT: Duration = Duration::from_secs(20);
-/// The reason for a registration that is still a duplicate after that time.
-const DUPLICATE_REASON: &str =
-    "another process with this node.id is registered and alive; waiting for its session to end";
+
+/// The reason why a registration is retried.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum RetryReason {
+    #[error("the controllers did not accept the registration")]
+    NotAccepted,
+    #[error("{0}")]
+    RequestFailed(String),
+    #[error("the previous registration of this node.id is still valid; waiting for its session to end")]
+    PreviousSession,
+    #[error("another process with this node.id is registered and alive; waiting for its session to end")]
+    DuplicateNodeId,
+}
 
 /// The broker's own view of its registration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -332,7 +342,7 @@ impl BrokerLifecycle {
     /// is requested first.
     async fn register(&mut self, until: Option<Instant>) -> Result<Option<BrokerEpoch>, LifecycleError> {
         let mut backoff = FAST_HEARTBEAT_INTERVAL;
-        let (started, mut last_reason) = (Instant::now(), String::new());
+        let (started, mut last_reason) = (Instant::now(), RetryReason::NotAccepted);
         loop {
             let deadline = Instant::now() + REGISTRATION_TIMEOUT;
             let request = self.registration_request();
@@ -345,21 +355,18 @@ impl BrokerLifecycle {
                 None => tokio::time::sleep(backoff).await,
             }
             if until.is_some_and(|until| Instant::now() >= until) {
-                return Err(self.timeout_error(last_reason));
+                return Err(self.timeout_error(&last_reason));
             }
             backoff = (backoff * 2).min(FAST_HEARTBEAT_INTERVAL_MAX);
         }
     }
 
-    fn timeout_error(&self, mut reason: String) -> LifecycleError {
+    fn timeout_error(&self, reason: &RetryReason) -> LifecycleError {
         let after = self.timeouts.registration_timeout;
-        if reason == DUPLICATE_REASON {
-            return LifecycleError::DuplicateNodeId(after);
+        match reason {
+            RetryReason::DuplicateNodeId => LifecycleError::DuplicateNodeId(after),
+            _ => LifecycleError::TimedOut { after, reason: reason.to_string() },
         }
-        if reason.is_empty() {
-            "the controllers did not accept the registration".clone_into(&mut reason);
-        }
-        LifecycleError::TimedOut { after, reason }
     }
 
     /// Handles a registration response. Returns `None` to retry. `last_reason` suppresses repeated log lines.
@@ -367,13 +374,13 @@ impl BrokerLifecycle {
         &self,
         result: Result<ResponseKind, ControllerLinkError>,
         started: Instant,
-        last_reason: &mut String,
+        last_reason: &mut RetryReason,
     ) -> Result<Option<BrokerEpoch>, LifecycleError> {
         let response = match result {
             Ok(ResponseKind::BrokerRegistration(response)) => response,
             Ok(_) => return Ok(None),
             Err(error) => {
-                let reason = error.to_string();
+                let reason = RetryReason::RequestFailed(error.to_string());
                 if reason != *last_reason {
                     tracing::info!(node = %self.description.node, %error, "not registered yet");
                     *last_reason = reason;
@@ -387,15 +394,15 @@ impl BrokerLifecycle {
                 Err(LifecycleError::WrongCluster(self.description.cluster.clone()))
             }
             ErrorCode::DuplicateBrokerRegistration => {
-                const AT_FIRST: &str = "the previous registration of this node.id is still valid; waiting for its session to end";
                 let is_overdue = started.elapsed() >= PREVIOUS_SESSION_WAIT;
-                let reason = if is_overdue { DUPLICATE_REASON } else { AT_FIRST };
-                if last_reason != reason {
+                let reason =
+                    if is_overdue { RetryReason::DuplicateNodeId } else { RetryReason::PreviousSession };
+                if reason != *last_reason {
                     match is_overdue {
                         true => tracing::warn!(node = %self.description.node, "{reason}"),
                         false => tracing::info!(node = %self.description.node, "{reason}"),
                     }
-                    reason.clone_into(last_reason);
+                    *last_reason = reason;
                 }
                 Ok(None)
             }

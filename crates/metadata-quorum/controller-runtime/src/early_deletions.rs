@@ -6,12 +6,9 @@ use std::collections::BTreeSet;
 
 use controller::Decision;
 use metadata::Image;
-use model::TopicId;
+use model::{AgreedTime, TopicId};
 use net::Clock;
 use record_schemas::metadata::{DeletedTopic, MetadataRecord};
-
-/// The error up to which a time stays as it is.
-const TOLERANCE_MS: i64 = 5_000;
 
 /// The state at the start of a term in which the cluster's time is not known yet.
 pub(super) struct EarlyDeletions {
@@ -35,7 +32,7 @@ impl EarlyDeletions {
     pub(super) fn correct(&self, image: &Image, clock: &dyn Clock) -> Decision<()> {
         let stamp = clock.agreed().stamp.get();
         let error_ms = stamp.saturating_sub_unsigned(clock.now().get()).saturating_sub(self.offset_ms);
-        if error_ms <= TOLERANCE_MS {
+        if error_ms <= AgreedTime::TOLERANCE_MS {
             return Decision::without_records(());
         }
         let records = image

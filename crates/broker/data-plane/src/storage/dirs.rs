@@ -61,9 +61,7 @@ pub struct LogDirs {
     /// Whether any of them is on a case-insensitive file system.
     pub ignores_case: bool,
     names: Mutex<()>,
-    /// The directories of each file system, and its state, which is locked during eviction and measurement. Work under
-    /// one lock must not access another file system, which may hang.
-    file_systems: Vec<(Vec<usize>, Mutex<FileSystem>)>,
+    file_systems: Vec<FileSystem>,
     guard: Weak<DirGuard>,
     offline: watch::Sender<BTreeSet<DirectoryId>>,
     cordoned: watch::Sender<BTreeSet<DirectoryId>>,
@@ -79,7 +77,7 @@ impl LogDirs {
             failed: FailedDirs::new(running),
             missing: MissingReplicas::default(),
             pending_deletes: PendingDeletes::default(),
-            file_systems: eviction::group(disk.as_ref(), &all).into_iter().map(with_state).collect(),
+            file_systems: eviction::group(disk.as_ref(), &all).into_iter().map(FileSystem::new).collect(),
             checkpoints: Checkpoints::default(),
             ignores_case: all.iter().any(|(dir, _)| log_dir::ignores_case(disk.as_ref(), dir)),
             names: Mutex::default(),
@@ -121,11 +119,11 @@ impl LogDirs {
 
     /// Measures the free space of the file system with this index, after evicting from `trash` if there is too little.
     pub fn measure(&self, index: usize, trash: &BrokerTrash, claims: &dyn RestoreClaims, now: Millis) {
-        let (dirs, file_system) = &self.file_systems[index];
-        let mut file_system = file_system.lock().unwrap_or_else(PoisonError::into_inner);
-        file_system.evict(self, trash, claims, now);
-        file_system.has_only_claimed = false;
-        self.space.measure_dirs(self.disk.as_ref(), dirs.iter().copied());
+        let file_system = &self.file_systems[index];
+        let mut state = file_system.lock();
+        file_system.evict(&mut state, self, trash, claims, now);
+        state.has_only_claimed = false;
+        self.space.measure_dirs(self.disk.as_ref(), file_system.dirs.iter().copied());
     }
 
     /// Checks that a producer may append in directory `dir`. A burst can use up the free space between two
@@ -138,11 +136,10 @@ impl LogDirs {
         now: Millis,
     ) -> Result<(), LowDiskSpace> {
         self.space.check_append(dir).or_else(|low| {
-            let (dirs, file_system) =
-                self.file_systems.iter().find(|(dirs, _)| dirs.contains(&dir)).ok_or(low)?;
-            let mut file_system = file_system.lock().unwrap_or_else(PoisonError::into_inner);
-            if !file_system.has_only_claimed && file_system.evict(self, trash, claims, now) {
-                self.space.measure_dirs(self.disk.as_ref(), dirs.iter().copied());
+            let file_system = self.file_systems.iter().find(|it| it.dirs.contains(&dir)).ok_or(low)?;
+            let mut state = file_system.lock();
+            if !state.has_only_claimed && file_system.evict(&mut state, self, trash, claims, now) {
+                self.space.measure_dirs(self.disk.as_ref(), file_system.dirs.iter().copied());
             }
             self.space.check_append(dir)
         })
@@ -179,10 +176,6 @@ impl LogDirs {
     }
 }
 
-fn with_state(dirs: Vec<usize>) -> (Vec<usize>, Mutex<FileSystem>) {
-    (dirs.clone(), Mutex::new(FileSystem::new(dirs)))
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -191,7 +184,7 @@ mod tests {
     use locks::watch;
     use log::dirs::RunningMarker;
 
-    use super::{DirOptions, LogDirs, with_state};
+    use super::{DirOptions, FileSystem, LogDirs};
     use crate::storage::disk_space::SpaceLevel;
     use crate::tests::{Harness, run};
 
@@ -211,11 +204,11 @@ mod tests {
                 cordoned: watch::channel(BTreeSet::new()).0,
             };
             let mut dirs = LogDirs::new(options, plane.options.node, 1_000);
-            dirs.file_systems = vec![with_state(vec![0]), with_state(vec![1])];
+            dirs.file_systems = vec![FileSystem::new(vec![0]), FileSystem::new(vec![1])];
             dirs.space.record_full(0);
             dirs.space.record_full(1);
             let now = plane.options.clock.now();
-            let _hung = dirs.file_systems[0].1.lock().expect("it is not poisoned");
+            let _hung = dirs.file_systems[0].lock();
             std::thread::scope(|scope| {
                 scope.spawn(|| {
                     assert!(dirs.check_append(1, &plane.trash, plane, now).is_err());

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use config::legacy::LOG_TIMESTAMP_DIFFERENCE;
 use config::uniform::{self, Setting};
 use config::{Layers, Scope};
 
@@ -12,8 +11,6 @@ use crate::text;
 
 /// The key prefixes of features that some releases of Kafka or Kastle lack.
 const OPTIONAL_FEATURES: [&str; 4] = ["log.trash.", "errors.deadletterqueue.", "group.share.", "share."];
-/// While this limit is unbounded, [`LOG_TIMESTAMP_DIFFERENCE`] of Kafka 2 and 3 applies. A migration converts that key.
-const TIMESTAMP_BEFORE: &str = "log.message.timestamp.before.max.ms";
 
 pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
     let reported = || cluster.nodes.iter().flat_map(|node| &node.facts).flat_map(|it| &it.differing_settings);
@@ -71,15 +68,17 @@ fn value_on(node: &NodeObservation, setting: Setting) -> Option<String> {
     let has_setting = configs.contains_key(key)
         || !OPTIONAL_FEATURES.iter().any(|prefix| key.starts_with(prefix))
         || config::find(Scope::Broker, key).is_some_and(|it| it.internal);
-    let value = has_setting.then(|| setting.value(&Layers::from_file(configs)))?;
-    let falls_back = key == TIMESTAMP_BEFORE && value.parse::<i64>() == Ok(i64::MAX);
-    Some(configs.get(LOG_TIMESTAMP_DIFFERENCE).filter(|_| falls_back).cloned().unwrap_or(value))
+    has_setting.then(|| setting.value(&Layers::from_file(configs)))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{ClusterObservation, LOG_TIMESTAMP_DIFFERENCE, NodeObservation, TIMESTAMP_BEFORE};
+    use config::legacy::LOG_TIMESTAMP_DIFFERENCE;
+
+    use super::{ClusterObservation, NodeObservation};
     use crate::health::tests::check;
+
+    const TIMESTAMP_BEFORE: &str = "log.message.timestamp.before.max.ms";
 
     /// Checks three brokers and then two dedicated controllers with these values. `-` is a node that reports none.
     #[track_caller]

@@ -127,7 +127,7 @@ pub(super) fn log(disk: &dyn Disk, dir: &Path, log_dirs: &[PathBuf]) -> io::Resu
     if target.is_some() {
         return disk.remove_file(dir);
     }
-    tracing::warn!(path = %dir.display(), "the directory of an erased log has other data, which stays; move or remove it");
+    tracing::warn!(path = %dir.display(), "the directory of an erased log has other data, which stays; move it elsewhere");
     Ok(())
 }
 

@@ -66,13 +66,13 @@ async fn shutdown_waits_for_the_controller_only_if_controlled() {
 #[tokio::test(start_paused = true)]
 async fn a_lasting_duplicate_registration_is_not_blamed_on_the_controllers() {
     let (lifecycle, _broker, _senders) = new_broker(None);
-    let (started, mut reason) = (Instant::now(), String::new());
+    let (started, mut reason) = (Instant::now(), super::RetryReason::NotAccepted);
     tokio::time::sleep(super::PREVIOUS_SESSION_WAIT).await;
     let code = ErrorCode::DuplicateBrokerRegistration.code();
     let response =
         super::ResponseKind::BrokerRegistration(BrokerRegistrationResponse::default().with_error_code(code));
     assert!(matches!(lifecycle.handle_registration_response(Ok(response), started, &mut reason), Ok(None)));
-    let message = lifecycle.timeout_error(reason).to_string();
+    let message = lifecycle.timeout_error(&reason).to_string();
     assert!(message.contains("disk is a copy") && !message.contains("quorum recover"), "{message}");
 }
 

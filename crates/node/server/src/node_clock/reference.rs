@@ -4,8 +4,7 @@
 
 use model::{AgreedTime, Millis, Timestamp};
 
-/// The difference up to which two clocks agree. It never makes anything expire earlier, but a stamp may be off by it.
-pub(crate) const TOLERANCE_MS: i64 = 5_000;
+pub(crate) const TOLERANCE_MS: i64 = AgreedTime::TOLERANCE_MS;
 /// The limit for times from outside, over 30,000 years, so that no arithmetic on offsets overflows.
 const TIME_MAX: i64 = 1 << 50;
 const TRUST_BITS: u32 = 2;

@@ -32,6 +32,8 @@ pub enum Fault {
     WritesFail(&'static str),
     /// Writes of names with this suffix return success, and are dropped.
     WritesVanish(&'static str),
+    /// The deletion of a folder fails after it has removed the manifests of partition 0.
+    ClearsPartly,
     /// No request returns.
     Hangs,
 }
@@ -94,8 +96,15 @@ impl RemoteStorage for FaultyStore {
     }
 
     async fn clear(&self, folder: &str) -> io::Result<()> {
-        self.fault().await;
-        self.inner.clear(folder).await
+        if !matches!(self.fault().await, Fault::ClearsPartly) {
+            return self.inner.clear(folder).await;
+        }
+        for name in self.inner.list(&format!("{folder}/0")).await? {
+            if name.contains(".manifest") {
+                self.inner.remove(&format!("{folder}/0/{name}")).await?;
+            }
+        }
+        Err(io::Error::other("the deletion was interrupted"))
     }
 }
 

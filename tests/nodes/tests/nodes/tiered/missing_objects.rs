@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use config::alter::LOCATION_ID;
 use disk::{Disk, read_file, write_atomically};
-use private_rpc::operations::DescribeNode;
+use private_rpc::diagnosis::TrashQuery;
+use private_rpc::operations::{DescribeNode, RestoreRecords};
 use tokio::time::sleep;
 use wire::messages::create_acls_request::AclCreation;
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -343,7 +344,7 @@ fn a_copy_behind_the_same_path_gets_no_segment() {
 #[test]
 fn a_broker_that_starts_before_its_peers_moves_uploaded_segments_to_the_trash() {
     run(async {
-        let (mut cluster, _, _) = start_with_one_replica().await;
+        let (mut cluster, _, id) = start_with_one_replica().await;
         // The controller's node must run, so it stops being a peer.
         cluster.extra = "";
         restart(&mut cluster, 1).await;
@@ -365,6 +366,12 @@ fn a_broker_that_starts_before_its_peers_moves_uploaded_segments_to_the_trash() 
             reported.contains("copy its segments") && reported.contains("segments of t-0;"),
             "{reported}"
         );
+        restart(&mut cluster, 2).await;
+        check_stalled(&cluster, 2, "from any other remote storage").await;
+        let second = cluster.client(2).await;
+        let query = TrashQuery { topic: "t".to_owned(), ..TrashQuery::default() };
+        second.invoke(RestoreRecords { query }).await.expect("the records are restored");
+        check_resumed(&second, id, 60).await;
         cluster.stop_all().await;
     });
 }

@@ -405,3 +405,29 @@ fn deleting_a_topic_on_an_older_backup_keeps_the_newer_segments_until_a_purge() 
         site.cluster.stop_all().await;
     });
 }
+
+#[test]
+fn an_expired_topic_keeps_the_newer_segments_without_a_readable_manifest_or_trash_notes() {
+    for (suffix, is_missing) in [(".manifest", true), (".manifest", false), (".trash", true)] {
+        run(async {
+            let (mut site, older) = backed_up(2).await;
+            let shared = site.uploaded().await.len();
+            write(&site.leader, 20..60).await;
+            let newer = site.uploaded().await.split_off(shared);
+            site.restore(&older).await;
+            sleep(RETRY).await;
+            delete(&site.leader, "t").await;
+            if is_missing {
+                remove_all(&site.cluster, suffix);
+            }
+            for path in objects(&site.cluster, suffix) {
+                write_atomically(&site.cluster.shared, &path, b"damaged").expect("writable");
+            }
+            configure(&site.leader, 4, "", "log.trash.retention.ms", "1000").await;
+            sleep(4 * RETRY).await;
+            let remaining = site.uploaded().await;
+            assert!(newer.iter().all(|it| remaining.contains(it)), "{suffix}: {remaining:?}");
+            site.cluster.stop_all().await;
+        });
+    }
+}

@@ -411,3 +411,26 @@ fn a_late_removal_of_remote_segments_names_the_change_of_retention() {
         cluster.stop_all().await;
     });
 }
+
+#[test]
+fn an_interrupted_deletion_of_an_expired_topic_finishes() {
+    run(async {
+        let (mut cluster, store, _, _) = faulty::start(&CONFIGS).await;
+        faulty::restart(&mut cluster, 1).await;
+        sleep(5 * SETTLE).await;
+        let client = cluster.client(leader(&cluster.client(1).await, "t").await.0).await;
+        write(&client, 0..30).await;
+        wait_for_local_start(&client, 20).await;
+        sleep(SETTLE).await;
+        delete(&client, "t").await;
+        store.set(Fault::ClearsPartly);
+        configure(&client, 4, "", "log.trash.retention.ms", "1000").await;
+        sleep(RETRIES).await;
+        let counts = || [".segment", ".manifest", "end-of-listing"].map(|it| objects(&cluster, it).len());
+        assert_eq!(counts(), [0, 0, 1]);
+        store.set(Fault::None);
+        sleep(RETRIES).await;
+        assert_eq!(counts(), [0; 3]);
+        cluster.stop_all().await;
+    });
+}

@@ -60,8 +60,5 @@ pub async fn is_being_copied(plane: &PlaneState, remote_logs: &RemoteLogManager,
 /// Reads the newest manifest of another partition, with its trash entries.
 pub async fn read_manifest(source: &PartitionObjects) -> io::Result<Manifest> {
     let listing = source.listing().await?;
-    let Some(newest) = listing.newest() else { return Ok(Manifest::default()) };
-    let mut manifest = source.manifest(newest).await?;
-    source.attach_trash(&mut manifest, newest, &listing).await?;
-    Ok(manifest)
+    Ok(source.newest_manifest(&listing).await?.unwrap_or_default())
 }

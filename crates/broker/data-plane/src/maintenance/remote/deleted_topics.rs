@@ -4,28 +4,32 @@
 //! bypassed the trash is known only to the brokers that had a replica.
 //!
 //! Invariant: a folder is never cleared while a topic in the metadata uses it, copies from it or can be restored with it.
-//! Segments of another history were not part of the deleted log, so only a purge erases them.
+//! Segments of another history were not part of the deleted log, so only a purge erases them. Only the manifest tells
+//! them from the others. It is therefore deleted last, and all segments stay if it is missing or damaged.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use metadata::Image;
 use model::{LeaderEpoch, PartitionIndex, TopicId};
 use removal::{Proposal, decide};
 use tiering::names::SegmentId;
 
-use crate::maintenance::remote::copies::{is_being_copied, read_manifest};
+use crate::maintenance::remote::copies::is_being_copied;
 use crate::maintenance::remote::location::{self, LocationError};
 use crate::partitions::partition::Partition;
 use crate::partitions::plane::PlaneState;
-use crate::partitions::remote::{FolderDeletion, RemoteLogManager};
+use crate::partitions::remote::{FolderDeletion, PartitionObjects, RemoteLogManager};
 
 /// Interval of the checks for folders that are due.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Time after which the folder of an erased topic is cleared again, because uploads may have been in flight.
 const SECOND_PASS_DELAY: Duration = Duration::from_secs(60);
+/// Segments that are deleted concurrently.
+const DELETIONS_MAX: usize = 16;
 
 /// Schedules the folder of a topic that the metadata does not list as deleted, if the operator has turned the trash off.
 /// `partitions` are its replicas on this broker.
@@ -100,45 +104,30 @@ async fn may_have_later_leader(
     deletion: &FolderDeletion,
 ) -> io::Result<bool> {
     for &(index, epoch) in &deletion.epochs {
-        let objects = remote_logs.objects(&deletion.folder, index);
-        let listing = objects.listing().await?;
+        let listing = remote_logs.objects(&deletion.folder, index).complete_listing().await?;
         if listing.last_write().is_some_and(|last| last.epoch > epoch)
             || listing.segments().iter().any(|id| id.epoch > epoch)
         {
             return Ok(true);
         }
-        // An unused or partly cleared folder has no sentinel.
-        if let Err(incomplete) = listing.check(None)
-            && objects.has_sentinel().await?
-        {
-            return Err(io::Error::other(incomplete));
-        }
     }
     Ok(false)
 }
 
-/// Returns the segments of other histories, unless they were purged.
-async fn kept_segments(
-    remote_logs: &RemoteLogManager,
-    deletion: &FolderDeletion,
-) -> io::Result<BTreeSet<(PartitionIndex, SegmentId)>> {
-    let mut kept = BTreeSet::new();
-    if deletion.is_purged {
-        return Ok(kept);
-    }
-    for &(index, _) in &deletion.epochs {
-        let objects = remote_logs.objects(&deletion.folder, index);
-        let manifest = match read_manifest(&objects).await {
-            // Another broker is clearing the folder, or no retry can succeed.
-            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData) => {
-                continue;
-            }
-            read => read?,
-        };
-        let entries = manifest.trash().iter().filter(|it| it.is_other_history());
-        kept.extend(entries.flat_map(|it| &it.segments).map(|it| (index, it.id)));
-    }
-    Ok(kept)
+/// Returns the segments that may belong to another history, and the others.
+async fn split_segments(objects: &PartitionObjects) -> io::Result<(BTreeSet<SegmentId>, Vec<SegmentId>)> {
+    let listing = objects.complete_listing().await?;
+    let diverged = match objects.newest_manifest(&listing).await {
+        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData) => None,
+        read => read?.map(|manifest| manifest.other_histories()),
+    };
+    let Some(diverged) = diverged else {
+        // Another broker may have cleared the folder since the first listing.
+        return Ok((objects.complete_listing().await?.segments().clone(), Vec::new()));
+    };
+    let kept: BTreeSet<SegmentId> = diverged.iter().map(|it| it.id).collect();
+    let expired = listing.segments().difference(&kept).copied().collect();
+    Ok((kept, expired))
 }
 
 async fn clear(
@@ -156,26 +145,35 @@ async fn clear(
         );
         return Ok(());
     }
-    let kept = kept_segments(remote_logs, deletion).await?;
+    let (mut kept_count, mut expired) = (0, Vec::new());
+    if !deletion.is_purged {
+        for &(index, _) in &deletion.epochs {
+            let objects = remote_logs.objects(folder, index);
+            let (kept, others) = split_segments(&objects).await?;
+            kept_count += kept.len();
+            expired.push((objects, others));
+        }
+    }
     if !plane.wait_for_metadata(None).await {
         return Ok(());
     }
     let is_referenced = is_in_use(&plane.options.published.get().image, folder);
     let proposal = Proposal::RemoteObjects { is_referenced };
     let Some(permit) = decide(proposal, &plane.evidence(None)).permit() else { return Ok(()) };
-    if kept.is_empty() {
-        remote_logs.clear_folder(folder, permit).await?;
-        return Ok(());
-    }
-    tracing::warn!(folder, segments = kept.len(), "keeping the diverged remote segments of a deleted topic");
-    for &(index, _) in &deletion.epochs {
-        let objects = remote_logs.objects(folder, index);
-        let listing = objects.listing().await?;
-        for &id in listing.segments() {
-            if !kept.contains(&(index, id)) {
-                objects.remove_segment(id, permit).await?;
-            }
+    for (objects, segments) in expired {
+        for batch in segments.chunks(DELETIONS_MAX) {
+            let removals: Vec<_> = batch.iter().map(|id| objects.remove_segment(*id, permit)).collect();
+            try_join_all(removals).await?;
         }
+    }
+    if kept_count == 0 {
+        remote_logs.clear_folder(folder, permit).await?;
+    } else {
+        tracing::warn!(
+            folder,
+            segments = kept_count,
+            "keeping remote segments of a deleted topic, because they are diverged or their manifest cannot be read"
+        );
     }
     Ok(())
 }

@@ -82,13 +82,7 @@ async fn read_with_retries(objects: &PartitionObjects, end: Offset) -> io::Resul
 }
 
 async fn read(objects: &PartitionObjects, end: Offset) -> io::Result<StoredLog> {
-    let listing = objects.listing().await?;
-    // A folder to which no leader has written has no sentinel.
-    if let Err(incomplete) = listing.check(None)
-        && objects.has_sentinel().await?
-    {
-        return Err(io::Error::other(incomplete));
-    }
+    let listing = objects.complete_listing().await?;
     let Some(newest) = listing.newest() else { return Ok(StoredLog::default()) };
     let manifest = objects.manifest(newest).await?;
     let mut segments = manifest.segments().to_vec();

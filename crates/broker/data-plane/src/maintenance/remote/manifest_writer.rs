@@ -62,7 +62,8 @@ pub enum TieringError {
     Listing(#[from] IncompleteListing),
     /// Records are missing between the manifest and the local log.
     #[error(
-        "{gap}; nothing was deleted. To rebuild the manifest from the segments, create the object {folder}/{RECOVER}; \
+        "{gap}; nothing was deleted. If a broker has used another remote storage, copy the missing segments from there. \
+         To rebuild the manifest from the segments, create the object {folder}/{RECOVER}; \
          if that fails, let each other replica lead, which may still have the records; only then, \
          to give up the older records, copy their segments elsewhere, and also delete records up to offset {}", .gap.end()
     )]
@@ -75,8 +76,8 @@ pub enum TieringError {
     /// Records are missing before the local log, and this replica's trash has the last of them, or all.
     #[error(
         "{gap}; the records from offset {start} up to offset {} are in the trash. Run `kastle trash restore {topic}` \
-         before they expire. If older records are missing too, create the object {folder}/{RECOVER} to rebuild the \
-         manifest from the segments", .gap.end()
+         before they expire. If older records are missing too, copy their segments from any other remote storage that \
+         a broker has used, and create the object {folder}/{RECOVER} to rebuild the manifest from the segments", .gap.end()
     )]
     GapInTrash {
         /// The missing records.

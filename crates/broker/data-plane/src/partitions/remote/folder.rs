@@ -6,7 +6,7 @@ use model::{LeaderEpoch, Offset};
 use records::batch::Batches;
 use tiering::names::{ManifestGeneration, SegmentId};
 use tiering::{
-    Listing, RECOVER, RecoveredSegment, RemoteEpochs, RemoteSegment, RemoteSegmentIndex, SENTINEL,
+    Listing, Manifest, RECOVER, RecoveredSegment, RemoteEpochs, RemoteSegment, RemoteSegmentIndex, SENTINEL,
 };
 
 use crate::partitions::remote::PartitionObjects;
@@ -23,6 +23,25 @@ impl PartitionObjects {
     /// Lists the folder. The result may be incomplete.
     pub async fn listing(&self) -> io::Result<Listing> {
         Ok(Listing::parse(&self.store.list(&self.folder).await?))
+    }
+
+    /// Lists the folder, and fails if the listing omits the sentinel. An unused or partly cleared folder has none.
+    pub async fn complete_listing(&self) -> io::Result<Listing> {
+        let listing = self.listing().await?;
+        if let Err(incomplete) = listing.check(None)
+            && self.has_sentinel().await?
+        {
+            return Err(io::Error::other(incomplete));
+        }
+        Ok(listing)
+    }
+
+    /// Reads the newest manifest in `listing`, with its trash entries.
+    pub async fn newest_manifest(&self, listing: &Listing) -> io::Result<Option<Manifest>> {
+        let Some(newest) = listing.newest() else { return Ok(None) };
+        let mut manifest = self.manifest(newest).await?;
+        self.attach_trash(&mut manifest, newest, listing).await?;
+        Ok(Some(manifest))
     }
 
     /// Writes the object that ends every complete listing.

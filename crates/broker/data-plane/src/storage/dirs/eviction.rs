@@ -5,8 +5,10 @@
 //! Invariant: no entry is erased while the free space and the pending space together reach the threshold.
 
 use std::path::PathBuf;
+use std::sync::PoisonError;
 
 use disk::Disk;
+use locks::{Mutex, MutexGuard};
 use log::trash::Entry;
 use model::{DirectoryId, Millis};
 
@@ -20,7 +22,14 @@ const TOLERANCE_DIVISOR: u64 = 1_000;
 
 /// The log directories that share their free space.
 pub struct FileSystem {
-    dirs: Vec<usize>,
+    /// Their indexes in [`LogDirs::all`].
+    pub dirs: Vec<usize>,
+    state: Mutex<EvictionState>,
+}
+
+/// The state of a file system that is locked during eviction and measurement.
+#[derive(Default)]
+pub struct EvictionState {
     pending: PendingSpace,
     /// Whether an append has found only claimed entries since the last periodic measurement.
     pub has_only_claimed: bool,
@@ -52,12 +61,18 @@ pub fn group(disk: &dyn Disk, dirs: &[(PathBuf, DirectoryId)]) -> Vec<Vec<usize>
 impl FileSystem {
     /// Creates the state of the file system with these directories.
     pub fn new(dirs: Vec<usize>) -> Self {
-        Self { dirs, pending: PendingSpace::default(), has_only_claimed: false }
+        Self { dirs, state: Mutex::default() }
+    }
+
+    /// Locks the state. Work under the lock must not access another file system, which may hang.
+    pub fn lock(&self) -> MutexGuard<'_, EvictionState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Erases as many entries as the shortage needs. Returns whether there were evictable entries or pending space.
     pub fn evict(
-        &mut self,
+        &self,
+        state: &mut EvictionState,
         dirs: &LogDirs,
         trash: &BrokerTrash,
         claims: &dyn RestoreClaims,
@@ -67,13 +82,13 @@ impl FileSystem {
             self.dirs.iter().flat_map(|dir| trash.dirs[*dir].take_unwritten()).collect();
         self.report(dirs, trash, &unwritten);
         let has_entries = self.online(dirs).any(|dir| trash.dirs[dir].has(|entry| !entry.is_held));
-        if !has_entries && self.pending.bytes() == 0 {
+        if !has_entries && state.pending.bytes() == 0 {
             // No sample is taken, so a later one could not tell whether these bytes were freed.
             self.take_erased_bytes(trash);
-            self.pending = PendingSpace::default();
+            state.pending = PendingSpace::default();
             return false;
         }
-        if self.measure(dirs, trash, now, 0).0.total == 0 || !has_entries {
+        if self.measure(state, dirs, trash, now, 0).0.total == 0 || !has_entries {
             return true;
         }
         // They are deleted anyway, and may be hard links of the segments in the trash.
@@ -84,13 +99,13 @@ impl FileSystem {
         let mut is_short = false;
         // An entry frees nothing while a restored topic has hard links of its segments.
         let rounds = std::iter::repeat_with(|| {
-            let (shortage, short_dirs) = self.measure(dirs, trash, now, std::mem::take(&mut deleted));
+            let (shortage, short_dirs) = self.measure(state, dirs, trash, now, std::mem::take(&mut deleted));
             let short_dirs = Vec::from_iter(short_dirs.iter().map(|dir| &*trash.dirs[*dir]));
             is_short = shortage.total > 0;
             trash.evict(&short_dirs, shortage, claims)
         });
         let evicted: Vec<Entry> = rounds.take_while(|it| !it.is_empty()).flatten().collect();
-        self.has_only_claimed = is_short && evicted.is_empty();
+        state.has_only_claimed = is_short && evicted.is_empty();
         self.report(dirs, trash, &evicted);
         true
     }
@@ -113,7 +128,8 @@ impl FileSystem {
 
     /// Returns the shortage, and the directories that report it. `deleted` bytes were removed outside the trash.
     fn measure(
-        &mut self,
+        &self,
+        state: &mut EvictionState,
         dirs: &LogDirs,
         trash: &BrokerTrash,
         now: Millis,
@@ -125,11 +141,11 @@ impl FileSystem {
             return (Shortage::default(), Vec::new());
         };
         let erased = self.take_erased_bytes(trash);
-        self.pending.update(now, merged, deleted + erased);
+        state.pending.update(now, merged, deleted + erased);
         for &dir in &self.dirs {
-            dirs.space.set_pending(dir, self.pending.bytes());
+            dirs.space.set_pending(dir, state.pending.bytes());
         }
-        if self.pending.shortage(merged) == 0 {
+        if state.pending.shortage(merged) == 0 {
             return (Shortage::default(), Vec::new());
         }
         let evictable: u64 = self
@@ -137,10 +153,10 @@ impl FileSystem {
             .flat_map(|dir| trash.dirs[dir].entries(|it| !it.is_held))
             .map(|it| it.bytes)
             .sum();
-        let reachable = merged.free.saturating_add(self.pending.bytes()).saturating_add(evictable);
+        let reachable = merged.free.saturating_add(state.pending.bytes()).saturating_add(evictable);
         let limit = dirs.space.eviction_limit(samples[0].0, reachable);
         let shortage =
-            |it: SpaceSample| self.pending.shortage(SpaceSample { min_free: it.min_free.min(limit), ..it });
+            |it: SpaceSample| state.pending.shortage(SpaceSample { min_free: it.min_free.min(limit), ..it });
         let short_dirs = samples.iter().filter(|(_, it)| shortage(*it) > 0).map(|(dir, _)| *dir);
         let essential =
             shortage(SpaceSample { min_free: dirs.space.essential_bytes(samples[0].0), ..merged });
