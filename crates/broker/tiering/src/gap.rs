@@ -25,6 +25,8 @@ pub struct LogStart {
     pub local_bytes: u64,
     /// The timestamp of the first local record.
     pub first_timestamp: Option<Timestamp>,
+    /// The timestamp of the batch before the local log. It may have been uploaded to another storage.
+    pub last_deleted_timestamp: Option<Timestamp>,
 }
 
 /// Records that the manifest does not account for.
@@ -99,6 +101,7 @@ impl LogStart {
             // An orphan's records are older than its upload.
             let uploaded = |attempt| Timestamp::new(i64::try_from(attempt).unwrap_or(i64::MAX));
             newest.or(self.first_timestamp).is_some_and(is_old)
+                && self.last_deleted_timestamp.is_none_or(is_old)
                 && orphans.iter().all(|id| is_old(uploaded(id.attempt)))
         });
         if was_not_tiered || is_over_size || is_expired {
@@ -183,6 +186,10 @@ mod tests {
         assert!(!continues(log_start(30), Some("0..10@800"), "10-1-950.segment", retention));
         assert!(!continues(log_start(30), Some("0..10@950"), "", retention));
         assert!(!continues(log_start(30), Some(""), "", retention));
+        for (time, expected) in [(850, true), (950, false)] {
+            let start = LogStart { last_deleted_timestamp: Some(Timestamp::new(time)), ..log_start(30) };
+            assert_eq!(continues(start, Some("0..10@800"), "", retention), expected);
+        }
         assert!(continues(
             LogStart { first_timestamp: Some(Timestamp::new(800)), ..log_start(30) },
             Some(""),

@@ -31,6 +31,8 @@ pub(crate) const RESTORED_FILE: &str = "kastle-restored";
 pub(crate) const ARRIVALS_FILE: &str = "kastle-arrivals";
 /// The file that identifies the last batch that a log deleted.
 pub(crate) const LAST_DELETED_BATCH_FILE: &str = "last-deleted-batch";
+/// Stores the timestamp of the batch before the log start offset.
+pub(crate) const LAST_DELETED_TIMESTAMP_FILE: &str = "last-deleted-timestamp";
 /// The file that describes a trash entry.
 pub(crate) const TRASH_ENTRY_FILE: &str = "kastle-trash-entry";
 /// The topic in the name of a trash directory.
@@ -224,6 +226,7 @@ pub(crate) fn is_log_file(name: &str) -> bool {
         RESTORED_FILE,
         ARRIVALS_FILE,
         LAST_DELETED_BATCH_FILE,
+        LAST_DELETED_TIMESTAMP_FILE,
         crate::remote_folder::FILE_NAME,
         TRASH_ENTRY_FILE,
     ];

@@ -9,6 +9,7 @@ use disk::{OpenMode, read_file};
 use model::{LeaderEpoch, Offset, Timestamp};
 use records::batch::BatchRef;
 
+use crate::dirs::log_dir::{LAST_DELETED_BATCH_FILE, LAST_DELETED_TIMESTAMP_FILE};
 use crate::error::LogError;
 use crate::partition::Log;
 use crate::partition::open::SNAPSHOT_BYTES_MAX;
@@ -17,10 +18,11 @@ use crate::producers::ProducerStateManager;
 use crate::segment::{BatchCursor, FileBatch, SNAPSHOT_SUFFIX, file_name};
 use crate::transactions::AbortedTxn;
 
-/// A file with the log start offset and the CRC of the batch before it. It is only a hint, so it is not synced.
-const LAST_DELETED_BATCH: &str = crate::dirs::log_dir::LAST_DELETED_BATCH_FILE;
-/// The size of that file's one line.
-const LAST_DELETED_BATCH_BYTES: u64 = 30;
+/// Files with the log start offset and one fixed-width value of the batch before it. They are only hints, so they are not
+/// synced. Release 0.4 rejects a second value in the first file.
+const HINT_FILES: [&str; 2] = [LAST_DELETED_BATCH_FILE, LAST_DELETED_TIMESTAMP_FILE];
+/// The size limit of such a file.
+const HINT_BYTES_MAX: u64 = 64;
 
 /// A segment that is no longer active.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,8 +131,8 @@ impl Log {
         Ok(SegmentData { base, batches, aborted, epochs, producers })
     }
 
-    /// Stores the CRC of the batch that ends at `start`, before the log start offset advances there. If the remote
-    /// storage ever has two histories of the partition, the CRC identifies the one that this log continues.
+    /// Stores the CRC and timestamp of the batch that ends at `start`, before the log start offset advances there. If the
+    /// remote storage ever has two histories of the partition, the CRC identifies the one that this log continues.
     pub fn record_last_deleted_batch(&mut self, start: Offset) {
         if start <= self.start_offset {
             return;
@@ -141,41 +143,55 @@ impl Log {
         if batch.header.next_offset() != start || batch.check_crc().is_err() {
             return;
         }
-        self.write_last_deleted_batch(start, batch.header.crc);
+        self.write_hint(LAST_DELETED_BATCH_FILE, start, &format!("{:08x}", batch.header.crc));
+        let timestamp = batch.header.max_timestamp.get();
+        self.write_hint(LAST_DELETED_TIMESTAMP_FILE, start, &format!("{timestamp:020}"));
     }
 
-    /// Takes that CRC over from the log that this one is a copy of.
+    /// Takes those values over from the log that this one is a copy of.
     pub fn inherit_last_deleted_batch(&self, original: &Self) {
-        if let Some(crc) = original.last_deleted_batch() {
-            self.write_last_deleted_batch(original.start_offset, crc);
+        for name in HINT_FILES {
+            if let Some(value) = original.read_hint(name) {
+                self.write_hint(name, original.start_offset, &value);
+            }
         }
     }
 
-    fn write_last_deleted_batch(&self, start: Offset, crc: u32) {
-        let line = format!("{:020} {crc:08x}\n", start.get());
-        let file = self.disk.open(&self.dir.join(LAST_DELETED_BATCH), OpenMode::ReadWrite);
+    fn write_hint(&self, name: &str, start: Offset, value: &str) {
+        let line = format!("{:020} {value}\n", start.get());
+        let file = self.disk.open(&self.dir.join(name), OpenMode::ReadWrite);
         // A full disk must not prevent the deletion.
         if let Err(error) = file.and_then(|file| file.write_at(line.as_bytes(), 0)) {
-            tracing::debug!(dir = %self.dir.display(), %error, "cannot write {LAST_DELETED_BATCH}");
+            tracing::debug!(dir = %self.dir.display(), %error, "cannot write {name}");
         }
+    }
+
+    fn read_hint(&self, name: &str) -> Option<String> {
+        let bytes = read_file(self.disk.as_ref(), &self.dir.join(name), HINT_BYTES_MAX).ok()?;
+        let line = String::from_utf8(bytes).ok()?;
+        let value = line.strip_prefix(&format!("{:020} ", self.start_offset.get()))?;
+        Some(value.trim_end().to_owned())
     }
 
     /// Returns the CRC of the batch that ends at the log start offset, if it was recorded.
     pub fn last_deleted_batch(&self) -> Option<u32> {
-        let path = self.dir.join(LAST_DELETED_BATCH);
-        let line =
-            String::from_utf8(read_file(self.disk.as_ref(), &path, LAST_DELETED_BATCH_BYTES).ok()?).ok()?;
-        let crc = line.strip_prefix(&format!("{:020} ", self.start_offset.get()))?;
-        u32::from_str_radix(crc.trim_end(), 16).ok()
+        u32::from_str_radix(&self.read_hint(LAST_DELETED_BATCH_FILE)?, 16).ok()
     }
 
-    /// Removes that CRC from a log that restarts, because its new records may continue another history.
+    /// Returns the largest timestamp of that batch, if it was recorded.
+    pub fn last_deleted_timestamp(&self) -> Option<Timestamp> {
+        self.read_hint(LAST_DELETED_TIMESTAMP_FILE)?.parse().ok().map(Timestamp::new)
+    }
+
+    /// Removes those values from a log that restarts, because its new records may continue another history.
     pub(super) fn forget_last_deleted_batch(&self) {
-        let path = self.dir.join(LAST_DELETED_BATCH);
-        if self.disk.exists(&path).unwrap_or(false)
-            && let Err(error) = self.disk.remove_file(&path)
-        {
-            tracing::debug!(dir = %self.dir.display(), %error, "cannot remove {LAST_DELETED_BATCH}");
+        for name in HINT_FILES {
+            let path = self.dir.join(name);
+            if self.disk.exists(&path).unwrap_or(false)
+                && let Err(error) = self.disk.remove_file(&path)
+            {
+                tracing::debug!(dir = %self.dir.display(), %error, "cannot remove {name}");
+            }
         }
     }
 

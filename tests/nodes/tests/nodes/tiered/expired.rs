@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use disk::Disk;
+use disk::{Disk, read_file, write_atomically};
 use private_rpc::diagnosis::TrashQuery;
 use private_rpc::operations::RestoreRecords;
 use tokio::time::sleep;
@@ -88,6 +88,32 @@ fn records_that_expire_before_their_upload_continue_the_remote_ones_in_the_trash
         let entries = trash::entries(&client).await;
         let mut local = entries.iter().filter(|it| !it.is_remote && it.cause == "expired");
         assert!(local.any(|it| it.start_offset <= 15 && it.is_contiguous), "{entries:?}");
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn an_expired_manifest_does_not_hide_newer_records_that_another_storage_received() {
+    run(async {
+        let limits = [("retention.ms", "200000"), ("message.timestamp.type", "LogAppendTime")];
+        let (mut cluster, _, leader, _) = start_tiered(2, TIERED, &[&CONFIGS[..], &limits].concat()).await;
+        write(&leader, 0..20).await;
+        sleep(Duration::from_secs(150)).await;
+        let manifest = faulty::objects(&cluster, ".manifest").pop().expect("a manifest");
+        let text = read_file(&cluster.shared, &manifest, 1 << 20).expect("it exists");
+        let older = faulty::objects(&cluster, ".segment");
+        write(&leader, 20..40).await;
+        wait_for_local_start(&leader, 30).await;
+        cluster.stop(2).await;
+        faulty::remove_all(&cluster, ".manifest");
+        write_atomically(&cluster.shared, &manifest, &text).expect("writable");
+        for path in faulty::objects(&cluster, ".segment").iter().filter(|it| !older.contains(it)) {
+            cluster.shared.remove_file(path).expect("it exists");
+        }
+        sleep(Duration::from_secs(60)).await;
+        cluster.boot(2).await;
+        cluster.ready(2).await;
+        faulty::check_stalled(&cluster, 2, "the manifest ends at offset").await;
         cluster.stop_all().await;
     });
 }

@@ -434,6 +434,7 @@ impl ManifestWriter<'_> {
             was_disabled,
             local_bytes,
             first_timestamp: first.map(|it| it.timestamp),
+            last_deleted_timestamp: log.last_deleted_timestamp(),
         })
     }
 
