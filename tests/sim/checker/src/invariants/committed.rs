@@ -253,7 +253,7 @@ fn describe_mismatch(batch: &BatchDigest, first: &BatchDigest) -> String {
 
 /// Whether a partition may be compacted: the keyed topic, `_schemas` and the internal topics, although only some seeds
 /// compact those.
-fn is_compacted(name: &str) -> bool {
+pub(super) fn is_compacted(name: &str) -> bool {
     let topic = name.rsplit_once('-').map_or(name, |(topic, _)| topic);
     topic.starts_with("__") || topic == keyed::TOPIC || topic == model::SCHEMAS_TOPIC
 }

@@ -2,12 +2,14 @@
 //!
 //! This holds for the lifetime of each process; a restart resumes from the checkpoint, which may be older. A
 //! leader's high watermark never decreases in its epoch, even after data loss. A follower's decreases when
-//! its log is truncated below it, which is allowed only in a lossy partition.
+//! its log is truncated below it, which is allowed only in a lossy partition, or to copy a compacted log again
+//! from outside the ISR.
 
 use std::collections::BTreeMap;
 
 use model::{LeaderEpoch, NodeId, Offset};
 
+use super::committed::is_compacted;
 use super::{CheckContext, Rule};
 use crate::view::{NodeView, PartitionId, PartitionView, RoleView};
 
@@ -30,8 +32,12 @@ impl HighWatermarkChecker {
             let Some((epoch, previous, was_empty)) = self.last.insert((view.node, *key), now) else {
                 continue;
             };
+            let copies_again = is_empty
+                && is_compacted(&replica.name)
+                && view.metadata.assignments.get(key).is_some_and(|it| !it.isr.contains(&view.node));
             // A follower without records cannot prove that it shares its leader's history, and starts its log again.
-            let is_exempt = replica.role != RoleView::Leader && (was_empty || ctx.is_lossy(*key));
+            let is_exempt =
+                replica.role != RoleView::Leader && (was_empty || copies_again || ctx.is_lossy(*key));
             if epoch == replica.leader_epoch && replica.high_watermark < previous && !is_exempt {
                 let epoch = epoch.map_or_else(|| "none".to_owned(), |epoch| epoch.to_string());
                 let (name, current) = (&replica.name, replica.high_watermark);

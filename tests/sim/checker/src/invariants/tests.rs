@@ -196,6 +196,19 @@ fn in_a_lossy_partition_only_a_followers_high_watermark_may_decrease() {
 }
 
 #[test]
+fn only_a_follower_outside_the_isr_may_copy_a_compacted_log_again() {
+    for (node, name, end, is_valid) in
+        [(3, "__t-0", 0, true), (2, "__t-0", 0, false), (3, "t-0", 0, false), (3, "__t-0", 5, false)]
+    {
+        let mut view = follows(node, 4, end, end);
+        view.metadata = assigned(1, 4, &[1, 2]).metadata;
+        name.clone_into(&mut view.partitions.get_mut(&key()).expect("there").name);
+        let expected: &[Rule] = if is_valid { &[] } else { &[Rule::HighWatermarkGrows] };
+        check(vec![See(follows(node, 4, 9, 7)), See(view)], expected);
+    }
+}
+
+#[test]
 fn the_high_watermark_is_within_the_log() {
     check(vec![See(leads(1, 4, 9, 9))], &[]);
     check(vec![See(leads(1, 4, 9, 10))], &[Rule::WatermarkWithinLog]);
