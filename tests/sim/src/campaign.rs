@@ -261,6 +261,7 @@ fn required_odd_fault(mutant: Mutant) -> Option<OddFault> {
         Mutant::RemoteSegmentsBypassTrash | Mutant::ReassignedLogErased => OddFault::Drained,
         Mutant::RestartedLeaderTrusted => OddFault::VolumeRolledBack,
         Mutant::ArrivalExpiryErased => OddFault::ExpiredOnArrival,
+        Mutant::ProtectionsIgnored => OddFault::RetentionLowered,
         _ => return None,
     })
 }

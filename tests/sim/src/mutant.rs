@@ -209,6 +209,8 @@ mutants! {
     RestartedLeaderTrusted,
     /// Records that expire on arrival are deleted without a trash entry.
     ArrivalExpiryErased,
+    /// Records from before a stricter setting are deleted without a trash entry once the change is no longer recent.
+    ProtectionsIgnored,
     /// The schema registry acknowledges a write before it is committed.
     SchemaAckedBeforeCommit,
     /// The schema registry decides a write before it has replayed its whole log.

@@ -61,8 +61,20 @@ fn bugs_of_the_safeguards_are_caught() {
         Mutant::RestartedLeaderTrusted,
         Mutant::ArrivalExpiryErased,
     ];
+    assert_caught(&mutants, &campaign(10));
+}
+
+/// The run must outlast the lowered retention.
+#[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
+fn a_late_erasure_by_a_stricter_retention_is_caught() {
+    assert_caught(&[Mutant::ProtectionsIgnored], &Campaign { count: 3, ..campaign(60) });
+}
+
+#[track_caller]
+fn assert_caught(mutants: &[Mutant], campaign: &Campaign) {
     let mut missed = Vec::new();
-    for result in test_mutants(&mutants, &campaign(10), |_| ()) {
+    for result in test_mutants(mutants, campaign, |_| ()) {
         let violations = result.detected_by.map(|it| it.violations).unwrap_or_default();
         if !violations.iter().any(|it| it.starts_with("odd node: ")) {
             missed.push((result.mutant, violations));

@@ -4,6 +4,7 @@
 //!
 //! - **unserved**: a leader's log start offset or a reader passes a record that has not expired.
 //! - **erased**: a node has lost its copy of a record, which was not routine to erase and did not wait in the trash.
+//!   A stricter retention is never routine for the records from before it had settled.
 //! - **destroyed**: no disk and no remote object has such a record. Erasing a remote segment is never routine.
 //! - **overdue**: an expired record is still served, or still uses disk space.
 
@@ -49,6 +50,7 @@ pub struct RetentionHistory {
 #[derive(Clone, Debug, Default)]
 struct TrackedRecord {
     sent: Millis,
+    acked: Millis,
     /// The locations at the last observation.
     locations: Locations,
     /// The nodes that have a copy, each with the last time that it was in the log, or else `sent`.
@@ -67,8 +69,8 @@ impl RetentionHistory {
     }
 
     /// Records an acknowledged record, which was sent only once, at `sent`.
-    pub fn record_ack(&mut self, id: RecordId, sent: Millis) {
-        self.records.insert(id, TrackedRecord { sent, ..TrackedRecord::default() });
+    pub fn record_ack(&mut self, id: RecordId, sent: Millis, acked: Millis) {
+        self.records.insert(id, TrackedRecord { sent, acked, ..TrackedRecord::default() });
     }
 
     /// Records the log start offset that `leader` has returned.
@@ -163,7 +165,8 @@ impl RetentionHistory {
 
     fn describe(&self, problem: &str, id: RecordId) -> String {
         let (record, policy) = (&self.records[&id], &self.policy);
-        let (removable, erasable) = (policy.removable_from(record.sent), policy.erasable_from(record.sent));
+        let (removable, erasable) =
+            (policy.removable_from(record.sent), policy.erasable_from(record.sent, record.acked));
         format!(
             "{problem}; offset {} may be unserved from {removable:?}, and erased at once from {erasable:?}\n    \
              last seen as {record:?}\n    {policy:?}",
@@ -175,7 +178,7 @@ impl RetentionHistory {
 impl TrackedRecord {
     fn observe(&mut self, now: Millis, locations: Locations, policy: &RetentionPolicy) -> Verdict {
         let removable = policy.removable_from(self.sent);
-        let is_routine = policy.erasable_from(self.sent).is_some_and(|from| from <= now);
+        let is_routine = policy.erasable_from(self.sent, self.acked).is_some_and(|from| from <= now);
         let has_waited = |since: Millis| now.since(since) >= TRASH_STAY_MIN;
         let is_holder = |node: &NodeId| locations.logs.contains(node) || locations.trash.contains(node);
         self.was_uploaded |= locations.is_remote;

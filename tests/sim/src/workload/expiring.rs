@@ -72,7 +72,7 @@ impl ExpiringWriter {
         trace!("{}: node {leader} returns {code:?} and offset {}", self.name, result.base_offset);
         self.recorder.count_if_error(code);
         let offset = Offset::from_wire(result.base_offset).filter(|_| code == ErrorCode::None)?;
-        self.history.borrow_mut().record_ack((offset, self.last_value), sent);
+        self.history.borrow_mut().record_ack((offset, self.last_value), sent, self.now());
         Some(())
     }
 

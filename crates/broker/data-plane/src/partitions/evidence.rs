@@ -80,7 +80,7 @@ impl PlaneState {
     /// Returns the protections of a partition's older records: by the topic's past changes, and by the last restore.
     pub fn protections(&self, (topic, index): PartitionKey, settings: &TopicSettings) -> Vec<Protection> {
         // Without a trash, a protection would only skip the confirmation that an erasure needs.
-        if self.trash.retention().is_zero() {
+        if self.trash.retention().is_zero() || is_planted!(ProtectionsIgnored) {
             return Vec::new();
         }
         let metadata = self.options.published.get();

@@ -29,6 +29,8 @@ struct Period {
     removes: Window,
     /// The time in which it may do so without the trash.
     erases: Window,
+    /// It never erases the records that were acknowledged before this time, which an earlier value protects.
+    protected_until: Millis,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -40,7 +42,12 @@ struct Window {
 impl RetentionPolicy {
     /// Creates the policy of a new topic. With a retention of zero, its records expire on arrival.
     pub fn new(retention: Duration) -> Self {
-        let period = Period { retention, removes: Window::default(), erases: Window::default() };
+        let period = Period {
+            retention,
+            removes: Window::default(),
+            erases: Window::default(),
+            protected_until: Millis::default(),
+        };
         Self { periods: vec![period], rolled_back: None }
     }
 
@@ -51,9 +58,10 @@ impl RetentionPolicy {
 
     /// Records that `retention` may be the agreed value from `now` on.
     pub fn begin_change(&mut self, now: Millis, retention: Duration) {
-        let settled = if retention < self.retention() { now.after(TRASH_STAY_MIN) } else { now };
-        let [removes, erases] = [now, settled].map(|from| Window { from, until: None });
-        self.periods.push(Period { retention, removes, erases });
+        let is_stricter = retention < self.retention();
+        let protected_until = if is_stricter { now.after(TRASH_STAY_MIN) } else { Millis::default() };
+        let window = Window { from: now, until: None };
+        self.periods.push(Period { retention, removes: window, erases: window, protected_until });
     }
 
     /// Records that after `at`, every node knows the latest value or knows that its metadata may be outdated.
@@ -86,25 +94,26 @@ impl RetentionPolicy {
 
     /// Returns the earliest time at which a record may be unserved.
     pub(super) fn removable_from(&self, sent: Millis) -> Millis {
-        let expiry = self.earliest(sent, |period| period.removes).expect("the last period has no end");
+        let expiry = self.earliest(sent, |period| Some(period.removes)).expect("the last period has no end");
         self.rolled_back.map_or(expiry, |at| at.min(expiry))
     }
 
     /// Returns the earliest time at which a node may erase a record without the trash.
-    pub(super) fn erasable_from(&self, sent: Millis) -> Option<Millis> {
-        self.earliest(sent, |period| period.erases).filter(|_| !self.expires_on_arrival())
+    pub(super) fn erasable_from(&self, sent: Millis, acked: Millis) -> Option<Millis> {
+        self.earliest(sent, |period| (period.protected_until <= acked).then_some(period.erases))
+            .filter(|_| !self.expires_on_arrival())
     }
 
-    fn earliest(&self, sent: Millis, window_of: fn(&Period) -> Window) -> Option<Millis> {
+    fn earliest(&self, sent: Millis, window_of: impl Fn(&Period) -> Option<Window>) -> Option<Millis> {
         let times = self.periods.iter().filter_map(|period| {
-            let window = window_of(period);
+            let window = window_of(period)?;
             let time = sent.after(period.retention.saturating_sub(TOLERANCE)).max(window.from);
             window.until.is_none_or(|until| time <= until).then_some(time)
         });
         times.min()
     }
 
-    /// Longer periods never end, because they permit nothing that the latest value forbids.
+    /// Longer periods never end, because they still apply to the records that they protect.
     fn shorter_periods(&mut self) -> impl Iterator<Item = &mut Period> {
         let latest = self.retention();
         self.periods.iter_mut().filter(move |period| period.retention < latest)

@@ -12,7 +12,7 @@ fn at(seconds: u64) -> Millis {
 
 fn history(retention_seconds: u64) -> RetentionHistory {
     let mut history = RetentionHistory::new(RetentionPolicy::new(Duration::from_secs(retention_seconds)));
-    history.record_ack(RECORD, at(0));
+    history.record_ack(RECORD, at(0), at(0));
     history
 }
 
@@ -72,12 +72,29 @@ fn a_record_that_expires_on_arrival_waits_in_some_trash() {
 }
 
 #[test]
-fn a_shorter_retention_erases_only_after_it_has_settled() {
+fn a_record_that_a_recent_change_removes_waits_in_the_trash() {
     for (second, rule) in [(21, Some("destroyed")), (41, None)] {
         let mut history = history(999);
         history.policy.begin_change(at(10), Duration::from_secs(20));
         history.policy.complete_change(at(11));
         check(observe(&mut history, &[(second, "")]), rule);
+    }
+}
+
+#[test]
+fn a_record_from_before_a_shorter_retention_waits_in_the_trash_however_late() {
+    for (earlier, acked, erased, rule) in [
+        (999, 0, 101, Some("destroyed")),
+        (999, 34, 101, Some("destroyed")),
+        (999, 35, 101, None),
+        (999, 0, 130, None),
+        (110, 0, 111, None),
+    ] {
+        let mut history = history(earlier);
+        history.record_ack(RECORD, at(0), at(acked));
+        history.policy.begin_change(at(10), Duration::from_secs(100));
+        history.policy.complete_change(at(11));
+        check(observe(&mut history, &[(99, "log1"), (erased, "")]), rule);
     }
 }
 

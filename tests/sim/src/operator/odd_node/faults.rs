@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use checker::retention::TRASH_RETENTION;
 use model::NodeId;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -31,6 +32,8 @@ const STUCK_TIME: Duration = Duration::from_secs(75);
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(20);
 /// The retention that is raised. Records expire by it only after [`CONFIRMATION_TIMEOUT`].
 const OUTDATED_RETENTION: Duration = Duration::from_secs(30);
+/// The retention after it is lowered. Records expire by it only when the change is no longer recent.
+const LOWERED_RETENTION: Duration = TRASH_RETENTION.saturating_add(Duration::from_secs(10));
 /// Time limit for a config change while one node is isolated.
 const ALTER_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -51,6 +54,7 @@ impl OddNodeRun<'_> {
             OddFault::FileCompacts => Box::pin(self.edit_file(node, COMPACTS)).await,
             OddFault::FileWithoutTrash => Box::pin(self.edit_file(node, WITHOUT_TRASH)).await,
             OddFault::RollingChange => Box::pin(self.change_all_files()).await,
+            OddFault::RetentionLowered => Box::pin(self.lower_retention()).await,
             OddFault::DiskStuck => Box::pin(self.hang_disk(node)).await,
             OddFault::MetadataStale => Box::pin(self.raise_retention_unnoticed()).await,
             OddFault::VolumeRolledBack => Box::pin(self.roll_back_volume(node)).await,
@@ -141,6 +145,19 @@ impl OddNodeRun<'_> {
         Box::pin(self.heal()).await?;
         self.complete_change(&INHERITING).await?;
         self.await_expiry(self.operator.now(), None).await
+    }
+
+    /// Lowers the retention of a new topic. Its records expire during later episodes, while some node is odd.
+    async fn lower_retention(&mut self) -> Step {
+        let name = format!("lowered{}", self.topics.len());
+        self.create_topic(&name, TopicOptions::with_retention(DAY)).await?;
+        self.operator.pause(3_000, 4_000).await;
+        self.topic(&name).writer.abort();
+        self.topic(&name).history.borrow_mut().policy.begin_change(self.operator.now(), LOWERED_RETENTION);
+        let value = LOWERED_RETENTION.as_millis().to_string();
+        let is_altered =
+            self.operator.alter(Some(name.as_str()), &[("retention.ms", Some(value.as_str()))]).await;
+        if is_altered { Ok(()) } else { Err(format!("cannot alter {name} in a healthy cluster")) }
     }
 
     /// Other faults begin only after the failover, because it needs the other replicas.

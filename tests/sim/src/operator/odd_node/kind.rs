@@ -19,6 +19,8 @@ kinds! {
     FileWithoutTrash = "file-without-trash",
     /// All files get another retention in a rolling restart, which changes the agreed value.
     RollingChange = "rolling-change",
+    /// A topic gets a shorter retention, which removes its records only when the change is no longer recent.
+    RetentionLowered = "retention-lowered",
     /// No blocking operation of a node completes.
     DiskStuck = "disk-stuck",
     /// A leader gets no metadata while its topic's retention is raised.
