@@ -260,6 +260,7 @@ fn required_odd_fault(mutant: Mutant) -> Option<OddFault> {
         Mutant::StaleMetadataDeletes => OddFault::MetadataStale,
         Mutant::RemoteSegmentsBypassTrash | Mutant::ReassignedLogErased => OddFault::Drained,
         Mutant::RestartedLeaderTrusted => OddFault::VolumeRolledBack,
+        Mutant::SharedStorageAssumed => OddFault::RemoteStorageStale,
         Mutant::ArrivalExpiryErased => OddFault::ExpiredOnArrival,
         Mutant::ProtectionsIgnored => OddFault::RetentionLowered,
         _ => return None,

@@ -137,6 +137,8 @@ mutants! {
     IncompleteListingTrusted,
     /// A broker uploads to a location that lacks its cluster's marker.
     LocationUnchecked,
+    /// A broker assumes that its peers share its remote storage, if that has the marker.
+    SharedStorageAssumed,
     /// On ZooKeeper, a partition state replaces the current one whatever its version.
     OlderStateWins,
     /// On ZooKeeper, the replicas in LeaderAndIsr are applied before the topic znode has them.

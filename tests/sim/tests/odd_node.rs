@@ -59,6 +59,7 @@ fn bugs_of_the_safeguards_are_caught() {
         Mutant::RemoteSegmentsBypassTrash,
         Mutant::ReassignedLogErased,
         Mutant::RestartedLeaderTrusted,
+        Mutant::SharedStorageAssumed,
         Mutant::ArrivalExpiryErased,
     ];
     assert_caught(&mutants, &campaign(10));

@@ -9,7 +9,7 @@
 //!
 //! The store can also violate the contract of [`RemoteStorage`]. A lying store returns empty, truncated and stale
 //! listings, omits manifests, and acknowledges writes that it drops. A misplaced host reaches another folder,
-//! as after a typo or with an unmounted directory.
+//! as after a typo or with an unmounted directory. That folder can hold a stale copy of the objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -155,6 +155,16 @@ impl SimStore {
             misplaced.insert(host.to_owned());
         } else {
             misplaced.remove(host);
+        }
+    }
+
+    /// Replaces the folder of misplaced hosts with a copy of the objects, which gets no later changes.
+    pub fn copy_to_wrong_folder(&self) {
+        let objects = self.objects();
+        let mut state = self.lock();
+        state.names.retain(|name, _| !name.starts_with(WRONG_FOLDER));
+        for SimObject { name, at, content } in objects {
+            state.change(&format!("{WRONG_FOLDER}{name}"), at, Some(content));
         }
     }
 

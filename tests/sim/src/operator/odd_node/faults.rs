@@ -11,6 +11,7 @@ use super::topics::{DAY, INHERITING, TopicOptions};
 use super::{HEARTBEAT_ROUND, OddFault, OddNodeRun};
 use crate::operator::Step;
 use crate::spec::{FILE_RETENTIONS, LOG_RETENTION};
+use crate::workload::record::partition;
 
 /// A key of a node's file, with its new value or `None` to remove the line.
 type FileEdit = (&'static str, Option<&'static str>);
@@ -58,6 +59,7 @@ impl OddNodeRun<'_> {
             OddFault::DiskStuck => Box::pin(self.hang_disk(node)).await,
             OddFault::MetadataStale => Box::pin(self.raise_retention_unnoticed()).await,
             OddFault::VolumeRolledBack => Box::pin(self.roll_back_volume(node)).await,
+            OddFault::RemoteStorageStale => Box::pin(self.use_stale_remote_storage(node)).await,
             OddFault::Drained => {
                 Box::pin(self.move_replicas(node)).await;
                 Box::pin(self.continue_with(None)).await
@@ -231,6 +233,32 @@ impl OddNodeRun<'_> {
         self.operator.start(&self.operator.all_nodes()).await;
         self.operator.await_healthy().await?;
         self.await_writes().await
+    }
+
+    /// Leaves the node stopped. The checker ignores the copy, so an upload to it does not justify an erasure.
+    async fn use_stale_remote_storage(&mut self, node: NodeId) -> Step {
+        let cluster = self.operator.cluster.clone();
+        // A new topic is on the last three nodes.
+        let node = node.max(NodeId::new(cluster.spec.nodes - 2));
+        // It could not expire the remote segments of the other topics.
+        Box::pin(self.demote(node)).await;
+        self.operator.stop_until_fenced(node).await;
+        self.operator.note(format!("gives node {node} a copy of the remote storage"));
+        cluster.store.copy_to_wrong_folder();
+        cluster.store.set_misplaced(&cluster.machine(node).name, true);
+        self.operator.start_until_available(&[node]).await;
+
+        let name = format!("unshared{}", self.topics.len());
+        self.create_topic(&name, TopicOptions { is_tiered: true, ..TopicOptions::with_retention(DAY) })
+            .await?;
+        let tiered = partition(&(name.clone(), 0));
+        self.operator.wait_until(|it| it.state(&tiered).is_some()).await;
+        Box::pin(self.lead(node, &tiered)).await;
+        // After 20 s, the node stops waiting for a confirmation by its peers.
+        self.operator.pause(8_000, 28_000).await;
+        self.topic(&name).writer.abort();
+        self.operator.stop(&[node]).await;
+        Ok(())
     }
 
     async fn write_expired_records(&mut self) -> Step {

@@ -27,6 +27,8 @@ kinds! {
     MetadataStale = "metadata-stale",
     /// All nodes are killed, and one returns with an older snapshot of its log directory.
     VolumeRolledBack = "volume-rolled-back",
+    /// A node restarts with a stale copy of the remote storage, and leads a new tiered topic.
+    RemoteStorageStale = "remote-storage-stale",
     /// The replicas of a node are reassigned.
     Drained = "drained",
     /// A topic gets timestamps in seconds, or is created with `retention.ms=7`.

@@ -109,12 +109,29 @@ impl OddNodeRun<'_> {
             return;
         }
         for partition in self.partitions() {
+            self.lead(node, &partition).await;
+        }
+    }
+
+    /// Makes `node` the leader of `partition`, if it is in the ISR.
+    pub(super) async fn lead(&mut self, node: NodeId, partition: &TopicPartition) {
+        let Some(state) = self.operator.state(partition) else { return };
+        if state.isr.contains(&node) && state.leader != Some(node) && !state.is_reassigning() {
+            let mut replicas = state.replicas.to_vec();
+            replicas.sort_by_key(|replica| *replica != node);
+            Box::pin(self.operator.reassign(partition, &replicas)).await;
+            Box::pin(self.operator.request_preferred_election(partition)).await;
+        }
+    }
+
+    /// Makes `node` the last replica wherever it is the preferred leader.
+    pub(super) async fn demote(&mut self, node: NodeId) {
+        for partition in self.partitions() {
             let Some(state) = self.operator.state(&partition) else { continue };
-            if state.isr.contains(&node) && state.leader != Some(node) && !state.is_reassigning() {
+            if state.replicas.first() == Some(&node) && !state.is_reassigning() {
                 let mut replicas = state.replicas.to_vec();
-                replicas.sort_by_key(|replica| *replica != node);
+                replicas.rotate_left(1);
                 Box::pin(self.operator.reassign(&partition, &replicas)).await;
-                Box::pin(self.operator.request_preferred_election(&partition)).await;
             }
         }
     }

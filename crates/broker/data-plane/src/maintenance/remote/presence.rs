@@ -67,7 +67,11 @@ pub fn participants(image: &Image, node: NodeId) -> Vec<Participant> {
 
 /// Returns the result of the exchanges so far.
 pub fn sharing(plane: &PlaneState) -> Sharing {
-    let Some(remote_logs) = plane.remote_logs.as_ref().filter(|_| !is_planted!(LocationUnchecked)) else {
+    let Some(remote_logs) = plane
+        .remote_logs
+        .as_ref()
+        .filter(|_| !(is_planted!(LocationUnchecked) || is_planted!(SharedStorageAssumed)))
+    else {
         return Sharing::Confirmed;
     };
     let mut peers = participants(&plane.options.published.get().image, plane.options.node);
