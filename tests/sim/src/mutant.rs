@@ -137,6 +137,8 @@ mutants! {
     IncompleteListingTrusted,
     /// A broker uploads to a location that lacks its cluster's marker.
     LocationUnchecked,
+    /// A broker assumes that its peers share its remote storage, if that has the marker.
+    SharedStorageAssumed,
     /// On ZooKeeper, a partition state replaces the current one whatever its version.
     OlderStateWins,
     /// On ZooKeeper, the replicas in LeaderAndIsr are applied before the topic znode has them.
@@ -209,6 +211,8 @@ mutants! {
     RestartedLeaderTrusted,
     /// Records that expire on arrival are deleted without a trash entry.
     ArrivalExpiryErased,
+    /// Records from before a stricter setting are deleted without a trash entry once the change is no longer recent.
+    ProtectionsIgnored,
     /// The schema registry acknowledges a write before it is committed.
     SchemaAckedBeforeCommit,
     /// The schema registry decides a write before it has replayed its whole log.

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use checker::retention::TRASH_RETENTION;
 use model::NodeId;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -10,6 +11,7 @@ use super::topics::{DAY, INHERITING, TopicOptions};
 use super::{HEARTBEAT_ROUND, OddFault, OddNodeRun};
 use crate::operator::Step;
 use crate::spec::{FILE_RETENTIONS, LOG_RETENTION};
+use crate::workload::record::partition;
 
 /// A key of a node's file, with its new value or `None` to remove the line.
 type FileEdit = (&'static str, Option<&'static str>);
@@ -31,6 +33,8 @@ const STUCK_TIME: Duration = Duration::from_secs(75);
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(20);
 /// The retention that is raised. Records expire by it only after [`CONFIRMATION_TIMEOUT`].
 const OUTDATED_RETENTION: Duration = Duration::from_secs(30);
+/// The retention after it is lowered. Records expire by it only when the change is no longer recent.
+const LOWERED_RETENTION: Duration = TRASH_RETENTION.saturating_add(Duration::from_secs(10));
 /// Time limit for a config change while one node is isolated.
 const ALTER_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -51,9 +55,11 @@ impl OddNodeRun<'_> {
             OddFault::FileCompacts => Box::pin(self.edit_file(node, COMPACTS)).await,
             OddFault::FileWithoutTrash => Box::pin(self.edit_file(node, WITHOUT_TRASH)).await,
             OddFault::RollingChange => Box::pin(self.change_all_files()).await,
+            OddFault::RetentionLowered => Box::pin(self.lower_retention()).await,
             OddFault::DiskStuck => Box::pin(self.hang_disk(node)).await,
             OddFault::MetadataStale => Box::pin(self.raise_retention_unnoticed()).await,
             OddFault::VolumeRolledBack => Box::pin(self.roll_back_volume(node)).await,
+            OddFault::RemoteStorageStale => Box::pin(self.use_stale_remote_storage(node)).await,
             OddFault::Drained => {
                 Box::pin(self.move_replicas(node)).await;
                 Box::pin(self.continue_with(None)).await
@@ -143,6 +149,19 @@ impl OddNodeRun<'_> {
         self.await_expiry(self.operator.now(), None).await
     }
 
+    /// Lowers the retention of a new topic. Its records expire during later episodes, while some node is odd.
+    async fn lower_retention(&mut self) -> Step {
+        let name = format!("lowered{}", self.topics.len());
+        self.create_topic(&name, TopicOptions::with_retention(DAY)).await?;
+        self.operator.pause(3_000, 4_000).await;
+        self.topic(&name).writer.abort();
+        self.topic(&name).history.borrow_mut().policy.begin_change(self.operator.now(), LOWERED_RETENTION);
+        let value = LOWERED_RETENTION.as_millis().to_string();
+        let is_altered =
+            self.operator.alter(Some(name.as_str()), &[("retention.ms", Some(value.as_str()))]).await;
+        if is_altered { Ok(()) } else { Err(format!("cannot alter {name} in a healthy cluster")) }
+    }
+
     /// Other faults begin only after the failover, because it needs the other replicas.
     async fn hang_disk(&mut self, node: NodeId) -> Step {
         let end = Instant::now() + STUCK_TIME;
@@ -214,6 +233,32 @@ impl OddNodeRun<'_> {
         self.operator.start(&self.operator.all_nodes()).await;
         self.operator.await_healthy().await?;
         self.await_writes().await
+    }
+
+    /// Leaves the node stopped. The checker ignores the copy, so an upload to it does not justify an erasure.
+    async fn use_stale_remote_storage(&mut self, node: NodeId) -> Step {
+        let cluster = self.operator.cluster.clone();
+        // A new topic is on the last three nodes.
+        let node = node.max(NodeId::new(cluster.spec.nodes - 2));
+        // It could not expire the remote segments of the other topics.
+        Box::pin(self.demote(node)).await;
+        self.operator.stop_until_fenced(node).await;
+        self.operator.note(format!("gives node {node} a copy of the remote storage"));
+        cluster.store.copy_to_wrong_folder();
+        cluster.store.set_misplaced(&cluster.machine(node).name, true);
+        self.operator.start_until_available(&[node]).await;
+
+        let name = format!("unshared{}", self.topics.len());
+        self.create_topic(&name, TopicOptions { is_tiered: true, ..TopicOptions::with_retention(DAY) })
+            .await?;
+        let tiered = partition(&(name.clone(), 0));
+        self.operator.wait_until(|it| it.state(&tiered).is_some()).await;
+        Box::pin(self.lead(node, &tiered)).await;
+        // After 20 s, the node stops waiting for a confirmation by its peers.
+        self.operator.pause(8_000, 28_000).await;
+        self.topic(&name).writer.abort();
+        self.operator.stop(&[node]).await;
+        Ok(())
     }
 
     async fn write_expired_records(&mut self) -> Step {

@@ -19,12 +19,16 @@ kinds! {
     FileWithoutTrash = "file-without-trash",
     /// All files get another retention in a rolling restart, which changes the agreed value.
     RollingChange = "rolling-change",
+    /// A topic gets a shorter retention, which removes its records only when the change is no longer recent.
+    RetentionLowered = "retention-lowered",
     /// No blocking operation of a node completes.
     DiskStuck = "disk-stuck",
     /// A leader gets no metadata while its topic's retention is raised.
     MetadataStale = "metadata-stale",
     /// All nodes are killed, and one returns with an older snapshot of its log directory.
     VolumeRolledBack = "volume-rolled-back",
+    /// A node restarts with a stale copy of the remote storage, and leads a new tiered topic.
+    RemoteStorageStale = "remote-storage-stale",
     /// The replicas of a node are reassigned.
     Drained = "drained",
     /// A topic gets timestamps in seconds, or is created with `retention.ms=7`.
