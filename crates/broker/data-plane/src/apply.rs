@@ -11,7 +11,7 @@ mod creation;
 mod mirror;
 mod new_replica;
 mod removal;
-mod restore;
+pub(crate) mod restore;
 mod roles;
 #[cfg(test)]
 mod tests;

@@ -33,6 +33,7 @@ mod share;
 mod storage;
 mod throttle;
 mod trash;
+mod trash_copy;
 mod trash_listing;
 
 use std::path::Path;
@@ -87,6 +88,7 @@ pub use crate::share::stats::{ShareCounter, ShareCounts, SharesInspection};
 pub use crate::storage::dirs::DirOptions;
 use crate::storage::open::{LoadOptions, LoadedLogs};
 use crate::trash::BrokerTrash;
+pub use crate::trash_copy::TrashCopyError;
 
 /// The data plane of one broker.
 pub struct DataPlane {

@@ -12,7 +12,7 @@ use metadata::Image;
 use model::ErrorCode;
 use private_rpc::diagnosis::{RestoredPartition, TrashEntry};
 
-pub use records::plan_records;
+pub use records::{plan_copy, plan_records};
 pub use topic::plan_topic;
 
 /// The number of items that a message names.
@@ -80,6 +80,11 @@ pub enum RestoreError {
         "These partitions of '{0}' have open transactions, and their best copy may lack its last records: {1}. If a log directory is offline, bring it back first. If you allow it (--allow-missing), a transaction whose outcome is unknown stays open until you commit or abort it."
     )]
     UnknownOutcome(String, String),
+    /// A copy reads only local entries.
+    #[error(
+        "Some records of '{0}' are in the remote storage, and only a Kastle controller can restore those. Until then, select a local entry (--entry)."
+    )]
+    RemoteCopy(String),
     /// Some brokers could not apply the restore.
     #[error(
         "These brokers run an earlier release: {0}. Finish the upgrade first, or unregister a broker that will not return."
@@ -95,7 +100,9 @@ impl RestoreError {
             Self::WholeTopic(_) | Self::SeveralTopics(..) | Self::SeveralCauses(..) => {
                 ErrorCode::InvalidRequest
             }
-            Self::RemoteUnreadable(..) | Self::UnknownOutcome(..) => ErrorCode::PolicyViolation,
+            Self::RemoteUnreadable(..) | Self::RemoteCopy(_) | Self::UnknownOutcome(..) => {
+                ErrorCode::PolicyViolation
+            }
             Self::Exists(_) => ErrorCode::TopicAlreadyExists,
             Self::Missing(..) | Self::RemoteMissing(..) | Self::StillInEffect(..) => {
                 ErrorCode::PolicyViolation

@@ -11,6 +11,8 @@ use crate::{RestoreError, check_upgraded, from_entry, some_of, tiered, unused_na
 
 /// The default name of the new topic ends with this.
 const TARGET_SUFFIX: &str = "-restored";
+/// The replication factor of the copy of a deleted topic.
+const REPLICATION_FACTOR: usize = 3;
 
 /// Plans the restore of the entries that `query` selects. `listing` has all entries with its topic's name.
 pub fn plan_records(
@@ -26,10 +28,7 @@ pub fn plan_records(
     let related = |index: &i32| local.get(index).map_or(&[][..], Vec::as_slice);
     let selected = by_partition(selected.into_iter());
     let mut plan = RestorePlan { topic, topic_id, ..RestorePlan::default() };
-    if !listing.unreachable.is_empty() {
-        let brokers = some_of(&listing.unreachable);
-        plan.warnings.push(format!("These brokers are unreachable, and may have more records: {brokers}."));
-    }
+    plan.warnings.extend(unreachable_warning(listing));
     let remote =
         by_partition(listing.entries.iter().filter(|it| it.topic_id == topic_id && tiered::can_return(it)));
     let (mut left_out, mut skipped) = (Vec::new(), Vec::new());
@@ -76,7 +75,56 @@ pub fn plan_records(
         }));
         return Ok(RestorePlan { target: plan.topic.clone(), is_in_place: true, ..plan });
     }
-    into_new_topic(image, plan, query, &selected, &local)
+    let mut plan = into_new_topic(image, plan, query, &selected, &local)?;
+    let warning = missing_markers(image, &plan, &selected);
+    plan.warnings.extend(warning);
+    tiered::complete_copies(&mut plan);
+    Ok(plan)
+}
+
+/// Plans a copy of local entries into an ordinary new topic, which any broker can replicate. The plan has each of its
+/// partitions. Their `holders` are the replicas, of which the first has the entry, if there is one.
+pub fn plan_copy(
+    image: &Image,
+    listing: &TrashListing,
+    query: &TrashQuery,
+) -> Result<RestorePlan, RestoreError> {
+    let selected = select(image, listing, query)?;
+    let (topic, topic_id) = (selected[0].topic.clone(), selected[0].topic_id);
+    if selected.iter().any(|it| it.is_remote) {
+        return Err(RestoreError::RemoteCopy(topic));
+    }
+    let all = || listing.entries.iter().filter(move |it| it.topic_id == topic_id);
+    let (selected, local) =
+        (by_partition(selected.into_iter()), by_partition(all().filter(|it| advances_start(it))));
+    let plan = RestorePlan { topic, topic_id, ..RestorePlan::default() };
+    let mut plan = into_new_topic(image, plan, query, &selected, &local)?;
+    plan.warnings.extend(unreachable_warning(listing));
+    plan.warnings.extend((!listing.outdated.is_empty()).then(|| {
+        let brokers = some_of(&listing.outdated);
+        format!("These brokers have no trash, so the copy lacks any partitions and records that only they had: {brokers}.")
+    }));
+    let live = image.topic_by_id(topic_id).and_then(|it| it.partitions().last());
+    let last = all().map(|it| it.partition).chain(live.map(|it| it.0.get())).max().unwrap_or(0);
+    let brokers = image.brokers().filter(|it| !it.fenced).map(|it| it.id.get());
+    let brokers = Vec::from_iter(brokers.filter(|it| !listing.unreachable.contains(it)));
+    let mut planned = BTreeMap::from_iter(plan.partitions.drain(..).map(|it| (it.partition, it)));
+    for (position, partition) in (0..=last).enumerate() {
+        let empty = RestoredPartition { partition, is_available: true, ..RestoredPartition::default() };
+        let mut copy = planned.remove(&partition).unwrap_or(empty);
+        let source = copy.holders.first().copied();
+        let others = brokers.iter().copied().cycle().skip(position).take(brokers.len());
+        copy.holders.extend(others.filter(|it| Some(*it) != source));
+        copy.holders.truncate(live.map_or(REPLICATION_FACTOR, |it| it.1.replicas.len()));
+        plan.partitions.push(copy);
+    }
+    Ok(plan)
+}
+
+fn unreachable_warning(listing: &TrashListing) -> Option<String> {
+    let brokers = some_of(&listing.unreachable);
+    (!brokers.is_empty())
+        .then(|| format!("These brokers are unreachable, and may have more records: {brokers}."))
 }
 
 /// Completes a plan for a new topic. `related` are the local entries that advanced the log start offset.
@@ -123,9 +171,6 @@ fn into_new_topic(
             some_of(&others)
         )
     }));
-    let warning = missing_markers(image, &plan, selected);
-    plan.warnings.extend(warning);
-    tiered::complete_copies(&mut plan);
     Ok(plan)
 }
 

@@ -7,7 +7,7 @@ use record_schemas::metadata::{
     DeletedConfig, MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicDeletion, TopicRecord,
 };
 
-use crate::{RestoreError, plan_records, plan_topic};
+use crate::{RestoreError, plan_copy, plan_records, plan_topic};
 
 /// Creates `t` with the ISR 1, 2 and the leader 2, once for each ID. Each but a live last one is deleted.
 fn image(ids: &[u128], is_live: bool) -> Image {
@@ -271,4 +271,14 @@ fn an_intact_copy_is_preferred_to_a_damaged_one() {
     ] {
         assert_eq!(describe(plan_records(&image(&[7], true), &listing(entries, &[]), &query)), "u [1] 0..9");
     }
+}
+
+#[test]
+fn a_copy_is_never_in_place_accepts_brokers_of_kafka_and_rejects_remote_entries() {
+    let plan = |entries| {
+        let listing = TrashListing { outdated: vec![3], ..listing(entries, &[]) };
+        describe(plan_copy(&image(&[7], true), &listing, &query()))
+    };
+    assert_eq!(plan("2 records-deleted 0 5 1 contiguous"), "t-restored [2] 0..5!");
+    assert_eq!(plan("2 records-deleted 0 5 1 remote"), "RemoteCopy");
 }

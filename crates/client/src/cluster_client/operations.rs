@@ -82,6 +82,15 @@ impl ClusterClient {
             Site::Controller => Box::pin(self.controller()).await?,
             Site::Node | Site::Broker | Site::Connection => Destination::Any,
         };
+        Box::pin(self.invoke_on(to, request)).await
+    }
+
+    /// Like [`Self::invoke`], for a given node.
+    pub(crate) async fn invoke_on<O: PrivateOperation>(
+        &mut self,
+        to: Destination,
+        request: O,
+    ) -> Result<OperationReply<O::Response>> {
         let request = Outgoing::new(request).with_forwarding_timeout_ms(self.operation_timeout_ms());
         let reply = decode_reply::<O>(&self.send(to, request.message).await?);
         if let Err(OperationError::Malformed(cause)) = &reply.result {

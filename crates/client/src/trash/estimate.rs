@@ -81,7 +81,7 @@ pub enum TrashRetention {
     For(Duration),
     /// The trash is off, the cluster has none, or the deletion bypasses it.
     Never,
-    /// The trash keeps the records, but cannot restore them in ZooKeeper mode or under this controller.
+    /// The trash keeps the records, but can only copy them into a new topic in ZooKeeper mode or under this controller.
     Deferred,
     /// The brokers' configs cannot be described.
     #[default]

@@ -44,14 +44,14 @@ pub async fn purge(cluster: &mut ClusterClient, query: TrashQuery) -> Result<Tra
 }
 
 /// Whether the cluster is known to reject restores at present, because of ZooKeeper mode or its controller's release.
-pub(super) async fn is_restore_deferred(cluster: &mut ClusterClient) -> bool {
+pub async fn is_restore_deferred(cluster: &mut ClusterClient) -> bool {
     // Version 0.4 ignores the dry run, and lists this topic, which cannot exist.
     let query = TrashQuery { topic: ".".to_owned(), is_dry_run: true, ..TrashQuery::default() };
     let reply = cluster.invoke_once(ListTrash { query }, PROBE_TIMEOUT).await;
     reply.is_ok_and(|it| it.result.is_ok_and(|listing| listing.is_restore_deferred))
 }
 
-async fn send<O: PrivateOperation>(
+pub(super) async fn send<O: PrivateOperation>(
     cluster: &mut ClusterClient,
     request: fn(TrashQuery) -> O,
     query: TrashQuery,

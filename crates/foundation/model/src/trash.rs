@@ -4,6 +4,9 @@ use std::fmt;
 
 /// The broker config for the time that entries stay in the trash.
 pub const TRASH_RETENTION_KEY: &str = "log.trash.retention.ms";
+/// The configs of a new topic with restored records, under which nothing removes them.
+pub const RETAINING_CONFIGS: [(&str, &str); 3] =
+    [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
 
 /// The reason for a trash entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -127,6 +127,11 @@ operations! {
         /// Returns the states of transactions that are open in restored logs, as of `metadata_offset` or later.
         116 DescribeRestoredTransactions { metadata_offset: i64, transactions: Vec<RestoredTransaction> }
             -> RestoredTransactionStates, needs Cluster(ClusterAction);
+        /// Plans a copy of trash entries into a new topic. The plan has all partitions, with their replicas as `holders`.
+        117 PlanTrashCopy { query: TrashQuery } -> RestorePlan, needs Restore(&query.topic);
+        /// Copies this broker's records from `start` to the end of an entry into the empty `partition` of the target,
+        /// which also needs Create and Write. Returns warnings, once the records are committed.
+        118 CopyTrash { query: TrashQuery, partition: i32, start: i64 } -> Vec<String>, needs Restore(&query.topic);
     }
 
     /// The connection on which the request arrives, before it reads the next one.

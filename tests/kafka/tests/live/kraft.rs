@@ -61,6 +61,7 @@ fn kafka_4_with_separate_dynamic_controllers_goes_to_kastle_and_back() -> Result
     migration.check_new_controller_is_refused()?;
     (0..3).try_for_each(|at| migration.join(at))?;
     migration.check_retention()?;
+    migration.check_restore()?;
     migration.switch()?;
     migration.remove_and_add_the_leader()?;
     migration.return_to_kafka()?;
@@ -163,6 +164,20 @@ impl Migration {
         let listing: Value = serde_json::from_str(&admin(&self.cluster, "trash list brief --json")?)?;
         ensure!(listing["trash"].as_array().is_some_and(Vec::is_empty), "{listing}");
         Ok(())
+    }
+
+    /// Checks that a deleted topic's records are copied from the trash under Kafka's controllers.
+    fn check_restore(&self) -> Result<()> {
+        let run = |command: &str| admin(&self.cluster, command);
+        run("topics create mistake --partitions 1 --replication-factor 3")?;
+        run("perf produce mistake --records 10 --record-size 100B --yes")?;
+        run("topics delete mistake")?;
+        eventually(WAIT, || run("trash restore mistake --dry-run").map(drop))?;
+        run("trash restore mistake")?;
+        eventually(WAIT, || {
+            let offsets: Value = serde_json::from_str(&run("topics offsets mistake-restored --json")?)?;
+            require(offsets.to_string().contains(r#""end":10"#), format!("all records return: {offsets}"))
+        })
     }
 
     fn quorum(&self) -> Result<Value> {

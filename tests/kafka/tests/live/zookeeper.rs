@@ -70,9 +70,11 @@ fn three_brokers_go_to_kastle_one_at_a_time_and_lose_their_zookeeper() -> Result
             )?;
             if id == 1 {
                 refusals::while_mixed(&cluster)?;
+                admin::restore_deleted_topic(&cluster, "mixed-trash")?;
             }
         }
         admin::change_everything(&cluster, 2, "before")?;
+        admin::restore_deleted_topic(&cluster, "joined-trash")?;
         let (open, leaders) = (OpenTransaction::begin(&cluster, "switch")?, requests::leaders(&cluster, 1)?);
         page::run(&mut cluster, "3. Switch", 2)?;
         ensure!(cluster.await_phase(3)? == "switched");
@@ -80,6 +82,7 @@ fn three_brokers_go_to_kastle_one_at_a_time_and_lose_their_zookeeper() -> Result
         cluster.migrate(1, "switch").context("repeating the switch")?;
         open.commit_and_check()?;
         workload.await_progress().context("after the switch")?;
+        cluster.kastle(1, "trash restore mixed-trash --cause topic-deleted --as switched-trash")?;
         page::run(&mut cluster, "4. Finalize", 1)?;
         cluster.kill_zookeeper();
         for id in IDS {

@@ -56,5 +56,6 @@ mod support;
 mod tiered;
 mod timely_retention;
 mod transactions;
+mod trash_copies;
 mod user_access;
 mod vulnerabilities;

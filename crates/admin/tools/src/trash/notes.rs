@@ -16,9 +16,6 @@ use crate::change::ChangeArguments;
 use crate::failure::{Failure, print_note};
 use crate::{output, size, units};
 
-/// The condition for a restore in a cluster that rejects it at present.
-const DEFERRED_UNTIL: &str =
-    "the controllers are upgraded, or `kastle migrate switch` has ended ZooKeeper mode";
 /// The time for which a config change waits for a listing of the trash.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -52,9 +49,7 @@ pub fn describe(estimate: &Estimate) -> String {
             format!("The trash keeps them for {}, unless disk space runs low.", time::format_duration(time))
         }
         TrashRetention::Deferred => {
-            format!(
-                "The trash keeps them unless disk space runs low, but cannot restore them until {DEFERRED_UNTIL}."
-            )
+            "The trash of Kastle's brokers keeps them unless disk space runs low, and can copy them into a new topic.".to_owned()
         }
         TrashRetention::Never => "No trash keeps them, so this cannot be undone.".to_owned(),
         TrashRetention::Unknown => "It is unknown whether a trash keeps them.".to_owned(),
@@ -138,7 +133,7 @@ pub async fn print_undo(cluster: &mut ClusterClient, command: &str, topics: &[St
         }
         TrashRetention::Deferred => {
             print_note(format_args!(
-                "this cannot be undone until {DEFERRED_UNTIL}; `kastle trash restore {name}` then returns the records, \
+                "`kastle trash restore {name}` copies the records that Kastle's brokers had into a new topic, \
                  without a deleted topic's configs and committed offsets"
             ));
         }

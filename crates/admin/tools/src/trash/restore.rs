@@ -45,6 +45,9 @@ pub struct RecordsArguments {
     /// Restore the records into this new topic. If they cannot return in place, the default is TOPIC-restored.
     #[arg(long = "as", value_name = "NEW", value_parser = parse_name)]
     new_name: Option<String>,
+    /// Without a Kastle controller, omit the transactions whose outcome is unknown instead of failing.
+    #[arg(long)]
+    allow_missing: bool,
     #[command(flatten)]
     filter: EntryFilter,
     #[command(flatten)]
@@ -70,10 +73,34 @@ pub async fn run_records(mut cluster: ClusterClient, arguments: &RecordsArgument
     let query = TrashQuery {
         target: arguments.new_name.clone().unwrap_or_default(),
         is_dry_run: arguments.change.dry_run,
+        allows_missing: arguments.allow_missing,
         ..arguments.filter.query(&arguments.topic)
     };
+    if Box::pin(trash::is_restore_deferred(&mut cluster)).await {
+        let plan = Box::pin(copy(&mut cluster, query)).await?;
+        return print_plan(&plan, true, arguments.change, arguments.target.json);
+    }
     let mut plan = trash::restore_records(&mut cluster, query).await.map_err(notes::failure)?;
     report(&mut cluster, &mut plan, arguments.change, arguments.target.json).await
+}
+
+/// Copies the records into a new topic, which needs no Kastle controller.
+async fn copy(cluster: &mut ClusterClient, query: TrashQuery) -> CommandResult<RestorePlan> {
+    let spinner = Progress::spinner("verifying the trash entries");
+    let plan = trash::prepare_copy(cluster, query.clone()).await.map_err(notes::failure)?;
+    drop(spinner);
+    if !query.is_dry_run {
+        let target = &plan.target;
+        print_note(format_args!("created {target}, which is incomplete until this command succeeds"));
+        let _spinner = Progress::spinner("copying the records");
+        let hint = format!(
+            "{target} is incomplete, and the trash is unchanged; repeat this with another name (--as)"
+        );
+        trash::copy(cluster, &plan, query.allows_missing)
+            .await
+            .map_err(|error| notes::failure(error).with_hint(&hint))?;
+    }
+    Ok(plan)
 }
 
 async fn report(
@@ -83,6 +110,10 @@ async fn report(
     json: bool,
 ) -> CommandResult {
     let is_served = change.dry_run || await_serving(cluster, plan).await;
+    print_plan(plan, is_served, change, json)
+}
+
+fn print_plan(plan: &RestorePlan, is_served: bool, change: ChangeArguments, json: bool) -> CommandResult {
     for warning in &plan.warnings {
         print_note(format_args!("warning: {warning}"));
     }

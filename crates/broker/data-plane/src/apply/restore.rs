@@ -60,20 +60,11 @@ impl RestoreSource {
             }
             return None;
         };
-        let live = plane.partition((origin.topic_id, index)).and_then(|partition| {
-            let mut state = partition.write();
-            let log = state.log.as_mut()?;
-            log.update_outcomes(&mut entry);
-            Some(log.dir().to_owned())
-        });
-        // The log from which the entry was removed may be in the trash itself.
-        let trashed = || {
-            own.iter().find(|it| it.1.reason.cause == TrashCause::TopicDeleted).map(|it| it.1.path.clone())
-        };
+        let live = live_dir(plane, (origin.topic_id, index), &mut entry, &own);
         let leader = view.image.partition(key.0, index).and_then(|it| it.leader);
         Some(Self {
             dir,
-            live: live.or_else(trashed),
+            live,
             continues_topic: origin.is_deleted_topic,
             is_follower: leader.is_some_and(|it| it != view.node),
             start: restore.log_start(entry.start),
@@ -83,8 +74,30 @@ impl RestoreSource {
     }
 }
 
+/// Returns the directory of the log from which `entry` was removed, which may be among the partition's `entries` itself.
+/// Updates the entry's transaction outcomes from a live log.
+pub(crate) fn live_dir(
+    plane: &PlaneState,
+    key: PartitionKey,
+    entry: &mut Entry,
+    entries: &[(usize, Entry)],
+) -> Option<PathBuf> {
+    let live = plane.partition(key).and_then(|partition| {
+        let mut state = partition.write();
+        let log = state.log.as_mut()?;
+        log.update_outcomes(entry);
+        Some(log.dir().to_owned())
+    });
+    let trashed = entries.iter().find(|it| it.1.reason.cause == TrashCause::TopicDeleted);
+    live.or_else(|| trashed.map(|it| it.1.path.clone()))
+}
+
 /// Returns the entries of partition `index` of these topics in the online log directories, each with its directory.
-fn entries_of(plane: &PlaneState, topics: &[(&str, TopicId)], index: PartitionIndex) -> Vec<(usize, Entry)> {
+pub(crate) fn entries_of(
+    plane: &PlaneState,
+    topics: &[(&str, TopicId)],
+    index: PartitionIndex,
+) -> Vec<(usize, Entry)> {
     let mut entries = Vec::new();
     for &(name, id) in topics {
         let Ok(topic) = TopicName::new(name) else { continue };

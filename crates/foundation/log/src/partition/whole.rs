@@ -106,17 +106,14 @@ impl Trash {
         }
         // The coordinators know the outcomes for a deleted topic.
         if let Some(epoch) = new.leader_epoch.filter(|_| !new.continues_topic) {
-            let uncommitted = entry.uncommitted.as_ref().filter(|_| log.end_offset() >= entry.end);
+            let end = log.end_offset();
             let open =
                 log.producers.states().filter(|it| it.transaction_start.is_some()).map(|it| it.id).collect();
             let markers = self
-                .outcomes_after((entry, live), log.end_offset(), open)
+                .outcomes_after((entry, live), end, open)
                 .map_err(LogError::io("read the markers after", &entry.path))?;
-            // A listed transaction was aborted or still open, but compaction stops before an open one.
-            let listed = (entry.reason.cause == TrashCause::CompactionChanged).then_some(false);
-            let recorded = |id| uncommitted.and_then(|it| if it.contains(&id) { listed } else { Some(true) });
             log.end_transactions(
-                |id| markers.get(&id).copied().or_else(|| recorded(id)),
+                |id| markers.get(&id).copied().or_else(|| entry.recorded_outcome(id, end)),
                 epoch,
                 self.context.now(),
             )?;

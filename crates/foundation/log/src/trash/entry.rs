@@ -102,6 +102,13 @@ impl Entry {
         self.reason.cause.advances_start() && self.last_of_log.is_none()
     }
 
+    /// Whether the transaction of `producer` that is open at `end` has committed, if the entry proves its outcome.
+    pub(crate) fn recorded_outcome(&self, producer: ProducerId, end: Offset) -> Option<bool> {
+        let is_listed = self.uncommitted.as_ref().filter(|_| end >= self.end)?.contains(&producer);
+        // A listed transaction was aborted or still open, but compaction stops before an open one.
+        (!is_listed || self.reason.cause == TrashCause::CompactionChanged).then_some(!is_listed)
+    }
+
     pub(super) fn key(&self) -> (TopicPartition, String) {
         (self.partition.clone(), self.id.clone())
     }

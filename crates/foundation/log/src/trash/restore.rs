@@ -114,11 +114,7 @@ impl Trash {
         let disk = self.disk();
         self.create_home()?;
         disk.create_dir_all(to)?;
-        let entries = match entry.reason.cause.advances_start() {
-            true => self.start_entries(&entry.partition, entry.topic_id, entry.last_of_log.as_deref()),
-            false => vec![entry.clone()],
-        };
-        let mut segments = self.segments_of(&entries)?;
+        let mut segments = self.segments_of(&self.related_entries(entry))?;
         segments.split_off(&entry.end.max(entry.start.next()));
         let first =
             segments.range(..=start.min(entry.start)).next_back().map_or(Offset::ZERO, |(base, _)| *base);
@@ -140,6 +136,14 @@ impl Trash {
             }
         }
         disk.sync_dir(to)
+    }
+
+    /// Returns the entries whose segments may form one log with those of `entry`, including itself.
+    pub(super) fn related_entries(&self, entry: &Entry) -> Vec<Entry> {
+        match entry.reason.cause.advances_start() {
+            true => self.start_entries(&entry.partition, entry.topic_id, entry.last_of_log.as_deref()),
+            false => vec![entry.clone()],
+        }
     }
 
     pub(super) fn start_entries(
@@ -219,7 +223,7 @@ impl LogTrash {
 }
 
 /// Returns the start of the entries that lead up to `end` without a gap.
-fn chain_start(entries: &[Entry], mut end: Offset) -> Offset {
+pub(super) fn chain_start(entries: &[Entry], mut end: Offset) -> Offset {
     while let Some(earlier) = entries.iter().find(|it| it.start < end && end <= it.end) {
         end = earlier.start;
     }

@@ -208,6 +208,8 @@ fn trash() -> Vec<Sample> {
         sample(RestoreTopic { query: query() }, plan()),
         sample(RestoreRecords { query: query() }, plan()),
         sample(PurgeTrash { query: query() }, with!(TrashListing { unreachable: vec![3] })),
+        sample(PlanTrashCopy { query: query() }, plan()),
+        sample(CopyTrash { query: query(), partition: 1, start: 2 }, Vec::new()),
         sample(CommitRestore { plan: plan() }, Done {}),
         sample(CommitPurge { query: query() }, Done {}),
     ]

@@ -2,7 +2,7 @@
 
 use model::{LeaderEpoch, Offset, Timestamp};
 
-use crate::batch::header::{BatchHeader, CRC_START, HEADER_BYTES, TimestampType};
+use crate::batch::header::{BatchHeader, CONTROL, CRC_START, HEADER_BYTES, TRANSACTIONAL, TimestampType};
 
 /// Sets the base offset and the leader epoch, which the CRC does not cover. `batch` must start with a full
 /// header.
@@ -24,6 +24,15 @@ pub fn set_log_append_time(batch: &mut [u8], now: Timestamp) {
 pub fn set_max_timestamp(batch: &mut [u8], max_timestamp: Timestamp) {
     assert!(batch.len() >= HEADER_BYTES, "the batch has a full header");
     set_time(batch, TimestampType::CreateTime, max_timestamp);
+}
+
+/// Removes the producer fields and the transactional and control flags, and recomputes the CRC. `batch` must be exactly
+/// one batch, without control records.
+pub fn remove_producer(batch: &mut [u8]) {
+    let attributes = i16::from_be_bytes([batch[21], batch[22]]) & !(TRANSACTIONAL | CONTROL);
+    batch[21..23].copy_from_slice(&attributes.to_be_bytes());
+    batch[43..57].fill(0xff);
+    update_crc(batch);
 }
 
 fn set_time(batch: &mut [u8], kind: TimestampType, max_timestamp: Timestamp) {

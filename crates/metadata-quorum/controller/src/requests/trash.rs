@@ -10,7 +10,8 @@ use std::time::Duration;
 use config::{DELETION_PROTECTION, Layers, Overrides};
 use metadata::{ConfigResource, ResourceKind};
 use model::{
-    ErrorCode, LeaderEpoch, NodeId, PartitionIndex, TIERED_KEY, TRASH_RETENTION_KEY, TopicId, is_planted,
+    ErrorCode, LeaderEpoch, NodeId, PartitionIndex, RETAINING_CONFIGS, TIERED_KEY, TRASH_RETENTION_KEY,
+    TopicId, is_planted,
 };
 use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashQuery};
 use private_rpc::operations::Done;
@@ -35,9 +36,6 @@ const REMOTE_NOTICE: Duration = Duration::from_secs(7 * 24 * 3_600);
 const EXPIRATIONS_MAX: usize = 1_000;
 /// The replication factor of a new topic whose origin is unknown, if there are enough brokers.
 const REPLICATION_FACTOR: usize = 3;
-/// The configs of a new topic for restored records, under which nothing removes them again.
-const RETAINING_CONFIGS: [(&str, &str); 3] =
-    [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
 
 /// Decides a restore.
 pub fn decide_restore(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Decision<Done>, ApiError> {

@@ -69,6 +69,24 @@ pub fn reassign(cluster: &LiveMigration, name: &str) -> Result<()> {
     Ok(())
 }
 
+/// Deletes a topic of broker 1, which runs Kastle, and copies its records from the trash to all brokers.
+pub fn restore_deleted_topic(cluster: &LiveMigration, name: &str) -> Result<()> {
+    requests::create_on(cluster, name, &[1])?;
+    produce(cluster, 1, name, "earlier\n", "")?;
+    produce(cluster, 1, name, "one\ntwo\n", "")?;
+    cluster.kastle(1, &format!("records delete {name} --before-offset 1"))?;
+    let deleted = cluster.kastle(1, &format!("topics delete {name}"))?;
+    ensure!(deleted.contains("kastle trash restore"), "{deleted}");
+    let rejected = cluster.kastle(1, &format!("topics restore {name}"));
+    ensure!(rejected.is_err_and(|error| error.to_string().contains("kastle trash restore")));
+    let restore = format!("trash restore {name} --cause topic-deleted");
+    eventually(WAIT, || cluster.kastle(1, &format!("{restore} --dry-run")).map(drop))?;
+    cluster.kastle(1, &restore)?;
+    let read = cluster.kastle(1, &format!("consume {name}-restored --from-beginning -e"))?;
+    ensure!(read == "one\ntwo\n", "the copy has {read:?}");
+    cluster.await_same_logs(&format!("{name}-restored-0"), &IDS)
+}
+
 /// Produces `lines`. `options` is empty or starts with a space.
 pub fn produce(cluster: &LiveMigration, id: i32, topic: &str, lines: &str, options: &str) -> Result<()> {
     fs::write(cluster.dir.join("lines"), lines)?;

@@ -94,11 +94,20 @@ impl LeaderHandle {
 
     /// Appends the source's complete batches, if the log ends at `end`.
     pub fn append_mirrored(&self, end: Offset, batches: &mut [u8]) -> Result<(), MirrorWriteError> {
+        self.append_copied(Some(MirrorState::Mirroring), end, batches)
+    }
+
+    /// Appends complete batches at their own offsets, if the topic's mirror state is `required` and the log ends at `end`.
+    pub(crate) fn append_copied(
+        &self,
+        required: Option<MirrorState>,
+        end: Offset,
+        batches: &mut [u8],
+    ) -> Result<(), MirrorWriteError> {
         let (dir, bytes) = (self.partition.peek().dir, batches.len());
         self.plane.check_disk_space(dir, self.now().0)?;
-        let appended = self.write_as_mirror(MirrorState::Mirroring, Some(end), |log, epoch, now| {
-            log.append_mirrored(batches, epoch, now)
-        });
+        let appended = self
+            .write_as_mirror(required, Some(end), |log, epoch, now| log.append_mirrored(batches, epoch, now));
         match &appended {
             Ok(()) => {
                 self.plane.dirs.space.record_append(dir, bytes);
@@ -115,14 +124,14 @@ impl LeaderHandle {
     /// Moves the log end offset from `end` to `new_end`, over offsets that the source has deleted. The markers of open
     /// transactions may have been among them, so those are aborted.
     pub fn skip_mirrored(&self, end: Offset, new_end: Offset) -> Result<(), MirrorWriteError> {
-        self.write_as_mirror(MirrorState::Mirroring, Some(end), |log, epoch, now| {
+        self.write_as_mirror(Some(MirrorState::Mirroring), Some(end), |log, epoch, now| {
             log.skip_mirrored(new_end, epoch, now)
         })
     }
 
     /// Prepares the log of a promoting topic for local producers. Returns the offset after the mirrored records.
     pub fn end_mirroring(&self) -> Result<Offset, MirrorWriteError> {
-        self.write_as_mirror(MirrorState::Promoting, None, |log, epoch, now| {
+        self.write_as_mirror(Some(MirrorState::Promoting), None, |log, epoch, now| {
             log.end_mirroring(self.partition.key.0, epoch, now)
         })
     }
@@ -182,14 +191,14 @@ impl LeaderHandle {
 
     fn write_as_mirror<T>(
         &self,
-        required: MirrorState,
+        required: Option<MirrorState>,
         end: Option<Offset>,
         write: impl FnOnce(&mut Log, LeaderEpoch, Timestamp) -> Result<T, AppendError>,
     ) -> Result<T, MirrorWriteError> {
         let (now, wall) = self.now();
         let mut state = self.partition.write();
         let has_end = end.is_none_or(|end| state.log.as_ref().is_some_and(|log| log.end_offset() == end));
-        if !has_end || state.settings.mirror.as_ref().is_none_or(|it| it.state != required) {
+        if !has_end || state.settings.mirror.as_ref().map(|it| it.state) != required {
             return Err(MirrorWriteError::Outdated);
         }
         let result =

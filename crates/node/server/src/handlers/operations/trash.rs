@@ -13,8 +13,8 @@ use metadata::Image;
 use model::{ErrorCode, NodeId, TRASH_RETENTION_KEY, TopicName};
 use private_rpc::diagnosis::{RestorableTopic, RestorePlan, TrashEntry, TrashListing, TrashQuery};
 use private_rpc::operations::{
-    AnyRequest, CommitPurge, CommitRestore, ListLocalTrash, ListTrash, OperationError, OperationResult,
-    PrivateOperation, PurgeTrash, Rejection, RestoreRecords, RestoreTopic,
+    AnyRequest, CommitPurge, CommitRestore, CopyTrash, ListLocalTrash, ListTrash, OperationError,
+    OperationResult, PlanTrashCopy, PrivateOperation, PurgeTrash, Rejection, RestoreRecords, RestoreTopic,
 };
 use quorum::migration::KASTLE_BROKER_FEATURE;
 use tokio::time::{Instant, timeout};
@@ -35,8 +35,11 @@ const METADATA_WAIT: Duration = Duration::from_secs(2);
 const PURGE_WAIT: Duration = Duration::from_secs(10);
 const PURGE_POLL: Duration = Duration::from_millis(200);
 const REMOTE_UNREADABLE: &str = "The remote storage cannot be read. If the deleted topic was tiered, repeat this later under another name (--as) for its older records.";
-const READ_MEANWHILE: &str = "Until then, a full disk can erase them: copy the directories that `kastle trash list --entries` shows, and read their segments with `kastle log dump`.";
+const COPY_MEANWHILE: &str =
+    "Until then, `kastle trash restore TOPIC` copies deleted records into a new topic.";
 const CONTROLLER_OUTDATED: &str = "The active controller runs version 0.4, and has ignored the remote storage's part of this restore. Repeat it after the upgrade.";
+
+type Planner = fn(&Image, &TrashListing, &TrashQuery) -> Result<RestorePlan, restore::RestoreError>;
 
 impl BrokerHandler for ListTrash {
     async fn handle(self, call: BrokerCall<'_>) -> OperationResult<TrashListing> {
@@ -67,6 +70,21 @@ impl BrokerHandler for RestoreRecords {
     }
 }
 
+impl BrokerHandler for PlanTrashCopy {
+    async fn handle(self, call: BrokerCall<'_>) -> OperationResult<RestorePlan> {
+        Ok(Cluster::of(call).plan(call.ctx, restore::plan_copy, false, &self.query).await?)
+    }
+}
+
+impl BrokerHandler for CopyTrash {
+    async fn handle(self, call: BrokerCall<'_>) -> OperationResult<Vec<String>> {
+        let audited = AuditedRequest::copy(&self).map(|it| it.begin(call.context, call.ctx));
+        let copied = Cluster::of(call).copy(call.ctx, &self).await;
+        audited.into_iter().for_each(|it| it.finish(copied.as_ref().err().map(|(code, _)| *code)));
+        Ok(copied?)
+    }
+}
+
 impl BrokerHandler for PurgeTrash {
     async fn handle(self, call: BrokerCall<'_>) -> OperationResult<TrashListing> {
         let audited = AuditedRequest::purge(&self.query).map(|it| it.begin(call.context, call.ctx));
@@ -87,7 +105,9 @@ impl AuditedRequest {
     pub(super) fn of(request: &AnyRequest) -> Option<Self> {
         match request {
             AnyRequest::RestoreTopic(RestoreTopic { query })
+            | AnyRequest::PlanTrashCopy(PlanTrashCopy { query })
             | AnyRequest::RestoreRecords(RestoreRecords { query }) => Self::restore(query, None),
+            AnyRequest::CopyTrash(request) => Self::copy(request),
             AnyRequest::PurgeTrash(PurgeTrash { query }) => Self::purge(query),
             _ => None,
         }
@@ -102,6 +122,11 @@ impl AuditedRequest {
         let (resource, detail) =
             (format!("Topic:{}", query.topic), plan.map(describe_plan).unwrap_or_default());
         (!query.is_dry_run).then_some(Self { operation: "RestoreTrash", resource, detail })
+    }
+
+    fn copy(CopyTrash { query, partition, .. }: &CopyTrash) -> Option<Self> {
+        let detail = format!("topic-id={} partition={partition} as {}", query.topic_id, query.target);
+        Some(Self { detail, ..Self::restore(query, None)? })
     }
 
     fn purge(query: &TrashQuery) -> Option<Self> {
@@ -130,7 +155,11 @@ impl<'a> Cluster<'a> {
         is_topic: bool,
         query: &TrashQuery,
     ) -> OperationResult<RestorePlan> {
-        let planned = self.plan(ctx, is_topic, query).await;
+        let planner: Planner = if is_topic { restore::plan_topic } else { restore::plan_records };
+        let planned = match self.require_restores().await {
+            Ok(()) => self.plan(ctx, planner, is_topic, query).await,
+            Err(rejection) => Err(rejection),
+        };
         let audited =
             AuditedRequest::restore(query, planned.as_ref().ok()).map(|it| it.begin(self.context, ctx));
         let restored = match planned {
@@ -151,13 +180,41 @@ impl<'a> Cluster<'a> {
         Ok(restored?)
     }
 
+    async fn copy(&self, ctx: &RequestContext, request: &CopyTrash) -> Result<Vec<String>, Rejection> {
+        let (target, partition) = (request.query.target.as_str(), request.partition);
+        if TopicName::new(target).is_err()
+            || model::is_internal_topic(target)
+            || partition < 0
+            || request.start < 0
+        {
+            return Err((
+                ErrorCode::InvalidRequest,
+                format!("Records cannot be copied to '{target}-{partition}'."),
+            ));
+        }
+        if !ctx.authorize_create_topic(target) || !ctx.authorize(Operation::Write, Resource::topic(target)) {
+            let message = format!("This needs Create and Write on topic '{target}'.");
+            return Err((ErrorCode::TopicAuthorizationFailed, message));
+        }
+        let (index, start) = (model::PartitionIndex::new(partition), model::Offset::new(request.start));
+        let in_doubt = self.broker.data.copy_trash(&request.query, index, start).await.map_err(|error| {
+            let node = self.context.node;
+            (ErrorCode::PolicyViolation, format!("Broker {node} cannot copy partition {partition}: {error}."))
+        })?;
+        Ok(Vec::from_iter(in_doubt.iter().min().map(|first| {
+            format!(
+                "Partition {partition} lacks transactions with an unknown outcome, the first at offset {first}. They stay in the trash."
+            )
+        })))
+    }
+
     async fn plan(
         &self,
         ctx: &RequestContext,
+        planner: Planner,
         is_topic: bool,
         query: &TrashQuery,
     ) -> Result<RestorePlan, Rejection> {
-        self.require_restores().await?;
         let invalid = |error| (ErrorCode::InvalidTopicException, format!("Topic name is invalid: {error}"));
         TopicName::new(&query.topic).map_err(invalid)?;
         if is_topic {
@@ -172,8 +229,7 @@ impl<'a> Cluster<'a> {
         listing.entries.extend(forgotten.unwrap_or_default());
         let selected = Vec::from_iter(listing.entries.iter().filter(|it| query.selects(it)).cloned());
         let (versioned, query) = (self.context.published.get(), query.clone());
-        let plan = if is_topic { restore::plan_topic } else { restore::plan_records };
-        let plan = self.context.blocking.run(move || plan(&versioned.image, &listing, &query)).await;
+        let plan = self.context.blocking.run(move || planner(&versioned.image, &listing, &query)).await;
         let mut plan = plan.map_err(|error| (error.code(), error.to_string()))?;
         plan.warnings.extend(warning.map(str::to_owned));
         let of_retention = restored_retention::warning(self.context, &plan, &selected);
@@ -296,22 +352,23 @@ impl<'a> Cluster<'a> {
     async fn require_restores(&self) -> Result<(), Rejection> {
         self.require_quorum()?;
         let probe = CommitRestore { plan: RestorePlan { is_in_place: true, ..RestorePlan::default() } };
-        let message = "The active controller runs Kafka or an earlier release. The trash keeps its records, and `kastle trash restore` returns them once the controllers are upgraded.";
+        let message = "The active controller runs Kafka or an earlier release. This request is supported once the controllers are upgraded.";
         match self.context.controllers.call(probe, PROBE_TIMEOUT).await {
             Err(OperationError::Unsupported) => {
-                Err((ErrorCode::UnsupportedVersion, format!("{message} {READ_MEANWHILE}")))
+                Err((ErrorCode::UnsupportedVersion, format!("{message} {COPY_MEANWHILE}")))
             }
             _ => Ok(()),
         }
     }
 
     fn require_quorum(&self) -> Result<(), Rejection> {
-        let message = "The cluster still runs on ZooKeeper. The trash keeps its records, and can be used after `kastle migrate switch`.";
+        let message =
+            "The cluster still runs on ZooKeeper. This request is supported after `kastle migrate switch`.";
         let is_ready = self.context.published.get().zookeeper.is_none();
         if is_ready {
             Ok(())
         } else {
-            Err((ErrorCode::UnsupportedVersion, format!("{message} {READ_MEANWHILE}")))
+            Err((ErrorCode::UnsupportedVersion, format!("{message} {COPY_MEANWHILE}")))
         }
     }
 }

@@ -1,0 +1,171 @@
+//! Reads the committed records of entries, for a copy that changes nothing in the trash.
+//!
+//! A first pass verifies the checksums and finds the outcomes of transactions. The second returns the batches without
+//! their producers. So the copy has no open transaction at any point, and no replica, including one of Kafka, mistakes a
+//! producer's new batch for a duplicate.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use disk::{DiskFile, OpenMode};
+use model::{Offset, ProducerId, TrashCause};
+use records::batch::{BatchHeader, BatchRef, EndMarker, patch, write_empty_batch};
+
+use super::restore::chain_start;
+use super::{Entry, Trash};
+use crate::segment::{BatchCursor, LOG_SUFFIX, file_name, parse_name};
+
+const NO_END: Offset = Offset::new(i64::MAX);
+
+/// A reader of an entry, and of the entries that lead up to it.
+pub struct EntryReader {
+    /// The first offsets of the transactions that are omitted because their outcome is unknown.
+    pub in_doubt: Vec<Offset>,
+    /// The offset of the first batch, which may precede the requested start.
+    pub first_offset: Offset,
+    trash: Arc<Trash>,
+    entry: Entry,
+    entries: Vec<Entry>,
+    /// The directories of the unread segments.
+    segments: BTreeMap<Offset, PathBuf>,
+    current: Option<(Offset, Arc<dyn DiskFile>, BatchCursor)>,
+    next: Offset,
+    /// The first offset of each omitted transaction, by its producer and the offset of its marker.
+    omitted: BTreeMap<(ProducerId, Offset), Offset>,
+}
+
+impl EntryReader {
+    /// Verifies the records from `start` to the end of `entry`. `live` is the directory of the log from which the entry
+    /// was removed, if that still exists.
+    pub fn open(trash: Arc<Trash>, entry: Entry, live: Option<&Path>, start: Offset) -> io::Result<Self> {
+        let mut segments = BTreeMap::new();
+        if let Some(live) = live.filter(|_| entry.precedes_log()) {
+            let files = trash.disk().list(live)?;
+            let bases = files.iter().filter_map(|it| parse_name(&it.name, LOG_SUFFIX));
+            segments.extend(bases.map(|base| (base, live.to_owned())));
+        }
+        let entries = trash.related_entries(&entry);
+        if start < chain_start(&entries, entry.end) {
+            return Err(missing(start));
+        }
+        segments.extend(trash.segments_of(&entries)?);
+        let first = segments.range(..=start).next_back().map_or(start, |(base, _)| *base);
+        let segments = segments.split_off(&first);
+        let mut reader = Self {
+            in_doubt: Vec::new(),
+            first_offset: NO_END,
+            trash,
+            entry,
+            entries,
+            segments: segments.clone(),
+            current: None,
+            next: start,
+            omitted: BTreeMap::new(),
+        };
+        reader.find_outcomes(live)?;
+        Ok(Self { segments, current: None, next: start, ..reader })
+    }
+
+    /// Returns about `bytes_max` bytes of batches and the offset after them, or `None` at the end.
+    pub fn read(&mut self, bytes_max: usize) -> io::Result<Option<(Vec<u8>, Offset)>> {
+        let (mut batches, mut end) = (Vec::new(), None);
+        while batches.len() < bytes_max
+            && let Some((header, mut bytes)) = self.next_batch()?
+        {
+            if self.is_omitted(&header) {
+                if self.next < self.entry.end {
+                    continue;
+                }
+                // An empty batch preserves the log end offset, as after compaction.
+                bytes.clear();
+                write_empty_batch(&header, &mut bytes);
+            }
+            if !header.is_legacy() {
+                patch::remove_producer(&mut bytes);
+            }
+            batches.append(&mut bytes);
+            end = Some(self.next);
+        }
+        Ok(end.map(|end| (batches, end)))
+    }
+
+    fn find_outcomes(&mut self, live: Option<&Path>) -> io::Result<()> {
+        let mut open = BTreeMap::new();
+        while let Some((header, bytes)) = self.next_batch()? {
+            let batch = BatchRef::parse(&bytes).map_err(io::Error::other)?;
+            self.first_offset = self.first_offset.min(batch.first_offset());
+            let Some(producer) = header.producer().filter(|_| header.count > 0) else { continue };
+            if let Some(marker) = EndMarker::read(&batch) {
+                let aborted = open.remove(&producer.id).filter(|_| !marker.commit);
+                self.omitted.extend(aborted.map(|first| ((producer.id, header.base_offset), first)));
+            } else if header.is_transactional() && !header.is_control() {
+                open.entry(producer.id).or_insert(header.base_offset);
+            }
+        }
+        let markers =
+            self.trash.outcomes_after((&self.entry, live), self.next, open.keys().copied().collect())?;
+        for (id, first) in open {
+            let outcome = markers.get(&id).copied().or_else(|| self.entry.recorded_outcome(id, self.next));
+            self.omitted.extend((outcome != Some(true)).then_some(((id, NO_END), first)));
+            self.in_doubt.extend(outcome.is_none().then_some(first));
+        }
+        Ok(())
+    }
+
+    fn is_omitted(&self, header: &BatchHeader) -> bool {
+        let (offset, producer) =
+            (header.base_offset, header.producer().filter(|_| header.is_transactional()));
+        let transaction =
+            producer.and_then(|it| self.omitted.range((it.id, offset)..=(it.id, NO_END)).next());
+        header.is_control() || transaction.is_some_and(|(_, first)| *first <= offset)
+    }
+
+    fn next_batch(&mut self) -> io::Result<Option<(BatchHeader, Vec<u8>)>> {
+        while self.next < self.entry.end {
+            let Some((_, file, cursor)) = &mut self.current else {
+                self.open_segment()?;
+                continue;
+            };
+            match cursor.next().map_err(io::Error::other)? {
+                None => self.open_segment()?,
+                Some(batch) if batch.header.next_offset() <= self.next => {}
+                Some(batch) => {
+                    let mut bytes = vec![0; batch.header.size_bytes];
+                    file.read_at(&mut bytes, batch.position.into())?;
+                    let parsed = BatchRef::parse(&bytes).map_err(io::Error::other)?;
+                    parsed.check_crc().map_err(io::Error::other)?;
+                    if parsed.first_offset() < self.entry.end {
+                        self.next = batch.header.next_offset();
+                        return Ok(Some((batch.header, bytes)));
+                    }
+                    self.next = self.entry.end;
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Continues with the next segment. Fails unless compaction explains the offsets that are missing before it.
+    fn open_segment(&mut self) -> io::Result<()> {
+        let (end, previous) = (self.entry.end, self.current.take().map_or(NO_END, |it| it.0));
+        let (base, dir) = self.segments.pop_first().unwrap_or((NO_END, PathBuf::new()));
+        let ends_early = base > end && self.entry.reason.cause != TrashCause::CompactionChanged;
+        if ends_early || self.trash.is_lost(&self.entries, previous, self.next..base.min(end))? {
+            return Err(missing(self.next));
+        }
+        if base >= end {
+            self.next = end;
+            return Ok(());
+        }
+        let file = self.trash.disk().open(&dir.join(file_name(base, LOG_SUFFIX)), OpenMode::Read)?;
+        let cursor = BatchCursor::new(file.clone(), 0, u32::try_from(file.len()?).unwrap_or(u32::MAX));
+        self.current = Some((base, file, cursor));
+        Ok(())
+    }
+}
+
+fn missing(offset: Offset) -> io::Error {
+    io::Error::other(format!("the records from offset {offset} are missing"))
+}
