@@ -85,8 +85,8 @@ async fn append_all(
         end = next;
         poll(|| leader.offsets().filter(|it| it.high_watermark >= next)).await?;
     }
-    if reader.first_offset < start {
-        // The first batch also has records of an earlier deletion.
+    if start > Offset::ZERO {
+        // Below it are a gap, and possibly records of an earlier deletion in the first batch.
         leader
             .delete_below(start.min(end))
             .await

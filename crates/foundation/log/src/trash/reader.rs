@@ -23,8 +23,6 @@ const NO_END: Offset = Offset::new(i64::MAX);
 pub struct EntryReader {
     /// The first offsets of the transactions that are omitted because their outcome is unknown.
     pub in_doubt: Vec<Offset>,
-    /// The offset of the first batch, which may precede the requested start.
-    pub first_offset: Offset,
     trash: Arc<Trash>,
     entry: Entry,
     entries: Vec<Entry>,
@@ -55,7 +53,6 @@ impl EntryReader {
         let segments = segments.split_off(&first);
         let mut reader = Self {
             in_doubt: Vec::new(),
-            first_offset: NO_END,
             trash,
             entry,
             entries,
@@ -75,10 +72,7 @@ impl EntryReader {
             && let Some((header, mut bytes)) = self.next_batch()?
         {
             if self.is_omitted(&header) {
-                if self.next < self.entry.end {
-                    continue;
-                }
-                // An empty batch preserves the log end offset, as after compaction.
+                // An empty batch preserves the offsets, because a gap would be reported as lost records.
                 bytes.clear();
                 write_empty_batch(&header, &mut bytes);
             }
@@ -95,7 +89,6 @@ impl EntryReader {
         let mut open = BTreeMap::new();
         while let Some((header, bytes)) = self.next_batch()? {
             let batch = BatchRef::parse(&bytes).map_err(io::Error::other)?;
-            self.first_offset = self.first_offset.min(batch.first_offset());
             let Some(producer) = header.producer().filter(|_| header.count > 0) else { continue };
             if let Some(marker) = EndMarker::read(&batch) {
                 let aborted = open.remove(&producer.id).filter(|_| !marker.commit);
