@@ -82,6 +82,14 @@ impl Log {
         self.untracked_epoch = self.untracked_epoch.max(untracked_epoch);
     }
 
+    /// Takes over the elections that the log which this copy replaces has observed. They decide the disposal of truncated
+    /// records, and no metadata change may repeat them before the next truncation.
+    pub fn inherit_elections(&mut self, replaced: &Self) {
+        (self.was_overlooked, self.unclean_epoch) = (replaced.was_overlooked, replaced.unclean_epoch);
+        (self.restart_epoch, self.untracked_epoch) = (replaced.restart_epoch, replaced.untracked_epoch);
+        (self.followed_epoch, self.assumed_epoch) = (replaced.followed_epoch, replaced.assumed_epoch);
+    }
+
     /// Whether the records from `start` on, which the leader lacks, may have been committed.
     pub fn may_be_committed(&self, start: Offset, high_watermark: Offset) -> bool {
         self.decide_truncation(start, high_watermark, self.may_be_overlooked()).reason().is_some()

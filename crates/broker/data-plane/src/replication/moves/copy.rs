@@ -162,6 +162,15 @@ async fn throttle(plane: &PlaneState, key: PartitionKey, to: usize, bytes: usize
     tokio::task::yield_now().await;
 }
 
+/// Gives a reopened copy the state that the `replaced` log had only in memory.
+fn inherit_state(new: &mut Log, replaced: &Log) {
+    if let Some(epoch) = replaced.latest_epoch() {
+        new.begin_epoch(epoch);
+    }
+    new.copy_inherited(replaced);
+    new.inherit_elections(replaced);
+}
+
 impl FutureLog {
     fn step(&mut self) -> Result<MoveStep, MoveError> {
         let wall = self.plane.options.clock.agreed().stamp;
@@ -266,7 +275,7 @@ impl FutureLog {
             self.log = Some(copy);
             return Ok(MoveStep::Busy);
         }
-        let (old, epoch) = (log.dir().to_owned(), log.latest_epoch());
+        let old = log.dir().to_owned();
         let opening = RecoveryParams {
             clean_shutdown: true,
             recovery_point: log.end_offset(),
@@ -309,14 +318,11 @@ impl FutureLog {
             .map_or(ClosedLog::Dir(old.clone()), |it| ClosedLog::Open(Box::new(it), Offset::ZERO));
         match opened {
             Ok((mut new, None)) if new.end_offset() == opening.recovery_point => {
-                if let Some(epoch) = epoch {
-                    new.begin_epoch(epoch);
-                }
                 if new.topic_id().is_none() {
                     new.assign_topic_id(partition.key.0);
                 }
                 if let ClosedLog::Open(replaced, _) = &replaced {
-                    new.copy_inherited(replaced);
+                    inherit_state(&mut new, replaced);
                 }
                 state.log = Some(new);
             }

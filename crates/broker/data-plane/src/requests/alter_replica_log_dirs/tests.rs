@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use disk::{Crash, Disk, MemDisk, OpenMode};
-use model::{ErrorCode, PartitionIndex, Timestamp};
+use model::{ErrorCode, Offset, PartitionIndex, Timestamp, TrashCause};
 use record_schemas::metadata::{ConfigRecord, MetadataRecord, RemoveTopicRecord};
 use records::batch::Batches;
 use wire::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
@@ -14,7 +14,9 @@ use wire::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest, text, t
 use super::handle;
 use crate::partitions::partition::Partition;
 use crate::requests::log_dirs;
-use crate::tests::{Harness, TOPIC, batch, disk, names, partition, request_context, run, topic};
+use crate::tests::{
+    Harness, TOPIC, batch, change_leader, disk, names, partition, request_context, run, topic,
+};
 
 const WALL: Timestamp = Timestamp::new(1_700_000_000_000);
 
@@ -139,6 +141,21 @@ fn a_replica_moves_during_writes_and_stays_after_a_restart() {
         let harness = open_with_partition(&disk).await;
         assert_eq!((read(&harness), names(&disk, "/b")), (values, vec!["t-0".to_owned()]));
         assert!(harness.data.stop().await);
+    });
+}
+
+#[test]
+fn a_moved_follower_still_knows_that_its_leader_has_restarted() {
+    run(async {
+        let mut harness = Harness::open(&disk(), true).await;
+        harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 1)]).await;
+        assert!(write(&harness, "v"));
+        harness.apply_records(vec![change_leader(TOPIC, 0, -1), change_leader(TOPIC, 0, 2)]).await;
+        assert_eq!(request_move(&harness, "/b", "t", 0).await, ErrorCode::None);
+        await_moves(&harness).await;
+        let moved = only_partition(&harness);
+        moved.write().log.as_mut().expect("it is online").truncate_to(Offset::ZERO).expect("no fault");
+        assert!(harness.data.plane.trash.dirs[1].has(|it| it.reason.cause == TrashCause::Truncated));
     });
 }
 
