@@ -231,9 +231,11 @@ impl PartitionRegistration {
             balancer_move: record.balancer_move.clone().or_else(|| self.move_after(&next)),
         };
         next.rare = rare.boxed();
-        // A restart removes a broker from the ISR, or leaves the partition without a leader.
+        // A restart removes a broker from the ISR, or leaves the partition without a leader. An adding replica can join
+        // the ISR and become the leader in one change, but one from the ELR has left the ISR before.
+        let is_joining = |leader: NodeId| self.adding.contains(&leader) && !self.elr.contains(&leader);
         let may_have_restarted =
-            |leader| self.leader.is_none() || !self.isr.contains(&leader) && !self.adding.contains(&leader);
+            |leader| self.leader.is_none() || !self.isr.contains(&leader) && !is_joining(leader);
         if record.leader >= 0 && next.replicas.len() > 1 && next.leader.is_some_and(may_have_restarted) {
             next.restart_epoch = next.leader_epoch;
         }
@@ -374,4 +376,40 @@ pub(crate) fn has_duplicates(nodes: &[NodeId]) -> bool {
 fn format_nodes(nodes: &[NodeId]) -> String {
     let ids: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
     format!("[{}]", ids.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use record_schemas::metadata::{PartitionChangeRecord, PartitionRecord};
+
+    use super::PartitionRegistration;
+
+    #[test]
+    fn every_election_from_the_elr_sets_the_restart_epoch() {
+        for (case, adding_replicas, elr, leader, expected) in [
+            ("the same leader", vec![], vec![2], 1, 0),
+            ("an adding replica that joins", vec![2], vec![], 2, 0),
+            ("from the ELR", vec![], vec![2], 2, 5),
+            ("an adding replica from the ELR", vec![2], vec![2], 2, 5),
+        ] {
+            let record = PartitionRecord {
+                replicas: vec![1, 2],
+                isr: vec![1],
+                adding_replicas,
+                eligible_leader_replicas: Some(elr),
+                leader: 1,
+                leader_epoch: 4,
+                partition_epoch: 4,
+                ..PartitionRecord::default()
+            };
+            let change = PartitionChangeRecord {
+                leader,
+                isr: Some(vec![leader]),
+                eligible_leader_replicas: Some(Vec::new()),
+                ..PartitionChangeRecord::default()
+            };
+            let merged = PartitionRegistration::from_record(&record).and_then(|it| it.merge(&change));
+            assert_eq!(merged.expect("valid records").restart_epoch.get(), expected, "{case}");
+        }
+    }
 }
