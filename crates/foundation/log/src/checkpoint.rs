@@ -12,7 +12,8 @@
 //!
 //! A corrupt digit in [`LOG_START`] could delete records, on all replicas once this one becomes leader. That
 //! file therefore has an extra line, `__kastle_crc32c 2147483647 CHECKSUM_PREFIX`, which Kafka parses as a partition
-//! that it does not host. A file without this line, as written by Kafka, is trusted.
+//! that it does not host. A file without this line, as written by Kafka, is accepted. Each log also compares its
+//! entry with its leader epoch checkpoint, because an intact file may be stale.
 
 use std::collections::BTreeMap;
 use std::io;

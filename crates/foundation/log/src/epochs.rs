@@ -24,6 +24,8 @@ const FILE_BYTES_MAX: u64 = 64 << 20;
 pub struct LeaderEpochCache {
     starts: Vec<(LeaderEpoch, Offset)>,
     dirty: bool,
+    /// The first offset in the checkpoint file, if it is known to have one.
+    persisted_start: Option<Offset>,
 }
 
 /// The reason the checkpoint cannot be read.
@@ -83,13 +85,19 @@ impl LeaderEpochCache {
         if let Some((line, last)) = unterminated_line(&text) {
             return Err(malformed(line, last));
         }
+        epochs.persisted_start = epochs.starts.first().map(|it| it.1);
         epochs.dirty = false;
         Ok(epochs)
     }
 
     /// Creates an empty cache that will overwrite an unreadable checkpoint.
     pub fn empty_dirty() -> Self {
-        Self { starts: Vec::new(), dirty: true }
+        Self { dirty: true, ..Self::default() }
+    }
+
+    /// Whether the checkpoint file may start below `start`.
+    pub fn is_persisted_below(&self, start: Offset) -> bool {
+        self.persisted_start.unwrap_or(Offset::ZERO) < start
     }
 
     /// Writes the checkpoint if it changed.
@@ -104,6 +112,7 @@ impl LeaderEpochCache {
         }
         write_atomically(disk, &dir.join(FILE_NAME), text.as_bytes())?;
         self.dirty = false;
+        self.persisted_start = self.starts.first().map(|it| it.1);
         Ok(())
     }
 

@@ -135,3 +135,29 @@ fn corrupt_log_start_checkpoint_after_a_kill_hides_no_records() {
         assert_eq!(offset_at(&client, "t", -2).await, 0);
     });
 }
+
+#[test]
+fn stale_log_start_checkpoint_after_a_kill_hides_no_records() {
+    run(async {
+        let mut cluster = stopped_cluster().await;
+        let dir = Path::new("/data");
+        let stale = checkpoint::read(cluster.disk(1), dir, LOG_START).expect("readable");
+        cluster.boot(1).await;
+        cluster.ready(1).await;
+        let client = cluster.client(1).await;
+        delete(&client, "t").await;
+        while cluster.disk(1).exists(&dir.join("t-0")).expect("no fault") {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        create(&client, "t", 1, 1, &[]).await;
+        produce(&client, "t", -1, batch(&["d", "e"], None)).await.expect("accepted");
+        cluster.kill_for_restart(1);
+        checkpoint::write(cluster.disk(1), dir, LOG_START, &stale).expect("no fault");
+        cluster.boot(1).await;
+        assert_ne!(read_checkpoints(cluster.disk(1))[2], "t-0@1");
+        cluster.ready(1).await;
+        let client = cluster.client(1).await;
+        wait_for_isr(&client, "t", "1 [1]").await;
+        assert_eq!((offset_at(&client, "t", -2).await, offset_at(&client, "t", -1).await), (0, 2));
+    });
+}

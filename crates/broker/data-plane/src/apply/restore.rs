@@ -131,7 +131,12 @@ pub(super) fn persist_remote_folder(
 pub(super) fn persist_restored(plane: &PlaneState, partitions: &[Arc<Partition>]) {
     let mut by_dir: BTreeMap<usize, CheckpointOffsets> = BTreeMap::new();
     for partition in partitions {
-        let state = partition.peek();
+        let mut state = partition.peek();
+        if let Some(log) = state.log.as_mut().filter(|log| log.starts_within_segment())
+            && let Err(error) = log.persist_start_offset()
+        {
+            tracing::warn!(partition = %partition.name, %error, "cannot persist the start offset of a restored log; the next checkpoint retries");
+        }
         let start = state.log.as_ref().filter(|log| log.starts_within_segment()).map(Log::start_offset);
         by_dir.entry(state.dir).or_default().extend(start.map(|start| (partition.name.clone(), start)));
     }

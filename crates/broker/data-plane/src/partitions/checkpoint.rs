@@ -1,19 +1,30 @@
 //! Writes the high watermark, recovery point and log start offset checkpoints of the hosted partitions.
 
+use std::io;
 use std::sync::Arc;
 
 use disk::is_temporary;
-use log::checkpoint::{CheckpointOffsets, HIGH_WATERMARK, PER_LOG_CHECKPOINTS, RECOVERY_POINT};
+use log::checkpoint::{CheckpointOffsets, HIGH_WATERMARK, LOG_START, PER_LOG_CHECKPOINTS, RECOVERY_POINT};
 use log::dirs::RunningMarker;
 use model::Offset;
 
 use crate::partitions::plane::PlaneState;
 
-/// Collects the entries of checkpoint `name`, by log directory.
-fn collect_entries(plane: &PlaneState, name: &str) -> Vec<CheckpointOffsets> {
-    let mut offsets = vec![CheckpointOffsets::new(); plane.dirs.all.len()];
+/// Collects the entries of checkpoint `name`, by log directory. Blocks on the file system.
+fn collect_entries(plane: &PlaneState, name: &str) -> Vec<io::Result<CheckpointOffsets>> {
+    let mut offsets: Vec<io::Result<CheckpointOffsets>> =
+        plane.dirs.all.iter().map(|_| Ok(CheckpointOffsets::new())).collect();
     for partition in plane.partitions() {
-        let state = partition.write();
+        let mut state = partition.write();
+        let dir = state.dir;
+        if name == LOG_START
+            && offsets[dir].is_ok()
+            && !plane.dirs.failed.contains(dir)
+            && let Some(log) = &mut state.log
+            && let Err(error) = log.persist_start_offset()
+        {
+            offsets[dir] = Err(error);
+        }
         let Some(log) = &state.log else { continue };
         let offset = match name {
             HIGH_WATERMARK => state.replica.high_watermark(),
@@ -22,8 +33,10 @@ fn collect_entries(plane: &PlaneState, name: &str) -> Vec<CheckpointOffsets> {
             _ => log.recorded_start_offset(),
         };
         // A missing entry means zero.
-        if offset > Offset::ZERO {
-            offsets[state.dir].insert(partition.name.clone(), offset);
+        if offset > Offset::ZERO
+            && let Ok(entries) = &mut offsets[dir]
+        {
+            entries.insert(partition.name.clone(), offset);
         }
     }
     offsets
@@ -73,11 +86,11 @@ async fn write_for(plane: &Arc<PlaneState>, name: &'static str, reason: WriteRea
             return;
         }
         let offsets = collect_entries(&plane, name);
-        for (dir_index, ((dir, _), offsets)) in dirs.all.iter().zip(&offsets).enumerate() {
+        for (dir_index, ((dir, _), offsets)) in dirs.all.iter().zip(offsets).enumerate() {
             if dirs.failed.contains(dir_index) {
                 continue;
             }
-            let written = dirs.checkpoints.write(dirs.disk.as_ref(), dir, name, offsets);
+            let written = offsets.and_then(|it| dirs.checkpoints.write(dirs.disk.as_ref(), dir, name, &it));
             if let Ok(true) = written {
                 RunningMarker::touch(dirs.disk.as_ref(), dir, plane.options.clock.wall());
             } else if let Err(error) = written {

@@ -13,7 +13,7 @@ use disk::Disk;
 use locks::Mutex;
 use log::ClosedLog;
 use log::checkpoint::{
-    self, CLEANER_OFFSET, CheckpointOffsets, HIGH_WATERMARK, PER_LOG_CHECKPOINTS, RECOVERY_POINT,
+    self, CLEANER_OFFSET, CheckpointOffsets, HIGH_WATERMARK, LOG_START, PER_LOG_CHECKPOINTS, RECOVERY_POINT,
 };
 use log::dirs::log_dir::{self, DirName};
 use log::trash::{LogTrash, Trash};
@@ -54,6 +54,7 @@ impl LoadedLog {
         match (name, &self.log) {
             (HIGH_WATERMARK, Ok(_)) => self.high_watermark,
             (RECOVERY_POINT, Ok(log)) => log.recovery_point(),
+            (LOG_START, Ok(log)) => log.start_offset(),
             _ => Offset::new(i64::MAX),
         }
     }
@@ -270,8 +271,8 @@ fn read_checkpoints(disk: &dyn Disk, dir: &Path) -> Result<CheckpointEntries, Da
 }
 
 /// Lowers or removes the checkpoint entries of logs that are shorter than recorded, or missing. Such a log
-/// can grow before the next checkpoint, and after a crash its new records would be treated as committed or
-/// synced.
+/// can grow before the next checkpoint, and after a crash its new records would be treated as committed,
+/// synced or deleted.
 fn correct_checkpoints(
     load_options: &LoadOptions,
     index: usize,
@@ -362,6 +363,7 @@ fn collect(
             clean_shutdown: load_options.was_clean,
             recovery_point: at(recovery),
             start_offset: at(start),
+            verifies_start: true,
             first_dirty: at(&cleaned),
             high_watermark: if load_options.lost_power { Offset::ZERO } else { at(high_watermarks) },
         };

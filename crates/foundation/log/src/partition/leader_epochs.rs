@@ -167,6 +167,15 @@ impl Log {
         self.epochs.starts().next().map_or(self.start_offset, |first| first.min(self.start_offset))
     }
 
+    /// Makes the [recorded start](Self::recorded_start_offset) durable in the epoch checkpoint, if a lack of disk space or
+    /// file descriptors has deferred that. It must precede a write of [`LOG_START`], which startup compares with it.
+    pub fn persist_start_offset(&mut self) -> std::io::Result<()> {
+        if self.poisoned || !self.epochs.is_persisted_below(self.recorded_start_offset()) {
+            return Ok(());
+        }
+        self.epochs.persist(self.disk.as_ref(), &self.dir)
+    }
+
     /// Whether records are missing between the [recorded start](Self::recorded_start_offset) and the first segment.
     pub fn lacks_oldest_segments(&self) -> bool {
         self.recorded_start_offset() < self.start_offset

@@ -21,7 +21,7 @@ use model::{LeaderEpoch, Offset, TopicId, is_planted};
 use records::batch::{BatchError, BatchRef};
 use removal::Proposal;
 
-use crate::epochs::LeaderEpochCache;
+use crate::epochs::{EpochCheckpointError, LeaderEpochCache};
 use crate::partition::read::FileSlice;
 use crate::partition::{Log, LogConfig, LogError, temp_files};
 use crate::partition_metadata;
@@ -42,6 +42,8 @@ pub struct RecoveryParams {
     pub recovery_point: Offset,
     /// From `log-start-offset-checkpoint`. Records below it are not served.
     pub start_offset: Offset,
+    /// Whether [`Log::persist_start_offset`] preceded that checkpoint, so that it can be verified after a crash too.
+    pub verifies_start: bool,
     /// From `cleaner-offset-checkpoint`. The log below it was compacted and may have gaps.
     pub first_dirty: Offset,
     /// From `replication-offset-checkpoint`. A write below it was complete.
@@ -133,9 +135,7 @@ impl Log {
         log.load_tombstone_end(&entries)?;
         params.first_dirty = params.first_dirty.max(log.read_compacted_end(&entries)?);
         let epochs_error = log.load_epochs()?;
-        // Trust the first epoch only after a clean shutdown. Before a crash, a full disk may have prevented
-        // the checkpoint from being written.
-        let first_epoch_start = log.epochs.starts().next().filter(|_| params.clean_shutdown);
+        let mut first_epoch_start = log.epochs.starts().next();
         let mut segments = Vec::new();
         for entry in entries.iter().filter(|entry| !entry.is_dir) {
             if let Some(base) = parse_name(&entry.name, LOG_SUFFIX) {
@@ -159,8 +159,15 @@ impl Log {
         }
         let (report, rescanned) = log.recover(params)?;
         log.start_offset = params.start_offset.clamp(log.segments[0].base_offset, log.end_offset);
+        if matches!(epochs_error, Some(EpochCheckpointError::Missing))
+            && params.recovery_point == Offset::ZERO
+        {
+            // The log was never synced, and a deletion would have written the file. Recovery has read its epochs.
+            first_epoch_start = log.epochs.starts().next();
+        }
         log.verify_epochs(epochs_error, rescanned)?;
-        log.verify_start_offset(first_epoch_start.filter(|_| !log.epochs_verified), params.start_offset);
+        let is_trusted = (params.clean_shutdown || params.verifies_start) && !log.epochs_verified;
+        log.verify_start_offset(first_epoch_start.filter(|_| is_trusted), params.start_offset);
         log.remove_stale_snapshots(&entries)?;
         if !is_planted!(ProducersForgotten) {
             log.reload_producers(rescanned)?;

@@ -196,12 +196,11 @@ fn wrong_checkpoint_offsets_lose_no_records() {
                 recovery_point: Offset::new(end),
                 ..RecoveryParams::default()
             };
-            let mut wrong = vec![
+            let wrong = [
                 RecoveryParams { recovery_point: number, ..intact },
                 RecoveryParams { first_dirty: number, ..intact },
+                RecoveryParams { start_offset: number, verifies_start: true, ..intact },
             ];
-            // After a crash, the log start offset cannot be verified.
-            wrong.extend(is_clean.then_some(RecoveryParams { start_offset: number, ..intact }));
             for params in wrong {
                 let mut log = reopen(&disk.deep_copy(), SEGMENT_BYTES, params);
                 assert_eq!(consume(&mut log).expect("the log is intact"), all, "{params:?}");

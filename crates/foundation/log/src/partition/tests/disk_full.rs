@@ -80,6 +80,7 @@ impl Trial {
     /// Restarts the log, sometimes with a clean shutdown if there is space for one.
     fn restart(&mut self) {
         let is_clean = self.rng.bool() && self.log.close().is_ok();
+        let verifies_start = self.log.persist_start_offset().is_ok();
         let (start, end, recovery_point) =
             (self.log.start_offset(), self.log.end_offset(), self.log.recovery_point());
         self.log = reopen(
@@ -87,6 +88,7 @@ impl Trial {
             600,
             RecoveryParams {
                 clean_shutdown: is_clean,
+                verifies_start,
                 recovery_point,
                 start_offset: start,
                 ..RecoveryParams::default()
