@@ -1,5 +1,7 @@
 //! The test harness, and tests of how metadata records affect partition roles and the files on disk.
 
+pub(super) mod compacted;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak, mpsc};

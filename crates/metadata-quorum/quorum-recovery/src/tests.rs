@@ -418,3 +418,13 @@ fn export_round_trips_and_any_truncation_is_detected() {
         assert!(matches!(export::read(disk, path), Err(RecoveryError::Export { .. })), "{len}");
     }
 }
+
+#[test]
+fn a_foreign_directory_with_the_name_of_a_partition_is_not_a_replica() {
+    let node = TestNode::new(1).with_log("orders-0", ORDERS, 5, 3);
+    node.1.create_dir_all(&Path::new(DIR).join("backup-2024/photos")).expect("memory");
+    let survivor = node.read();
+    let names: Vec<String> = survivor.replicas.iter().map(|it| it.partition.to_string()).collect();
+    assert_eq!(names, ["orders-0"]);
+    assert!(survivor.is_complete, "{:?}", survivor.problems);
+}

@@ -1,11 +1,15 @@
 //! A topic that is restored while all brokers with its records are down, or while a copy is damaged.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
+use client::ClusterClient;
+use client::trash::await_serving;
+use config::ClientSecurity;
 use disk::Disk;
 use private_rpc::diagnosis::TrashQuery;
-use private_rpc::operations::PurgeTrash;
+use private_rpc::operations::{PurgeTrash, RestoreTopic};
 
 use crate::restored_offsets::{delete, restore};
 use crate::support::records::{self, batch, create_on, fetch, offset_at, produce, wait_for_isr};
@@ -36,6 +40,38 @@ fn the_first_isr_member_that_returns_leads() {
             cluster.stop_all().await;
         });
     }
+}
+
+#[test]
+fn a_restore_warns_unless_the_leaders_serve_its_records() {
+    run(async {
+        let mut cluster = Cluster::start_with(1, 2).await;
+        let client = cluster.client(1).await;
+        create_on(&client, "t", &[2], &[]).await;
+        let leader = cluster.client(2).await;
+        wait_for_isr(&leader, "t", "2 [2]").await;
+        assert_eq!(produce(&leader, "t", -1, batch(&["a", "b"], None)).await, Ok(0));
+        delete(&client, "t").await;
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        let query = TrashQuery { topic: "t".to_owned(), ..TrashQuery::default() };
+        let mut plan = client.invoke(RestoreTopic { query }).await.expect("the topic is restored");
+        let (network, addresses) = (Arc::new(cluster.network.host("client")), vec![(cluster.host(1), 9092)]);
+        let mut admin = ClusterClient::on_network(network, addresses, &ClientSecurity::default(), None)
+            .expect("valid settings");
+        plan.warnings.clear();
+        assert!(Box::pin(await_serving(&mut admin, &mut plan)).await);
+        assert!(plan.warnings.is_empty(), "{:?}", plan.warnings);
+
+        // The leader now lacks one of the planned records.
+        plan.partitions[0].end_offset += 1;
+        assert!(!Box::pin(await_serving(&mut admin, &mut plan)).await);
+        assert!(
+            plan.warnings.concat().contains("'t' do not serve all restored records"),
+            "{:?}",
+            plan.warnings
+        );
+        cluster.stop_all().await;
+    });
 }
 
 #[test]

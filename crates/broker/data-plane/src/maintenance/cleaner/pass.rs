@@ -257,3 +257,66 @@ fn handle_log_error(partition: &Partition, error: &LogError) -> PassOutcome {
     state.fail_if_poisoned();
     PassOutcome::Uncleanable
 }
+
+#[cfg(test)]
+mod tests {
+    use model::Timestamp;
+    use record_schemas::metadata::PartitionChangeRecord;
+
+    use super::*;
+    use crate::tests::compacted::{append_tombstones, compaction_configs};
+    use crate::tests::{Harness, TOPIC, disk, partition, run, topic};
+
+    /// Cleans the first segment at the time `now`, as if every replica had its tombstone.
+    fn clean_first_segment(replica: &Partition, now: Timestamp) -> CleanedSegment {
+        let (mut state, end) = (replica.write(), Offset::new(1));
+        let rules = state.settings.compaction().expect("it is compacted");
+        let rules =
+            CompactionConfig { replicated_offset: end, tombstone_retention: Duration::from_secs(1), ..rules };
+        let limits = CleanerLimits { map_bytes: 1 << 16, load_factor: 0.9, step_bytes: 1 << 16 };
+        let log = state.log.as_mut().expect("it is online");
+        let range = log.cleanable(&rules, None, end, now).expect("no fault");
+        let mut pass = log.begin_cleaning(&range, &rules, limits, now).expect("no fault");
+        loop {
+            match pass.step().expect("no fault") {
+                CleanerStep::Progress(_) => {}
+                CleanerStep::Swap(cleaned) => return *cleaned,
+                CleanerStep::Done(_) => panic!("the pass changed no segment"),
+            }
+        }
+    }
+
+    #[test]
+    fn a_tombstone_stays_if_a_copy_becomes_incomplete_during_the_pass() {
+        for (isr, is_moving, is_removed) in
+            [(vec![1, 2], false, true), (vec![1, 2], true, false), (vec![1], false, false)]
+        {
+            run(async {
+                let mut harness = Harness::open(&disk(), true).await;
+                harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 1)]).await;
+                harness.apply_records(compaction_configs("t")).await;
+                let plane = harness.data.plane.clone();
+                let replica = plane.partitions().remove(0);
+                append_tombstones(replica.write().log.as_mut().expect("it is online"));
+                // The first pass sets the delete horizon.
+                let cleaned = clean_first_segment(&replica, Timestamp::new(1_000));
+                assert!(swap(&plane, &replica, cleaned, Offset::ZERO).expect("no fault"));
+
+                let cleaned = clean_first_segment(&replica, Timestamp::new(9_000));
+                let change = PartitionChangeRecord {
+                    partition_id: 0,
+                    topic_id: TOPIC,
+                    isr: Some(isr),
+                    ..PartitionChangeRecord::default()
+                };
+                harness.apply_records(vec![change.into()]).await;
+                if is_moving {
+                    plane.moves.request(replica.key, replica.name.clone(), 1);
+                }
+                assert_eq!(swap(&plane, &replica, cleaned, Offset::ZERO).expect("no fault"), is_removed);
+                let tombstone_end = replica.peek().log.as_ref().expect("it is online").tombstone_end();
+                assert_eq!(tombstone_end > Offset::ZERO, is_removed);
+            });
+        }
+    }
+}

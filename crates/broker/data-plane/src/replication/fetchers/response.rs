@@ -439,8 +439,9 @@ mod tests {
     use wire::messages::fetch_response::{EpochEndOffset, FetchableTopicResponse, PartitionData};
     use wire::messages::{FetchResponse, to_wire_uuid};
 
-    use super::{FetchPosition, process_all};
+    use super::{CLEANER_OFFSET, FetchPosition, checkpoint, process_all};
     use crate::partitions::removal_facts::TOMBSTONE_END;
+    use crate::tests::compacted::{append_tombstones, compaction_configs};
     use crate::tests::{Harness, TOPIC, batch, change_leader, disk, partition, run, topic};
 
     const LEADER: NodeId = NodeId::new(2);
@@ -496,6 +497,33 @@ mod tests {
                 assert_eq!(apply_response(&harness, data), (0, expected));
             }
         });
+    }
+
+    #[test]
+    fn a_truncation_ignores_a_cleaner_checkpoint_beyond_the_closed_segments() {
+        // With a valid checkpoint, the follower retains its log until it may copy it again.
+        for (cleaned_end, expected_end) in [(2, 3), (3, 1), (900, 1)] {
+            run(async {
+                let disk = disk();
+                let mut harness = Harness::open(&disk, true).await;
+                harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 2)]).await;
+                harness.apply_records(compaction_configs("t")).await;
+                let plane = &harness.data.plane;
+                let replica = plane.partitions().remove(0);
+                {
+                    let mut state = replica.write();
+                    let log = state.log.as_mut().expect("it is online");
+                    append_tombstones(log);
+                    log.observe_restart(LeaderEpoch::new(1), LeaderEpoch::new(0));
+                }
+                let dir = &plane.dirs.all[replica.peek().dir].0;
+                let offsets = BTreeMap::from([(replica.name.clone(), Offset::new(cleaned_end))]);
+                checkpoint::write(&disk, dir, CLEANER_OFFSET, &offsets).expect("no fault");
+                let ends = EpochEndOffset::default().with_epoch(0).with_end_offset(1);
+                let response = PartitionData::default().with_diverging_epoch(ends);
+                assert_eq!(apply_response(&harness, response), (0, expected_end), "checkpoint {cleaned_end}");
+            });
+        }
     }
 
     #[test]
