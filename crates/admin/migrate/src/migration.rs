@@ -262,11 +262,14 @@ impl OfflineMigration {
     ) -> Result<bool, OfflineMigrationError> {
         let journal_home = journal_dir(&node.old);
         let existing = MigrationJournal::read(disk, journal_home).map_err(io(journal_home))?;
+        let replaces_log = self.live.is_none() && self.import.origin != SourceMode::Kraft;
         match existing.as_ref().map(|existing| existing.stage) {
             Some(MigrationStage::RollingBack) => {
                 return Err(OfflineMigrationError::RollingBack(node.directories.node));
             }
             Some(MigrationStage::Migrated) if has_run(disk, &node.old)? => return Ok(false),
+            // The migration was finalized, or its journal is lost.
+            None if replaces_log && has_run(disk, &node.old)? => return Ok(false),
             _ => {}
         }
         let new_file = node.old.new_file();

@@ -13,6 +13,7 @@ use zookeeper::{Severity, Znode, ZnodeTree};
 
 use super::{OfflineMigration, OfflineMigrationError, has_run, read_nodes};
 use crate::from_zookeeper::ZooKeeperSource;
+use crate::journal::MigrationJournal;
 use crate::node::KafkaNode;
 use crate::rollback::Rollback;
 use crate::verify::verify;
@@ -232,6 +233,20 @@ fn interrupted_zookeeper_migration_and_rollback_resume_with_the_same_result() {
     let deleted = "/d2/__cluster_metadata-0/00000000000000000000.log";
     let expected: Contents = before.into_iter().filter(|(path, _)| path != Path::new(deleted)).collect();
     assert_eq!(after, expected);
+}
+
+#[test]
+fn repeated_zookeeper_migration_without_a_journal_retains_the_metadata_log() {
+    let disk = brokers();
+    migrate_zookeeper(&disk).expect("no fault is injected");
+    for dir in ["/d1", "/d2"] {
+        put(&disk, &format!("{dir}/.kastle_running"), "1");
+        put(&disk, &format!("{dir}/__cluster_metadata-0/00000000000000000099.log"), "later topics");
+        MigrationJournal::remove(&disk, Path::new(dir)).expect("memory");
+    }
+    let before = contents(&disk);
+    migrate_zookeeper(&disk).expect("the nodes are skipped");
+    assert_eq!(contents(&disk), before);
 }
 
 #[test]
