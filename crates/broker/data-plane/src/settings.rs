@@ -170,8 +170,9 @@ impl TopicSettings {
     pub fn compaction(&self) -> Option<CompactionConfig> {
         let topic = &self.topic;
         let is_bounded = topic.compaction_lag_max < Duration::from_millis(i64::MAX as u64);
+        let mirror_lag = if self.mirror.is_some() { MIRROR_COMPACTION_LAG } else { Duration::ZERO };
         topic.cleanup.compact.then_some(CompactionConfig {
-            lag_min: topic.compaction_lag_min,
+            lag_min: topic.compaction_lag_min.max(mirror_lag),
             lag_max: is_bounded.then_some(topic.compaction_lag_max),
             tombstone_retention: topic.tombstone_retention,
             replicated_offset: Offset::ZERO,
@@ -317,9 +318,7 @@ impl SettingsResolver {
         let follows_start = !has_own_retention && !settings.topic.remote.is_enabled;
         let mirror =
             Some(TopicMirror { name: mirrored.mirror.clone(), state: mirrored.state(), follows_start });
-        let mut settings = TopicSettings { mirror, ..TopicSettings::clone(&settings) };
-        settings.topic.compaction_lag_min = settings.topic.compaction_lag_min.max(MIRROR_COMPACTION_LAG);
-        Arc::new(settings)
+        Arc::new(TopicSettings { mirror, ..TopicSettings::clone(&settings) })
     }
 
     fn for_configs(&mut self, image: &Image, topic: &str) -> Arc<TopicSettings> {

@@ -207,13 +207,11 @@ impl Protection {
         Self { limits, covers_compaction, event: "a config change", ..Self::of_restore(end_epoch) }
     }
 
-    /// Returns the reason for the trash, if the first compaction of the record at `offset` needs it.
+    /// Returns the reason for the trash, if the compaction of the record at `offset` needs it.
     pub fn compaction_reason(&self, offset: Offset, epoch: Option<LeaderEpoch>) -> Option<Reason> {
         (self.covers_compaction && self.covers(offset, epoch)).then(|| {
-            let reason = Reason::new(
-                TrashCause::CompactionChanged,
-                format!("the first compaction after {}", self.event),
-            );
+            let reason =
+                Reason::new(TrashCause::CompactionChanged, format!("compacted after {}", self.event));
             if self.is_reported { reason.with_flag(DetailFlag::ConfigFile) } else { reason }
         })
     }

@@ -168,13 +168,19 @@ impl Transition<'_> {
         if current.keys().all(|key| old.get(key) == new.get(key)) {
             return None;
         }
-        let [defaults, own] =
-            [SettingsImage::DEFAULTS, topic.id].map(|id| before.settings().earlier_values(id));
-        let earlier = uniform::routine_values(old, &self.view.layers(), defaults.as_ref(), own.as_ref());
-        self.record(topic.id, &earlier, &current, false)
+        self.record(topic.id, &self.routine_before(topic), &current, false)
     }
 
-    /// Records that no cleanup policy applied to a mirror's copy, if its own retention starts. A promotion counts from
+    /// Returns the values under which a removal from `topic` was routine before the decision.
+    fn routine_before(&self, topic: &Topic) -> Overrides {
+        let (before, none) = (self.view.image, Overrides::new());
+        let overrides = before.configs(&ConfigResource::topic(topic.name.as_str())).unwrap_or(&none);
+        let [defaults, own] =
+            [SettingsImage::DEFAULTS, topic.id].map(|id| before.settings().earlier_values(id));
+        uniform::routine_values(overrides, &self.view.layers(), defaults.as_ref(), own.as_ref())
+    }
+
+    /// Records that no retention applied to a mirror's copy, if its own retention starts. A promotion counts from
     /// its first step, so that followers learn of it before a leader deletes.
     fn earlier_mirroring(&self, topic: &Topic) -> Option<MetadataRecord> {
         let follows_source = |image: &Image| {
@@ -183,13 +189,15 @@ impl Transition<'_> {
                 && !image.is_tiered(topic.name.as_str())
         };
         (follows_source(self.view.image) && !follows_source(self.after)).then(|| {
-            let values = [("cleanup.policy", ""), (Mirror::OWN_RETENTION, "false")]
-                .map(|(name, value)| SettingValue { name: name.to_owned(), value: value.to_owned() });
+            let unlimited =
+                [("retention.ms", "-1"), ("retention.bytes", "-1"), (Mirror::OWN_RETENTION, "false")];
+            let mut values = self.routine_before(topic);
+            values.extend(unlimited.map(|(name, value)| (name.to_owned(), value.to_owned())));
             EarlierSettings {
                 topic_id: topic.id,
                 time: self.time(),
                 is_from_files: false,
-                values: values.into(),
+                values: SettingValue::list(&values),
                 end_epochs: Vec::new(),
             }
             .into()

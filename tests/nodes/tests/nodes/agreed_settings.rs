@@ -6,9 +6,11 @@ use private_rpc::operations::DescribeNode;
 use tokio::time::sleep;
 
 use crate::restored_retention::write;
+use crate::support::content::RecordWriter;
 use crate::support::records::{
     batch, configure, create_on, delete_records, offset_at, produce, reassign, wait_for_isr,
 };
+use crate::support::transactions::read;
 use crate::support::{Cluster, formatted, run, trash};
 
 const TOPIC: i8 = 2;
@@ -128,29 +130,64 @@ fn the_first_compaction_after_a_change_uses_the_trash_however_late_it_runs() {
 }
 
 #[test]
-fn a_segment_is_protected_until_compaction_first_removes_a_record_from_it() {
+fn every_compaction_that_removes_a_record_from_before_the_change_uses_the_trash() {
     run(async {
         let cluster = Cluster::start_configured(1, 1, file(BRIEF)).await;
         let client = cluster.client(1).await;
-        create_on(
-            &client,
-            "t",
-            &[1],
-            &[("internal.segment.bytes", "100"), ("min.cleanable.dirty.ratio", "0.01")],
-        )
-        .await;
+        create_on(&client, "t", &[1], &[("min.cleanable.dirty.ratio", "0.01")]).await;
         wait_for_isr(&client, "t", "1 [1]").await;
-        write(&cluster, 1).await;
+        let mut writer = RecordWriter::new(&client, "t");
+        for key in ["a", "b"] {
+            writer.put(None, key, Some("old")).await;
+        }
         configure(&client, TOPIC, "t", "cleanup.policy", "compact").await;
-        sleep(Duration::from_secs(100)).await;
-        // Each write causes a pass. The first removes nothing, the second the old record, and the third a later one.
-        for is_protected in [false, true, false] {
-            write(&cluster, 1).await;
+        configure(&client, TOPIC, "t", "internal.segment.bytes", "100").await;
+        sleep(Duration::from_secs(80)).await;
+        for (key, is_protected) in [("c", false), ("a", true), ("b", true), ("b", false)] {
+            writer.put(None, key, Some("new")).await;
+            writer.put(None, "roll", Some("new")).await;
             sleep(Duration::from_secs(50)).await;
             let entries = trash::describe(&client).await.join(", ");
-            assert_eq!(entries.contains("compaction-changed"), is_protected, "{entries}");
+            assert_eq!(entries.contains("compaction-changed"), is_protected, "{key}: {entries}");
             sleep(Duration::from_secs(60)).await;
         }
+    });
+}
+
+#[test]
+fn a_reverted_change_ends_the_compaction_that_it_started() {
+    const LAG: &str = "min.compaction.lag.ms";
+    run(async {
+        // Each step takes 10 s, and the first swap follows the third.
+        let slow = file("log.cleaner.backoff.ms=1000\nlog.cleaner.io.max.bytes.per.second=1");
+        let cluster = Cluster::start_configured(1, 1, slow).await;
+        let client = cluster.client(1).await;
+        let configs = [
+            ("cleanup.policy", "compact"),
+            ("internal.segment.bytes", "100"),
+            ("message.timestamp.type", "LogAppendTime"),
+            (LAG, "3600000"),
+        ];
+        create_on(&client, "t", &[1], &configs).await;
+        wait_for_isr(&client, "t", "1 [1]").await;
+        for _ in 0..3 {
+            write(&cluster, 1).await;
+        }
+        sleep(Duration::from_secs(30)).await;
+        configure(&client, TOPIC, "t", LAG, "0").await;
+        sleep(Duration::from_secs(15)).await;
+        configure(&client, TOPIC, "t", LAG, "3600000").await;
+        assert_eq!(outcome(&cluster, 1).await, (0, String::new()));
+        assert_eq!(read(&cluster, &[1], "t").await.len(), 3);
+    });
+}
+
+#[test]
+fn a_shorter_retention_erases_on_time_if_the_trash_is_off() {
+    run(async {
+        let cluster = start(1, &format!("{UNLIMITED}\nlog.trash.retention.ms=0")).await;
+        configure(&cluster.client(1).await, TOPIC, "t", "retention.ms", "60000").await;
+        assert_eq!(outcome(&cluster, 1).await, (1, String::new()));
     });
 }
 

@@ -52,7 +52,8 @@ struct TopicHistory {
     change: (TrashCause, Millis),
     /// Whether `current` is from before the startup.
     is_from_file: bool,
-    /// Whether the log start offset of a mirror's source replaces retention.
+    /// Whether the log start offset of a mirror's source replaces retention. No controller records a promotion during an
+    /// upgrade from release 0.4.
     follows_source: bool,
 }
 

@@ -12,8 +12,9 @@ use crate::text;
 
 /// The key prefixes of features that some releases of Kafka or Kastle lack.
 const OPTIONAL_FEATURES: [&str; 4] = ["log.trash.", "errors.deadletterqueue.", "group.share.", "share."];
-/// While this limit is unbounded, [`LOG_TIMESTAMP_DIFFERENCE`] of Kafka 2 and 3 applies. A migration converts that key.
-const TIMESTAMP_BEFORE: &str = "log.message.timestamp.before.max.ms";
+/// While such a limit is missing or unbounded, [`LOG_TIMESTAMP_DIFFERENCE`] of Kafka 2 and 3 applies. A migration converts that key.
+const TIMESTAMP_LIMITS: [&str; 2] =
+    ["log.message.timestamp.before.max.ms", "log.message.timestamp.after.max.ms"];
 
 pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
     let reported = || cluster.nodes.iter().flat_map(|node| &node.facts).flat_map(|it| &it.differing_settings);
@@ -72,13 +73,14 @@ fn value_on(node: &NodeObservation, setting: Setting) -> Option<String> {
         || !OPTIONAL_FEATURES.iter().any(|prefix| key.starts_with(prefix))
         || config::find(Scope::Broker, key).is_some_and(|it| it.internal);
     let value = has_setting.then(|| setting.value(&Layers::from_file(configs)))?;
-    let falls_back = key == TIMESTAMP_BEFORE && value.parse::<i64>() == Ok(i64::MAX);
+    let falls_back = TIMESTAMP_LIMITS.contains(&key)
+        && (!configs.contains_key(key) || value.parse::<i64>() == Ok(i64::MAX));
     Some(configs.get(LOG_TIMESTAMP_DIFFERENCE).filter(|_| falls_back).cloned().unwrap_or(value))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{ClusterObservation, LOG_TIMESTAMP_DIFFERENCE, NodeObservation, TIMESTAMP_BEFORE};
+    use super::{ClusterObservation, LOG_TIMESTAMP_DIFFERENCE, NodeObservation, TIMESTAMP_LIMITS};
     use crate::health::tests::check;
 
     /// Checks three brokers and then two dedicated controllers with these values. `-` is a node that reports none.
@@ -117,15 +119,19 @@ mod tests {
 
     #[test]
     fn the_timestamp_limit_of_kafka_3_is_compared_with_its_successor() {
-        for (difference, expected) in [("7", ""), ("8", "settings-differ")] {
+        let [before, after] = TIMESTAMP_LIMITS;
+        for (limits, expected) in
+            [(["7", "7"], ""), (["8", "7"], "settings-differ"), (["7", "8"], "settings-differ")]
+        {
             let plant = |cluster: &mut ClusterObservation| {
-                let own = [
-                    (LOG_TIMESTAMP_DIFFERENCE, difference),
-                    (TIMESTAMP_BEFORE, "7"),
-                    (TIMESTAMP_BEFORE, "7"),
-                ];
-                for (node, (key, value)) in cluster.nodes.iter_mut().zip(own) {
-                    node.configs.as_mut().expect("described").insert(key.to_owned(), value.to_owned());
+                for (index, node) in cluster.nodes.iter_mut().enumerate() {
+                    let configs = node.configs.as_mut().expect("described");
+                    if index == 0 {
+                        configs.insert(LOG_TIMESTAMP_DIFFERENCE.to_owned(), "7".to_owned());
+                    } else {
+                        configs.insert(before.to_owned(), limits[0].to_owned());
+                        configs.insert(after.to_owned(), limits[1].to_owned());
+                    }
                 }
             };
             check(plant, expected);

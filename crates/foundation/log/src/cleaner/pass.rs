@@ -69,16 +69,12 @@ struct SegmentGroup {
     reader: Option<SegmentReader>,
     writer: SegmentWriter,
     bytes_written: u64,
-    is_changed: bool,
+    /// See [`CleanedSegment::first_changed`].
+    first_changed: Option<Offset>,
     /// Whether a message of format 0 or 1 was read.
     has_legacy: bool,
     /// See [`CleanedSegment::tombstone_end`].
     tombstone_end: Offset,
-    /// The number of records that were read from the current segment.
-    records_read: i64,
-    records_removed: i64,
-    /// See [`CleanedSegment::first_complete`].
-    first_complete: Option<Offset>,
 }
 
 /// A cleaner pass in progress. If it is dropped without [`CleanerPass::abort`], its temporary files are removed
@@ -109,11 +105,6 @@ impl CleanerPass {
             report: CleanerStats { first_dirty, keys: 0, bytes_before: 0, bytes_after: 0 },
             view,
         }
-    }
-
-    /// Returns the offset from which no earlier pass has cleaned the log.
-    pub fn first_dirty(&self) -> Offset {
-        self.view.first_dirty
     }
 
     /// Runs the next step. After an error, the caller must call [`CleanerPass::abort`].
@@ -192,20 +183,17 @@ impl CleanerPass {
         };
         let writer = SegmentWriter::create(&self.view, self.view.segments[segment])?;
         let sources = segment..end;
-        let (reader, bytes_written, is_changed) = (None, 0, sources.len() > 1);
+        let first_changed = (sources.len() > 1).then(|| self.segment_end(segment));
         let group = SegmentGroup {
             sources,
             last,
             segment,
-            reader,
+            reader: None,
             writer,
-            bytes_written,
-            is_changed,
+            bytes_written: 0,
+            first_changed,
             has_legacy: false,
             tombstone_end: Offset::ZERO,
-            records_read: 0,
-            records_removed: 0,
-            first_complete: None,
         };
         self.phase = Some(CleanerPhase::Writing(Box::new(group)));
         Ok(CleanerStep::Progress(0))
@@ -233,10 +221,6 @@ impl CleanerPass {
         let result = self.filter_step(&mut group);
         let is_at_end = group.reader.as_ref().is_none_or(SegmentReader::is_at_end);
         if is_at_end {
-            let base = self.view.segments[group.segment].base_offset;
-            if std::mem::take(&mut group.records_read) == self.segment_end(group.segment).since(base) {
-                group.first_complete = group.first_complete.or(Some(base));
-            }
             group.reader = None;
             group.segment += 1;
         }
@@ -262,8 +246,6 @@ impl CleanerPass {
             let batch = batch.map_err(|error| reader.corrupt(reader.chunk_position(), &error))?;
             position += batch.bytes().len();
             group.has_legacy |= batch.header.is_legacy();
-            group.records_read += i64::from(batch.header.count);
-            group.records_removed += i64::from(batch.header.count);
             let starts_epoch = self.view.epoch_starts.binary_search(&batch.header.base_offset).is_ok();
             let (start, is_boundary) = (out.len(), starts_epoch || ends_group && position == bytes.len());
             let result = filter.filter(&batch, &mut self.transactions, is_boundary, &mut out);
@@ -271,7 +253,10 @@ impl CleanerPass {
                 let base = batch.header.base_offset;
                 reader.corrupt(reader.chunk_position(), &format!("the batch at offset {base}: {reason}"))
             })?;
-            group.is_changed |= result != FilterResult::Unchanged;
+            if result != FilterResult::Unchanged {
+                let base = batch.header.base_offset;
+                group.first_changed = Some(group.first_changed.map_or(base, |it| it.min(base)));
+            }
             if result != FilterResult::Removed {
                 self.transactions.on_batch_retained(&batch.header);
                 let header = BatchHeader::parse(&out[start..]);
@@ -280,7 +265,6 @@ impl CleanerPass {
         }
         group.tombstone_end = filter.tombstone_end.get();
         group.writer.append(&out, &headers)?;
-        group.records_removed -= headers.iter().map(|it: &BatchHeader| i64::from(it.count)).sum::<i64>();
         group.bytes_written += out.len() as u64;
         self.report.bytes_before += bytes.len() as u64;
         Ok((bytes.len() + out.len()) as u64)
@@ -303,19 +287,19 @@ impl CleanerPass {
         self.report.bytes_after += group.bytes_written;
         self.phase = Some(CleanerPhase::Choosing { segment: group.sources.end });
         let aborted = self.transactions.take_retained();
-        if !group.is_changed {
+        let Some(first_changed) = group.first_changed else {
             group.writer.discard();
             return Ok(CleanerStep::Progress(0));
-        }
+        };
         let sources = self.view.segments[group.sources].to_vec();
-        let mut cleaned = group.writer.finish(
+        let cleaned = group.writer.finish(
             sources,
             self.view.truncations,
             group.has_legacy,
             group.tombstone_end,
+            first_changed,
             aborted,
         )?;
-        cleaned.first_complete = group.first_complete.filter(|_| group.records_removed > 0);
         Ok(CleanerStep::Swap(Box::new(cleaned)))
     }
 

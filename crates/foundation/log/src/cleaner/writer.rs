@@ -38,8 +38,9 @@ pub struct CleanedSegment {
     pub(crate) has_legacy: bool,
     /// The offset after the last tombstone or marker that it omits because of its age, or 0.
     pub tombstone_end: Offset,
-    /// If it omits records, the base offset of the first replaced segment that still had all of its records.
-    pub first_complete: Option<Offset>,
+    /// The offset of the first batch that it omits, rewrites or moves to an earlier segment. A merge counts because the
+    /// trash identifies the segments that it already has by their base offsets.
+    pub first_changed: Offset,
 }
 
 impl SegmentWriter {
@@ -83,6 +84,7 @@ impl SegmentWriter {
         truncations: u64,
         has_legacy: bool,
         tombstone_end: Offset,
+        first_changed: Offset,
         aborted: Vec<AbortedTxn>,
     ) -> Result<CleanedSegment, CleanerError> {
         aborted.into_iter().for_each(|aborted| self.segment.txn_index.push(aborted));
@@ -101,7 +103,7 @@ impl SegmentWriter {
             truncations,
             has_legacy,
             tombstone_end,
-            first_complete: None,
+            first_changed,
         })
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use private_rpc::operations::{DescribeNode, MirrorAction};
 use tokio::time::sleep;
 
-use super::{SINGLE, Sites, await_partitions, config, eventually, make_writable, status};
+use super::{SINGLE, Sites, await_partitions, config, eventually, make_writable, status, values};
 use crate::support::content::RecordWriter;
 use crate::support::records::{configure, create, create_on, leader};
 use crate::support::{Cluster, run, trash};
@@ -97,4 +97,34 @@ fn mirrored_records_that_expire_long_after_a_promotion_go_to_the_trash() {
         assert!(entries.iter().all(|it| it.ends_with(" retention-changed 0..1")), "{entries:?}");
         sites.stop().await;
     });
+}
+
+#[test]
+fn compaction_after_a_promotion_uses_the_trash_only_if_it_was_just_enabled() {
+    for (policy, is_changed) in [("compact", false), ("delete", true)] {
+        run(async {
+            let local = Cluster::start_configured(1, 1, SINGLE).await;
+            let sites = Sites { source: local.start_beside(1, SINGLE).await, local };
+            let source = sites.source.client(1).await;
+            create(&source, "t", 1, 1, &[("cleanup.policy", policy)]).await;
+            leader(&source, "t").await;
+            for value in ["a", "b"] {
+                RecordWriter::new(&source, "t").put(None, "key", Some(value)).await;
+            }
+            sites.mirror(&[]).await;
+            await_partitions(&sites.local, |it| it.end_offset == 2).await;
+            configure(&source, 2, "t", "cleanup.policy", "compact").await;
+            sleep(Duration::from_secs(30)).await;
+            eventually(async || config(&sites.local, "cleanup.policy").await, |it| it == "compact").await;
+            make_writable(&sites.local, MirrorAction::Promote).await;
+            let client = sites.local.client(1).await;
+            configure(&client, 2, "t", "internal.segment.bytes", "100").await;
+            sleep(Duration::from_secs(2)).await;
+            RecordWriter::new(&client, "t").put(None, "roll", Some("c")).await;
+            eventually(async || values(&sites.local).await, |it| it == "b c").await;
+            let entries = trash::describe(&client).await.join(", ");
+            assert_eq!(entries.contains("compaction-changed"), is_changed, "{entries}");
+            sites.stop().await;
+        });
+    }
 }

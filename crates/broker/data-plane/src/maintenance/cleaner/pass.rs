@@ -1,8 +1,8 @@
 //! Runs one compaction pass over one log.
 //!
 //! The partition lock is held only to take a snapshot of the log and for the renames of each swap. Reads,
-//! writes and syncs happen outside it. The pass is aborted between steps if the node stops, the topic is no
-//! longer compacted or its metadata is not current, or the log is removed.
+//! writes and syncs happen outside it. The pass is aborted between steps if the node stops, the topic's
+//! compaction settings change, its metadata is not current, or the log is removed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,16 +58,16 @@ async fn run_pass(
 ) -> PassOutcome {
     let (blocking, started) = (&plane.options.blocking, Instant::now());
     let (owner, time) = (partition.clone(), plane.options.clock.agreed());
-    let mut cleaning = match blocking.run(move || begin(&owner, plan, horizon, limits, time)).await {
-        Ok(Some(cleaning)) => cleaning,
+    let (mut cleaning, rules) = match blocking.run(move || begin(&owner, plan, horizon, limits, time)).await {
+        Ok(Some(begun)) => begun,
         Ok(None) => return PassOutcome::Aborted,
         Err(error) => return handle_log_error(partition, &error),
     };
-    let (first_dirty, mut must_wait) = (cleaning.first_dirty(), false);
+    let mut must_wait = false;
     loop {
         if must_wait
             || plane.stop.is_cancelled()
-            || !is_compacted(partition)
+            || !is_compacted_by(partition, rules)
             || !has_current_metadata(plane, partition)
         {
             blocking.run(move || cleaning.abort()).await;
@@ -90,7 +90,7 @@ async fn run_pass(
             Ok(CleanerStep::Progress(bytes)) => throttle.wait(bytes).await,
             Ok(CleanerStep::Swap(cleaned)) => {
                 let (shared, owner) = (plane.clone(), partition.clone());
-                match blocking.run(move || swap(&shared, &owner, *cleaned, first_dirty)).await {
+                match blocking.run(move || swap(&shared, &owner, *cleaned, rules)).await {
                     Ok(may_continue) => must_wait = !may_continue,
                     Err(error) => return handle_log_error(partition, &error),
                 }
@@ -111,18 +111,19 @@ async fn run_pass(
     }
 }
 
-fn is_compacted(partition: &Partition) -> bool {
+fn is_compacted_by(partition: &Partition, rules: CompactionConfig) -> bool {
     let state = partition.peek();
-    state.log.is_some() && state.settings.topic.cleanup.compact
+    state.log.is_some() && state.settings.compaction() == Some(rules)
 }
 
+/// Starts a pass if the log is still due. Also returns the settings that it applies.
 fn begin(
     partition: &Partition,
     plan: PassPlan,
     horizon: Offset,
     limits: CleanerLimits,
     time: AgreedTime,
-) -> Result<Option<CleanerPass>, LogError> {
+) -> Result<Option<(CleanerPass, CompactionConfig)>, LogError> {
     let mut state = partition.peek();
     let time = AgreedTime { confirmed: time.confirmed.min(plan.time), ..time };
     let Some(cleanable) = find_cleanable(&mut state, plan.from, plan.removal.end, time.confirmed)? else {
@@ -138,17 +139,17 @@ fn begin(
     // Tombstones expire by the confirmed time, but a new delete horizon counts from the stamp.
     let lag = Duration::from_millis(time.stamp.get().abs_diff(time.confirmed.get()));
     let tombstone_retention = rules.tombstone_retention.saturating_add(lag);
-    let rules = CompactionConfig { replicated_offset: horizon, tombstone_retention, ..rules };
-    log.begin_cleaning(&cleanable, &rules, limits, time.confirmed).map(Some)
+    let adjusted = CompactionConfig { replicated_offset: horizon, tombstone_retention, ..rules };
+    log.begin_cleaning(&cleanable, &adjusted, limits, time.confirmed).map(|pass| Some((pass, rules)))
 }
 
-/// Swaps in a cleaned segment, unless the log has changed or is no longer compacted. Returns false if the removal has to
+/// Swaps in a cleaned segment, unless the log or its `rules` have changed. Returns false if the removal has to
 /// wait. The pass must then end, or it could remove the tombstone of a value that has stayed.
 fn swap(
     plane: &PlaneState,
     partition: &Partition,
     cleaned: CleanedSegment,
-    first_dirty: Offset,
+    rules: CompactionConfig,
 ) -> Result<bool, LogError> {
     {
         let mut state = partition.write();
@@ -160,13 +161,15 @@ fn swap(
             cleaned.discard();
             return Ok(false);
         }
-        let is_compacted = state.settings.topic.cleanup.compact;
+        // A reverted change no longer counts as one, so its removals would bypass the trash.
+        if state.settings.compaction() != Some(rules) {
+            cleaned.discard();
+            return Ok(false);
+        }
         let change = plane.trash.observe(partition.key.0, &state.settings).compaction;
         let change = change.or_else(|| {
-            // A segment from which earlier passes removed nothing has its first compaction now.
-            let first = cleaned.first_complete.map_or(first_dirty, |it| it.min(first_dirty));
             let log = state.log.as_ref()?;
-            let first = first.max(log.start_offset());
+            let first = cleaned.first_changed.max(log.start_offset());
             let epoch = log.epoch_at(first);
             plane.protections(key, &state.settings).iter().find_map(|it| it.compaction_reason(first, epoch))
         });
@@ -177,8 +180,8 @@ fn swap(
             return Ok(false);
         };
         let result = match &mut state.log {
-            Some(log) if is_compacted => log.begin_swap(&cleaned, &disposal),
-            _ => Ok(false),
+            Some(log) => log.begin_swap(&cleaned, &disposal),
+            None => Ok(false),
         };
         state.fail_if_poisoned();
         if !matches!(result, Ok(true)) {

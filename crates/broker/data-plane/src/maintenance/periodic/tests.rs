@@ -6,7 +6,7 @@ use std::time::Duration;
 use disk::{Disk, MemDisk, write_atomically};
 use futures_util::FutureExt;
 use log::deletion_hold::{DeletionHold, FILE_NAME};
-use model::{LeaderEpoch, Offset, Timestamp, TopicId, TrashCause};
+use model::{AgreedValue, AgreedValues, LeaderEpoch, Offset, Timestamp, TopicId, TrashCause};
 use record_schemas::metadata::{ConfigRecord, RemoveTopicRecord};
 
 use super::{PeriodicJob, run_job};
@@ -241,5 +241,30 @@ fn a_past_change_without_agreed_settings_protects_the_existing_records_across_a_
         let covers =
             |offset| protection.compaction_reason(Offset::new(offset), Some(LeaderEpoch::new(0))).is_some();
         assert_eq!([0, 1].map(covers), [true, false]);
+    });
+}
+
+#[test]
+fn a_change_during_an_upgrade_still_protects_its_records_after_the_first_agreement() {
+    run(async {
+        let config = |value: Option<&str>| {
+            let (resource_name, name) = ("t".to_owned(), "retention.ms".to_owned());
+            ConfigRecord { resource_type: 2, resource_name, name, value: value.map(str::to_owned) }
+        };
+        let disk = disk();
+        write_expired_record(&disk);
+        let mut harness = Harness::open(&disk, false).await;
+        harness
+            .apply_records(vec![topic(TOPIC, "t"), config(Some("-1")).into(), partition(TOPIC, 0, &[1], 1)])
+            .await;
+        harness.apply_records(vec![config(None).into()]).await;
+        let week = AgreedValue { value: "604800000".to_owned(), ..AgreedValue::default() };
+        let agreed: AgreedValues = [("log.retention.ms".to_owned(), week)].into();
+        harness.apply_records(vec![(&agreed).into()]).await;
+        let plane = &harness.data.plane;
+        plane.trash.history.expire(Duration::ZERO, &plane.options.published.get().image);
+        tokio::time::sleep(Duration::from_millis(1_100)).await;
+        assert_eq!(after_retention(&harness).await.0, 1);
+        assert!(plane.trash.dirs[0].has(|it| it.reason.cause == TrashCause::RetentionChanged));
     });
 }
