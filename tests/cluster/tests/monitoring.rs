@@ -144,15 +144,13 @@ fn endpoints_report_replicas_groups_and_why_a_node_is_not_ready() -> Result<()> 
     // Each of the two nodes is left alone once, so both the leader's and the follower's case are covered.
     for (killed, survivor) in [(2, 1), (1, 2)] {
         until_sum(&cluster, "kafka_controller_kafkacontroller_activecontrollercount", 1)?;
-        let address = http_address(cluster.node(survivor))?;
-        let is_ready = || {
-            let (status, reason) = get(&address, "/readyz")?;
-            require(status == 200, format!("the broker is ready: {reason}"))
-        };
-        eventually(WAIT, is_ready)?;
         cluster.node(killed).kill()?;
-        until_sum(&cluster, "kafka_controller_kafkacontroller_activecontrollercount", 0)?;
-        eventually(WAIT, is_ready)?;
+        let address = http_address(cluster.node(survivor))?;
+        eventually(WAIT, || {
+            let (status, reason) = get(&address, "/readyz")?;
+            let is_reported = status == 503 && reason.starts_with("the metadata quorum has no known leader");
+            require(is_reported, format!("the quorum has no leader: {reason}"))
+        })?;
         cluster.node(killed).start()?;
     }
     Ok(())

@@ -11,17 +11,13 @@ pub(crate) fn not_ready_reason(inspection: &NodeInspection, is_serving: bool) ->
     if let Some(failure) = &status.failure {
         return Some(format!("the metadata log failed: {failure}"));
     }
-    let is_broker = inspection.was_clean.is_some();
-    // All brokers lose the controller at once, so a load balancer would remove them all while they still accept writes.
-    let is_serving_broker = is_broker && is_serving && inspection.broker.unfenced;
-    let needs_controller = !inspection.quorum.has_live_leader && !is_serving_broker;
-    if needs_controller && inspection.metadata.zookeeper.is_some() {
+    if !inspection.quorum.has_live_leader && inspection.metadata.zookeeper.is_some() {
         return Some(
             "the cluster has no controller in ZooKeeper; one is being elected, or a switch is in progress"
                 .to_owned(),
         );
     }
-    if needs_controller {
+    if !inspection.quorum.has_live_leader {
         return Some(
             "the metadata quorum has no known leader; check that a majority of the controllers is running and \
              reachable, and that their disks respond. Only if they are lost for good, rebuild the quorum with \
@@ -29,6 +25,7 @@ pub(crate) fn not_ready_reason(inspection: &NodeInspection, is_serving: bool) ->
                 .to_owned(),
         );
     }
+    let is_broker = inspection.was_clean.is_some();
     if is_broker && !inspection.broker.unfenced {
         return Some(match inspection.broker.epoch {
             None => "this broker has not registered with the controller yet".to_owned(),
@@ -66,34 +63,7 @@ mod tests {
     use std::collections::BTreeMap;
     use std::time::{Duration, UNIX_EPOCH};
 
-    use model::NodeId;
-    use server::NodeInspection;
-
-    use super::{expired_certificate, not_ready_reason};
-
-    #[test]
-    fn only_a_serving_broker_is_ready_without_a_controller() {
-        for (case, was_clean, unfenced, is_serving, is_ready) in [
-            ("a serving broker", Some(true), true, true, true),
-            ("a starting broker", Some(true), true, false, false),
-            ("a fenced broker", Some(true), false, true, false),
-            ("a dedicated controller", None, false, true, false),
-        ] {
-            let mut inspection = NodeInspection {
-                node: NodeId::new(1),
-                metadata: Default::default(),
-                quorum: Default::default(),
-                broker: Default::default(),
-                was_clean,
-                partitions: Vec::new(),
-                changes: Default::default(),
-            };
-            inspection.broker.unfenced = unfenced;
-            let reason = not_ready_reason(&inspection, is_serving);
-            assert_eq!(reason.is_none(), is_ready, "{case}");
-            assert!(reason.is_none_or(|it| it.contains("no known leader")), "{case}");
-        }
-    }
+    use super::expired_certificate;
 
     #[test]
     fn an_expired_certificate_is_reported_with_its_listener() {
