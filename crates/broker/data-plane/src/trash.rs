@@ -6,6 +6,7 @@ mod history;
 mod postdated;
 pub mod reported;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -30,6 +31,7 @@ pub struct BrokerTrash {
     held_until: Mutex<Option<Timestamp>>,
     clock: Arc<dyn net::Clock>,
     evictions: Mutex<evicted::Evictions>,
+    doubted_uploads: Mutex<BTreeSet<TopicPartition>>,
     postdated: Mutex<postdated::Postdated>,
 }
 
@@ -53,6 +55,7 @@ impl BrokerTrash {
             held_until: Mutex::new(Some(Timestamp::new(0))),
             clock,
             evictions: Mutex::default(),
+            doubted_uploads: Mutex::default(),
             postdated: Mutex::default(),
         }
     }

@@ -7,6 +7,7 @@ mod faulty;
 mod followers;
 mod missing_objects;
 mod outage;
+mod replaced;
 mod restored;
 mod trash;
 

@@ -12,6 +12,7 @@
 mod cache;
 mod folder;
 mod objects;
+mod peers;
 mod search;
 mod stats;
 mod writes;
@@ -29,9 +30,7 @@ use disk::DiskFile;
 use locks::{Mutex, MutexGuard};
 use log::FileSlice;
 use log::transactions::AbortedTxn;
-use model::{
-    ClusterId, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, TopicId, TrashCause, is_planted,
-};
+use model::{ClusterId, LeaderEpoch, Millis, Offset, PartitionIndex, TopicId, TrashCause, is_planted};
 use record_schemas::metadata::PartitionRestore;
 use records::batch::Batches;
 use remote_storage::RemoteStorage;
@@ -42,6 +41,7 @@ use tokio::sync::Notify;
 use crate::partitions::remote::cache::CacheLookup;
 pub use crate::partitions::remote::cache::{CachedPiece, Download, DownloadSpan, RemoteCache};
 pub use crate::partitions::remote::objects::PartitionObjects;
+pub use crate::partitions::remote::peers::{PeerEvidence, PresenceState};
 pub use crate::partitions::remote::stats::{RemoteInspection, RemoteLogTotals, RemoteMetrics};
 pub use crate::partitions::remote::writes::{PendingManifest, RemoteWrites};
 
@@ -75,7 +75,7 @@ pub struct RemoteLogManager {
     pub is_retention_paused: AtomicBool,
     /// Held while this broker binds the cluster to its location.
     pub binding_lock: tokio::sync::Mutex<()>,
-    shared_with: Mutex<BTreeMap<NodeId, bool>>,
+    presence: Mutex<PresenceState>,
 }
 
 /// The folder of a deleted topic.
@@ -167,13 +167,13 @@ impl RemoteLogManager {
             readers: AtomicUsize::new(1),
             is_retention_paused: AtomicBool::new(false),
             binding_lock: tokio::sync::Mutex::default(),
-            shared_with: Mutex::default(),
+            presence: Mutex::default(),
         }
     }
 
-    /// Locks the last result for each peer: whether it uses the same storage as this process.
-    pub fn shared_with(&self) -> MutexGuard<'_, BTreeMap<NodeId, bool>> {
-        self.shared_with.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Locks the evidence that the peers use the same storage as this process.
+    pub fn presence(&self) -> MutexGuard<'_, PresenceState> {
+        self.presence.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the accessor for a partition's remote objects. `folder` is [`metadata::Topic::remote_folder`].
@@ -308,6 +308,11 @@ impl RemoteLog {
         }
         self.fails_until = None;
         self.loaded_manifest = Some(loaded_manifest);
+    }
+
+    /// Makes a leader load its manifest and verify its uploads again.
+    pub fn unload_manifest(&mut self) {
+        self.loaded_manifest = None;
     }
 
     /// The local log start offset when this replica saw tiering being enabled; 0 if it did not since its start.

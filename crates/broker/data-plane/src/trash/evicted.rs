@@ -1,11 +1,12 @@
 //! Ranks trash entries for eviction, and remembers the evictions of possibly only copies for `kastle doctor`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::PoisonError;
 
 use locks::MutexGuard;
 use log::trash::Entry;
 use model::{Millis, TopicPartition, TrashCause};
+use removal::DetailFlag;
 
 use crate::trash::{BrokerTrash, reported};
 
@@ -18,8 +19,20 @@ pub(super) fn requested_rank() -> u8 {
 pub(super) type Evictions = BTreeMap<(TopicPartition, bool), Millis>;
 
 impl BrokerTrash {
+    /// Sets the partitions whose unconfirmed uploads the cluster's remote storage may lack, according to a current report.
+    pub fn set_doubted_uploads(&self, partitions: BTreeSet<TopicPartition>) {
+        *self.doubted_uploads.lock().unwrap_or_else(PoisonError::into_inner) = partitions;
+    }
+
     /// Whether this broker reports `entry` to `kastle doctor`. Takes no partition lock.
     pub fn is_reported(&self, entry: &Entry) -> bool {
+        if entry.reason.detail.flag == Some(DetailFlag::UploadUnknown) {
+            return self
+                .doubted_uploads
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .contains(&entry.partition);
+        }
         let current = entry.topic_id.and_then(|id| self.history.limits(id));
         reported::is_reported(
             entry.partition.topic.as_str(),

@@ -36,6 +36,8 @@ pub enum Fault {
     ClearsPartly,
     /// No request returns.
     Hangs,
+    /// Requests for objects and listings reach the copy in `/store/new`.
+    Swapped,
 }
 
 pub struct FaultyStore {
@@ -44,6 +46,15 @@ pub struct FaultyStore {
 }
 
 impl FaultyStore {
+    pub fn new(cluster: &Cluster) -> Self {
+        let inner = Directory::new(Arc::new(cluster.shared.clone()), Blocking::Inline, PathBuf::from(MOUNT));
+        Self { inner, fault: Mutex::default() }
+    }
+
+    async fn resolve(&self, name: &str) -> String {
+        if matches!(self.fault().await, Fault::Swapped) { format!("new/{name}") } else { name.to_owned() }
+    }
+
     pub fn set(&self, fault: Fault) {
         *self.fault.lock().expect("not poisoned") = fault;
     }
@@ -67,23 +78,21 @@ impl RemoteStorage for FaultyStore {
             Fault::WritesFail(suffix) if name.ends_with(suffix) => {
                 self.inner.put(name, content).await.and(Err(io::Error::other("the response was lost")))
             }
-            _ => self.inner.put(name, content).await,
+            _ => self.inner.put(&self.resolve(name).await, content).await,
         }
     }
 
     async fn read(&self, name: &str, range: Range<u64>) -> io::Result<Bytes> {
-        self.fault().await;
-        self.inner.read(name, range).await
+        self.inner.read(&self.resolve(name).await, range).await
     }
 
     async fn read_all(&self, name: &str) -> io::Result<Bytes> {
-        self.fault().await;
-        self.inner.read_all(name).await
+        self.inner.read_all(&self.resolve(name).await).await
     }
 
     async fn list(&self, folder: &str) -> io::Result<Vec<String>> {
         let fault = self.fault().await;
-        let mut names = self.inner.list(folder).await?;
+        let mut names = self.inner.list(&self.resolve(folder).await).await?;
         if let Fault::Lists(accepts) = fault {
             names.retain(|name| accepts(name));
         }
@@ -91,8 +100,7 @@ impl RemoteStorage for FaultyStore {
     }
 
     async fn remove(&self, name: &str) -> io::Result<()> {
-        self.fault().await;
-        self.inner.remove(name).await
+        self.inner.remove(&self.resolve(name).await).await
     }
 
     async fn clear(&self, folder: &str) -> io::Result<()> {
@@ -111,8 +119,7 @@ impl RemoteStorage for FaultyStore {
 /// Starts three nodes, of which 2 and 3 use the returned store and have the topic `t`. Also returns a client of node 1.
 pub async fn start(configs: &[(&str, &str)]) -> (Cluster, Arc<FaultyStore>, Client, WireUuid) {
     let mut cluster = Cluster::start_configured(1, 3, TIERED).await;
-    let inner = Directory::new(Arc::new(cluster.shared.clone()), Blocking::Inline, PathBuf::from(MOUNT));
-    let store = Arc::new(FaultyStore { inner, fault: Mutex::default() });
+    let store = Arc::new(FaultyStore::new(&cluster));
     cluster.store = Some(store.clone());
     for node in [2, 3] {
         restart(&mut cluster, node).await;

@@ -37,7 +37,7 @@ async fn fill(cluster: &Cluster) -> Client {
 }
 
 /// Checks that uploads resume, and that all records from offset 0 to `end` can be read.
-async fn check_resumed(leader: &Client, id: WireUuid, end: i64) {
+pub async fn check_resumed(leader: &Client, id: WireUuid, end: i64) {
     sleep(Duration::from_secs(31)).await;
     write(leader, end..end + 20).await;
     wait_for_local_start(leader, end + 10).await;
@@ -263,7 +263,7 @@ fn a_cluster_from_before_markers_binds_only_the_location_that_has_its_manifests(
 }
 
 /// Starts three brokers, and fills a partition that only broker 2 has.
-async fn start_with_one_replica() -> (Cluster, Client, WireUuid) {
+pub async fn start_with_one_replica() -> (Cluster, Client, WireUuid) {
     let cluster = Cluster::start_configured(1, 3, TIERED).await;
     let client = cluster.client(2).await;
     create_on(&client, "t", &[2], &CONFIGS).await;
@@ -274,7 +274,7 @@ async fn start_with_one_replica() -> (Cluster, Client, WireUuid) {
 }
 
 /// Copies all objects of `/store` to `/store/new`.
-fn copy_location(cluster: &Cluster) {
+pub fn copy_location(cluster: &Cluster) {
     for path in objects(cluster, "").into_iter().filter(|path| !path.starts_with("/store/new")) {
         let copy =
             Path::new("/store/new").join(path.strip_prefix(MOUNT).expect("it is under the mount point"));
@@ -284,7 +284,7 @@ fn copy_location(cluster: &Cluster) {
     }
 }
 
-async fn config_warnings(client: &Client) -> String {
+pub async fn config_warnings(client: &Client) -> String {
     client.invoke(DescribeNode {}).await.expect("the facts").config_warnings.join("\n")
 }
 

@@ -8,6 +8,7 @@ use futures_util::FutureExt;
 use log::deletion_hold::{DeletionHold, FILE_NAME};
 use model::{AgreedValue, AgreedValues, LeaderEpoch, Offset, Timestamp, TopicId, TrashCause};
 use record_schemas::metadata::{ConfigRecord, RemoveTopicRecord};
+use removal::{DetailFlag, Disposal, Reason};
 
 use super::{PeriodicJob, run_job};
 use crate::FaultKind;
@@ -44,6 +45,27 @@ async fn after_retention(harness: &Harness) -> (i64, Vec<FaultKind>) {
     run_job(plane, PeriodicJob::FlushAndDelete).await;
     let start = plane.partitions()[0].peek().log.as_ref().expect("it is online").start_offset();
     (start.get(), harness.data.replica_faults().iter().map(|fault| fault.kind).collect())
+}
+
+#[test]
+fn the_local_copy_of_a_doubted_upload_is_evicted_after_deleted_records() {
+    run(async {
+        let harness = held_leader(&disk()).await;
+        let (trash, partition) = (&harness.data.plane.trash, harness.data.plane.partitions().remove(0));
+        let reason = Reason::new(TrashCause::Unconfirmed, "").with_flag(DetailFlag::UploadUnknown);
+        let (end, disposal) = (Offset::new(1), Disposal::Trash(reason));
+        partition
+            .write()
+            .log
+            .as_mut()
+            .expect("it is online")
+            .advance_start_offset(end, &disposal)
+            .expect("no fault");
+        let entry = trash.dirs[0].entries(|_| true).remove(0);
+        assert!(trash.eviction_rank(&entry) < TrashCause::RecordsDeleted.eviction_rank());
+        trash.set_doubted_uploads([partition.name.clone()].into());
+        assert!(trash.eviction_rank(&entry) > TrashCause::RecordsDeleted.eviction_rank());
+    });
 }
 
 #[test]

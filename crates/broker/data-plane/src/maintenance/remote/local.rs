@@ -47,7 +47,7 @@ pub fn retain(
     let sharing = presence::sharing(plane);
     let proposal =
         Proposal::Uploaded { end, verified_end: uploaded, is_shared: sharing == Sharing::Confirmed };
-    if sharing != Sharing::Pending
+    if !matches!(sharing, Sharing::Pending | Sharing::Renewing)
         && let Ok(disposal) = decide(proposal, &evidence).disposal()
     {
         log.record_last_deleted_batch(end);

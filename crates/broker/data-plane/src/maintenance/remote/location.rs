@@ -15,26 +15,28 @@ use std::time::Duration;
 use bytes::Bytes;
 use config::alter::LOCATION_ID;
 use metadata::{ConfigResource, Image, ResourceKind};
-use model::{NodeId, Offset, is_planted};
+use model::{NodeId, Offset, TopicPartition, is_planted};
 use net::Chunk;
 use removal::DetailFlag;
 use tokio::time::{Instant, sleep, timeout_at};
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use wire::messages::{IncrementalAlterConfigsRequest, ResponseKind, text};
 
-use crate::maintenance::remote::presence::{self, PresenceExchange, Sharing};
+use crate::maintenance::remote::presence::{self, Participant, PresenceExchange, Sharing};
 use crate::partitions::partition::Partition;
 use crate::partitions::plane::PlaneState;
 use crate::partitions::remote::RemoteLogManager;
 use crate::partitions::stalls::REPORTED_MAX;
 
-/// Interval between checks of a location that works.
+/// Interval between checks of a location that works, on a broker with peers.
+const EXCHANGE_INTERVAL: Duration = Duration::from_secs(5);
+/// Interval between those checks of a working location whose failure is reported.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Interval between checks of a failing location.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Backoff between checks while the presence objects differ.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(8);
+const BACKOFF_MAX: Duration = Duration::from_secs(4);
 /// Time for the controller to commit the binding.
 const BIND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Partitions whose folders are listed to recognize the location of a cluster that has no marker yet.
@@ -85,39 +87,97 @@ fn broker_list(brokers: &[NodeId]) -> String {
 pub async fn watch(plane: &PlaneState, remote_logs: &RemoteLogManager) {
     let (node, mut published) = (plane.options.node, plane.options.published.clone());
     let (mut exchange, mut backoff, mut is_probed) = (PresenceExchange::default(), BACKOFF_MIN, false);
+    let mut report_at = Instant::now();
     loop {
         let checked_id = bound_id(plane);
         let brokers = presence::participants(&published.get().image, node);
-        let mut checked = match verify(plane, remote_logs).await {
-            Ok(()) => exchange.run(remote_logs, node, &brokers).await.map_err(LocationError::from),
-            Err(error) => Err(error),
-        };
+        let mut checked = check(plane, remote_logs, &mut exchange, &brokers).await;
         if checked.is_err() {
             exchange.record_failure();
         } else if !is_probed && let Err(error) = probe(plane, remote_logs).await {
             checked = Err(error.into());
         }
-        is_probed = checked.is_ok();
         let (delay, next_backoff) = match checked {
+            Ok(true) if brokers.len() > 1 => (EXCHANGE_INTERVAL, BACKOFF_MIN),
             Ok(true) => (CHECK_INTERVAL, BACKOFF_MIN),
             Ok(false) => (backoff, (backoff * 2).min(BACKOFF_MAX)),
             Err(_) => (RETRY_INTERVAL, BACKOFF_MIN),
         };
-        report(plane, checked.err());
+        let is_due = report_at <= Instant::now();
+        if is_due && checked.is_ok() {
+            report_at = Instant::now() + CHECK_INTERVAL;
+        }
+        let failure = checked.err().filter(|_| is_due);
+        is_probed = failure.is_none();
+        report(plane, failure);
         let due = Instant::now() + delay;
         sleep(BACKOFF_MIN).await;
         let changed = published.wait_for(|it| {
             id_in(&it.image) != checked_id.as_ref() || presence::participants(&it.image, node) != brokers
         });
-        backoff = if timeout_at(due, changed).await.is_ok() { BACKOFF_MIN } else { next_backoff };
+        backoff = next_backoff;
+        if timeout_at(due, changed).await.is_ok() {
+            (backoff, report_at) = (BACKOFF_MIN, Instant::now());
+        }
     }
+}
+
+/// Checks the location once. Returns whether the presence objects of all live brokers agree.
+async fn check(
+    plane: &PlaneState,
+    remote_logs: &RemoteLogManager,
+    exchange: &mut PresenceExchange,
+    brokers: &[Participant],
+) -> Result<bool, LocationError> {
+    if is_replaced(plane, remote_logs).await? {
+        tracing::warn!(
+            node = %plane.options.node,
+            "the remote storage lacks this broker's last write, and may be a copy; it is checked again as at startup"
+        );
+        for partition in plane.partitions() {
+            partition.peek().remote.unload_manifest();
+        }
+        exchange.reset(remote_logs);
+    }
+    verify(plane, remote_logs).await?;
+    Ok(exchange.run(remote_logs, plane.options.node, brokers).await?)
+}
+
+/// Checks whether another storage with the marker has replaced the one that this broker used. Until [`watch`] has
+/// handled that, the loaded manifests are invalid.
+pub async fn is_replaced(plane: &PlaneState, remote_logs: &RemoteLogManager) -> Result<bool, LocationError> {
+    if !is_planted!(LocationUnchecked) && presence::lacks_own_object(remote_logs).await? {
+        verify(plane, remote_logs).await?;
+        remote_logs.presence().is_replaced = true;
+    }
+    Ok(remote_logs.presence().is_replaced)
+}
+
+/// Returns the partitions whose unconfirmed uploads a report concerns: all if peers do not share the storage, and
+/// otherwise those that are stalled without a manifest.
+fn doubted_uploads(plane: &PlaneState, sharing: &Sharing) -> BTreeSet<TopicPartition> {
+    if matches!(sharing, Sharing::Contradicted(it) | Sharing::Unconfirmed(it) if !it.is_empty()) {
+        return unconfirmed_uploads(plane);
+    }
+    let stalled = plane.stalls.all().into_keys().filter_map(|key| plane.partition(key));
+    stalled.filter(|it| !it.peek().is_log_start_known()).map(|it| it.name.clone()).collect()
+}
+
+/// Returns the partitions that have local copies of unconfirmed uploads in the trash.
+fn unconfirmed_uploads(plane: &PlaneState) -> BTreeSet<TopicPartition> {
+    let dirs = plane.trash.dirs.iter();
+    let entries =
+        dirs.flat_map(|dir| dir.entries(|it| it.reason.detail.flag == Some(DetailFlag::UploadUnknown)));
+    entries.map(|it| it.partition).collect()
 }
 
 /// Publishes the result of a check, and logs changes.
 fn report(plane: &PlaneState, failure: Option<LocationError>) {
     let node = plane.options.node;
     let describe = |brokers| describe_unshared(plane, brokers);
-    let (warning, error) = match (failure, presence::sharing(plane)) {
+    let sharing = presence::sharing(plane);
+    plane.trash.set_doubted_uploads(doubted_uploads(plane, &sharing));
+    let (warning, error) = match (failure, sharing) {
         (Some(error), _) => (None, Some(error.to_string())),
         (None, Sharing::Contradicted(brokers)) => (None, Some(describe(brokers))),
         (None, Sharing::Unconfirmed(brokers)) if !brokers.is_empty() => (Some(describe(brokers)), None),
@@ -135,16 +195,12 @@ fn report(plane: &PlaneState, failure: Option<LocationError>) {
 
 /// Describes a storage that `brokers` do not share, and names the partitions whose segments it alone may have received.
 fn describe_unshared(plane: &PlaneState, brokers: Vec<NodeId>) -> String {
-    let error = LocationError::NotShared(brokers);
-    let dirs = plane.trash.dirs.iter();
-    let entries =
-        dirs.flat_map(|dir| dir.entries(|it| it.reason.detail.flag == Some(DetailFlag::UploadUnknown)));
-    let partitions: BTreeSet<_> = entries.map(|it| it.partition.to_string()).collect();
+    let (error, partitions) = (LocationError::NotShared(brokers), unconfirmed_uploads(plane));
     if partitions.is_empty() {
         return error.to_string();
     }
     let more = if partitions.len() > REPORTED_MAX { " and more" } else { "" };
-    let names = partitions.into_iter().take(REPORTED_MAX).collect::<Vec<_>>().join(", ");
+    let names = partitions.iter().take(REPORTED_MAX).map(ToString::to_string).collect::<Vec<_>>().join(", ");
     format!(
         "{error}. The right storage may lack segments of {names}{more}; their local copies are `unconfirmed` entries in \
          this broker's trash, and expire as `kastle trash list` shows"

@@ -1,13 +1,17 @@
 //! Checks that this broker shares its remote storage with the other brokers, and does not use a copy of it.
 //!
-//! Each broker has one empty object, `CLUSTER/brokers/ID-INCARNATION-VIEW.presence`. The view is a hash of the registered
-//! incarnations whose objects the broker finds. A peer with the same view has seen a write of this process, and this
-//! process has seen the response. A copy cannot show that, even if it is refreshed.
+//! Each broker has one empty object, `CLUSTER/brokers/ID-INCARNATION-GENERATION-VIEW.presence`. A broker starts a new
+//! generation at startup and periodically, and its peers join it. The view is a hash of the registered incarnations whose
+//! objects of that generation the broker finds. A peer with the same view has seen a recent write of this process, and
+//! this process has seen the response. A copy cannot show that, even if it is refreshed.
+//!
+//! Invariant: a confirmation counts only while it is recent, its incarnation is live, and the storage has this process's
+//! last object.
 //!
 //! The values are in the name, so a check needs one listing for any number of brokers, and no content is replaced. The
 //! objects have their own folder, so the cost of a listing does not depend on the number of topics.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
@@ -19,8 +23,12 @@ use net::Chunk;
 use tokio::time::Instant;
 
 use crate::partitions::plane::PlaneState;
-use crate::partitions::remote::RemoteLogManager;
+use crate::partitions::remote::{PeerEvidence, PresenceState, RemoteLogManager};
 
+/// Time after which a broker starts the next generation.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(30);
+/// Time for which a confirmation counts. It includes the checks that the next generation needs.
+const CONFIRMATION_AGE_MAX: Duration = Duration::from_secs(50);
 /// Time after which a live peer without this broker's view counts as using another storage.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time that peers get after an outage of the storage. Their requests may first have to time out.
@@ -29,13 +37,15 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The evidence that this broker's storage is that of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Sharing {
-    /// There are no peers, or some confirm it and no more contradict it.
+    /// There are no peers, or some confirm it, and no more contradict it or are live without confirming it.
     Confirmed,
-    /// A live peer has yet to respond. Uploads and local retention wait.
+    /// A live peer has yet to respond for the first time. Uploads and local retention wait.
     Pending,
-    /// The peers are down, or these contradict it without a majority. Local retention uses the trash.
+    /// A live peer has yet to confirm it again. Local retention waits.
+    Renewing,
+    /// The peers are down, or these do not confirm it. Local retention uses the trash.
     Unconfirmed(Vec<NodeId>),
-    /// These brokers contradict it, and are a majority. No segment is uploaded.
+    /// These brokers have never confirmed it, and are a majority. No segment is uploaded.
     Contradicted(Vec<NodeId>),
 }
 
@@ -51,8 +61,10 @@ pub struct Participant {
 #[derive(Default)]
 pub struct PresenceExchange {
     own: Option<IncarnationId>,
-    confirmed: BTreeSet<IncarnationId>,
-    deadlines: BTreeMap<IncarnationId, Instant>,
+    generation: u64,
+    joined_at: Option<Instant>,
+    /// This broker's views in the generation. A peer may not have noticed the last one yet.
+    views: BTreeSet<String>,
     failed_at: Option<Instant>,
 }
 
@@ -75,20 +87,51 @@ pub fn sharing(plane: &PlaneState) -> Sharing {
         return Sharing::Confirmed;
     };
     let mut peers = participants(&plane.options.published.get().image, plane.options.node);
-    let broker_count = peers.len();
     peers.retain(|it| it.id != plane.options.node);
-    let results = remote_logs.shared_with();
-    let shared = peers.iter().filter(|it| results.get(&it.id) == Some(&true)).count();
-    let unshared: Vec<_> =
-        peers.iter().map(|it| it.id).filter(|id| results.get(id) == Some(&false)).collect();
-    if unshared.len() * 2 > broker_count {
-        Sharing::Contradicted(unshared)
-    } else if peers.is_empty() || shared >= unshared.len().max(1) {
+    evaluate(&remote_logs.presence(), &peers, Instant::now())
+}
+
+fn evaluate(state: &PresenceState, peers: &[Participant], now: Instant) -> Sharing {
+    if peers.is_empty() {
+        return Sharing::Confirmed;
+    }
+    if state.is_replaced {
+        return Sharing::Pending;
+    }
+    let select = |accepts: &dyn Fn(&Participant, &PeerEvidence) -> bool| -> Vec<NodeId> {
+        let evidence = |id: NodeId| state.peers.get(&id).copied().unwrap_or_default();
+        peers.iter().filter(|it| accepts(it, &evidence(it.id))).map(|it| it.id).collect()
+    };
+    let shared = select(&|peer, it| peer.confirms(it, now)).len();
+    let counted = select(&|peer, it| peer.is_live || it.is_unshared).len();
+    // A process that has confirmed before may only have lost its access, which must not stop this broker's uploads.
+    let elsewhere = select(&|_, it| it.is_unshared && it.confirmation.is_none());
+    if elsewhere.len() * 2 > peers.len() + 1 {
+        Sharing::Contradicted(elsewhere)
+    } else if shared * 2 >= counted.max(1) {
         Sharing::Confirmed
-    } else if peers.iter().any(|it| it.is_live && !results.contains_key(&it.id)) {
+    } else if !select(&|peer, it| peer.is_live && !it.is_unshared && it.confirmation.is_none()).is_empty() {
         Sharing::Pending
+    } else if select(&|peer, it| peer.is_awaited(it, now)).is_empty() {
+        Sharing::Unconfirmed(select(&|_, it| it.is_unshared))
     } else {
-        Sharing::Unconfirmed(unshared)
+        Sharing::Renewing
+    }
+}
+
+/// Whether the storage lacks the last presence object of this process, and so is not the one that received it.
+pub async fn lacks_own_object(remote_logs: &RemoteLogManager) -> io::Result<bool> {
+    let Some(name) = remote_logs.presence().own_object.clone() else { return Ok(false) };
+    let is_found = exists(remote_logs, &name).await?;
+    // The exchange may have replaced it in the meantime.
+    Ok(!is_found && remote_logs.presence().own_object == Some(name))
+}
+
+/// Reads a presence object, because a listing may be incomplete.
+async fn exists(remote_logs: &RemoteLogManager, name: &str) -> io::Result<bool> {
+    match remote_logs.store.read_all(&format!("{}/{name}", remote_logs.presence_folder())).await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        result => result.map(|_| true),
     }
 }
 
@@ -97,21 +140,31 @@ impl Participant {
         format!("{}-{}-", self.id, self.incarnation)
     }
 
-    fn object(&self, view: &str) -> String {
-        format!("{}{view}.presence", self.prefix())
+    fn object(&self, generation: u64, view: &str) -> String {
+        format!("{}{generation}-{view}.presence", self.prefix())
     }
 
-    /// Returns the views of this incarnation's objects in a listing.
-    fn views<'a>(&self, names: &'a [String]) -> Vec<&'a str> {
+    /// Returns the last generation of this incarnation's objects in a listing.
+    fn generation(&self, names: &[String]) -> Option<u64> {
         let prefix = self.prefix();
-        names.iter().filter_map(|it| it.strip_prefix(prefix.as_str())?.strip_suffix(".presence")).collect()
+        names
+            .iter()
+            .filter_map(|it| it.strip_prefix(prefix.as_str())?.split_once('-')?.0.parse::<u64>().ok())
+            .max()
     }
 
-    /// Whether this peer has the new `view` of `own`, or one that it replaces. A peer stops polling once all views are
-    /// equal, so it may not notice a later change.
-    fn confirms(&self, own: &Self, view: &str, names: &[String]) -> bool {
-        let earlier = own.views(names);
-        self.views(names).iter().any(|it| *it == view || earlier.contains(it))
+    fn confirms(&self, evidence: &PeerEvidence, now: Instant) -> bool {
+        self.is_live
+            && evidence
+                .confirmation
+                .is_some_and(|(id, at)| id == self.incarnation && now < at + CONFIRMATION_AGE_MAX)
+    }
+
+    fn is_awaited(&self, evidence: &PeerEvidence, now: Instant) -> bool {
+        self.is_live
+            && !evidence.is_unshared
+            && !self.confirms(evidence, now)
+            && evidence.deadline.is_none_or(|(_, at)| now < at)
     }
 }
 
@@ -123,43 +176,48 @@ impl PresenceExchange {
         node: NodeId,
         brokers: &[Participant],
     ) -> io::Result<bool> {
-        remote_logs.shared_with().retain(|id, _| brokers.iter().any(|it| it.id == *id));
-        let Some(own) = brokers.iter().find(|it| it.id == node && brokers.len() > 1) else { return Ok(true) };
-        let is_first = self.own != Some(own.incarnation);
-        if is_first {
-            *self = Self { failed_at: self.failed_at, ..Self::default() };
-            remote_logs.shared_with().clear();
+        let own = brokers.iter().find(|it| it.id == node && brokers.len() > 1);
+        let incarnation = own.map(|it| it.incarnation);
+        if self.own != incarnation {
+            self.reset(remote_logs);
+            self.own = incarnation;
         }
+        let Some(own) = own else { return Ok(true) };
         let (folder, listed_at) = (remote_logs.presence_folder(), Instant::now());
         let names = remote_logs.store.list(&folder).await?;
-        let own_prefix = own.prefix();
-        let found: String = brokers
-            .iter()
-            .map(Participant::prefix)
-            .filter(|prefix| *prefix == own_prefix || names.iter().any(|it| it.starts_with(prefix.as_str())))
-            .collect();
-        let view = format!("{:08x}", java_hash(&found));
-        let current = own.object(&view);
-        if !names.contains(&current) {
-            remote_logs.store.put(&format!("{folder}/{current}"), vec![Chunk::Bytes(Bytes::new())]).await?;
-        }
-        self.own = Some(own.incarnation);
-        for peer in brokers.iter().filter(|it| it.id != node) {
-            if let Some(is_shared) = self.observe(peer, peer.confirms(own, &view, &names), listed_at) {
-                remote_logs.shared_with().insert(peer.id, is_shared);
+        let view = self.join(node, brokers, &names);
+        let previous = {
+            let mut state = remote_logs.presence();
+            state.peers.retain(|id, _| brokers.iter().any(|it| it.id == *id));
+            for peer in brokers.iter().filter(|it| it.id != node) {
+                self.observe(peer, state.peers.entry(peer.id).or_default(), &names, listed_at);
             }
+            state.own_object.clone()
+        };
+        let current = own.object(self.generation, &view);
+        if previous.as_ref() != Some(&current) {
+            remote_logs.store.put(&format!("{folder}/{current}"), vec![Chunk::Bytes(Bytes::new())]).await?;
+            // A dropped write must not look like a replaced storage.
+            if !exists(remote_logs, &current).await? {
+                return Ok(false);
+            }
+            remote_logs.presence().own_object = Some(current.clone());
         }
-        self.confirmed.retain(|id| brokers.iter().any(|it| it.incarnation == *id));
-        self.deadlines.retain(|id, _| brokers.iter().any(|it| it.incarnation == *id && it.is_live));
         // Other incarnations are removed only once, because a cluster with the same ID may use the folder too.
-        let outdated = if is_first { format!("{node}-") } else { own_prefix };
+        let outdated = if previous.is_none() { format!("{node}-") } else { own.prefix() };
         for name in &names {
             if name.starts_with(&outdated) && *name != current {
                 // A leftover is harmless, and the probe reports a missing permission.
                 let _ = remote_logs.remove_presence(name).await;
             }
         }
-        Ok(brokers.iter().all(|it| !it.is_live || names.contains(&it.object(&view))))
+        Ok(brokers.iter().all(|it| !it.is_live || names.contains(&it.object(self.generation, &view))))
+    }
+
+    /// Discards all evidence. The next round starts a generation.
+    pub fn reset(&mut self, remote_logs: &RemoteLogManager) {
+        self.joined_at = None;
+        *remote_logs.presence() = PresenceState::default();
     }
 
     /// Extends the timeouts, because peers cannot respond during an outage of the storage.
@@ -167,16 +225,39 @@ impl PresenceExchange {
         self.failed_at = Some(Instant::now());
     }
 
-    /// Returns whether `peer` shares the storage, or `None` if its previous result still applies.
-    fn observe(&mut self, peer: &Participant, has_view: bool, listed_at: Instant) -> Option<bool> {
-        if has_view || self.confirmed.contains(&peer.incarnation) {
-            self.confirmed.insert(peer.incarnation);
-            return Some(true);
+    /// Joins the last generation of a listing or starts the next one, and returns this broker's view.
+    fn join(&mut self, node: NodeId, brokers: &[Participant], names: &[String]) -> String {
+        let last = brokers.iter().filter_map(|it| it.generation(names)).fold(self.generation, u64::max);
+        // At startup the metadata may have this broker's previous incarnation, which existing objects confirm.
+        let is_due =
+            self.joined_at.is_none_or(|at| last == self.generation && at.elapsed() >= RENEWAL_INTERVAL);
+        if is_due || last > self.generation {
+            self.generation = last.saturating_add(u64::from(is_due));
+            self.joined_at = Some(Instant::now());
+            self.views.clear();
         }
-        let deadline =
-            self.deadlines.entry(peer.incarnation).or_insert_with(|| Instant::now() + CONFIRMATION_TIMEOUT);
-        let has_recovered = self.failed_at.is_none_or(|at| at + RECOVERY_TIMEOUT <= listed_at);
-        (peer.is_live && has_recovered && *deadline <= listed_at).then_some(false)
+        let found =
+            brokers.iter().filter(|it| it.id == node || it.generation(names) == Some(self.generation));
+        let view = format!("{:08x}", java_hash(&found.map(Participant::prefix).collect::<String>()));
+        self.views.insert(view.clone());
+        view
+    }
+
+    /// Updates the evidence for `peer` from a listing.
+    fn observe(&self, peer: &Participant, evidence: &mut PeerEvidence, names: &[String], listed_at: Instant) {
+        if self.views.iter().any(|view| names.contains(&peer.object(self.generation, view))) {
+            let confirmation = self.joined_at.map(|at| (peer.incarnation, at));
+            *evidence = PeerEvidence { confirmation, ..PeerEvidence::default() };
+        } else if !peer.is_live || peer.confirms(evidence, listed_at) {
+            evidence.deadline = None;
+        } else if let Some((_, deadline)) = evidence.deadline.filter(|it| it.0 == peer.incarnation) {
+            if deadline <= listed_at && self.failed_at.is_none_or(|at| at + RECOVERY_TIMEOUT <= listed_at) {
+                evidence.is_unshared = true;
+                evidence.confirmation = evidence.confirmation.filter(|it| it.0 == peer.incarnation);
+            }
+        } else {
+            evidence.deadline = Some((peer.incarnation, Instant::now() + CONFIRMATION_TIMEOUT));
+        }
     }
 }
 
@@ -184,10 +265,11 @@ impl PresenceExchange {
 mod tests {
     use std::time::Duration;
 
-    use model::NodeId;
+    use model::{IncarnationId, NodeId};
     use tokio::time::Instant;
 
-    use super::{Participant, PresenceExchange};
+    use super::{CONFIRMATION_AGE_MAX, Participant, PresenceExchange, Sharing, evaluate};
+    use crate::partitions::remote::{PeerEvidence, PresenceState};
     use crate::tests::TOPIC;
 
     fn broker(id: i32) -> Participant {
@@ -195,20 +277,43 @@ mod tests {
     }
 
     #[test]
-    fn a_response_to_the_previous_view_confirms_the_storage() {
-        let (own, peer) = (broker(1), broker(2));
-        for (view, expected) in [("new", true), ("previous", true), ("other", false)] {
-            assert_eq!(peer.confirms(&own, "new", &[own.object("previous"), peer.object(view)]), expected);
+    fn only_recent_confirmations_by_half_of_the_live_incarnations_count() {
+        let now = Instant::now();
+        let evidence = PeerEvidence { confirmation: Some((TOPIC, now)), ..PeerEvidence::default() };
+        let state = PresenceState { peers: [(NodeId::new(2), evidence)].into(), ..PresenceState::default() };
+        let stopped = |id| Participant { is_live: false, ..broker(id) };
+        let restarted = Participant { incarnation: IncarnationId::default(), ..broker(2) };
+        assert_eq!(evaluate(&state, &[broker(2), stopped(3)], now), Sharing::Confirmed);
+        assert_eq!(evaluate(&state, &[2, 3].map(broker), now), Sharing::Confirmed);
+        assert_eq!(evaluate(&state, &[2, 3, 4, 5].map(broker), now), Sharing::Pending);
+        assert_eq!(evaluate(&state, &[stopped(2)], now), Sharing::Unconfirmed(Vec::new()));
+        assert_eq!(evaluate(&state, &[restarted], now), Sharing::Renewing);
+        assert_eq!(evaluate(&state, &[broker(2)], now + CONFIRMATION_AGE_MAX), Sharing::Renewing);
+    }
+
+    #[test]
+    fn a_response_to_an_earlier_view_confirms_the_storage_but_not_for_the_next_process() {
+        let (brokers, mut first) = ([1, 2, 3].map(broker), PresenceExchange::default());
+        let [own, peer, third] = &brokers;
+        first.join(own.id, &brokers, &[]);
+        let view = first.join(own.id, &brokers, &[peer.object(1, "other")]);
+        let names = [own.object(1, &view), peer.object(1, &view), third.object(1, "other")];
+        for (mut exchange, expected) in [(first, true), (PresenceExchange::default(), false)] {
+            let mut evidence = PeerEvidence::default();
+            exchange.join(own.id, &brokers, &names[..2]);
+            exchange.join(own.id, &brokers, &names);
+            exchange.observe(peer, &mut evidence, &names, Instant::now());
+            assert_eq!(evidence.confirmation.is_some(), expected);
         }
     }
 
     #[test]
     fn a_peer_may_recover_from_an_outage_one_request_timeout_later() {
-        let mut exchange = PresenceExchange::default();
+        let (mut exchange, mut evidence) = (PresenceExchange::default(), PeerEvidence::default());
         exchange.record_failure();
-        for (seconds, expected) in [(0, None), (35, None), (61, Some(false))] {
-            let listed_at = Instant::now() + Duration::from_secs(seconds);
-            assert_eq!(exchange.observe(&broker(2), false, listed_at), expected);
+        for (seconds, expected) in [(0, false), (35, false), (61, true)] {
+            exchange.observe(&broker(2), &mut evidence, &[], Instant::now() + Duration::from_secs(seconds));
+            assert_eq!(evidence.is_unshared, expected);
         }
     }
 }

@@ -70,8 +70,13 @@ pub async fn run_step(
     }
     let (shared, owner) = (plane.clone(), partition.clone());
     let next = plane.options.blocking.run(move || decide(&shared, &owner, epoch, has_expired)).await?;
-    if is_retry && !matches!(next, TieringAction::Idle | TieringAction::LoadManifest) {
-        writer.resume().await?;
+    if !matches!(next, TieringAction::Idle | TieringAction::LoadManifest) {
+        if location::is_replaced(plane, remote_logs).await? {
+            return Ok(StepOutcome::Idle);
+        }
+        if is_retry {
+            writer.resume().await?;
+        }
     }
     let loaded = match next {
         TieringAction::Idle => return Ok(StepOutcome::Idle),

@@ -1,0 +1,28 @@
+//! The evidence that other brokers use the same remote storage as this process.
+
+use std::collections::BTreeMap;
+
+use model::{IncarnationId, NodeId};
+use tokio::time::Instant;
+
+/// The results of the exchange of presence objects.
+#[derive(Default)]
+pub struct PresenceState {
+    /// The evidence for each peer.
+    pub peers: BTreeMap<NodeId, PeerEvidence>,
+    /// The name of the last presence object that this process wrote and read back.
+    pub own_object: Option<String>,
+    /// Whether the storage lacks that object, which invalidates all evidence.
+    pub is_replaced: bool,
+}
+
+/// The evidence for one peer.
+#[derive(Clone, Copy, Default)]
+pub struct PeerEvidence {
+    /// The incarnation that last confirmed the storage, and a time before the write that it saw.
+    pub confirmation: Option<(IncarnationId, Instant)>,
+    /// The live incarnation without a valid confirmation, and the end of the wait for one.
+    pub deadline: Option<(IncarnationId, Instant)>,
+    /// Whether it has missed a deadline while the storage worked, and has not confirmed since.
+    pub is_unshared: bool,
+}
