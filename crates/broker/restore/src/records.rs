@@ -150,14 +150,21 @@ fn into_new_topic(
         let mut candidates: Vec<RestoredPartition> =
             local.into_iter().map(|it| with_earlier(it, related)).collect();
         candidates.extend(tiered::copies(entries, &candidates));
-        let best = candidates.iter().max_by_key(|it| (it.end_offset - first_offset(it), it.leader_epoch));
+        // Earlier passes may have removed records from the segments of a compaction's entry, which its offsets do not show.
+        let is_compacted = entries.iter().any(|it| it.cause == TrashCause::CompactionChanged.name());
+        let content =
+            |it: &RestoredPartition| is_compacted.then_some((it.bytes, it.end_offset - it.start_offset));
+        let best = candidates
+            .iter()
+            .max_by_key(|it| (content(it), it.end_offset - first_offset(it), it.leader_epoch));
         let Some(best) = best.cloned() else { continue };
         if entries.iter().any(|it| it.id == best.entry_id && advances_start(it) && it.has_open_transactions) {
             return Err(RestoreError::OpenTransaction(plan.topic, *index));
         }
         // Truncated records may be of several histories, which have the same offsets.
         let is_covered = |it: &RestoredPartition| {
-            first_offset(&best) <= first_offset(it)
+            content(it) == content(&best)
+                && first_offset(&best) <= first_offset(it)
                 && it.end_offset <= best.end_offset
                 && (it.leader_epoch == best.leader_epoch
                     || it.end_offset < best.end_offset && it.leader_epoch < best.leader_epoch)

@@ -282,3 +282,17 @@ fn a_copy_is_never_in_place_accepts_brokers_of_kafka_and_rejects_remote_entries(
     assert_eq!(plan("2 records-deleted 0 5 1 contiguous"), "t-restored [2] 0..5!");
     assert_eq!(plan("2 records-deleted 0 5 1 remote"), "RemoteCopy");
 }
+
+#[test]
+fn the_largest_entry_of_a_compaction_is_restored_and_any_different_one_is_named() {
+    for (end, bytes, expected) in [
+        (5, 90, "t-restored [2] 0..5"),
+        (5, 10, "t-restored [1] 0..5!"),
+        (9, 10, "t-restored [1] 0..5!"),
+        (9, 99, "t-restored [2] 0..9!"),
+    ] {
+        let mut listing = listing(&format!("1 compaction-changed 0 5 0;2 compaction-changed 0 {end} 0"), &[]);
+        (listing.entries[0].bytes, listing.entries[1].bytes) = (90, bytes);
+        assert_eq!(describe(plan_records(&image(&[7], true), &listing, &query())), expected);
+    }
+}

@@ -33,7 +33,7 @@ const NO_CONFIGS: &str = "Some topics are not counted: their configs cannot be d
 const DESCRIBABLE: &str = "Only the topics that this principal may describe are counted.";
 const COMPACTED: &str = "A compacted topic has fewer records than offsets.";
 const COMPACTS: &str = "Compaction keeps the latest record of each key, so the exact number is unknown. \
-                        The time in the trash counts from the first removal in each segment.";
+                        The time in the trash counts from the removal of each record.";
 const TIERED: &str = "The size excludes remote storage.";
 
 /// A change that removes records.

@@ -231,6 +231,7 @@ impl Trash {
             topic_id,
             is_held,
             time: self.context.now(),
+            created: self.context.now(),
             purge_stamp: if reason.may_precede_purges { 0 } else { self.context.purge_stamp() },
             ..Entry::new(id, self.home.join(name), partition.clone(), reason.clone())
         })

@@ -69,7 +69,8 @@ impl PlaneState {
         let change = self.trash.observe(key.0, settings);
         Retention {
             limits: settings.retention().unwrap_or_default(),
-            change: change.retention,
+            // See `protections`. A change stays recent while the trash is off.
+            change: change.retention.filter(|_| !self.trash.retention().is_zero()),
             overdue: settings.overdue,
             is_unconfirmed: change.is_unconfirmed,
             protections: self.protections(key, settings),

@@ -158,8 +158,10 @@ impl Log {
         // replica would otherwise have to truncate to the start of the log.
         self.write_epochs()?;
         let (base, end) = (cleaned.segment.base_offset, self.segments[range.end].base_offset);
+        let start = base.max(self.start_offset).min(end);
+        let disposal = &self.trash.disposal_of_merged(&self.removed(start, end, None), disposal);
         let uncommitted = disposal.reason().and_then(|_| self.uncommitted_across(end));
-        let removed = self.removed(base.max(self.start_offset).min(end), end, uncommitted);
+        let removed = self.removed(start, end, uncommitted);
         let cleared = self.trash.clear_compacted(&removed, &self.segments[range], disposal);
         let clearance = cleared.map_err(LogError::io("move segments to the trash from", &self.dir))?;
         self.swapping = Some((base, clearance));

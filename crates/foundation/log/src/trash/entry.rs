@@ -39,6 +39,8 @@ pub struct Entry {
     pub reason: Reason,
     /// The time of the last deletion that it covers.
     pub time: Timestamp,
+    /// The time of the first one. Release 0.4 does not store it.
+    pub(super) created: Timestamp,
     /// Only a purge with a later time erases the entry. This is the time of the last purge that the broker knew, so
     /// that the clocks of the broker and the controller need not agree.
     pub purge_stamp: i64,
@@ -81,6 +83,7 @@ impl Entry {
             topic_id: None,
             reason,
             time: Timestamp::new(0),
+            created: Timestamp::new(0),
             purge_stamp: 0,
             is_held: true,
             last_of_log: None,
@@ -155,6 +158,7 @@ impl Entry {
             ("detail", escape_controls(&detail).to_string()),
             ("principal", escape_controls(&self.reason.principal).to_string()),
             ("time", self.time.get().to_string()),
+            ("created", self.created.get().to_string()),
             ("purge_stamp", self.purge_stamp.to_string()),
             ("held", self.is_held.to_string()),
             ("last_of_log", self.last_of_log.clone().unwrap_or_default()),
@@ -200,6 +204,7 @@ impl Entry {
                 ..Reason::new(cause, "")
             },
             time: Timestamp::new(number("time")?),
+            created: Timestamp::new(number("created").or_else(|| number("time"))?),
             purge_stamp: number("purge_stamp")?,
             is_held: text("held")?.parse().ok()?,
             last_of_log: Some(text("last_of_log")?.to_owned()).filter(|it| !it.is_empty()),

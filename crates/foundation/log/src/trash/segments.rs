@@ -134,7 +134,33 @@ impl LogTrash {
         Ok(())
     }
 
-    /// Preserves `segments` before compaction replaces them. Those that an earlier pass wrote are routine.
+    /// Returns the entries that cover further compaction passes, by start offset. An entry does so for one retention
+    /// period, so that it still expires.
+    fn open_compactions(&self, topic_id: Option<TopicId>) -> Vec<Entry> {
+        let Some((trash, partition)) = &self.0 else { return Vec::new() };
+        let (now, period) = (trash.context.now().get(), trash.context.retention().as_millis());
+        let mut entries = trash.entries_of(partition, topic_id);
+        entries.retain(|it| {
+            it.reason.cause == TrashCause::CompactionChanged
+                && u128::from(now.abs_diff(it.created.get())) < period
+        });
+        entries.sort_by_key(|it| it.start);
+        entries
+    }
+
+    /// Returns the disposal of the segments that compaction merges. An entry that has some of them gets the others too.
+    /// Otherwise each later pass could need another copy of the merged segment.
+    pub(crate) fn disposal_of_merged(&self, merged: &Removed<'_>, decided: &Disposal) -> Disposal {
+        let (entries, offsets) = (self.open_compactions(merged.topic_id), &merged.offsets);
+        match entries.iter().find(|it| overlaps(it, offsets)) {
+            Some(entry) if decided.reason().is_none() && !covers(&entries, offsets) => {
+                Disposal::Trash(entry.reason.clone())
+            }
+            _ => decided.clone(),
+        }
+    }
+
+    /// Preserves `segments` before compaction replaces them, or renews the entries that already have their records.
     pub(crate) fn clear_compacted(
         &self,
         removed: &Removed<'_>,
@@ -142,13 +168,17 @@ impl LogTrash {
         disposal: &Disposal,
     ) -> io::Result<Clearance> {
         let Some((trash, entry)) = self.new_entry(removed, disposal) else { return Ok(Clearance(())) };
-        let mut earlier = trash.entries_of(&entry.partition, entry.topic_id);
-        earlier.retain(|it| it.reason.cause == entry.reason.cause);
+        let mut earlier = Vec::new();
+        for open in self.open_compactions(entry.topic_id) {
+            let renewed = Entry { time: open.time.max(entry.time), ..open };
+            if !overlaps(&renewed, &removed.offsets) || trash.extend(&renewed, &renewed, |_| Ok(0))? {
+                earlier.push(renewed);
+            }
+        }
         let ends = segments.iter().skip(1).map(|it| it.base_offset).chain([entry.end]);
         let ranges = segments.iter().zip(ends).map(|(it, end)| (it, it.base_offset.max(entry.start)..end));
         // A restore in place may have put segments in front of those that are preserved.
-        let is_preserved = |start: Offset| earlier.iter().any(|it| (it.start..it.end).contains(&start));
-        let new: Vec<_> = ranges.filter(|(_, it)| !it.is_empty() && !is_preserved(it.start)).collect();
+        let new: Vec<_> = ranges.filter(|(_, it)| !covers(&earlier, it)).collect();
         for run in new.chunk_by(|one, other| one.1.end == other.1.start) {
             let (start, end) = (run[0].1.start, run[run.len() - 1].1.end);
             let Some((_, own)) = self.new_entry(removed, disposal) else { break };
@@ -296,6 +326,17 @@ impl Trash {
         log_entry(&entry);
         Ok(())
     }
+}
+
+fn overlaps(entry: &Entry, offsets: &Range<Offset>) -> bool {
+    entry.start < offsets.end && offsets.start < entry.end
+}
+
+/// Whether `entries`, which are sorted by start offset, together have all `offsets`.
+fn covers(entries: &[Entry], offsets: &Range<Offset>) -> bool {
+    let end =
+        entries.iter().fold(offsets.start, |end, it| if it.start <= end { end.max(it.end) } else { end });
+    end >= offsets.end
 }
 
 /// Links the files of `segments` into `to`, and returns the size of the segments that were not there yet.

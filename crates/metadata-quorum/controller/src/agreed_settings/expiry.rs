@@ -25,11 +25,14 @@ pub fn expire(view: &ControllerView<'_>) -> Decision<()> {
     let mut records: Vec<MetadataRecord> = Vec::new();
     for change in view.image.settings().all_earlier().filter(|it| it.time <= limit) {
         let is_of_defaults = change.topic_id == SettingsImage::DEFAULTS;
-        if window > 0 && is_of_defaults {
+        let topic = view.image.topic_by_id(change.topic_id);
+        // The trash may be turned on again. Until then, a new leader epoch has no use.
+        if window == 0 && (is_of_defaults || topic.is_some()) {
+            continue;
+        }
+        if is_of_defaults {
             records.extend(inherit_defaults(view, change));
-        } else if window > 0
-            && let Some(topic) = view.image.topic_by_id(change.topic_id)
-        {
+        } else if let Some(topic) = topic {
             // A new epoch would count as another unclean election.
             if topic.partitions().any(|(_, it)| it.leader.is_some() && is_recovering(it)) {
                 continue;

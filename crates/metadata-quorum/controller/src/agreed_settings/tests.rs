@@ -231,6 +231,12 @@ fn a_past_change_protects_the_leader_epochs_up_to_its_end() {
 }
 
 #[test]
+fn a_change_still_protects_older_records_after_the_trash_was_off() {
+    let cluster = run(model::TRASH_RETENTION_KEY, "1=5000 topic", "t:7 :0 day :5000 day");
+    assert!(cluster.image.settings().past(topic_id("t")).is_some());
+}
+
+#[test]
 fn unknown_and_invalid_reports_are_ignored() {
     let reported = [("log.retention.ms", "soon"), ("later.key", "1")];
     assert!(accepted(&reported.map(|(key, value)| (key.to_owned(), value.to_owned())).into()).is_empty());

@@ -1,5 +1,6 @@
 //! Tests that removed records reach the trash and return from it, even with a power loss at any step.
 
+mod compaction;
 mod foreign;
 mod gaps;
 
