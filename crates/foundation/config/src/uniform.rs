@@ -194,7 +194,7 @@ pub fn change_rule(key: &str) -> String {
     let delay = match key {
         model::TRASH_RETENTION_KEY => {
             ", and a shorter one only after the agreed period has passed; \
-             `kastle configs set --broker-defaults` applies it at once"
+             `kastle configs set --broker-defaults` applies it at once, if that changes the default"
         }
         _ => "",
     };
