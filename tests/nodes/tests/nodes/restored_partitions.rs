@@ -45,7 +45,7 @@ fn the_first_isr_member_that_returns_leads() {
 #[test]
 fn a_restore_warns_unless_the_leaders_serve_its_records() {
     run(async {
-        let mut cluster = Cluster::start_with(1, 2).await;
+        let cluster = Cluster::start_with(1, 2).await;
         let client = cluster.client(1).await;
         create_on(&client, "t", &[2], &[]).await;
         let leader = cluster.client(2).await;

@@ -33,8 +33,7 @@ pub fn expire(view: &ControllerView<'_>) -> Decision<()> {
         if is_of_defaults {
             records.extend(inherit_defaults(view, change));
         } else if let Some(topic) = topic {
-            // A new epoch would count as another unclean election.
-            if topic.partitions().any(|(_, it)| it.leader.is_some() && is_recovering(it)) {
+            if !may_start_epochs(view, topic) {
                 continue;
             }
             records.extend(protect_existing_records(view, topic, change));
@@ -46,6 +45,14 @@ pub fn expire(view: &ControllerView<'_>) -> Decision<()> {
         }
     }
     Decision::new(records, ()).divisible()
+}
+
+/// Whether new leader epochs are harmless. During a leader's recovery, one would count as another unclean election. Below
+/// the minimum ISR, the high watermark could not reach its start, and ListOffsets would fail.
+fn may_start_epochs(view: &ControllerView<'_>, topic: &Topic) -> bool {
+    let min_isr = view.min_insync_replicas(topic.name.as_str());
+    let mut online = topic.partitions().filter(|(_, it)| it.leader.is_some());
+    online.all(|(_, it)| !is_recovering(it) && it.isr.len() >= min_isr.min(it.replicas.len()))
 }
 
 /// Merges a change of the `defaults` into the recent change of each topic that it affects.

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use model::NodeId;
 use record_schemas::metadata::{
-    ConfigRecord, FenceBrokerRecord, PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord, TopicOrigin,
-    TopicRecord,
+    ConfigRecord, FenceBrokerRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord,
+    RemoveTopicRecord, TopicOrigin, TopicRecord,
 };
 
 use super::*;
@@ -234,6 +234,29 @@ fn a_past_change_protects_the_leader_epochs_up_to_its_end() {
 fn a_change_still_protects_older_records_after_the_trash_was_off() {
     let cluster = run(model::TRASH_RETENTION_KEY, "1=5000 topic", "t:7 :0 day :5000 day");
     assert!(cluster.image.settings().past(topic_id("t")).is_some());
+}
+
+#[test]
+fn no_epoch_starts_below_the_minimum_isr() {
+    for (isr, is_deferred) in [(vec![1], true), (vec![1, 2], false)] {
+        let mut cluster = run("log.retention.ms", SETTLED, "t:7");
+        let min_isr = ConfigRecord {
+            resource_type: 2,
+            resource_name: "t".into(),
+            name: "min.insync.replicas".into(),
+            value: Some("2".into()),
+        };
+        let change = PartitionChangeRecord {
+            topic_id: topic_id("t"),
+            partition_id: 0,
+            replicas: Some(vec![1, 2]),
+            isr: Some(isr),
+            ..Default::default()
+        };
+        cluster.replay(&[min_isr.into(), change.into()]);
+        cluster.now = cluster.now.after(Duration::from_secs(86_400));
+        assert_eq!(expire(&cluster.view()).records.is_empty(), is_deferred);
+    }
 }
 
 #[test]
