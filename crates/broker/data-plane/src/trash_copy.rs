@@ -1,10 +1,13 @@
 //! Copies trash entries into an empty partition that this broker leads. This needs no Kastle controller.
 
+use std::io;
+use std::ops::Range;
 use std::time::Duration;
 
 use log::trash::EntryReader;
 use model::{Offset, PartitionIndex};
 use private_rpc::diagnosis::TrashQuery;
+use records::batch::{BatchHeader, patch};
 use tokio::time::{Instant, sleep};
 
 use crate::DataPlane;
@@ -16,6 +19,8 @@ const APPEND_BYTES: usize = 4 << 20;
 /// The time for the leadership or a commit. It is twice the default time after which a follower leaves the ISR.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The position of `lastOffsetDelta` in a batch.
+const LAST_OFFSET_DELTA: Range<usize> = 23..27;
 
 /// The reason why a copy is rejected or incomplete.
 #[derive(Debug, thiserror::Error)]
@@ -23,7 +28,7 @@ pub enum TrashCopyError {
     #[error("its trash entry no longer exists")]
     NoEntry,
     #[error("its trash entry is unreadable: {0}. `kastle trash list --entries` shows other copies (--entry)")]
-    Unreadable(#[from] std::io::Error),
+    Unreadable(#[from] io::Error),
     #[error(
         "the outcome of the transaction at offset {0} is unknown. If you allow it (--allow-missing), the copy omits such transactions"
     )]
@@ -64,15 +69,59 @@ impl DataPlane {
                 self.leaders(id).into_iter().find(|it| it.index() == index)
             };
             let leader = poll(find).await?;
-            append_all(&leader, reader, start).await?;
+            append_all(&leader, MergingReader { entries: reader, peeked: None }, start).await?;
         }
         Ok(in_doubt)
     }
 }
 
+/// Adds the offsets of empty batches to the batch before them, which then looks compacted. Each aborted transaction would
+/// otherwise leave consecutive empty batches, on which kafka-go panics (segmentio/kafka-go#874).
+struct MergingReader {
+    entries: Box<EntryReader>,
+    peeked: Option<Vec<u8>>,
+}
+
+impl MergingReader {
+    /// Returns about `bytes_max` bytes of batches and the offset after them, or `None` at the end.
+    fn read(&mut self, bytes_max: usize) -> io::Result<Option<(Vec<u8>, Offset)>> {
+        let (mut batches, mut end) = (Vec::new(), None);
+        while batches.len() < bytes_max
+            && let Some((mut header, mut bytes)) = self.next_batch()?
+        {
+            let own_delta = header.last_offset_delta;
+            while let Some((next, next_bytes)) = self.next_batch()? {
+                let is_merged = next.count == 0 && !next.is_legacy() && !header.is_legacy();
+                let delta = i32::try_from(next.last_offset().since(header.base_offset)).ok();
+                let Some(delta) = delta.filter(|_| is_merged) else {
+                    self.peeked = Some(next_bytes);
+                    break;
+                };
+                header.last_offset_delta = delta;
+            }
+            if header.last_offset_delta != own_delta {
+                bytes[LAST_OFFSET_DELTA].copy_from_slice(&header.last_offset_delta.to_be_bytes());
+                // The batch has no producer, so this only recomputes the CRC.
+                patch::remove_producer(&mut bytes);
+            }
+            batches.append(&mut bytes);
+            end = Some(header.next_offset());
+        }
+        Ok(end.map(|end| (batches, end)))
+    }
+
+    fn next_batch(&mut self) -> io::Result<Option<(BatchHeader, Vec<u8>)>> {
+        if self.peeked.is_none() {
+            self.peeked = self.entries.read(1)?.map(|(bytes, _)| bytes);
+        }
+        let Some(bytes) = self.peeked.take() else { return Ok(None) };
+        Ok(Some((BatchHeader::parse(&bytes).map_err(io::Error::other)?, bytes)))
+    }
+}
+
 async fn append_all(
     leader: &LeaderHandle,
-    mut reader: Box<EntryReader>,
+    mut reader: MergingReader,
     start: Offset,
 ) -> Result<(), TrashCopyError> {
     let mut end = Offset::ZERO;
@@ -98,7 +147,7 @@ async fn append_all(
 /// Appends the next batches if the log ends at `end`, and returns its new end. Blocks on the file system.
 fn append_next(
     leader: &LeaderHandle,
-    reader: &mut EntryReader,
+    reader: &mut MergingReader,
     end: Offset,
 ) -> Result<Option<Offset>, TrashCopyError> {
     // Only a single batch can be appended more than `i32::MAX` offsets after the log's end.

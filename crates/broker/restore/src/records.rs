@@ -154,9 +154,12 @@ fn into_new_topic(
         let is_compacted = entries.iter().any(|it| it.cause == TrashCause::CompactionChanged.name());
         let content =
             |it: &RestoredPartition| is_compacted.then_some((it.bytes, it.end_offset - it.start_offset));
+        // A stale replica of a deleted topic may be the longest, by expired records or an uncommitted tail.
+        let is_whole = entries.iter().all(|it| !it.is_remote && it.cause == TrashCause::TopicDeleted.name());
+        let recency = |it: &RestoredPartition| is_whole.then_some((it.leader_epoch, it.end_offset));
         let best = candidates
             .iter()
-            .max_by_key(|it| (content(it), it.end_offset - first_offset(it), it.leader_epoch));
+            .max_by_key(|it| (recency(it), content(it), it.end_offset - first_offset(it), it.leader_epoch));
         let Some(best) = best.cloned() else { continue };
         if entries.iter().any(|it| it.id == best.entry_id && advances_start(it) && it.has_open_transactions) {
             return Err(RestoreError::OpenTransaction(plan.topic, *index));

@@ -296,3 +296,13 @@ fn the_largest_entry_of_a_compaction_is_restored_and_any_different_one_is_named(
         assert_eq!(describe(plan_records(&image(&[7], true), &listing, &query())), expected);
     }
 }
+
+#[test]
+fn a_copy_of_a_deleted_topic_uses_the_most_recent_replica_and_names_a_longer_one() {
+    for (entries, expected) in [
+        ("1 topic-deleted 0 9 2;2 topic-deleted 0 12 1", "t-restored [1] 0..9!"),
+        ("1 topic-deleted 5 9 1;2 topic-deleted 0 7 1", "t-restored [1] 5..9!"),
+    ] {
+        assert_eq!(describe(plan_copy(&Image::default(), &listing(entries, &[]), &query())), expected);
+    }
+}

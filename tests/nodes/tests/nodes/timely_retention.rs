@@ -115,3 +115,24 @@ fn retention_that_waits_for_a_confirmation_does_not_wait_for_the_next_check() {
         assert_eq!(trash::describe(&client).await, [""; 0]);
     });
 }
+
+#[test]
+fn without_a_trash_a_recent_change_erases_only_after_a_confirmation() {
+    for is_connected in [true, false] {
+        run(async {
+            let (cluster, client) = start_sized(format!("{SETTINGS}log.trash.retention.ms=0\n").leak()).await;
+            // The change is recent for at least two check intervals.
+            for (bytes, wait_ms) in [("-1", 2_000), ("2000", 500)] {
+                configure(&client, 2, "t", "retention.bytes", bytes).await;
+                sleep(Duration::from_millis(wait_ms)).await;
+            }
+            if !is_connected {
+                cluster.network.partition("n1", "n2");
+                configure(&cluster.client(1).await, 2, "t", "retention.bytes", "-1").await;
+            }
+            exceed_size(&client).await;
+            sleep(Duration::from_secs(8)).await;
+            assert_eq!(has_segment(&cluster, 2), !is_connected);
+        });
+    }
+}

@@ -1,19 +1,27 @@
 //! Copies of trash entries into a new topic, which replace restores in clusters without a Kastle controller.
 
+use std::net::IpAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use auth::{Authorizer, Operation, Principal, Resource, ResourceType};
 use client::ClusterClient;
 use client::trash::{copy, prepare_copy};
 use config::ClientSecurity;
+use disk::{Disk, read_file, write_atomically};
 use model::ErrorCode;
 use private_rpc::diagnosis::{RestorePlan, TrashQuery};
 use tokio::time::sleep;
 use wire::list_offsets::EARLIEST;
+use wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use wire::messages::{DeleteRecordsRequest, topic};
 
 use crate::restored_offsets::{delete, restore};
-use crate::support::records::{batch, create_on, delete_records, leader, offset_at, produce};
-use crate::support::transactions::{PROTOCOLS, TxnProducer, wait_for_values};
+use crate::support::records::{
+    batch, create, create_on, delete_records, fetch, leader, offset_at, produce, produce_request,
+};
+use crate::support::transactions::{PROTOCOLS, TxnProducer, try_read, wait_for_values};
 use crate::support::{Client, Cluster, run, trash};
 
 const SETTLE: Duration = Duration::from_secs(2);
@@ -72,6 +80,8 @@ fn a_copy_is_replicated_has_no_producer_state_and_leaves_the_trash_unchanged() {
         let plan = prepare(&cluster, false).await.expect("a plan");
         copy(&mut admin(&cluster), &plan, false).await.expect("a copy");
         assert_eq!(produce(&client, "u", -1, batch(&["d"], Some((7_000, 0)))).await, Ok(7));
+        let (_, id) = leader(&client, "u").await;
+        assert_eq!(fetch(&client, id, 0, 0).await, "@0 a @1 b @5 c @7 d hw=8", "no batch is empty");
         restore(&client, "t", "t").await;
         wait_for_values(&cluster, &[1], "t", &["a", "b", "c"]).await;
         cluster.stop(2).await;
@@ -120,5 +130,102 @@ fn a_copy_starts_within_a_batch_and_needs_an_empty_partition() {
         assert_eq!(offset_at(&client, "u", EARLIEST).await, 1);
         let error = copy(&mut admin(&cluster), &plan, false).await.expect_err("it has records");
         assert!(error.to_string().contains("has other records"), "{error}");
+    });
+}
+
+/// Starts one node. Each partition of `t` has the three values `PARTITION-OFFSET`, with a segment for each.
+async fn start_segmented(partitions: i32, authorizer: Option<Arc<dyn Authorizer>>) -> (Cluster, Client) {
+    let cluster = Cluster::start_with_authorizer(1, 1, "", authorizer).await;
+    let client = cluster.client(1).await;
+    create(&client, "t", partitions, 1, &[("retention.ms", "-1"), ("internal.segment.bytes", "100")]).await;
+    sleep(SETTLE).await;
+    for index in 0..partitions {
+        for offset in 0..3 {
+            let mut request = produce_request("t", -1, batch(&[format!("{index}-{offset}").as_str()], None));
+            request.topic_data[0].partition_data[0].index = index;
+            client.send(12, request).await;
+        }
+    }
+    (cluster, client)
+}
+
+#[test]
+fn a_copy_joins_the_segments_and_entries_of_each_partition() {
+    run(async {
+        let (cluster, client) = start_segmented(3, None).await;
+        for (index, offset) in [(0, 1), (0, 3), (2, 2)] {
+            let data = DeleteRecordsPartition::default().with_partition_index(index).with_offset(offset);
+            let data = DeleteRecordsTopic::default().with_name(topic("t")).with_partitions(vec![data]);
+            client
+                .send(2, DeleteRecordsRequest::default().with_topics(vec![data]).with_timeout_ms(5_000))
+                .await;
+            sleep(SETTLE).await;
+        }
+        let query = TrashQuery { topic: "t".into(), target: "u".into(), ..TrashQuery::default() };
+        let plan = prepare_copy(&mut admin(&cluster), query).await.expect("a plan");
+        copy(&mut admin(&cluster), &plan, false).await.expect("a copy");
+        sleep(SETTLE).await;
+        for (index, end) in [(0, 3), (1, 0), (2, 2)] {
+            let expected: Vec<(i64, String)> = (0..end).map(|it| (it, format!("{index}-{it}"))).collect();
+            assert_eq!(try_read(&cluster, &[1], "u", index).await.expect("it has a leader").0, expected);
+        }
+    });
+}
+
+#[test]
+fn a_damaged_entry_is_rejected_before_the_topic_is_created() {
+    run(async {
+        let (cluster, client) = start_segmented(1, None).await;
+        delete(&client, "t").await;
+        sleep(SETTLE).await;
+        let (disk, entry) = (cluster.disk(1), trash::entries(&client).await.remove(0));
+        for base in 0..3 {
+            let path = Path::new(&entry.path).join(format!("{base:020}.log"));
+            let intact = read_file(disk, &path, 1 << 20).expect("a segment");
+            let mut flipped = intact.clone();
+            flipped[intact.len() - 2] ^= 1;
+            for damaged in [Some(flipped), Some(intact[..65].to_vec()), Some(Vec::new()), None] {
+                match &damaged {
+                    Some(bytes) => write_atomically(disk, &path, bytes).expect("no fault"),
+                    None => disk.remove_file(&path).expect("no fault"),
+                }
+                let error = prepare(&cluster, true).await.expect_err("it is damaged");
+                assert!(error.contains("is unreadable"), "{base} {damaged:?}: {error}");
+            }
+            write_atomically(disk, &path, &intact).expect("no fault");
+        }
+        let plan = prepare(&cluster, false).await.expect("the rejections have created no topic");
+        copy(&mut admin(&cluster), &plan, false).await.expect("a copy");
+        wait_for_values(&cluster, &[1], "u", &["0-0", "0-1", "0-2"]).await;
+    });
+}
+
+/// An authorizer that denies only Write on `u`.
+struct ReadOnlyTarget;
+
+impl Authorizer for ReadOnlyTarget {
+    fn permits(&self, _: &Principal, _: IpAddr, operation: Operation, resource: Resource<'_>) -> bool {
+        operation != Operation::Write || resource.name != "u"
+    }
+
+    fn permits_any(&self, _: &Principal, _: IpAddr, _: Operation, _: ResourceType) -> bool {
+        true
+    }
+}
+
+#[test]
+fn a_copy_needs_write_on_its_target() {
+    run(async {
+        let (cluster, client) = start_segmented(1, Some(Arc::new(ReadOnlyTarget))).await;
+        assert_eq!(delete_records(&client, "t", 2, 5_000).await, "low 2");
+        let error = prepare(&cluster, false).await.expect_err("it is denied");
+        assert!(error.contains("Write on topic 'u'"), "{error}");
+
+        create(&client, "u", 1, 1, &[]).await;
+        let query = TrashQuery { topic: "t".into(), is_dry_run: true, ..TrashQuery::default() };
+        let mut plan = prepare_copy(&mut admin(&cluster), query).await.expect("another target is allowed");
+        plan.target = "u".into();
+        copy(&mut admin(&cluster), &plan, false).await.expect_err("it is denied");
+        wait_for_values(&cluster, &[1], "u", &[]).await;
     });
 }
